@@ -52,8 +52,9 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 		return actors.Time{Millis: own, Known: true, Agreed: true, Final: true}
 	}
 	live, steady := c.publishedState.liveness.Load(), c.localClock.SteadyMillis()
-	// No clock offsets are published yet, or the local clock has jumped since they were. The time
-	// is unknown until the next tick updates the offsets.
+	// The peers' clock offsets are unusable if none are published yet, or if the local clock has
+	// jumped since they were published. The time is then unknown until the next tick updates the
+	// offsets.
 	if live == nil || exceedsClockSkewLimit(own-steady, live.clockOffsets.localOffsetMillis) {
 		return actors.Time{}
 	}
@@ -107,10 +108,10 @@ func (h *livenessTracker) recordPeerClock(n raftcore.NodeID, millis int64) {
 // currentClockOffsets returns the known offsets of the peers' wall clocks from the local monotonic
 // clock.
 //
-// A jump of the local wall clock may mean that the machine was suspended, which makes the stored
-// offsets wrong. For half an election timeout after a jump, the result therefore omits readings
-// from before the jump. No append fails because of this, since leaders wait longer than that for a
-// usable time.
+// If the local wall clock jumps, the machine may have been suspended, and the stored offsets may be
+// wrong. For half an election timeout after a jump, the result therefore omits the peer readings
+// from before the jump. This does not make appends fail: a leader that needs the time for an append
+// waits longer than half an election timeout for it.
 func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 	own := h.cfg.monotonicClock
 	c := wallClockOffsets{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.peerClocks))}

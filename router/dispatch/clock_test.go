@@ -111,9 +111,9 @@ func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
 	}
 }
 
-// After a machine was suspended for a weekend, its wall clock has advanced but its monotonic clock
-// has not. The peers' clocks are stored as offsets from the monotonic clock, so those offsets are
-// now wrong.
+// A node must discard its readings of the peers' clocks after its machine was suspended. During a
+// suspend, the wall clock advances but the monotonic clock does not. The readings are stored as
+// offsets from the monotonic clock, so they become wrong.
 func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	r := newClockFixture(t)
 	r.receivePeerClock(2, todayMillis)

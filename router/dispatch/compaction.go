@@ -25,13 +25,16 @@ func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob
 }
 
 // hasDiskSpaceForCompaction reports whether this node and a majority of the voters have free disk
-// space. If any node's disk is full, voters that are down count as having no space. It runs in the
-// cleaner's goroutine, so it reads only published state.
+// space. While some node's disk is full, a voter that is down does not count toward that majority.
+//
+// The function runs in the log cleaner's goroutine, so it reads only the immutable state that the
+// Router publishes.
 func (r *routerState) hasDiskSpaceForCompaction(voters []raftcore.NodeID) bool {
 	unusable := slices.Clone(r.cfg.Tables.Load().Full)
 	for _, n := range voters {
-		// Count a voter that is down only if some disk is full. Otherwise no check is needed,
-		// because Raft makes the leader step down if too many voters are down.
+		// Treat a voter that is down as having no space, but only if some disk is full. If no disk
+		// is full, only down voters could cost the majority, and Raft then makes the leader step
+		// down anyway.
 		if len(unusable) > 0 && n != r.cfg.Replica.Node && r.isPresumedDown(n) {
 			unusable = append(unusable, n)
 		}

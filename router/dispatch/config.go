@@ -43,9 +43,9 @@ type Config struct {
 	// additional options for all replicas except the metadata replica. Both are applied after
 	// Props.
 	WriterProps, PartitionProps []actor.PropsOption
-	// KnownSince is when this node was upgraded, in Unix seconds. More exactly, it is when the node
-	// first ran a build that supports the running build's highest cluster version. It is used to
-	// finalize an upgrade automatically. If it is 0, the node does not report it.
+	// KnownSince is the time of this node's last upgrade, in Unix seconds. Only an upgrade that
+	// raised the node's highest supported cluster version counts. The node reports this time so
+	// that the cluster can finalize the upgrade automatically. A value of 0 is not reported.
 	KnownSince int64
 	// MetadataKeep limits the applied entries that the metadata Raft group retains in its log. Zero
 	// means 4096 entries or 16 MiB.
@@ -55,7 +55,8 @@ type Config struct {
 	// confirmed it. If it is 0, the node does not request periodic confirmation.
 	InformedMax time.Duration
 	Cleaner     cleaner.Limits
-	Partitions  partition.Limits // must be the same on all nodes
+	// Partitions holds the limits for partition replicas. They must be the same on all nodes.
+	Partitions partition.Limits
 	// OpenMachine opens the state machine of a Raft group. If it is nil, the built-in state
 	// machines are used. The state machine of the metadata Raft group must implement
 	// MetadataStateReader.
@@ -88,7 +89,7 @@ type Limits struct {
 	// starts. The default is 500.
 	StartingMax int
 	// WakesPerTick limits how many quiesced replicas are woken per tick when a peer fails or comes
-	// back. It does not apply to replicas whose leader is on that peer. The default is 100.
+	// back. Replicas whose leader is on that peer are exempt from the limit. The default is 100.
 	WakesPerTick int
 	// ElectionsPerTick limits the elections that this node starts per tick after another node
 	// fails. The default is 400.
@@ -110,7 +111,7 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// metadataLogRetentionDefault limits the size of the metadata Raft group's log, which is not
-// truncated otherwise. At ten changes per second, a node can be down for seven minutes and still
-// catch up without a snapshot.
+// metadataLogRetentionDefault is the default size limit of the metadata Raft group's log. Nothing
+// else truncates that log. At ten metadata changes per second, a node can be down for seven minutes
+// and still catch up without a snapshot.
 var metadataLogRetentionDefault = actors.Keep{Entries: 4096, Bytes: 16 << 20}

@@ -52,9 +52,9 @@ func (r *Router) forwardTransferRequest(ctx actor.Context, m *controller.LeaderT
 
 // handleControlMessage handles a node-level control message from a peer.
 //
-// If the peer reports that its replica is missing or has failed, little action is needed, because
-// Raft already treats that replica as unreachable. After a failure, the Router only wakes the local
-// replica, in case the Raft group is quiesced.
+// A peer may report that its replica of a Raft group is missing or has failed. Raft already treats
+// such a replica as unreachable, so little action is needed. For a failed replica, the Router only
+// wakes the local replica of that Raft group, which may be quiesced.
 func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c *raftv1.Control) {
 	switch c.GetKind() {
 	case raftv1.Control_KIND_GROUP_UNKNOWN:

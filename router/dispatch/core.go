@@ -65,9 +65,9 @@ func (c *Core) Leader(g raftcore.GroupID) Leader { return c.cfg.Tables.Leader(g)
 // 0 if it is unknown.
 func (c *Core) LogPace() int64 { return c.cfg.Replica.Backlog.Pace() }
 
-// CaughtUp reports whether the metadata leader has confirmed this node's metadata as current at
-// least once since the node started. Until then, the metadata may be older than it was before the
-// restart.
+// CaughtUp reports whether the metadata leader has confirmed, at least once since this node
+// started, that the local metadata is current. Until then, the local metadata may even lack changes
+// that the node had applied before it restarted.
 func (c *Core) CaughtUp() bool { return c.cfg.Tables.metadataConfirmedAt.Load() != nil }
 
 // Informed reports whether this node's metadata is recent enough to trust. It is true if the node

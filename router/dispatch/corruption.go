@@ -38,14 +38,15 @@ func (b *replicaReconciler) handleCorruption(ctx actor.Context, d *store.Corrupt
 	case d.Group == 0:
 		b.cfg.Writer.OnFailure(d)
 	case b.requestRepair(ctx, d):
-	// Ignore the report if the replica was deleted or is already known to be corrupt. Nothing is
-	// lost, because the store reports the corruption on every read of that data.
+	// Ignore the corruption report if the replica was deleted or is already known to be corrupt. If
+	// the corrupt data is ever read again, the store reports it again.
 	case h == nil || h.corruption != nil || h.corruptionAwaitingRepair != nil:
 	case h.actorStopped: // the replica's actor stopped before this report arrived
 		b.recordCorruptReplica(h, d)
 		b.writeCorruptionMark(ctx, h)
-	// Notify the replica, unless it is already waiting to be replaced. Such a replica could reread
-	// the corrupt value and trigger another report, in an endless loop.
+	// Notify the replica of the corruption, unless the replica is already waiting to be replaced.
+	// Notifying a waiting replica could make it reread the corrupt value and trigger another
+	// report, in an endless loop.
 	case !isAwaitingReplacement(h.Board.Load()):
 		ctx.Send(h.PID, &actors.CorruptionDetected{Err: d})
 	}
@@ -91,7 +92,7 @@ func (b *replicaReconciler) handleCorruptionMarkSynced(m store.Mark) {
 	case m.Group == raftcore.MetadataGroup:
 		b.cfg.Writer.OnFailure(fmt.Errorf("the metadata Raft group: %w", h.corruption))
 	case h != nil && h.Replica == m.Replica:
-		// The marked replica has not been deleted in the meantime.
+		// The replica that was marked as corrupt still exists, so publish the mark in its status.
 		h.Board.Mark(m, b.cfg.Replica.Node)
 	}
 }
@@ -123,7 +124,8 @@ func (b *replicaReconciler) replaceReplica(ctx actor.Context, h *Hosted, newID r
 // replacement. This is a single write, so exactly one of the two replicas exists after a crash. It
 // deletes no data.
 func (b *replicaReconciler) startReplacement(ctx actor.Context, h *Hosted) {
-	if h.corruption == nil { // recordCorruptReplica has not counted this replica yet
+	if h.corruption == nil {
+		// If h.corruption is set, recordCorruptReplica has already incremented this counter.
 		b.cfg.Counters.ReplicasDamaged.Add(1)
 	}
 	b.cfg.Replica.Logger.Warn("replacing a corrupt replica", "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica, "by", h.replacementReplicaID)

@@ -120,7 +120,8 @@ func TestSharedDataCorruptionStopsNode(t *testing.T) {
 	}
 }
 
-// A corrupt replica keeps running until it is replaced. Replacing it does not delete its data.
+// A corrupt replica keeps running until a new replica replaces it. The replacement must not delete
+// the corrupt replica's data.
 func TestReplacementKeepsOldData(t *testing.T) {
 	r, g := newCorruptionFixture(t)
 	old := r.publishedReplicaStatus(g).Replica

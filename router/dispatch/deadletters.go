@@ -7,10 +7,11 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 )
 
-// installDeadLetterHandler makes requests to a stopped actor fail instead of hanging. It also sends
-// Terminated to an actor that starts watching a stopped actor, as protoactor's default handlers do.
-// Those handlers are replaced because they start a goroutine and a timer, which would break
-// determinism.
+// installDeadLetterHandler makes requests to a stopped actor fail instead of hanging.
+//
+// It replaces protoactor's default dead letter handlers, which start a goroutine and a timer and so
+// would make simulation tests nondeterministic. Like those handlers, it sends Terminated to an
+// actor that starts watching a stopped actor.
 func installDeadLetterHandler(system *actor.ActorSystem) {
 	system.EventStream = eventstream.NewEventStream()
 	system.EventStream.Subscribe(func(event any) {

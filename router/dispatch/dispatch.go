@@ -85,9 +85,9 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 	}
 }
 
-// inboundBatchForGroup returns the batch that collects one Raft group's messages from the frame (a
-// batch of messages from a peer) that is being handled. If the Raft group has no local replica, it
-// notifies the sending node and returns nil.
+// inboundBatchForGroup returns the batch in which the Router collects one Raft group's messages
+// while it splits up a peer's frame. If the Raft group has no local replica, it notifies the
+// sending node and returns nil.
 func (r *Router) inboundBatchForGroup(ctx actor.Context, from raftcore.NodeID, group uint64) *actors.InboundMessages {
 	g := raftcore.GroupID(group)
 	if in, ok := r.inboundByGroup[g]; ok {
@@ -96,7 +96,8 @@ func (r *Router) inboundBatchForGroup(ctx actor.Context, from raftcore.NodeID, g
 	h, ok := r.replicasByGroup[g]
 	if !ok {
 		r.cfg.Counters.UnknownGroup.Add(1)
-		if !r.reconciler.groupsBeingCreated[g] { // no need to notify the sender if the replica is being created
+		// Notify the sender that this node has no replica, unless one is being created.
+		if !r.reconciler.groupsBeingCreated[g] {
 			r.cfg.Sender.SendControl(from, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: group})
 		}
 		return nil
@@ -108,7 +109,7 @@ func (r *Router) inboundBatchForGroup(ctx actor.Context, from raftcore.NodeID, g
 }
 
 // logPeerReplicaFailure logs that the replica of Raft group g on node n has failed. It logs only
-// once per group and node, and only if n is a member of the group.
+// once per Raft group and node, and only if n is a member of g.
 func (r *Router) logPeerReplicaFailure(n raftcore.NodeID, g raftcore.GroupID) {
 	h, ok := r.replicasByGroup[g]
 	if !ok || slices.Contains(h.peersWithFailedReplica, n) {

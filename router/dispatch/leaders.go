@@ -12,7 +12,8 @@ import (
 // These constants limit how many Raft groups a node lists when it announces its leaderships to its
 // peers. They keep one announcement from filling a peer's queue of control messages.
 const (
-	// Limit on first-time announcements; the default of Limits.LeadsToldMax.
+	// newAnnouncementsMax limits the leaderships that a node announces for the first time in one
+	// round. It is the default of Limits.LeadsToldMax.
 	newAnnouncementsMax      = 2000
 	repeatedAnnouncementsMax = 50 // limit on announcements that are repeated in case they were lost
 )
@@ -30,9 +31,10 @@ type Leaders struct {
 }
 
 // recordLeader caches the leader that a peer has announced for Raft group g. It ignores an
-// announcement with an older term, because announcements can arrive out of order. It accepts a Raft
-// group that is not in the local metadata yet, but evicts all such Raft groups when the cache is
-// full.
+// announcement with an older term, because announcements can arrive out of order.
+//
+// g need not be in the local metadata yet. When the cache is full, the entries for all such unknown
+// Raft groups are evicted.
 func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,10 +131,11 @@ func (l *leaderAnnouncer) reannounceIfPeerRecovered() {
 	}
 }
 
-// appendRepeatedAnnouncements adds announcements of leaderships that were announced before, in case
-// those messages were lost. Each call covers the next repeatedAnnouncementsMax local Raft groups. A
-// full send queue drops the last messages, so each call starts at a different Raft group to keep
-// the same ones from always being dropped.
+// appendRepeatedAnnouncements announces some of this node's leaderships again, in case the earlier
+// announcements were lost. Each call covers the next repeatedAnnouncementsMax local Raft groups.
+//
+// Each call starts at a different Raft group. A full send queue drops the last messages, so a fixed
+// order would always lose the same announcements.
 func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Control) []*raftv1.Control {
 	if len(l.groupIDs) <= repeatedAnnouncementsMax {
 		l.lastReannouncedIndex++

@@ -33,8 +33,9 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups || told[1] != 0 {
 		t.Errorf("announced %d groups to a new node, want %d", len(told), groups)
 	}
-	// Allow one announcement fewer than the limit. The repeated announcements cycle through all
-	// local Raft groups, but skip the metadata Raft group.
+	// The second round only repeats earlier announcements, up to repeatedAnnouncementsMax of them.
+	// It may have one fewer, because the metadata Raft group takes a place in the rotation but is
+	// never announced.
 	if told := r.countLeaderAnnouncements(turn); len(told) > repeatedAnnouncementsMax || len(told) < repeatedAnnouncementsMax-1 {
 		t.Errorf("announced %d groups in the next round, want %d", len(told), repeatedAnnouncementsMax)
 	}

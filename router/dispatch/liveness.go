@@ -20,13 +20,13 @@ import (
 // whole election timeout.
 
 // halfElectionTimeoutsUntilDead is how long a node must be silent to count as dead, in halves of an
-// election timeout. The value of 1.5 election timeouts ensures that a failure becomes visible
-// within two.
+// election timeout. Waiting 1.5 election timeouts ensures that a failure is detected within 2
+// election timeouts.
 const halfElectionTimeoutsUntilDead = 3
 
 // ticksUntilPeerSuspected is the number of ticks without a message after which a node is suspected
-// to be down, and no longer receives leadership transfers. The count is 1 for a node that sends a
-// heartbeat at every tick, so 3 means two missed heartbeats.
+// to be down. A suspected node receives no leadership transfers. A healthy node's last heartbeat is
+// already one tick old when it is checked, so 3 means two missed heartbeats.
 const ticksUntilPeerSuspected = 3
 
 // Liveness records how long each node of the cluster has been silent. It is immutable once
@@ -106,13 +106,16 @@ type livenessTracker struct {
 	*routerState
 	replicaThrottler *replicaThrottler
 
-	currentTick            int
-	lastSeenTick           map[raftcore.NodeID]int
-	peerRestartCounts      map[raftcore.NodeID]uint64 // each node's restart count, from its latest frame
-	lastShutdownNoticeTick map[raftcore.NodeID]int    // when each node last announced that it is stopping
+	currentTick  int
+	lastSeenTick map[raftcore.NodeID]int
+	// Each node's restart count, from its latest message.
+	peerRestartCounts      map[raftcore.NodeID]uint64
+	lastShutdownNoticeTick map[raftcore.NodeID]int // when each node last announced that it is stopping
 	// recoveredAtTick holds the tick at which each node last restarted or resumed sending messages.
-	recoveredAtTick          map[raftcore.NodeID]int
-	peerLacksMetadataQueries map[raftcore.NodeID]bool // nodes whose build is too old for metadata queries
+	recoveredAtTick map[raftcore.NodeID]int
+	// peerLacksMetadataQueries is true for each peer whose build is too old to respond to a query
+	// for its applied metadata index.
+	peerLacksMetadataQueries map[raftcore.NodeID]bool
 
 	peerClocks             map[raftcore.NodeID]peerClockReading
 	localClockOffsetMillis int64 // local wall clock minus monotonic clock at the last tick, in milliseconds
@@ -124,8 +127,8 @@ func newLivenessTracker(r *routerState, p *replicaThrottler) livenessTracker {
 	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peerLacksMetadataQueries: map[raftcore.NodeID]bool{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
 }
 
-// recordPeerActivity records that a frame arrived from node n. It returns whether n has restarted
-// since its previous frame, and the number of ticks between the two frames.
+// recordPeerActivity records that a frame (a batch of messages) arrived from node n. It returns
+// whether n has restarted since its previous frame, and the number of ticks between the two frames.
 func (h *livenessTracker) recordPeerActivity(n raftcore.NodeID, restartCount uint64) (restarted bool, silentTicks int) {
 	before, known := h.peerRestartCounts[n]
 	if last, ok := h.lastSeenTick[n]; ok {
@@ -250,8 +253,8 @@ func (h *livenessTracker) publishUnavailableNodes() {
 	}
 }
 
-// stoppingNodes returns the nodes that are about to stop. A peer drops off the list one election
-// timeout after its last KIND_STOPPING heartbeat.
+// stoppingNodes returns the nodes that are about to stop. A peer is removed from the result one
+// election timeout after it last announced its shutdown.
 func (h *livenessTracker) stoppingNodes() []raftcore.NodeID {
 	maps.DeleteFunc(h.lastShutdownNoticeTick, func(n raftcore.NodeID, announcedAt int) bool {
 		return n != h.cfg.Replica.Node && h.currentTick-announcedAt >= h.electionTicks()

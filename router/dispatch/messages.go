@@ -23,8 +23,8 @@ type InboundFrame struct {
 	spans []entryReceiveSpan
 }
 
-// frameCompletionTracker calls onProcessed when the replicas have handled all parts of a frame.
-// The Router splits each frame into one part per Raft group.
+// frameCompletionTracker calls onProcessed when the replicas have handled all parts of a frame (a
+// batch of messages from a peer). The Router splits each frame into one part per Raft group.
 type frameCompletionTracker struct {
 	unprocessedParts atomic.Int32
 	onProcessed      func()

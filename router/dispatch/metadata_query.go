@@ -16,23 +16,25 @@ import (
 // (actors.RetentionSettingsConfirmed). One query serves all waiting replicas. The node also runs the check
 // periodically, because it trusts its ACLs only while they are known to be current (Core.Informed).
 
-// topicSettingsCheckRequest is a replica's request that the Router confirm, with the metadata
-// leader, that the replica has the latest topic settings.
+// topicSettingsCheckRequest is a request from a replica to the Router. It asks the Router to check
+// with the metadata leader that the replica has the latest topic settings.
 type topicSettingsCheckRequest struct {
 	group     raftcore.GroupID
 	requestID uint64
 }
 
-// metadataCaughtUpMsg reports that this node has reached the applied index that the metadata leader
-// returned. The Router sends this message to itself instead of acting immediately. The
-// MetadataApplied message with the new metadata is already in the Router's mailbox, and is thus
-// handled first.
+// metadataCaughtUpMsg reports that this node's metadata replica has caught up with the applied
+// index that the metadata leader returned.
+//
+// The Router sends this message to itself so that it first handles the MetadataApplied message that
+// is already in its mailbox. That message delivers the new metadata.
 type metadataCaughtUpMsg struct{ queryID uint64 }
 
 // metadataFreshnessChecker confirms that the local metadata is current, by querying the metadata
-// leader for its applied index. If a replica requests a check while a query is in flight, the
-// replica waits for the next query. The leader may have responded to the current query before the
-// replica asked.
+// leader for its applied index.
+//
+// A replica that requests a check while a query is in flight waits for the next query. The response
+// to the current query may be older than the replica's request, and so may miss a change.
 type metadataFreshnessChecker struct {
 	*routerState
 	liveness *livenessTracker
@@ -44,9 +46,9 @@ type metadataFreshnessChecker struct {
 	leaderAppliedIndex                                      raftcore.Index // index that this node must apply; 0 until the response arrives
 }
 
-// queryIDCounterBits is the number of low bits of a query ID that hold a counter. The high bits
-// hold the node's restart count, so that a late response from before a restart matches no new
-// query.
+// queryIDCounterBits is the number of low bits of a metadata query's ID that hold a counter. The
+// high bits hold the node's restart count, so that a late response from before a restart matches no
+// new query.
 const queryIDCounterBits = 32
 
 func newMetadataFreshnessChecker(r *routerState, h *livenessTracker) metadataFreshnessChecker {
@@ -67,9 +69,9 @@ func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
 	return true
 }
 
-// refreshDue reports whether it is time to confirm the local metadata with the leader again. A
-// refresh starts well before the last confirmation expires, so that a slow query does not let it
-// expire.
+// refreshDue reports whether it is time to ask the metadata leader again whether the local metadata
+// is current. The leader's confirmation is valid for Config.InformedMax. A refresh starts well
+// before that time is up, to allow for a slow query.
 func (q *metadataFreshnessChecker) refreshDue() bool {
 	return q.cfg.InformedMax > 0 && (q.cfg.Tables.metadataConfirmedAt.Load() == nil || q.cfg.monotonicClock.SteadyMillis()-q.queryStartedAtMillis >= q.cfg.InformedMax.Milliseconds()/metadataRefreshesPerPeriod)
 }
@@ -94,9 +96,9 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 	}
 	switch {
 	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex, q.liveness.peerLacksMetadataQueries[st.Leader]:
-		// The Router will have the new metadata before it receives this message. The metadata
-		// replica sends MetadataApplied first, and only then publishes the applied index that was
-		// checked above.
+		// The local metadata has caught up, or the leader's build is too old to be queried. The
+		// Router receives the new metadata before this message, because the metadata replica sends
+		// MetadataApplied before it publishes st.Applied.
 		ctx.Send(ctx.Self(), metadataCaughtUpMsg{q.currentQueryID})
 	case q.leaderAppliedIndex > 0:
 	case st.Leader == q.cfg.Replica.Node:

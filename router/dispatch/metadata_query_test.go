@@ -13,13 +13,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// metadataQueryFixture is a Router on a follower of the metadata Raft group, whose leader is node
-// 2. A fake replica of Raft group 7 records which of its settings checks were confirmed.
+// metadataQueryFixture runs a Router on a node that follows node 2 in the metadata Raft group. A
+// fake replica of Raft group 7 can ask the Router to confirm that its topic settings are current,
+// and records each confirmation.
 type metadataQueryFixture struct {
 	*peerFailureFixture
 	metadataReplicaFixture *coreFixture // hosts the local metadata replica
 	lastMetadataLogIndex   uint64       // last index of the metadata log
-	// IDs of the fake replica's topic settings checks that the Router confirmed.
+	// confirmedSettingsCheckIDs lists the fake replica's requests for which the Router has
+	// confirmed that the topic settings are current.
 	confirmedSettingsCheckIDs []uint64
 }
 
@@ -142,8 +144,9 @@ func TestMetadataConfirmationExpires(t *testing.T) {
 	want("a quarter of the time later", []uint64{3}, true, true)
 }
 
-// A metadata leader on an older build does not respond to metadata queries. Settings checks must
-// then succeed without a query, so that retention keeps running.
+// A metadata leader on an older build does not respond when asked whether the local metadata is
+// current. The Router must then confirm a replica's topic settings without asking, because
+// retention would otherwise stop.
 func TestMetadataQuerySkipsLeaderOnOldBuild(t *testing.T) {
 	r := newMetadataQueryFixture(t)
 	r.sendToRouter(newFrame(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1}))

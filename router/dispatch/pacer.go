@@ -20,13 +20,17 @@ const (
 	// startupCampaignsMax limits how many leaderless replicas may campaign at the same time after a
 	// node starts. Each of them holds one "startup slot".
 	startupCampaignsMax = 500
-	// electionTimeoutsBeforeCampaign is how long a replica waits for a leader to appear before it
-	// competes for a startup slot.
+	// electionTimeoutsBeforeCampaign is how long a replica waits at startup for a leader to appear.
+	// Only then does it compete for permission to campaign.
 	electionTimeoutsBeforeCampaign = 1
-	electionTimeoutsPerStartupSlot = 3 // how long a leaderless replica may hold a startup slot
-	electionTimeoutsPerLeaderSlot  = 1 // how long a leader that does not quiesce may hold a startup slot
+	// electionTimeoutsPerStartupSlot is how long a leaderless replica may campaign at startup
+	// before it must give way to a waiting replica.
+	electionTimeoutsPerStartupSlot = 3
+	// electionTimeoutsPerLeaderSlot is how long a newly elected leader that stays active still
+	// counts toward startupCampaignsMax.
+	electionTimeoutsPerLeaderSlot = 1
 	// replicaWakesPerTickMax limits how many quiesced replicas are woken per tick when a peer fails
-	// or comes back. It does not apply to replicas whose leader is on that peer.
+	// or comes back. Replicas whose leader is on that peer are exempt from the limit.
 	replicaWakesPerTickMax = 100
 	electionsPerTickMax    = 400 // elections that this node starts per tick after another node fails
 )
@@ -50,7 +54,8 @@ type startupQueue struct {
 // startingReplica is an entry in the startupQueue: a replica that has not found a leader yet.
 type startingReplica struct {
 	*Hosted
-	// Tick when the replica last took a startup slot or lost one; initially 0.
+	// slotChangedAtTick is the tick at which the replica last gained or lost its startup slot (its
+	// permission to campaign). It is initially 0.
 	slotChangedAtTick int
 }
 
@@ -64,19 +69,20 @@ type replicaThrottler struct {
 }
 
 // mayActivateMoreReplicas reports whether more replicas may be woken or start campaigning at this
-// tick. An overloaded node first finishes the work that it has begun. It is still allowed one tick
-// per election timeout, because the overload may come from clients and never end.
+// tick. An overloaded node activates replicas on only one tick per election timeout, so that it can
+// finish the work that it has begun. It does not stop entirely, because the overload may come from
+// clients and never end.
 func (p *replicaThrottler) mayActivateMoreReplicas() bool {
 	return !p.cfg.Replica.Backlog.Overloaded() || p.liveness.currentTick%p.electionTicks() == 0
 }
 
-// startNextReplicas starts queued replicas after the node has started, by sending them ticks. A
-// replica that has found a leader starts immediately. A leaderless replica needs one of the
-// Limits.StartingMax startup slots, which allows it to campaign.
+// startNextReplicas activates the next replicas in the startup queue, by letting them receive
+// ticks. A replica that has found a leader starts immediately. A leaderless replica must first get
+// a startup slot, which permits it to campaign. There are Limits.StartingMax slots.
 //
-// The first voter in a Raft group's voter list gets a slot first and campaigns immediately, which
-// avoids competing candidates. It gets this priority only once, because Raft groups without a
-// quorum would otherwise hold all slots forever.
+// A replica that is first in its Raft group's voter list has priority for a slot and campaigns
+// immediately, which avoids competing candidates. It has this priority only once. Otherwise Raft
+// groups without a quorum would hold all slots forever.
 func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 	s, now := &p.startupQueue, p.liveness.currentTick
 	if len(s.waitingToCampaign)+len(s.campaigning) == 0 {
@@ -87,7 +93,8 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 	for _, h := range running {
 		switch {
 		case h.actorStopped || p.canReleaseStartupSlot(h.Hosted):
-		// A leader that stays busy instead of quiescing gives up its startup slot.
+		// A leader that stays busy instead of quiescing stops counting toward the limit on starting
+		// replicas after a while.
 		case h.knowsLeaderOrHasFailed() && now-h.slotChangedAtTick >= electionTimeoutsPerLeaderSlot*p.electionTicks():
 		case now-h.slotChangedAtTick < electionTimeoutsPerStartupSlot*p.electionTicks():
 			s.campaigning = append(s.campaigning, h)
@@ -127,9 +134,9 @@ func (h *Hosted) knowsLeaderOrHasFailed() bool {
 	return st != nil && (st.Leader != 0 || st.Failure != "")
 }
 
-// canReleaseStartupSlot reports whether the replica has finished starting. That is the case if it
-// has failed, follows a leader, or is quiesced. If quiescing is disabled, a leader has finished
-// too.
+// canReleaseStartupSlot reports whether a replica has finished starting, and so no longer counts
+// toward the limit on starting replicas. That is the case if it has failed, follows a leader, or is
+// quiesced. If quiescing is disabled, becoming the leader is enough.
 func (p *replicaThrottler) canReleaseStartupSlot(h *Hosted) bool {
 	st := h.Board.Load()
 	return h.knowsLeaderOrHasFailed() && (st.Quiet || st.Role != raftcore.Leader || !p.cfg.Replica.GoesQuiet)
@@ -154,11 +161,12 @@ type pendingPeerEvent struct {
 }
 
 // notifyAllReplicas notifies every replica that node n has failed or come back, in ascending order
-// of Raft group ID. It skips no replica, because a replica's published leader may be out of date.
+// of Raft group ID. It also notifies replicas that seem unaffected by n, because a replica's
+// published leader may be out of date.
 //
-// Replicas whose leader is on n or is unknown are notified immediately. They get different delays
-// before they campaign, because too many concurrent elections would time out. The other replicas
-// are notified in batches, one batch per tick.
+// Replicas whose leader is on n or is unknown are notified immediately. Their campaigns are spread
+// over several ticks, because too many concurrent elections would time out. The other replicas are
+// notified in batches, one batch per tick.
 func (p *replicaThrottler) notifyAllReplicas(ctx actor.Context, n raftcore.NodeID, newMessage func(campaignAfterTicks int) any) {
 	var later []raftcore.GroupID
 	first := 0
@@ -175,10 +183,11 @@ func (p *replicaThrottler) notifyAllReplicas(ctx actor.Context, n raftcore.NodeI
 	p.sendQueuedPeerEvents(ctx)
 }
 
-// queuePeerEvent queues a notification about a peer for delivery to the replicas. It replaces any
-// queued notification about the same peer, and delivery resumes at the Raft group where the old one
-// stopped. A peer that crashes repeatedly thus cannot grow the queue, or keep the last Raft groups
-// from ever being notified.
+// queuePeerEvent queues a notification for the local replicas that a peer has failed or come back.
+//
+// It replaces any queued notification about the same peer, so a peer that crashes repeatedly cannot
+// grow the queue. Delivery resumes at the Raft group where the replaced notification stopped, so
+// that every Raft group is eventually notified.
 func (p *replicaThrottler) queuePeerEvent(m pendingPeerEvent) {
 	if i := slices.IndexFunc(p.pendingPeerEvents, func(old pendingPeerEvent) bool { return old.peer == m.peer }); i >= 0 {
 		next, _ := slices.BinarySearch(m.groupsToNotify, p.pendingPeerEvents[i].groupsToNotify[0])
@@ -190,7 +199,8 @@ func (p *replicaThrottler) queuePeerEvent(m pendingPeerEvent) {
 	}
 }
 
-// sendQueuedPeerEvents delivers queued notices to at most Limits.WakesPerTick replicas.
+// sendQueuedPeerEvents notifies at most Limits.WakesPerTick replicas that a peer has failed or come
+// back. The remaining notifications stay queued.
 func (p *replicaThrottler) sendQueuedPeerEvents(ctx actor.Context) {
 	if !p.mayActivateMoreReplicas() {
 		return

@@ -81,7 +81,7 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
-	// The other members of these Raft groups do not exist.
+	// These Raft groups can never elect a leader, because nodes 2 and 3 do not exist.
 	for g := range raftcore.GroupID(startupCampaignsMax + 100) {
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
 	}
@@ -99,17 +99,20 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
-	// The first startupCampaignsMax replicas have given up their startup slots to the remaining
-	// 100. They are still candidates, so the count now includes all replicas.
+	// Only startupCampaignsMax replicas may start campaigning at a time. The first ones have now
+	// used up their time, so the remaining 100 have started too. The first ones are still
+	// candidates, so the count includes all replicas.
 	if _, n := r.countLeadersAndCandidates(); n != startupCampaignsMax+100 {
 		t.Errorf("%d have campaigned after the first had their turn", n)
 	}
 }
 
 // Raft groups without a quorum must not block the other Raft groups at startup, when only a limited
-// number of replicas may campaign at a time. In this test, two of five nodes are down, and the Raft
-// groups without a quorum exceed that limit. This node is their first voter, which gives them
-// priority. The node must still campaign in another Raft group, which has a quorum.
+// number of replicas may campaign at a time.
+//
+// In this test, two of five nodes are down. The Raft groups without a quorum outnumber the limit.
+// They also have priority, because this node is first in their voter lists. The node must still
+// campaign in another Raft group that has a quorum.
 func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
@@ -140,8 +143,8 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 		w.routerActor.registerReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
 	}
 	w.sendToRouter(newFrame(2, 1))
-	// The first replicaWakesPerTickMax replicas are notified immediately. So is the replica of Raft
-	// group 7, because it has no known leader.
+	// Node 2 restarts. One batch of replicaWakesPerTickMax replicas is notified immediately. So is
+	// the fixture's own replica, which is exempt from the limit because it has no known leader.
 	if n := len(w.sendToRouter(newFrame(2, 2))); n != 1+replicaWakesPerTickMax {
 		t.Fatalf("%d replicas notified immediately", n)
 	}

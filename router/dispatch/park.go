@@ -87,10 +87,11 @@ func (b *replicaReconciler) handleStoppedReplicaFlushed(ctx actor.Context, m *st
 	}
 }
 
-// restartIfUndeleted restarts the local replica of Raft group g if the replica was stopped because
-// its topic was deleted, and the topic has been undeleted. The replica campaigns immediately if it
-// is first in the member list. The result is false if the restart must wait until the stopped
-// replica's writes are stored.
+// restartIfUndeleted restarts the local replica of Raft group g after its topic has been undeleted.
+// It does nothing if the replica was not stopped for a topic deletion. The first replica in the
+// member list campaigns immediately.
+//
+// It returns false only if the restart must wait until the stopped replica's writes are stored.
 func (b *replicaReconciler) restartIfUndeleted(ctx actor.Context, g metadata.Group) bool {
 	r, isParked := b.deletedTopicReplicas[g.ID]
 	if !isParked {

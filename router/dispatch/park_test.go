@@ -101,8 +101,9 @@ func (r *undeleteFixture) lastLogIndexes() (inReplica, inStore raftcore.Index) {
 	return r.publishedReplicaStatus(r.group).Last, s.LastIndex
 }
 
-// On a busy disk, a topic can be undeleted before all writes of its replicas are stored. To
-// simulate that, the test commits one write at a time and runs the other actors during each commit.
+// After an undelete, a replica must not restart until its earlier writes are stored. On a busy
+// disk, the undelete can arrive before then. To simulate that, the test commits one write at a time
+// and runs the other actors during each commit.
 func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 	r := newUndeleteFixture(t)
 	r.commitBytesMax = 1

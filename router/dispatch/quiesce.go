@@ -12,9 +12,11 @@ import (
 // 31 in docs/invariants.md). It suspects a node that has restarted, has been silent for an election
 // timeout, or refuses connections (handleNodeExit).
 //
-// A leader does not wait for a follower on a silent node to catch up, and is notified when that
-// node comes back. A node announces the failure of a local replica repeatedly, because a quiesced
-// Raft group would not notice it otherwise.
+// While a follower's node is silent, the leader does not wait for that follower to catch up. The
+// Router notifies the leader when the node comes back.
+//
+// If a local replica fails, the node announces that to its peers repeatedly. The other members of a
+// quiesced Raft group would not notice the failure otherwise.
 
 // suspectNode notifies every replica that node n may have failed.
 func (h *livenessTracker) suspectNode(ctx actor.Context, n raftcore.NodeID) {
@@ -63,8 +65,8 @@ func (r *routerState) wakeReplica(ctx actor.Context, from raftcore.NodeID, g raf
 	}
 }
 
-// announceFailedReplicas repeats the announcement of each failed local replica once per election
-// timeout.
+// announceFailedReplicas notifies the peers of each local replica that has failed. It repeats this
+// once per election timeout.
 func (h *livenessTracker) announceFailedReplicas() {
 	if h.currentTick%h.electionTicks() != 0 {
 		return

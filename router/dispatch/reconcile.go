@@ -54,7 +54,8 @@ type replicaReconciler struct {
 	*routerState
 	replicaThrottler *replicaThrottler
 
-	// Raft groups whose local replica's initial state is being written.
+	// groupsBeingCreated holds the Raft groups for which a new local replica is being written to
+	// the store.
 	groupsBeingCreated map[raftcore.GroupID]bool
 	// lastDeletedReplica holds the ID of each Raft group's most recently deleted local replica. A
 	// deleted replica must never be recreated, because it could vote twice in one term.
@@ -90,8 +91,8 @@ func (b *replicaReconciler) handleMetadataApplied(ctx actor.Context, s *metadata
 }
 
 // forEachChangedPartition calls f for each partition that was added or changed between two metadata
-// states. Consumer group coordinators count as partitions. The states share their unchanged parts,
-// so comparing pointers is enough.
+// states. The Raft groups of the consumer group coordinators count as partitions. A new state
+// reuses the unchanged parts of the old state, so comparing pointers detects every change.
 func forEachChangedPartition(before, after *metadata.State, f func(*metav1.Partition)) {
 	old := before.Topics()
 	for _, t := range after.Topics() {
@@ -227,7 +228,8 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 		return
 	}
 	h, here := b.replicasByGroup[removal.Group], b.storedReplicaID(removal.Group)
-	// The replica is being replaced; handleReplicaCreated retries the deletion afterward.
+	// If the replica is being replaced, postpone the deletion. handleReplicaCreated retries it once
+	// the replacement exists.
 	if h != nil && h.replacementReplicaID != 0 {
 		return
 	}

@@ -152,13 +152,17 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 			r.runnableActors = r.runnableActors[1:]
 			f()
 		}
-		all := done < steps // the actors ran out of work, so this is the last crash point to test
+		// If the actors ran out of work before the step limit, every crash point has now been
+		// tested.
+		all := done < steps
 		if id, _ := r.readStoredGroup(g); !id.IsTombstone {
 			unfinished++
 		}
 		reported := len(r.core.Table().Deleted) > 0
 		keep := func(n int) int { return n / 2 }
-		if reported { // a reported deletion must survive even if all unsynced writes are lost
+		if reported {
+			// If the node had reported the replica as deleted, the deletion must survive the loss
+			// of all unsynced writes.
 			keep = nil
 		}
 		r.runnableActors = nil
@@ -230,7 +234,8 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 	moved := r.startMove(g, 2)
 	r.completeMove(g, moved)
 	r.confirmDeletion(metadata.Removal{Group: g, Replica: 1})
-	target := r.startMove(g, 3, 1) // assigns node 1 a new replica, which the next move takes away
+	// This move assigns node 1 a new replica. The following move removes that replica again.
+	target := r.startMove(g, 3, 1)
 	placed := r.core.Table().Meta
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true}}})
 	latest, _ := r.core.Table().Meta.Target(g)

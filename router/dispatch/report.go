@@ -26,11 +26,12 @@ const (
 type statusReporter struct {
 	*routerState
 	liveness *livenessTracker
-	// controller is the local Controller actor, or nil after that actor has failed. The node then
-	// keeps running, and another node's Controller takes over when metadata leadership moves.
+	// controller is the local Controller actor, or nil if that actor has failed. The node keeps
+	// running without it. Another node's Controller takes over when metadata leadership moves.
 	controller *actor.PID
-	// One status report lists only some of the local replicas that lead, have failed or are
-	// corrupt. These indexes mark where each of the three lists continues in the next report.
+	// A status report lists a limited number of the local leader replicas, failed replicas and
+	// corrupt replicas. These indexes mark where each of the three lists continues in the next
+	// report.
 	nextLeaderReplicaIndex, nextFailedReplicaIndex, nextCorruptReplicaIndex int
 	nodeStartedAtMillis                                                     int64 // node start time in milliseconds of the monotonic clock
 }
@@ -91,9 +92,9 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.SpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {
-		// An upgrade is finalized automatically after the nodes have run the new build for long
-		// enough. Report at most the uptime, so that time during which the node was stopped does
-		// not count.
+		// Report how long this node has run its new build. The cluster finalizes an upgrade
+		// automatically once that time is long enough on all nodes. Cap the value at the uptime, so
+		// that time during which the node was stopped does not count.
 		uptime := (r.cfg.monotonicClock.SteadyMillis() - r.nodeStartedAtMillis) / 1000
 		rep.KnownSeconds = uint64(max(0, min(uptime, r.cfg.Replica.Clock.NowMillis()/1000-since)))
 	}
@@ -125,8 +126,8 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		ConfState: &raftv1.ConfState{Voters: replicaIDsToUint64(st.VoterIDs), Learners: replicaIDsToUint64(st.LearnerIDs), VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs)},
 	}
 	if st.Told {
-		// Report the desired membership as reached only after a majority of the members have
-		// durably recorded it.
+		// Report the Raft group's desired membership as reached only after a majority of the
+		// members have durably recorded that membership.
 		g.TargetId = st.FollowedTarget
 	}
 	for _, p := range st.Progress {

@@ -25,7 +25,7 @@ type Router struct {
 	metadataChecker  metadataFreshnessChecker
 	leaderAnnouncer  leaderAnnouncer
 
-	stopping bool // the children are being stopped
+	stopping bool // the Router's child actors are being stopped
 
 	// inboundByGroup and replicasInArrivalOrder are scratch space for splitting a peer's messages
 	// by Raft group.
@@ -93,7 +93,9 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.publishRoutingTable()
 	case *topicSettingsCheckRequest:
 		r.metadataChecker.requestsAwaitingNextQuery = append(r.metadataChecker.requestsAwaitingNextQuery, *m)
-	case *raftv1.Control: // this node is the metadata leader and has responded to its own query
+	case *raftv1.Control:
+		// A bare Control message is the response to a metadata query that this node, as the
+		// metadata leader, sent to itself.
 		r.metadataChecker.handleResponse(m)
 	case metadataCaughtUpMsg:
 		r.metadataChecker.completeQuery(ctx, m.queryID)
@@ -188,7 +190,7 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 	}
 	h, ok := r.replicasByPID[child.Id]
 	if !ok {
-		// The child is not a replica, and the node cannot run without any of the other children.
+		// The child is neither a replica nor the Controller. The node cannot run without it.
 		r.cfg.Writer.OnFailure(fmt.Errorf("actor %s failed: %v", child.Id, reason))
 		return
 	}

@@ -76,7 +76,7 @@ func newDiskFullError(format string, args ...any) error {
 	return &DiskFullError{fmt.Sprintf(format, args...)}
 }
 
-// quorumHasSpace reports whether a majority of the voters has free disk space. Appends can then
+// quorumHasSpace reports whether a majority of the voters has free disk space. If so, appends can
 // continue safely: the voters with full disks fall behind, and catch up later.
 func quorumHasSpace(diskFullNodes, voters []raftcore.NodeID) bool {
 	if len(diskFullNodes) == 0 {

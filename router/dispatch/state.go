@@ -84,9 +84,11 @@ func (r *routerState) isTopicPermanentlyDeleted(id uint64) bool {
 	return !ok && !waits && id < meta.Allocators().Topic
 }
 
-// topicUnreadableUntil returns when a topic last became readable again after a deletion, which is
-// the time of the undelete in Unix milliseconds. It returns 0 if the topic was never undeleted, and
-// math.MaxInt64 if it is currently deleted but can still be undeleted.
+// topicUnreadableUntil returns the time until which a deletion kept a topic unreadable, in Unix
+// milliseconds:
+//   - 0 if the topic was never undeleted.
+//   - math.MaxInt64 if the topic is deleted now, but can still be undeleted.
+//   - Otherwise, the time of the latest undelete.
 func (r *routerState) topicUnreadableUntil(id uint64) int64 {
 	meta := r.cfg.Tables.Load().Meta
 	if _, waits := meta.DeletedTopic(id); waits {

@@ -5,9 +5,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// replicaSummary caches which local replicas lead, have failed or are corrupt, in ascending order
-// of Raft group ID. The Router needs these lists several times a second, so it rebuilds them only
-// after a replica's published status has changed.
+// replicaSummary caches three lists of local replicas: the leaders, the failed replicas and the
+// corrupt replicas. Each list is sorted by Raft group ID. The Router needs these lists several
+// times a second, so it rebuilds them only after a replica's published status has changed.
 type replicaSummary struct {
 	statusChanges *actors.Changes // status changes of all local replicas
 	needsRebuild  bool            // a replica was added or removed, or nothing is cached yet

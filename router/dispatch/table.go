@@ -17,7 +17,8 @@ type Hosted struct {
 	Replica raftcore.ReplicaID
 	PID     *actor.PID
 	Board   *actors.Board
-	// Joined is set if the replica was added to an existing Raft group since the node started.
+	// Joined is true if this replica was created after the node started, as a new member of an
+	// existing Raft group.
 	Joined bool
 	// Admission tracks the proposals in flight to this replica, for admission control. The Router
 	// does not use it.
@@ -32,8 +33,8 @@ type Hosted struct {
 	actorStopped            bool // the actor has stopped
 	stoppedForTopicDeletion bool
 	corruption              *store.CorruptionError // the corruption that stopped the replica, if any
-	// corruptionAwaitingRepair is the corrupt entry that stopped the replica, which restarts after
-	// the repair.
+	// corruptionAwaitingRepair is set while the replica is stopped because of a corrupt log entry.
+	// The replica restarts once that entry is repaired.
 	corruptionAwaitingRepair *store.CorruptionError
 	repairStatus             actors.RepairStatus // the last repair status sent to the replica
 	replacementReplicaID     raftcore.ReplicaID  // the replica to start once this one has stopped; 0 if none
@@ -79,8 +80,8 @@ func (t *Table) Hosted(g raftcore.GroupID) (*Hosted, bool) {
 // modify the slice.
 func (t *Table) Groups() []raftcore.GroupID { return t.groupIDs }
 
-// SameGroups reports whether t and o have the same local replicas. Both tables must come from the
-// same Router.
+// SameGroups reports whether routing tables t and o list the same local replicas. Both tables must
+// come from the same Router.
 func (t *Table) SameGroups(o *Table) bool { return t.generation == o.generation }
 
 // Tables holds the state that the Router publishes. The zero value is not usable; see NewTables.

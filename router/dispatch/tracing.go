@@ -7,7 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// tracesPerFrameMax bounds the spans started for one frame, however many trace contexts it has.
+// tracesPerFrameMax limits the trace spans that are started for one frame (a batch of messages from
+// a peer), however many trace contexts the frame carries.
 const tracesPerFrameMax = 256
 
 // entryReceiveSpan traces a sampled log entry from its arrival from a peer until it enters the
@@ -35,8 +36,8 @@ func startReceiveSpans(tracer actors.Tracer, from uint64, contexts []*raftv1.Tra
 }
 
 // endReceiveSpans ends the trace spans that measure the receipt of Raft entries from a peer. If an
-// entry has a local replica, it starts another span that measures the entry's wait in that
-// replica's mailbox.
+// entry's Raft group has a local replica, it starts another span that measures the entry's wait in
+// that replica's mailbox.
 func (r *Router) endReceiveSpans(all []entryReceiveSpan) {
 	for _, rec := range all {
 		in, ok := r.inboundByGroup[rec.group]
@@ -50,8 +51,8 @@ func (r *Router) endReceiveSpans(all []entryReceiveSpan) {
 	}
 }
 
-// startMailboxSpan ends a sampled proposal's current span and starts one for its wait in the
-// replica's mailbox.
+// startMailboxSpan ends a traced proposal's current span, and starts a span that measures the
+// proposal's wait in the replica's mailbox.
 func (r *Router) startMailboxSpan(p *actors.Propose) {
 	p.MailboxSpan.End()
 	p.MailboxSpan = r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, p.MailboxSpan.Above())

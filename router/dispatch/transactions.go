@@ -49,8 +49,8 @@ func (c transactionCluster) Respond(to transaction.Address, m *coordinatorv1.Tra
 }
 
 // deliver passes a transaction message to the local replica of the destination Raft group, if that
-// replica is the leader. Otherwise it drops the message, which would only wake a quiesced follower
-// for nothing.
+// replica is the leader. Otherwise it drops the message. A follower could not handle it, and would
+// be woken needlessly if it is quiesced.
 func (c transactionCluster) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
 	h, ok := c.cfg.Tables.Load().Hosted(raftcore.GroupID(e.GetGroupId()))
 	if !ok || h.Board.Load().Standing().Leads == 0 {
@@ -74,9 +74,12 @@ func (c transactionCluster) CoordinatorOf(id string) (raftcore.GroupID, bool) {
 	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), true
 }
 
-// GroupStatus implements transaction.Cluster. Raft group IDs are allocated in order and never
-// reused. An ID beyond the last allocated one therefore belongs to a Raft group that is newer than
-// the local metadata, not to a deleted one.
+// GroupStatus implements transaction.Cluster. It reports whether Raft group g is running, suspended
+// or deleted.
+//
+// An ID that the local metadata has not allocated yet counts as running. IDs are allocated in order
+// and never reused, so that Raft group must be newer than the local metadata, and is not a deleted
+// one.
 func (c transactionCluster) GroupStatus(g raftcore.GroupID) transaction.GroupStatus {
 	meta := c.cfg.Tables.Load().Meta
 	switch _, _, exists := meta.Partition(g); {
