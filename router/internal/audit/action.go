@@ -36,7 +36,7 @@ const (
 	CancelDrain       = "cancel-drain"
 	RemoveNode        = "remove-node"
 	FinalizeUpgrade   = "finalize-upgrade"
-	// Changes the configs of a Kafka resource other than a topic.
+	// AlterConfigs changes the configs of a Kafka resource other than a topic.
 	AlterConfigs      = "alter-configs"
 	ResetOffsets      = "reset-offsets"
 	DeleteOffsets     = "delete-offsets"
@@ -89,7 +89,7 @@ func UserTarget(name string) string { return "user:" + truncateName(name) }
 func ACLTarget(r acl.Rule) string { return "acl:" + r.String() }
 
 // nameBytesMax limits the length of a name in an audit target, because one request can repeat a
-// name in many log lines. Only invalid names are longer.
+// name in many log lines. Every valid name fits within this limit.
 const nameBytesMax = 1024
 
 func truncateName(name string) string {
@@ -111,8 +111,8 @@ type Action struct {
 // NewAction returns an audited action that has an operation and a target, but no further details.
 func NewAction(operation, target string) Action { return Action{Operation: operation, Target: target} }
 
-// With returns a copy of the action with the added detail name=value. It quotes a name or value
-// that could be mistaken for several details.
+// With returns a copy of the action with the added detail name=value. It quotes the name or value
+// if necessary, so that a reader of the log cannot mistake it for several details.
 func (a Action) With(name string, value any) Action {
 	a.details = append(slices.Clip(a.details), quoteIfNeeded(name)+"="+quoteIfNeeded(fmt.Sprint(value)))
 	return a
@@ -134,9 +134,9 @@ func (a Action) WithTopic(topic string) Action {
 }
 
 // WithSetting adds a Kafka config to the action's details. A nil value is logged as "(default)".
-// The value is hidden unless the config is a known topic setting, because a client may send a
-// secret such as ssl.key.password. The config is omitted if the action already has more details
-// than a topic can have settings.
+// Only the values of known topic configs are logged, because other configs may hold secrets, such
+// as ssl.key.password. To bound the length of the line, nothing is added once the action has more
+// than metadata.SettingsMax details.
 func (a Action) WithSetting(name string, value *string) Action {
 	switch _, isTopicSetting := settings.FindByName(name); {
 	case len(a.details) > metadata.SettingsMax:

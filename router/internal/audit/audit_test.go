@@ -20,7 +20,8 @@ func newOrigin(lines *[]string) Origin {
 	}})}
 }
 
-// An Item produces one audit log line, however many broker calls are made for it.
+// One action of a client request (an Item) must produce one audit log line, however many broker
+// calls are made for it.
 func TestItemLogsOneLineForManyCalls(t *testing.T) {
 	failed := reason.Errorf(reason.NoSuccessor, "no replica has caught up")
 	for want, errs := range map[string][]error{ // order does not matter

@@ -23,9 +23,12 @@ type Origin struct {
 	Forwarded bool // another node has forwarded the request
 }
 
-// caller returns the caller in ctx, or this node if there is none. isNode is true if a node sent
-// the request on its own behalf. A node without a certificate cannot be identified, so isNode is
-// also true for a forwarded request that carries no client's identity.
+// caller returns the identity of the request's sender from ctx, or this node's identity if ctx has
+// none.
+//
+// isNode is true if a node sent the request on its own behalf. That includes a forwarded request
+// that carries no client identity: its sender is assumed to be a node, although it may have no
+// certificate to prove that.
 func (o Origin) caller(ctx context.Context) (who access.Caller, isNode bool) {
 	who, isExternal := access.CallerFromContext(ctx)
 	if !isExternal {
@@ -40,7 +43,9 @@ type Call struct {
 	gate    *access.Gate
 	caller  access.Caller
 	actions iter.Seq[Action]
-	request *Request // the client's Request; nil unless StartBatchRequest ran on this node
+	// request audits the client request that this call is part of. It is nil unless that client
+	// request was started with StartBatchRequest on this node.
+	request *Request
 	// isRoutineNodeRequest marks a request that a node sends on its own in normal operation, such
 	// as its registration. Such a request is logged only if it changes users, ACLs or the
 	// authorization setting.
@@ -70,8 +75,8 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 	return context.WithValue(ctx, callContextKey{}, c), c
 }
 
-// SetUnchanged records, for the audit log, whether the Call in ctx changed nothing. A later
-// SetUnchanged overrides an earlier one.
+// SetUnchanged records whether the audited Call in ctx should be logged as having changed nothing.
+// A later SetUnchanged overrides an earlier one.
 func SetUnchanged(ctx context.Context, unchanged bool) {
 	if c, ok := ctx.Value(callContextKey{}).(*Call); ok {
 		c.unchanged = unchanged
@@ -86,7 +91,8 @@ func SetAccessChange(ctx context.Context, before *metadata.Access, change *metav
 	}
 }
 
-// appliedMetadataKey is the error metadata key with which MarkApplied marks an error.
+// appliedMetadataKey is the key that MarkApplied sets in an error's Metadata, to record that the
+// action took effect despite the error.
 const appliedMetadataKey = "applied"
 
 // MarkApplied marks err to show that the request made its change and failed only in a later step.
@@ -119,16 +125,16 @@ func (c *Call) LogIfSucceeded(resp any, err error) {
 	}
 }
 
-// End passes the call's result to the Request that audits the client's request, if there is one. It
-// does so even if another node executed the call.
+// End passes the call's result to the Request that audits the enclosing client request, if there is
+// one. The result is passed on even if another node executed the call.
 func (c *Call) End(err error) {
 	if c != nil && c.request != nil && !c.isRoutineNodeRequest {
 		c.request.addResult(c.actions, err)
 	}
 }
 
-// log writes the audit log line for a successful action. If the action changed something, a
-// non-empty doneText replaces the line's default description.
+// log writes the audit log line for a successful action. If changed is true and doneText is not
+// empty, the line uses doneText as its description of the action.
 func (c *Call) log(a Action, changed bool, doneText string, err error) {
 	e := a.event(c.caller, access.Unchanged, err)
 	if changed {
@@ -155,8 +161,8 @@ func (c *Call) logAccessChange() {
 	for _, u := range change.GetUsers() {
 		a := requested
 		if a.Target != UserTarget(u.GetName()) {
-			// The request targets something else, and creates the cluster's first user as a side
-			// effect.
+			// The request does not target this user. It creates the cluster's first user as a side
+			// effect, so log that as a separate action.
 			a = NewAction(CreateUser, UserTarget(u.GetName()))
 		}
 		known, _ := before.User(u.GetName())
@@ -174,13 +180,13 @@ func (c *Call) logAccessChange() {
 		c.log(requested, q.GetAppendBytes() != was.GetAppendBytes() || q.GetReadBytes() != was.GetReadBytes(),
 			fmt.Sprintf("set the default user quota: %d bytes per second for appends, %d bytes per second for reads", q.GetAppendBytes(), q.GetReadBytes()), nil)
 	}
-	if c.lineCount == 0 { // the change is empty, or has only parts that are not described above
+	if c.lineCount == 0 { // None of the cases above has logged a line, so log the request itself.
 		c.log(requested, !proto.Equal(change, &metav1.ChangeAccess{Revision: change.Revision}), "", nil)
 	}
 }
 
-// logACLChanges writes a line for each ACL, in the order in which the state machine applies
-// them.
+// logACLChanges writes an audit log line for each ACL that the call added or removed, in the order
+// in which the metadata state machine applies them.
 func (c *Call) logACLChanges() {
 	existsNow := map[acl.Rule]bool{}
 	apply := func(operation, prefix string, rules []*metav1.Rule) {
@@ -201,10 +207,13 @@ func (c *Call) logACLChanges() {
 	apply(AddACL, "add rule: ", c.accessChange.GetRules())
 }
 
-// logOmittedACLs logs the requested ACLs that the broker left out of the applied change, with the
-// outcome "unchanged". An applied ACL may be spelled differently from the requested one, and
-// so look omitted. The number of lines is therefore limited to the requested ACLs minus
-// loggedCount.
+// logOmittedACLs logs the outcome "unchanged" for each requested ACL that is missing from the
+// change that the broker applied. loggedCount and loggedTargets describe the ACLs that were already
+// logged.
+//
+// An applied ACL may be spelled differently from the requested one, and so wrongly appear to be
+// missing. To avoid logging it twice, the total number of lines never exceeds the number of
+// requested ACLs.
 func (c *Call) logOmittedACLs(operation string, loggedCount int, loggedTargets map[string]bool) {
 	var omitted []Action
 	missing := -loggedCount

@@ -42,10 +42,13 @@ type denial struct {
 
 type actionKey struct{ operation, target string }
 
-// callResults summarizes the outcomes of the broker calls that have the same operation and target.
+// callResults summarizes the outcomes of one client request's broker calls that have the same
+// audited operation and target.
 type callResults struct {
-	successCount int   // successful calls, which the executing node has already logged
-	err          error // the first error with an unknown outcome, or else the latest error
+	successCount int // successful calls, which the executing node has already logged
+	// err is the error to log. The first error with an unknown outcome is kept. If there is none,
+	// the latest error is kept.
+	err error
 }
 
 type requestContextKey struct{}
@@ -77,7 +80,8 @@ func (r *Request) addDenial(on acl.Resource, e access.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.denialByResource[on] == nil {
-		// Format the error once, instead of once per denied action.
+		// Format the error's text now. Otherwise it would be formatted again for each denied
+		// action.
 		e.Why = errors.New(e.Why.Error())
 		r.denialByResource[on] = &denial{event: e}
 		r.denials = append(r.denials, r.denialByResource[on])
@@ -112,8 +116,9 @@ func decisionFor(err error) access.Decision {
 	return access.Failed
 }
 
-// LogResult logs the actions if the request failed. Successful actions are logged by the node that
-// executed them. err must be nil or a reason.Error.
+// LogResult writes an audit log line for each action if the request failed. It logs nothing after a
+// success, because the node that executed the actions logs those. err must be nil or a
+// reason.Error.
 func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 	if succeeded(err) {
 		return
@@ -140,18 +145,20 @@ type Item struct {
 	Resources []acl.Resource
 	// Err is the error that the client receives, or nil.
 	Err error
-	// Decision is the outcome to log. It is ignored if an ACL denied the action, or if the
-	// result of a broker call (see Call) determines the outcome.
+	// Decision is the outcome to log by default. An ACL denial, or the result of the broker's Call
+	// for this action, takes precedence.
 	Decision access.Decision
 }
 
 // LogItem logs the outcome of one action of the request. It skips a successful action that the
 // executing node has already logged.
 func (r *Request) LogItem(item Item) {
-	// The client receives an error, but a broker call for the same operation and target has
-	// succeeded. That call may belong to this item: Kafka returns a timeout error if the request's
-	// timeout is 0. It may also belong to a later item with the same target. Postpone the item
-	// until End, so that the later items are matched first.
+	// Postpone a failed item until End if a broker call with the same operation and target has
+	// succeeded. It is not yet known which item made that call:
+	//   - It may be this item. Kafka returns a timeout error for a successful call if the request's
+	//     timeout is 0.
+	//   - It may be a later item with the same target. Postponing lets that item claim the success
+	//     first.
 	if item.Err != nil && r.results[actionKey{item.Operation, item.Target}].successCount > 0 {
 		r.postponedItems = append(r.postponedItems, item)
 		return
@@ -190,8 +197,8 @@ func (r *Request) denialOf(item Item) *denial {
 	return nil
 }
 
-// logDenial writes the audit log line for an action that an ACL denied. The line's text names
-// the missing permission, like the lines for all other denials.
+// logDenial writes the audit log line for an action that an ACL denied. As for any other ACL
+// denial, the line names the missing permission.
 func (r *Request) logDenial(a Action, d *denial) {
 	e := a.event(r.caller, access.Refused, d.event.Why)
 	e.Act, d.logged = d.event.Act, true
@@ -207,8 +214,8 @@ func (r *Request) log(e access.Event) {
 	r.gate.Note(e)
 }
 
-// End writes the remaining audit log lines: those of postponed items, and those of ACL
-// denials that matched no action.
+// End writes the remaining audit log lines. These are for the items that LogItem has postponed, and
+// for the ACL denials that belong to no logged action.
 func (r *Request) End() {
 	for _, item := range r.postponedItems {
 		r.logItemNow(item)

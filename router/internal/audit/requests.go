@@ -47,7 +47,7 @@ func Actions(meta *metadata.State, req any) iter.Seq[Action] {
 		return appendACLActions(nil, r.GetRemove(), r.GetAdd())
 	case *multiraftv1.SetAuthorizationRequest:
 		if r.AuthenticationRequired != nil {
-			// Such a request changes only the authentication setting.
+			// A request that sets AuthenticationRequired does not change the authorization setting.
 			return singleAction(NewAction(SetAuthentication, ClusterTarget).With("required", r.GetAuthenticationRequired()))
 		}
 		return singleAction(NewAction(SetAuthorization, ClusterTarget).With("on", r.GetOn() || r.First != nil))
@@ -103,7 +103,9 @@ func placementAction(req any) Action {
 		if r.GetCancel() {
 			return NewAction(CancelMove, target)
 		}
-		if r.GetTargetId() == 0 { // a request with an ID only reads the progress of that move
+		// Audit only a request that starts a move. A request with a target ID just reads the
+		// progress of an earlier move.
+		if r.GetTargetId() == 0 {
 			return NewAction(MovePartition, target).With("nodes", JoinWithCommas(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
 		}
 	case *multiraftv1.TransferLeaderRequest:
@@ -150,8 +152,8 @@ func withResponse(a Action, resp any) Action {
 	return a
 }
 
-// isRoutineRequestType reports whether nodes send this kind of request as part of their normal
-// operation.
+// isRoutineRequestType reports whether nodes send this kind of request on their own in normal
+// operation, as they do to register themselves.
 func isRoutineRequestType(req any) bool {
 	switch r := req.(type) {
 	case *multiraftv1.RegisterNodeRequest, *multiraftv1.BlockAutoCreateRequest:

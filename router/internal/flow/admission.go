@@ -71,7 +71,8 @@ func (a *Admission) SendToReplica(p *Proposal) { a.backpressureQueue.dispatchOrE
 // flight, and releasing more than was acquired panics.
 type inFlightGauge struct{ bytes, proposals atomic.Int64 }
 
-// tryAcquire counts one proposal, or returns false if that would exceed a limit.
+// tryAcquire adds one proposal of the given size to the in-flight totals. It returns false and adds
+// nothing if a total would exceed its limit.
 func (g *inFlightGauge) tryAcquire(bytes, bytesMax, proposalsMax int64) bool {
 	if g.bytes.Add(bytes) > bytesMax {
 		g.bytes.Add(-bytes)
@@ -179,14 +180,15 @@ type Proposal struct {
 const (
 	stageAdmitted int32 = iota
 	stageDispatched
-	// A transactional append that waits for its coordinator, then returns to stageDispatched.
+	// stageAwaitingCoordinator is the stage of an append that waits for its transaction
+	// coordinator. Afterward, the append returns to stageDispatched.
 	stageAwaitingCoordinator
 	stageReleased
 )
 
-// coordinatorWaitLimitDivisor limits the appends that wait for a transaction coordinator to a
-// quarter of the node's in-flight bytes, so that an unavailable coordinator leaves room for other
-// appends.
+// coordinatorWaitLimitDivisor divides the node's limit on in-flight bytes, to give the limit for
+// appends that wait for a transaction coordinator. An unavailable coordinator thus cannot use up
+// the capacity that other appends need.
 const coordinatorWaitLimitDivisor = 4
 
 // ResultReceiver receives the result of a proposal exactly once. Its OnResult method must not
@@ -222,9 +224,9 @@ func (p *Proposal) Proposed(res actors.ProposeResult) {
 
 var _ actors.CoordinatorWaitObserver = (*Proposal)(nil)
 
-// BeginCoordinatorWait implements actors.CoordinatorWaitObserver. While the append waits for its
-// transaction coordinator, it does not count against the dispatch window (the limit on bytes sent
-// to replicas at one time). Otherwise it would delay the appends to all other partitions.
+// BeginCoordinatorWait implements actors.CoordinatorWaitObserver. It is called when an append
+// starts to wait for its transaction coordinator. The append then stops counting toward the limit
+// on bytes sent to replicas, so that it does not delay the appends to other partitions.
 func (p *Proposal) BeginCoordinatorWait() error {
 	a := p.NodeAdmission
 	if waiting := a.awaitingCoordinatorBytes.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/coordinatorWaitLimitDivisor) {
@@ -239,9 +241,9 @@ func (p *Proposal) BeginCoordinatorWait() error {
 	return nil
 }
 
-// EndCoordinatorWait implements actors.CoordinatorWaitObserver. The append counts against the
-// dispatch window (the limit on bytes sent to replicas at one time) again, even if that exceeds the
-// limit.
+// EndCoordinatorWait implements actors.CoordinatorWaitObserver. It is called when an append stops
+// waiting for its transaction coordinator. The append then counts again toward the limit on bytes
+// sent to replicas, even if that exceeds the limit.
 func (p *Proposal) EndCoordinatorWait() {
 	q := &p.NodeAdmission.backpressureQueue
 	q.dispatchedBytes.Add(p.Bytes)
