@@ -13,12 +13,13 @@ import (
 // These constants configure the dispatch window, which limits the bytes of appends that have been
 // sent to the replicas but have not completed. Further appends wait in a queue.
 const (
-	// dispatchWindowBytesMin is the smallest dispatch window. The window normally follows the log's
-	// measured write rate, and this minimum lets an idle log receive enough appends to measure that
-	// rate. An append that is larger than the window is dispatched alone.
+	// dispatchWindowBytesMin is the smallest dispatch window (the limit on bytes sent to replicas
+	// but not yet completed). The window normally grows with the log's measured write rate. The
+	// minimum lets an idle log receive enough appends to measure that rate. An append that is
+	// larger than the window is sent alone.
 	dispatchWindowBytesMin = 8 << 20
-	// dispatchWindowDivisor limits the bytes of dispatched but uncompleted appends (the dispatch
-	// window) to a quarter of the node's limit on in-flight bytes, however fast the disk is.
+	// dispatchWindowDivisor caps the dispatch window, however fast the disk is. The window is at
+	// most the node's limit on in-flight append bytes, divided by this number.
 	dispatchWindowDivisor = 4
 	// diskQueueTimeout is the longest that an append waits for the disk. It is shorter than the
 	// clients' request timeout, so that an append is not written after its client has given up and
@@ -26,37 +27,39 @@ const (
 	diskQueueTimeout = 5 * time.Second
 )
 
-// diskBackpressureQueue delays appends while the disk is busy. It sends appends to their replicas
-// only while the uncompleted bytes fit in the dispatch window. The window is the amount that the
-// log can write in a quarter of an election timeout.
+// diskBackpressureQueue delays appends while the disk is busy. It limits the bytes of appends that
+// have been sent to replicas but have not completed. This limit, the dispatch window, is the amount
+// that the log can write in a quarter of an election timeout.
 //
-// Sending more would delay Raft votes and follower appends, because the disk writes in arrival
-// order. Rejecting the excess would make clients resend the same bytes for as long as the overload
-// lasts.
+// Without the limit, Raft votes and follower appends would wait behind a long backlog, because the
+// disk writes in arrival order. Excess appends are queued rather than rejected, because clients
+// would resend them for as long as the overload lasts.
 //
-// Appends are never reordered: only one goroutine at a time takes from the queue, and queuedCount
+// Appends are never reordered. Only one goroutine at a time takes from the queue, and queuedCount
 // is 0 only after every queued append has been dispatched.
 type diskBackpressureQueue struct {
 	dispatcher Dispatcher
-	// dispatchWindowDuration is a quarter of an election timeout. The dispatch window is the number
-	// of bytes that the log can write in that time.
+	// dispatchWindowDuration is a quarter of an election timeout. The queue lets through only as
+	// many uncompleted bytes as the log can write in this time (the dispatch window).
 	dispatchWindowDuration time.Duration
-	// dispatchWindowBytesMax is the upper limit of the dispatch window. It equals the number of
-	// bytes that a follower buffers for each leader.
+	// dispatchWindowBytesMax caps the bytes that are sent to replicas but not yet completed,
+	// however fast the disk is. It equals the number of bytes that a follower buffers for each
+	// leader.
 	dispatchWindowBytesMax int64
 	// Bytes of appends that were sent to replicas and have not completed.
 	dispatchedBytes atomic.Int64
 	queuedCount     atomic.Int64 // appends that are queued or being dispatched from the queue
-	// pendingDispatchCalls counts the dispatchQueued calls that have not been handled yet. Only one
-	// call runs at a time, and it also does the work of the calls that arrive meanwhile.
+	// pendingDispatchCalls counts the dispatchQueued calls whose work is not done yet. Only one
+	// call runs at a time. Calls that arrive meanwhile just increment the count, and the running
+	// call does their work.
 	pendingDispatchCalls atomic.Int32
 
 	mu              sync.Mutex
-	queuedProposals []*Proposal // oldest first
+	queuedProposals []*Proposal // appends that wait for the disk, oldest first
 }
 
-// dispatchOrEnqueue sends admitted appends to their replicas. It queues them instead if too many
-// bytes are already being written (the dispatch window is full), or if earlier appends are waiting.
+// dispatchOrEnqueue sends appends to their replicas. It queues them instead if too many bytes are
+// already being written to disk, or if earlier appends are queued.
 func (q *diskBackpressureQueue) dispatchOrEnqueue(ps ...*Proposal) {
 	bytes := int64(0)
 	for _, p := range ps {
@@ -115,9 +118,9 @@ func (q *diskBackpressureQueue) onProposalReleased(p *Proposal) {
 	}
 }
 
-// dispatchQueued sends queued appends to their replicas while they fit in the dispatch window. If
-// another call is already running, it returns immediately, and that call checks the queue once
-// more.
+// dispatchQueued sends queued appends to their replicas until the limit on uncompleted bytes (the
+// dispatch window) is reached. If another goroutine is already doing so, dispatchQueued returns
+// immediately and makes that goroutine check the queue once more.
 func (q *diskBackpressureQueue) dispatchQueued() {
 	if q.pendingDispatchCalls.Add(1) > 1 {
 		return
@@ -160,8 +163,9 @@ func (q *diskBackpressureQueue) dequeueWithinWindow() []*Proposal {
 }
 
 // rejectExpiredAppends rejects the appends that have been queued longer than diskQueueTimeout. It
-// also rejects later appends to the same partitions. Those would be written to the Raft log and
-// then fail, because of the gap in their producer's sequence numbers.
+// also rejects later appends to the same partitions. After the rejection, those appends would have
+// a gap in their producer's sequence numbers, so they would be written to the Raft log only to
+// fail.
 func (q *diskBackpressureQueue) rejectExpiredAppends(now time.Time) {
 	for _, p := range q.findExpiredProposals(now.Add(-diskQueueTimeout)) {
 		if q.markDispatched(p) {

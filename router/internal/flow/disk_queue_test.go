@@ -60,7 +60,8 @@ func (l *fakeDispatcher) wantPending(payloads string) {
 	}
 }
 
-// queueFixture is an Admission that dispatches to a fakeDispatcher.
+// queueFixture is a test fixture with an Admission (the limiter of in-flight appends) that sends
+// its appends to a fakeDispatcher.
 type queueFixture struct {
 	*Admission
 	fakeDispatcher     *fakeDispatcher
@@ -140,7 +141,8 @@ func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 	q, h := newQueueFixture(t), &dispatch.Hosted{}
 	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	given := q.admitAndSend(h, 1, "b", "c", "d")
-	// Fail append b without releasing its capacity, as a timeout does.
+	// Fail append b as a timeout does: the client gets an error, but the append still counts
+	// against the in-flight limits.
 	given[0].deliverResult(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 	given[1].Release()
 	q.fakeDispatcher.completeOldest(1)

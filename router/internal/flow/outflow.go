@@ -10,14 +10,16 @@ import (
 )
 
 // These constants limit the response buffer, which holds the record batches and append results that
-// clients have not read yet. Pooled memory for the batches may be up to twice their size.
+// clients have not read yet. The batches are kept in pooled buffers, so they may use up to twice as
+// much memory as is counted.
 const (
 	ResponseBufferBytesMax = 64 << 20
 	HostBufferLimitDivisor = 2 // the clients of one host may use half of the buffer
 	// BufferWaitersMax limits the number of calls that wait for buffer space in AwaitSpace. Each
 	// waiting call may use memory for unread data in its gRPC receive window.
 	BufferWaitersMax = 256
-	// clientStallTimeout is how long a client may stop reading while other calls wait for space.
+	// clientStallTimeout is how long a client may stop reading its responses while other calls wait
+	// for buffer space. After that time, the client may be disconnected.
 	clientStallTimeout = 2 * time.Second
 	// forwardingNodeStallTimeout is how long a peer node may stop reading the responses that it
 	// relays to its own client, while other calls wait for buffer space. It is longer than
@@ -25,11 +27,12 @@ const (
 	forwardingNodeStallTimeout = 15 * time.Second
 )
 
-// BufferLimiter limits the total memory held by responses that clients have not read yet.
+// BufferLimiter limits the total memory held by responses that clients have not read yet. A "call"
+// here is a client's request or stream.
 //
-// When the buffer is full, calls wait for space, and clients that have stopped reading are
-// disconnected, longest-stalled first. Closing the connection is the only way to free data that
-// gRPC has queued for a stream. While there is space, a client may read arbitrarily slowly.
+// While there is space, a client may read arbitrarily slowly. When the buffer is full, calls wait
+// for space, and the limiter disconnects clients that have stopped reading, longest-stalled first.
+// It must disconnect them, because nothing else frees the data that gRPC has queued for a stream.
 //
 // Invariant: usedBytes equals the sum of bytesByHost, and also the sum of the bytes that each call
 // has reserved. It is therefore 0 when no call is in progress.
@@ -49,17 +52,18 @@ type BufferLimiter struct {
 // BufferReservation tracks the buffer space that one call has reserved from a [BufferLimiter].
 type BufferReservation struct {
 	limiter    *BufferLimiter
-	ctx        context.Context // the call's context, which identifies its connection
+	ctx        context.Context // the RPC's or request's context; identifies the client connection
 	clientHost string
-	// How long the client may stop reading while other calls wait for space.
+	// stallTimeout is how long the client may stop reading while other calls wait for buffer space.
+	// After that time, the client may be disconnected.
 	stallTimeout  time.Duration
 	reservedBytes int64
 	// sendingSince is when the current send started or last made progress. It is zero if no
 	// response is being sent.
 	sendingSince time.Time
 	closed       bool
-	// evicted is set once the limiter has decided to close the stalled client's connection. Closing
-	// it unblocks the send.
+	// evicted is true once the limiter has decided to disconnect this client because it has stopped
+	// reading. The disconnect unblocks the call's send.
 	evicted bool
 }
 
@@ -75,7 +79,7 @@ func NewBufferLimiter(bytesMax int) *BufferLimiter {
 
 // BufferUsage is a snapshot of a [BufferLimiter].
 type BufferUsage struct {
-	ReservedBytes    int64 // bytes reserved by all calls
+	ReservedBytes    int64 // bytes reserved by all calls (client requests and streams)
 	ClientHostCount  int   // number of client hosts that have reserved bytes
 	BlockedSendCount int   // calls that are blocked sending a response
 	WaitingCallCount int   // calls that are blocked in [BufferReservation.AwaitSpace]
@@ -119,8 +123,9 @@ func (s *BufferReservation) TryTake(n int64) bool {
 }
 
 // TakeOrReject reserves n bytes for a message that has already been received, or returns OVERLOADED
-// if they do not fit. It does not wait, because the message would occupy untracked memory
-// meanwhile. To make the error rare, call AwaitSpace before receiving the message.
+// if they do not fit. It does not wait for space, because the message would stay in memory during
+// the wait without counting against the limit. To make the error rare, call AwaitSpace before
+// receiving the message.
 func (s *BufferReservation) TakeOrReject(n int64) error {
 	if s.TryTake(n) {
 		return nil
@@ -128,8 +133,9 @@ func (s *BufferReservation) TakeOrReject(n int64) error {
 	return reason.Errorf(reason.Overloaded, "this node's response buffer is full because clients are reading responses too slowly; retry later")
 }
 
-// Take reserves n bytes, and waits for space if necessary. To avoid deadlock, the caller must first
-// flush any earlier responses for which it still holds space.
+// Take reserves n bytes, and waits for space if necessary. The caller must first send any earlier
+// responses that still occupy buffer space. Otherwise Take could wait forever for the caller's own
+// space.
 func (s *BufferReservation) Take(ctx context.Context, n int64) error {
 	if s.TryTake(n) {
 		return nil
@@ -172,8 +178,8 @@ func (s *BufferReservation) Give(n int64) {
 	s.adjustReservedBytes(-n)
 }
 
-// Close releases all buffer space that s has reserved. Later reservations and releases have no
-// effect.
+// Close releases all buffer space that s has reserved. After Close, reserving or releasing space
+// through s has no effect.
 func (s *BufferReservation) Close() {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()

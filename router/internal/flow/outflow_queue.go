@@ -104,9 +104,12 @@ func (o *BufferLimiter) removeWaiter(w *bufferWaiter) {
 	o.waitingHosts = slices.Delete(o.waitingHosts, i, i+1)
 }
 
-// grantSpaceToWaiters grants buffer space to waiting calls, visiting client hosts round-robin. If
-// the first waiter of any host has changed, it also schedules a check for stalled clients.
-// headChanged is true if the caller has already caused such a change. The caller must hold o.mu.
+// grantSpaceToWaiters grants buffer space to waiting calls, visiting client hosts round-robin. The
+// caller must hold o.mu.
+//
+// Whenever a different call reaches the front of a host's queue, stalled clients may have to be
+// disconnected for it, so a check is scheduled. headChanged is true if the caller has just changed
+// the front of a queue.
 func (o *BufferLimiter) grantSpaceToWaiters(headChanged bool) {
 	for o.grantSpaceToNextWaiter() {
 		headChanged = true
@@ -132,7 +135,8 @@ func (o *BufferLimiter) grantSpaceToNextWaiter() bool {
 			close(w.granted)
 			return true
 		case o.usedBytes+w.requestedBytes > o.bytesMax:
-			return false // smaller requests must not overtake, or large ones would starve
+			// Stop here. If smaller requests could overtake this one, large requests would starve.
+			return false
 		}
 		// This host is at its own limit, so try the next host.
 	}
@@ -161,7 +165,8 @@ func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferReserva
 		some, again := o.selectStalledClients(w.reservation, w.requestedBytes, now)
 		victims, next = append(victims, some...), min(next, again)
 		if o.usedBytes+w.requestedBytes > o.bytesMax {
-			// The buffer is full; later hosts wait behind this one, so evict nothing for them yet.
+			// The buffer has no space for this host's call yet. Later hosts must wait behind it, so
+			// evicting clients for them would not help.
 			break
 		}
 	}
@@ -169,9 +174,10 @@ func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferReserva
 	return victims
 }
 
-// selectStalledClients selects the clients to disconnect so that the waiting call can reserve n
-// bytes. It picks the longest-stalled clients first, until enough space would be free. The bytes of
-// clients that are already being disconnected count as free. The caller must hold o.mu.
+// selectStalledClients selects clients that have stopped reading, to be disconnected so that a
+// waiting call can reserve n bytes. It picks the clients that have stalled longest, until enough
+// space would be free. Space held by clients that are already being disconnected counts as free.
+// The caller must hold o.mu.
 func (o *BufferLimiter) selectStalledClients(waiting *BufferReservation, n int64, now time.Time) (victims []*BufferReservation, nextCheckIn time.Duration) {
 	// If the waiting call would exceed its host's limit, only disconnecting clients of the same
 	// host frees space that it can use.

@@ -135,7 +135,7 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 	o, ctx := NewBufferLimiter(0), testkit.Context(t)
 	a, b, other := newClientReservation(ctx, o, "a"), newClientReservation(ctx, o, "b"), newClientReservation(ctx, o, "c")
 	for _, s := range []*BufferReservation{a, b} {
-		must(t, s.Take(ctx, hostBufferBytesMax)) // together they fill the buffer
+		must(t, s.Take(ctx, hostBufferBytesMax)) // hosts a and b together fill the buffer
 	}
 	much := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 4<<20, true)
 	little := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 1, true)
@@ -154,8 +154,8 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 	b.Give(1 << 20)
 	must(t, <-another)
 	held(64<<20, "another host served")
-	// Host a's call that waits for 4 MiB stays blocked, because host a is only 2 MiB below its
-	// limit.
+	// Host a's call for 4 MiB must stay blocked although the buffer now has space, because host a
+	// is only 2 MiB below its per-host limit.
 	b.Give(4 << 20)
 	held(60<<20, "a host that may not have more")
 	// A host at its limit does not block other hosts.

@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// throttledBytesLimitDivisor limits the bytes of appends that are waiting for their user's quota to
-// a quarter of the node's limit on in-flight bytes. The other three quarters stay available to
-// users who are within their quota.
+// throttledBytesLimitDivisor limits the memory of appends that are delayed by a quota. They may use
+// a quarter of the node's limit on in-flight bytes. The rest stays available to users who are
+// within their quota.
 const throttledBytesLimitDivisor = 4
 
 // ChargeQuota charges an append to its user's quota and returns how long the append must be
@@ -57,13 +57,14 @@ type QuotaQueue struct {
 	nextSendTimer      *time.Timer
 }
 
-// NewQuotaQueue returns the quota queue for one append stream.
+// NewQuotaQueue returns a new QuotaQueue. Each append stream needs its own.
 func (a *Admission) NewQuotaQueue() QuotaQueue {
 	return QuotaQueue{backpressureQueue: &a.backpressureQueue, nodeThrottledBytes: &a.quotaThrottledBytes, nowNanos: a.counters.Now}
 }
 
-// Send passes appends on toward their replicas. It delays an append that exceeds the quota, and all
-// later appends. The last append in ps must have the longest QuotaDelay.
+// Send forwards appends to the disk queue, from which they go to their replicas. It delays an
+// append that exceeds its user's quota, and all appends after it. The last append in ps must have
+// the longest QuotaDelay.
 func (l *QuotaQueue) Send(ps []*Proposal) {
 	if l.queuedCount.Load() == 0 && ps[len(ps)-1].QuotaDelay == 0 {
 		l.backpressureQueue.dispatchOrEnqueue(ps...)

@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// admitWithQuotaDelays admits one append per letter of names, each with a quota delay of the given
-// seconds.
+// admitWithQuotaDelays admits one append for each letter in names. Append i has a quota delay of
+// seconds[i] seconds.
 func (q *queueFixture) admitWithQuotaDelays(names string, seconds ...int) (ps []*Proposal) {
 	h := &dispatch.Hosted{}
 	for i, s := range seconds {

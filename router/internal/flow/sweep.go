@@ -30,9 +30,10 @@ func (a *Admission) FailStuckProposalsLoop(ctx context.Context) {
 	}
 }
 
-// FailStuckProposals fails the proposals whose replica has failed, and those older than
-// ProposalTimeout. A proposal to a failed replica stops counting against the in-flight limits. A
-// proposal that has timed out keeps counting, because the stalled replica still holds it in memory.
+// FailStuckProposals fails the appends whose replica has failed, and those older than
+// ProposalTimeout. An append to a failed replica stops counting against the limits on in-flight
+// appends. An append that has timed out keeps counting, because the stalled replica still holds it
+// in memory.
 func (a *Admission) FailStuckProposals(now time.Time) {
 	if a.proposals.Load() == 0 { // an idle node skips the scan of all its Raft groups
 		return

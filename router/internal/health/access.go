@@ -42,10 +42,12 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 	return nodes.findingsWithOverflowSummary()
 }
 
-// unmatchableACLNotes returns a note for each stored ACL that can never match. Such ACLs do not
-// make the cluster unhealthy, because they first show up during a rolling upgrade and must not
-// block it. Deny ACLs are collected separately, so that many allow ACLs cannot crowd them out of
-// the report.
+// unmatchableACLNotes returns a health note for each stored ACL that can never match a request.
+// These are notes rather than problems, because they first appear during a rolling upgrade, which
+// an unhealthy cluster would block.
+//
+// Deny ACLs have their own size-limited list, so that many allow ACLs cannot push them out of the
+// report.
 func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 	var denies, allows FindingList
 	for _, r := range rules.List() {
@@ -80,8 +82,8 @@ func removeACLCommand(r acl.Rule) string {
 }
 
 // anonymousAccessNotes returns a health note if an ACL for all users (User:*) also admits
-// unauthenticated clients. The health report is the only way to warn operators who manage ACLs with
-// Kafka's tools, because those tools cannot print a warning.
+// unauthenticated clients. Kafka's tools cannot print a warning when they create such an ACL, so
+// their users see the warning only in the health report.
 func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 	if a.AuthenticationRequired() {
 		return nil

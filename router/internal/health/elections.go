@@ -7,15 +7,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// recheckedGroupsMax is the largest number of Raft groups that GroupsToRecheck returns. The
-// controller transfers fewer leaderships than this at a time. If more Raft groups are leaderless,
-// transfers are not the cause, and none is rechecked.
+// recheckedGroupsMax limits how many leaderless Raft groups the health check queries a second time,
+// in case they were only transferring leadership. The controller runs fewer transfers than this at
+// a time. If more Raft groups are leaderless, transfers cannot be the cause, and none is queried
+// again.
 const recheckedGroupsMax = 64
 
-// GroupsToRecheck returns the Raft groups for which no node reported a leader although a majority
-// of the replicas is running. A leadership transfer can cause this, because nodes respond to the
-// status query at different times. The new leader may respond before the transfer, and the old
-// leader after it.
+// GroupsToRecheck returns the Raft groups that appear leaderless although a majority of their
+// replicas is running. The caller should query them again, because a leadership transfer can cause
+// this. The new leader may respond to the status query before the transfer, and the old leader
+// after it, so that neither reports being the leader.
 func (c *ClusterView) GroupsToRecheck() (groups []uint64) {
 	for _, g := range c.raftGroups {
 		if g.leader == 0 && 2*len(g.nodesWithoutRunningReplica) < len(g.assignedNodes) {
@@ -28,9 +29,9 @@ func (c *ClusterView) GroupsToRecheck() (groups []uint64) {
 	return groups
 }
 
-// UpdateReplicaStatuses replaces the replica statuses of the given Raft groups with the statuses in
-// newer, which holds a second response from each node. A node that is missing from newer keeps its
-// old statuses.
+// UpdateReplicaStatuses updates the replica statuses of the given Raft groups after a second status
+// query. The newer map holds each node's second response. A node without a second response keeps
+// its old statuses.
 func (in ClusterViewInput) UpdateReplicaStatuses(groups []uint64, newer map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) {
 	for _, n := range in.Nodes {
 		if status := in.StatusByNode[n]; status != nil && newer[n] != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// kafkaAddressFindings reports each node that has no Kafka address, provided that some other node
-// has one. Such a node makes the cluster unhealthy only if it leads a partition, because otherwise
-// no client is affected. An operator can thus add addresses one node at a time.
+// kafkaAddressFindings reports each node that has no Kafka address, if some other node has one.
+// Such a node makes the cluster unhealthy only if it leads a partition, because otherwise no client
+// is affected. This lets an operator add addresses one node at a time.
 func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.HealthReason) {
 	var leading, idle FindingList
 	example := ""
@@ -83,9 +83,10 @@ func (c *ClusterView) kafkaNeedsUpgradeNotes() []*multiraftv1.HealthReason {
 	}}
 }
 
-// autoCreateBlockNotes returns a health note for each topic name whose auto-creation is blocked. A
-// name is blocked after a Kafka client has tried to create it with rejected settings. This does not
-// make the cluster unhealthy, because any client that may create topics can cause it.
+// autoCreateBlockNotes returns a health note for each topic name that may not be auto-created. A
+// name is blocked after a Kafka client has tried to create the topic with settings that were
+// rejected. A block does not make the cluster unhealthy, because any client that may create topics
+// can cause one.
 func autoCreateBlockNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.HealthReason {
 	var notes FindingList
 	if blocks.Overflowed {

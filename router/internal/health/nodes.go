@@ -36,16 +36,16 @@ func (c *ClusterView) isCutOffFromMajority() bool {
 	return len(c.respondingNodes(voters)) < len(voters)/2+1 && len(voters) > 0
 }
 
-// lostMajorityAdvice is appended to the advice for a Raft group when a majority of its nodes does
-// not respond. It starts with "If" because the health check cannot determine whether the nodes are
+// lostMajorityAdvice is added to a Raft group's advice when a majority of its nodes does not
+// respond. The text is conditional, because the health check cannot determine whether the nodes are
 // permanently lost.
 const lostMajorityAdvice = "If the disks of a majority are permanently lost, stop all nodes and run multiraftd recover --data-dir DIR on a surviving node to preview a disaster recovery"
 
-// leaderlessAdvice returns the advice for a Raft group without a leader.
+// leaderlessAdvice returns what the operator should do about a Raft group that has no leader.
 func (c *ClusterView) leaderlessAdvice(g *raftGroupState) string {
 	const advice = "start the nodes that are not alive. If all nodes are running, wait for the leader election"
-	// Omit the disaster recovery advice if a majority of the replicas responded. Also omit it if
-	// this node is cut off from the majority, because the report's first finding then includes it.
+	// Suggest disaster recovery only if no majority of the replicas responded. If this node is
+	// itself cut off from the majority, the report's first finding already suggests it.
 	if len(c.respondingNodes(g.assignedNodes)) > len(g.assignedNodes)/2 || c.isCutOffFromMajority() {
 		return advice
 	}
@@ -71,9 +71,12 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 }
 
 // unresponsiveNodeProblems returns a health problem for each node that did not respond to the
-// status query. That includes a node that refuses to start because it has lost its data. The advice
-// suggests replacing an unresponsive node only if no peer receives messages from it, and the local
-// node can reach a majority.
+// status query. One possible cause is that the node has lost its data and refuses to start.
+//
+// The advice suggests replacing the node only if both of these hold:
+//
+//   - No other node receives messages from it.
+//   - The local node can reach a majority.
 func (c *ClusterView) unresponsiveNodeProblems() []*multiraftv1.HealthReason {
 	var nodes FindingList
 	heard := map[raftcore.NodeID]raftcore.NodeID{}

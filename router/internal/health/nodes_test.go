@@ -12,8 +12,9 @@ import (
 
 func TestHealthSuggestsRecoverWithoutMajority(t *testing.T) {
 	all := []raftcore.NodeID{1, 2, 3, 4, 5}
-	// The partition is on nodes 3 to 5. Each map value is the index of the first finding that
-	// suggests disaster recovery, or -1 if none should.
+	// The test partition is on nodes 3 to 5. Each map key is a number of running nodes, counted
+	// from node 1. Its value is the index of the first problem that suggests disaster recovery, or
+	// -1 if none should.
 	for runningNodes, want := range map[int]int{2: 0, 3: 2, 4: -1} {
 		c := ClusterView{localNode: 1, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
 			raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all}, {id: 7, assignedNodes: all[2:]}}}

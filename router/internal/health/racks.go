@@ -29,13 +29,13 @@ func newRackCheck(c *ClusterView) rackCheck {
 	return rackCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta), metadata.RebalancingEverEnabled(c.meta)}
 }
 
-// findings returns a problem for each rack whose failure would stop Raft groups that could be
-// placed more safely. It also returns notes on the rack layout. It returns nothing for a cluster
-// without racks.
+// findings returns a problem for each rack whose failure would stop some Raft groups, if a safer
+// placement exists for them. It also returns notes on how the nodes are spread over racks. It
+// returns nothing for a cluster without racks.
 //
-// In a cluster that was upgraded from a release without rebalancing, the problems are only notes
-// until an operator turns rebalancing on. Otherwise the upgrade would block scripts that wait for a
-// healthy cluster.
+// A cluster that was upgraded from a release without rebalancing gets notes instead of problems,
+// until an operator turns rebalancing on. Problems make the cluster unhealthy, and would block
+// upgrade scripts that wait for a healthy cluster.
 func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 	if !slices.ContainsFunc(r.layout.Racks(), func(rack string) bool { return rack != "" }) {
 		return nil, nil
@@ -65,7 +65,7 @@ func (r rackCheck) supportsRepair() bool {
 }
 
 // dependentGroupsByRack returns, for each rack, the Raft groups that would lose their majority if
-// the rack failed. It includes only Raft groups that have a safer placement. Pinned partitions,
+// the rack failed. It omits Raft groups for which no safer placement exists. Pinned partitions,
 // whose nodes an operator chose, are returned separately.
 func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]rackDependentGroups) {
 	movable, pinned = map[string]rackDependentGroups{}, map[string]rackDependentGroups{}

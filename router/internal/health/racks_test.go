@@ -109,7 +109,8 @@ func TestReasonsNotToStopRack(t *testing.T) {
 	}
 }
 
-// The partition moves from nodes 1, 2 and 3 to nodes 1, 2 and 4, and is in joint consensus.
+// During joint consensus, a node may stop only if both the old and the new voters keep a majority.
+// The test partition is moving from nodes 1, 2 and 3 to nodes 1, 2 and 4.
 func TestStopDuringMembershipChange(t *testing.T) {
 	for _, tt := range []struct {
 		name             string
@@ -135,8 +136,8 @@ func TestStopDuringMembershipChange(t *testing.T) {
 	}
 }
 
-// A replica move is adding learner 4, and neither it nor voter 3 has a running replica. The learner
-// counts as missing only if the move is not automatic.
+// A learner without a running replica counts as missing only if an operator started its move. In
+// this test, a move is adding learner 4, and neither node 4 nor voter 3 has a running replica.
 func TestHealthIgnoresLearnerOfAutomaticMove(t *testing.T) {
 	for reason, want := range map[metav1.MoveReason]nodeIDs{metav1.MoveReason_MOVE_REASON_DISK: {3}, metav1.MoveReason_MOVE_REASON_UNSPECIFIED: {3, 4}} { // order does not matter
 		g := mergeReplicaStatuses(raftGroupState{placement: metadata.Group{Moving: true, Open: metadata.Target{Reason: reason}}}, []*multiraftv1.ReplicaStatus{

@@ -13,9 +13,9 @@ import (
 // canChangeReplicationFactor reports whether the cluster version supports changing a topic's
 // replication factor.
 //
-// Without that support, a partition with too few replicas does not make the cluster unhealthy. The
-// operator may have removed replicas on purpose, and cannot lower the replication factor to match.
-// The cluster would stay unhealthy, which would block the rolling upgrade that adds the support.
+// If it does not, the health check tolerates partitions with too few replicas. An operator who
+// removed replicas on purpose has no way to lower the replication factor. The cluster would
+// therefore stay unhealthy, and that would block the rolling upgrade to a newer version.
 
 func (c *ClusterView) canChangeReplicationFactor() bool {
 	return max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureAlterReplicationFactor)
@@ -82,9 +82,9 @@ func (c *ClusterView) eligibleNodesForReplica(nodesWithReplica []raftcore.NodeID
 	return spare
 }
 
-// metadataVoterFindings reports a finding if the metadata Raft group has only one or two voters,
-// because every admin operation depends on that Raft group. In a cluster of three or more nodes,
-// this happens when nodes with a vote have been drained.
+// metadataVoterFindings warns if the metadata Raft group has only one or two voters. The failure of
+// one voter would then block every admin operation. In a cluster of three or more nodes, this state
+// results from draining nodes that were voters.
 func (c *ClusterView) metadataVoterFindings() (problems, notes []*multiraftv1.HealthReason) {
 	var few FindingList
 	voters := c.raftGroups[0].voters

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Lowering the replication factor affects the whole topic, so the advice must never suggest a value
-// that would remove a replica from another partition.
+// The test checks the advice for a partition with too few replicas. The advice may suggest lowering
+// the topic's replication factor, but never so far that another partition would lose a replica.
 func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 	const more, add = "restore the missing replicas: mrctl topic alter t --replicas 3", "add a node"
 	for _, c := range []struct {

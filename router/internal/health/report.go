@@ -38,7 +38,8 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 // unhealthy. Root causes, such as a dead node, come before their effects, such as a leaderless
 // partition.
 func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
-	if len(c.nodes) == 0 { // the cluster is bootstrapping, which explains every other problem
+	if len(c.nodes) == 0 {
+		// No node is registered yet, so the cluster is still bootstrapping. Report only that.
 		return []*multiraftv1.HealthReason{{
 			What: "the cluster is still bootstrapping: no node is registered yet",
 			Why:  fmt.Sprintf("nodes can register only after the metadata Raft group has elected a leader. The election requires a majority of the bootstrap nodes %v", c.raftGroups[0].assignedNodes),
@@ -80,8 +81,8 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 }
 
 // lostQuorumAdvice returns how to recover or export a partition that has permanently lost its
-// quorum. The suggested export command has an explicit end offset, because reading to the end of
-// the log requires a leader.
+// quorum. The advice includes a command that exports the records. That command names an end offset,
+// because only a leader could look up the end of the log.
 func (g *raftGroupState) lostQuorumAdvice() string {
 	const recoverAdvice = "stop all nodes and run multiraftd recover --data-dir DIR, which restores the partition from its most up-to-date replica. If no replica is left, the partition restarts empty"
 	if g.placement.Coordinates() {
@@ -102,8 +103,9 @@ func (c *ClusterView) cliCommandsToReplaceNode(n raftcore.NodeID) string {
 		n, c.addrForJoinCommand(n))
 }
 
-// addrForJoinCommand returns the shell-quoted client address of any responding node other than
-// exclude, or a placeholder.
+// addrForJoinCommand returns an address for the advice on joining a new node to the cluster. It is
+// the shell-quoted client address of a responding node other than the excluded one, or
+// "CLIENT_ADDR" if there is none.
 func (c *ClusterView) addrForJoinCommand(exclude raftcore.NodeID) string {
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); id != exclude && c.statusByNode[id] != nil {
@@ -126,10 +128,13 @@ func (c *ClusterView) describeUnresponsiveNodes(members []raftcore.NodeID) strin
 	return fmt.Sprintf("nodes %v do not respond", dead)
 }
 
-// failedReplicaAdvice returns how to fix a failed replica. The first step is to restart its node.
-// The second is to rebuild the replica by moving the partition off the node and back. If the node's
-// replica of the metadata Raft group has failed too, the node cannot process moves, so the second
-// step is to replace the node.
+// failedReplicaAdvice returns how to fix a failed replica on node n:
+//
+//  1. Restart the node.
+//  2. Rebuild the replica by moving the partition off the node and back.
+//
+// If the node's replica of the metadata Raft group has failed too, the node cannot process moves.
+// The second step is then to replace the node.
 func (c *ClusterView) failedReplicaAdvice(g *raftGroupState, n raftcore.NodeID) string {
 	restart := fmt.Sprintf("restart node %d and keep its log for a bug report", n)
 	if c.raftGroups[0].hasFailedReplicaOn(n) {
@@ -177,13 +182,14 @@ func formatNodeList(nodes []raftcore.NodeID) string {
 	return strings.Join(parts, ",")
 }
 
-// placementControllerProblems returns the problems that block the placement controller, which runs
-// on the metadata leader.
+// placementControllerProblems returns the problems that keep the controller from placing or moving
+// replicas. They come from the status of the metadata leader, where the controller runs.
 func (c *ClusterView) placementControllerProblems() []*multiraftv1.HealthReason {
 	return c.statusByNode[c.raftGroups[0].leader].GetFindings()
 }
 
-// MergeConsumerLagNotes merges the consumer lag notes of all nodes.
+// MergeConsumerLagNotes collects the health notes about lagging consumer groups from the status
+// responses of all nodes.
 func MergeConsumerLagNotes(nodes []*metav1.Node, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) []*multiraftv1.HealthReason {
 	var behind FindingList
 	for _, n := range nodes {

@@ -26,8 +26,9 @@ func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 	}
 }
 
-// A failed replica is normally replaced by moving the partition. If the node's metadata replica has
-// failed too, the node never learns of the move, so the advice must be to replace the node.
+// The test checks the advice for a failed replica. Normally the advice is to rebuild the replica by
+// moving the partition. If the node's replica of the metadata Raft group has failed too, the node
+// cannot learn of a move, so the advice must be to replace the node.
 func TestHealthAdviceForFailedReplica(t *testing.T) {
 	const failure = "the replica is quarantined"
 	c := ClusterView{statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}, 3: {}}}
@@ -61,8 +62,8 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 	}
 }
 
-// A partition's quorum must not be reported as lost while any remaining replica could still become
-// the leader, because the advice for a lost quorum includes deleting the topic.
+// The health report must call a partition's quorum lost only if no remaining replica can become the
+// leader. A false report is dangerous, because its advice includes deleting the topic.
 func TestQuorumReportedLostOnlyWhenCertain(t *testing.T) {
 	on := func(nodes ...raftcore.NodeID) (members []metadata.Member) {
 		for _, n := range nodes {

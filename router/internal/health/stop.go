@@ -38,11 +38,13 @@ func (c *ClusterView) ReasonsNotToStopRack(rack string) []*multiraftv1.HealthRea
 
 // shutdownCheck finds the Raft groups that might lose their quorum if some nodes stopped together.
 type shutdownCheck struct {
-	view                   *ClusterView
-	nodesToStop            []raftcore.NodeID
-	targetKind, targetName string // what is stopped, for messages: "node" and its ID, or "rack" and its name
-	// placementAdvice returns the advice for a Raft group that would have too few voters left after
-	// the stop, although all of them are healthy.
+	view        *ClusterView
+	nodesToStop []raftcore.NodeID
+	// targetKind and targetName describe what is being stopped, for use in messages. They are
+	// "node" and a node ID, or "rack" and a rack name.
+	targetKind, targetName string
+	// placementAdvice returns the advice for a Raft group whose voters are all healthy, but which
+	// has too many of them on nodesToStop.
 	placementAdvice func() string
 }
 
@@ -77,11 +79,11 @@ func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
 
 // voterSets returns the Raft group's voters: one set normally, or the incoming and outgoing sets
 // during joint consensus. The Raft group needs a majority in each set. If known is false, the sets
-// only show which nodes may be voters.
+// are only a guess.
 //
-// The leader does not report the outgoing set, so it is taken from the metadata. That counts as
-// known only for an automatic replica move. The case matters because some move is nearly always in
-// joint consensus while the cluster rebalances.
+// The leader does not report the outgoing set, so voterSets takes it from the cluster metadata. It
+// trusts that set only for an automatic replica move. Automatic moves need this exception, because
+// one of them is nearly always in joint consensus while the cluster rebalances.
 func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 	switch {
 	case len(g.voters) == 0:
@@ -93,23 +95,23 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 	return [][]raftcore.NodeID{g.voters, g.votersInMetadata()}, known
 }
 
-// remainingVoters returns the voters that would still be running and caught up after the nodes have
-// stopped.
+// remainingVoters returns the voters that would still be running and caught up after s.nodesToStop
+// have stopped.
 func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
 		return s.stopsNode(n) || s.isReplicaDown(g, n) || slices.Contains(g.laggingNodes, n)
 	})
 }
 
-// isReplicaDown reports whether the replica on node n is not running. It also checks directly
-// whether the node responded and whether the replica has failed, because nodesWithoutRunningReplica
-// never lists the outgoing voters of a membership change.
+// isReplicaDown reports whether the Raft group's replica on node n is not running. Checking
+// nodesWithoutRunningReplica is not enough, because that list omits the outgoing voters of a
+// membership change.
 func (s shutdownCheck) isReplicaDown(g *raftGroupState, n raftcore.NodeID) bool {
 	return slices.Contains(g.nodesWithoutRunningReplica, n) || s.view.statusByNode[n] == nil || g.hasFailedReplicaOn(n)
 }
 
-// advice returns how to make it safe to stop the nodes. It prefers restarting the Raft group's
-// other voters, because that moves no data.
+// advice returns what the operator should do before s.nodesToStop can be stopped safely. It prefers
+// restarting the Raft group's other voters to moving replicas, because a restart copies no data.
 func (s shutdownCheck) advice(g *raftGroupState, voters []raftcore.NodeID) string {
 	var down, behind []raftcore.NodeID
 	for _, n := range voters {

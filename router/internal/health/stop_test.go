@@ -33,7 +33,7 @@ func TestStopAdvisesDrainOnlyWithSpareNode(t *testing.T) {
 	three, behind := []raftcore.NodeID{1, 2, 3}, newTestClusterView(4, []raftcore.NodeID{1, 2, 3})
 	behind.raftGroups[1].laggingNodes = []raftcore.NodeID{3}
 	withSpare := newTestClusterView(4, three)
-	// Stopping either of two voters loses the quorum.
+	// Give the partition only two voters, so that stopping either one would lose the quorum.
 	withSpare.raftGroups[1].voters = []raftcore.NodeID{1, 2}
 	withSpare.raftGroups[1].assignedNodes = withSpare.raftGroups[1].voters
 	noSpare := newTestClusterView(2, []raftcore.NodeID{1, 2})

@@ -13,7 +13,7 @@ import (
 
 // ClusterView combines the status responses of all nodes into a snapshot of the cluster.
 type ClusterView struct {
-	localNode raftcore.NodeID // the node that collected the responses
+	localNode raftcore.NodeID // the node that collected the status responses
 	meta      *metadata.State
 	// localClusterVersion is the cluster version of localNode. It may briefly be newer than the
 	// version in meta.
@@ -27,20 +27,21 @@ type ClusterView struct {
 // raftGroupState is the state of one Raft group, combined from the responses of all nodes.
 type raftGroupState struct {
 	id          raftcore.GroupID
-	displayName string // name of the Raft group in messages
+	displayName string // how health messages refer to the Raft group
 	// topic and partition are unset for the metadata Raft group.
 	topic         string
 	partition     int
 	leader        raftcore.NodeID
 	assignedNodes []raftcore.NodeID // nodes that should have a replica
-	// Nodes of the Raft group whose replica is not running.
+	// nodesWithoutRunningReplica lists the Raft group's nodes on which its replica is not running.
 	nodesWithoutRunningReplica []raftcore.NodeID
-	// Nodes of the Raft group that were removed from the cluster.
+	// decommissionedNodes lists the Raft group's nodes that were removed from the cluster.
 	decommissionedNodes []raftcore.NodeID
 	quorumLost          bool // the Raft group can never elect a leader again
-	// Replicas assigned by the metadata; zero for the metadata Raft group.
+	// placement holds the Raft group's replicas according to the cluster metadata. It is the zero
+	// value for the metadata Raft group.
 	placement        metadata.Group
-	voters           []raftcore.NodeID // as reported by the leader
+	voters           []raftcore.NodeID // the Raft group's voters, as reported by its leader
 	laggingNodes     []raftcore.NodeID
 	inJointConsensus bool
 	failedReplicas   []*multiraftv1.ReplicaStatus
@@ -52,11 +53,12 @@ type raftGroupState struct {
 	oldestTransaction     *multiraftv1.OldestTransaction // as reported by the leader
 }
 
-// ClusterViewInput is the data that a [ClusterView] is built from.
+// ClusterViewInput holds the cluster metadata and the nodes' status responses, from which a
+// [ClusterView] is built.
 type ClusterViewInput struct {
-	LocalNode      raftcore.NodeID // the node that collected the responses
+	LocalNode      raftcore.NodeID // the node that collected the status responses
 	Meta           *metadata.State
-	ClusterVersion raftcore.Version // the cluster version of the node that collected the responses
+	ClusterVersion raftcore.Version // the cluster version of LocalNode
 	// Nodes lists LocalNode first, then the other registered nodes.
 	Nodes []raftcore.NodeID
 	// StatusByNode holds the status of each node that responded.
@@ -142,11 +144,11 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 	return g
 }
 
-// ignoreLearnersOfAutomaticMove removes the learners of an automatic replica move from
-// nodesWithoutRunningReplica, so that the Raft group does not count as under-replicated while the
-// new replica is created. It does the same if the metadata shows no move at all. The metadata is
-// read before the replica statuses, so the learner then belongs to a move that has only just
-// started.
+// ignoreLearnersOfAutomaticMove keeps a Raft group from counting as under-replicated while an
+// automatic move creates a new replica. It removes the learners from nodesWithoutRunningReplica.
+//
+// It also removes them if the metadata shows no move. The metadata is read before the replica
+// statuses, so such a learner belongs to a move that started between the two reads.
 func (g *raftGroupState) ignoreLearnersOfAutomaticMove() {
 	if g.leader != 0 && (!g.placement.Moving || g.placement.Open.Automatic()) {
 		g.nodesWithoutRunningReplica = slices.DeleteFunc(g.nodesWithoutRunningReplica, func(n raftcore.NodeID) bool { return !slices.Contains(g.voters, n) })
@@ -163,8 +165,10 @@ func (g *raftGroupState) votersInMetadata() (nodes []raftcore.NodeID) {
 }
 
 // hasLostQuorum reports whether a leaderless Raft group can never elect a leader again, because too
-// many of its voters were on nodes that have been removed. It returns true only if every remaining
-// replica responds and agrees, because a replica's voter list may be newer than the metadata.
+// many of its voters were on nodes that have been removed.
+//
+// A replica's voter list may be newer than the metadata. The result is therefore true only if every
+// remaining replica has responded, and none of their voter lists has a remaining majority.
 func hasLostQuorum(g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, isRemoved func(raftcore.NodeID) bool) bool {
 	mostGone := func(voters []raftcore.NodeID) bool {
 		left := slices.DeleteFunc(slices.Clone(voters), isRemoved)

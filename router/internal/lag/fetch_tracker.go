@@ -27,8 +27,9 @@ type Fetcher struct {
 }
 
 // SessionActivity holds the time of the latest request in a Kafka fetch session. Each request
-// fetches from all partitions of the session, including the idle partitions that it does not name.
-// Their replicas share one SessionActivity, so that a request need not update each of them.
+// counts as a fetch from every partition in the session, even from idle partitions that it does not
+// list. All these partitions share one SessionActivity, so that a request need not update each of
+// them.
 type SessionActivity struct{ lastRequestAt atomic.Pointer[time.Time] }
 
 // RecordRequest records that the session has received a request.
@@ -51,7 +52,9 @@ type fetchPosition struct {
 	session           *SessionActivity // nil unless the partition is in a fetch session
 }
 
-// syncWithSession advances fetchedAt to the time of the session's latest request.
+// syncWithSession advances fetchedAt to the time of the latest request in the position's fetch
+// session. An incremental Fetch covers all partitions of its session, even those that it does not
+// list.
 func (p *fetchPosition) syncWithSession() {
 	if p.session == nil {
 		return
@@ -101,7 +104,8 @@ func (f *fetchTracker) leastRecentPosition() *fetchPosition {
 	return oldest
 }
 
-// leaveSession stops counting the session's future requests as fetches from this replica.
+// leaveSession detaches a fetch session from this replica. Later requests in that session no longer
+// count as fetches from the replica.
 func (f *fetchTracker) leaveSession(session *SessionActivity) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -126,7 +130,8 @@ func (f *fetchTracker) expireStalePositions(now time.Time) {
 }
 
 // lookup returns the fetch position of a consumer group member. If the member has several
-// connections, it combines their lowest initialFetchOffset with the most recent fetch.
+// connections, the result has their lowest initialFetchOffset and the offset and time of their most
+// recent fetch.
 func (f *fetchTracker) lookup(fetcher Fetcher, now time.Time) (found fetchPosition, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

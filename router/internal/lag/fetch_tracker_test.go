@@ -26,7 +26,7 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 	if l, ok := f.lookup(asked, now); !ok || l.initialFetchOffset != 5 || l.latestFetchOffset != 7 || !l.fetchedAt.Equal(now.Add(time.Second)) {
 		t.Errorf("%+v, %v", l, ok)
 	}
-	f.recordFetch(program, nil, 2, now.Add(2*time.Second)) // seeks backward
+	f.recordFetch(program, nil, 2, now.Add(2*time.Second)) // the consumer seeks back to offset 2
 	if l, _ := f.lookup(asked, now); l.initialFetchOffset != 2 {
 		t.Errorf("%+v", l)
 	}

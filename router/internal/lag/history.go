@@ -19,20 +19,23 @@ const (
 	// observed this long.
 	stallThresholdIntervals = 6
 	historySamplesMax       = 30
-	// churnReassignmentsMin is how many times a partition must be assigned to a new member, within
-	// historySamplesMax measurement intervals, for its consumer group to count as unstable.
+	// churnReassignmentsMin is the number of times that a partition must pass to a new member
+	// before its consumer group counts as unstable. Only the last historySamplesMax measurement
+	// intervals count.
 	churnReassignmentsMin = 3
 )
 
 // lagHistory holds a consumer group's recent lag samples for one partition. The samples are
 // discarded when the partition is assigned to another member.
 type lagHistory struct {
-	memberID              string
-	memberAssignmentTimes []time.Duration // when each of the last few members was assigned the partition
-	samples               []lagSample     // oldest first; recorded only while a member is assigned
+	memberID string
+	// memberAssignmentTimes holds when the partition was assigned to each of its last few members,
+	// as the time since the Tracker was created.
+	memberAssignmentTimes []time.Duration
+	samples               []lagSample // oldest first; recorded only while a member is assigned
 
-	// These fields cache the next uncommitted record's offset and its log append time in Unix
-	// milliseconds.
+	// These fields cache the offset and the log append time (in Unix milliseconds) of the first
+	// record that the consumer group has not committed.
 	nextRecordOffset, nextRecordAppendedAtMillis int64
 }
 
@@ -86,16 +89,16 @@ type lagDiagnosis struct {
 	catchUpTime time.Duration // time until a slow consumer catches up; 0 means never
 }
 
-// diagnose returns the likely cause of the member's lag. sinceLastFetch is negative if there was no
-// recent fetch.
+// diagnose returns the likely cause of the lag of the member that is assigned the partition.
+// sinceLastFetch is negative if that member has not fetched recently.
 func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Duration) lagDiagnosis {
 	stallTime := stallThresholdIntervals * interval
 	if now.timeLag < normalLagIntervalsMax*interval || len(h.samples) == 0 || h.isFirstCommit(now) || now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
 		return lagDiagnosis{}
 	}
 	sinceCommit, longestGap := h.commitIntervals(now)
-	// Widen the window for a consumer that commits rarely, such as once a minute, so that it does
-	// not count as stalled between two commits.
+	// window is how long a consumer may go without a commit before it counts as stalled. It is
+	// longer for a consumer that commits rarely, such as once a minute.
 	window := max(stallTime, 2*longestGap)
 	switch {
 	case sinceCommit >= window && sinceLastFetch >= 0 && sinceLastFetch < stallTime:
@@ -103,7 +106,8 @@ func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Durat
 	case sinceCommit >= window:
 		return lagDiagnosis{cause: multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING}
 	case h.minLag(now, window) < normalLagIntervalsMax*interval:
-		return lagDiagnosis{} // the consumer catches up with each commit
+		// The lag has recently been normal, so the consumer catches up whenever it commits.
+		return lagDiagnosis{}
 	}
 	return lagDiagnosis{multiraftv1.LagCause_LAG_CAUSE_SLOW, h.estimateCatchUpTime(now)}
 }
@@ -125,8 +129,8 @@ func (h *lagHistory) commitIntervals(now lagSample) (sinceCommit, longestGap tim
 	return now.sinceTrackerStart - moved, longestGap
 }
 
-// minLag returns the smallest time lag among the current sample and the samples that are at most
-// window older.
+// minLag returns the smallest lag, measured in time, of the current sample and the samples in the
+// window before it.
 func (h *lagHistory) minLag(now lagSample, window time.Duration) time.Duration {
 	least := now.timeLag
 	for _, p := range h.samples {
@@ -137,8 +141,8 @@ func (h *lagHistory) minLag(now lagSample, window time.Duration) time.Duration {
 	return least
 }
 
-// estimateCatchUpTime extrapolates from the history how long the consumer group needs to reach the
-// end of the log. It returns 0 if the lag is not shrinking.
+// estimateCatchUpTime estimates how long the consumer group needs to reach the end of the log, from
+// its recent lag samples. It returns 0 if the lag is not shrinking.
 func (h *lagHistory) estimateCatchUpTime(now lagSample) time.Duration {
 	first := h.samples[0]
 	gained := (now.committedOffset - first.committedOffset) - (now.logEndOffset - first.logEndOffset)

@@ -32,11 +32,13 @@ func constantSeries(n int64) func(int64) int64 { return func(int64) int64 { retu
 func linearSeries(n int64) func(int64) int64 { return func(s int64) int64 { return n * s } }
 
 func TestHistoryDiagnosesLagCause(t *testing.T) {
-	stepwise := func(s int64) int64 { return s / 60 * 60 * 100 } // commits everything once a minute
+	// The committed offset of a consumer that commits once a minute.
+	stepwise := func(s int64) int64 { return s / 60 * 60 * 100 }
 	// Seconds since the last once-a-minute commit.
 	behindStep := func(s int64) int64 { return s % 60 }
-	hangs := func(s int64) int64 { return min(s, 100) * 50 } // stops committing after 100 s
-	// Commits nothing during the first 200 s.
+	// The committed offset of a consumer that hangs after 100 s.
+	hangs := func(s int64) int64 { return min(s, 100) * 50 }
+	// behindStep is the lag, in seconds, of a consumer that commits once a minute.
 	begins := func(s int64) int64 { return max(-1, s-200) }
 	for name, test := range map[string]struct {
 		consumerScenario

@@ -23,12 +23,13 @@ type Measurement struct {
 	// SinceLastFetch is the time since the member's last fetch from any replica. It is negative if
 	// there was no recent fetch.
 	SinceLastFetch time.Duration
-	// cachedAppendTimeMillis is the log append time of the next uncommitted record, in Unix
-	// milliseconds. It is reused from the previous measurement if that record is still the same.
+	// cachedAppendTimeMillis is the log append time, in Unix milliseconds, of the first record that
+	// the consumer group has not committed. It is reused from the previous measurement if that
+	// record is still the same.
 	cachedAppendTimeMillis int64
 }
 
-// mergeResponse merges one node's response into the measurement.
+// mergeResponse adds one node's response to a lag query to the measurement.
 func (st *Measurement) mergeResponse(a *multiraftv1.LagAnswer, nowMillis int64) {
 	if a.Fetched != nil {
 		if ago := time.Duration(a.GetFetchedMsAgo()) * time.Millisecond; st.SinceLastFetch < 0 || ago < st.SinceLastFetch {
@@ -53,7 +54,8 @@ func (st *Measurement) computeLag() {
 	lag, millis := st.LeaderResponse.GetEnd()-st.LeaderResponse.GetNext(), int64(0)
 	st.Position.End, st.Position.Lag = st.LeaderResponse.End, &lag
 	if lag > 0 && (st.cachedAppendTimeMillis == 0 || st.leaderRespondedAtMillis == 0) {
-		// The lag in milliseconds needs the record's append time and the leader's response time.
+		// Leave LagMs unset. Computing it needs the append time of the next record and the time of
+		// the leader's response, and one of them is unknown.
 		return
 	}
 	if lag > 0 {

@@ -12,9 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// QueriesPerRPCMax limits the lag queries in one MeasureLag call. It keeps the request within the
-// gRPC server's limit of 8192 protobuf elements for small messages. Each query counts as five
-// elements.
+// QueriesPerRPCMax limits the lag queries in one MeasureLag call. The gRPC server accepts at most
+// 8192 protobuf elements in such a request, and each query counts as five elements.
 const QueriesPerRPCMax = 1500
 
 // MeasureLocalReplicas evaluates lag queries against the replicas on this node.
@@ -45,7 +44,9 @@ type lagQueryEvaluator struct {
 	now          time.Time
 	storeView    store.View
 
-	searchBytesLeft int // bytes of Raft entries that may still be read; see searchBytesPerCallMax
+	// searchBytesLeft is how many more bytes of Raft entries the queries may read while they skip
+	// transaction markers and aborted records. It starts at searchBytesPerCallMax.
+	searchBytesLeft int
 }
 
 func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, error) {
@@ -79,12 +80,15 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	return a, m.measureLagFromOffset(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
 }
 
-// measureLagFromOffset computes the lag of a consumer group that will next read at the given
-// offset. It stores in the response the end offset, the offset of the next record that a consumer
-// would receive, and that record's append time.
+// measureLagFromOffset measures the lag of a consumer group that will next read at the given
+// offset. It sets these fields of the LagAnswer:
+//
+//   - End: the offset up to which a consumer can read.
+//   - Next: the offset of the next record that a consumer would receive.
+//   - TimeMs: the append time of that record.
 func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
-	// A consumer group can be past the last stable offset only if it uses read_uncommitted.
-	// Otherwise, assume read_committed.
+	// Assume that the consumer group uses read_committed. The exception is a position past the last
+	// stable offset, which only read_uncommitted can reach.
 	committedOnly, invisible := from <= st.LastStable, &consumerActivityOf(h).invisibleOffsets
 	next, end := from, st.HighWatermark
 	if committedOnly {
@@ -104,8 +108,8 @@ func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.
 	if err == nil && next < end && (q.Timed == nil || q.GetTimed() != int64(next)) {
 		a.TimeMs, err = m.logAppendTime(p, next)
 	}
-	// Ignore a corrupt Raft entry, so that it does not fail the lag queries of all other
-	// partitions. The store itself reports the entry for repair.
+	// Ignore a corrupt Raft entry, because an error would fail the lag queries of all other
+	// partitions in the call. The storage layer has already reported the entry for repair.
 	if errors.Is(err, store.ErrDamaged) {
 		return nil
 	}
@@ -130,8 +134,9 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 	return &storedPartition{m.storeView, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(m.storeView, g, generation)}, nil
 }
 
-// logAppendTime returns the log append time of the first record at or after o, in Unix
-// milliseconds. For a record that is too new to be visible in the store, it returns the current time.
+// logAppendTime returns the log append time of the first record at or after offset o, in Unix
+// milliseconds. If the record is so new that the key-value store does not have it yet,
+// logAppendTime returns the current time.
 func (m *lagQueryEvaluator) logAppendTime(p *storedPartition, o raftcore.Offset) (int64, error) {
 	millis, ok, err := partition.AppendTimeAtOffset(p.view, p.keyPrefix, p.entries, o)
 	if err != nil {

@@ -93,16 +93,16 @@ func (mon *Monitor) MeasureConsumerGroups(ctx context.Context, groups []*multira
 	}
 	mon.tracker.propagateSlowConsumerCause(all)
 	for _, g := range groups {
-		// Ignore the number of omitted notes, because the response also has the lag cause of each
-		// partition.
+		// Notes beyond the limit can be dropped silently, because the response also has the lag
+		// cause of each partition.
 		g.Notes, _ = findingsToHealthNotes(lagFindingsOf(g, func(*multiraftv1.ConsumerPosition) bool { return true }))
 	}
 	return all
 }
 
-// queriesForFollowers returns the lag queries to repeat on follower replicas, by node. It selects
-// each lagging partition for which the leader has seen no recent fetch from the assigned member.
-// That member may be fetching from a follower, often after a first fetch from the leader.
+// queriesForFollowers returns the lag queries to repeat on follower replicas, by node. A query is
+// repeated if its partition is lagging and the leader has seen no recent fetch from the assigned
+// member. That member may have been redirected to a follower.
 func (mon *Monitor) queriesForFollowers(all []*Measurement) map[raftcore.NodeID][]*Measurement {
 	table, others := mon.localNode.Table(), map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {

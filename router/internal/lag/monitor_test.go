@@ -26,8 +26,8 @@ func (fakeTwoReplicaCluster) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []r
 	return []raftcore.NodeID{1, 2}
 }
 
-// A consumer that was redirected to a follower leaves only an old fetch time on the leader. The
-// monitor must then also query the followers.
+// The monitor must query the followers if the leader has seen no recent fetch from a consumer. The
+// consumer may have been redirected to a follower.
 func TestMonitorQueriesFollowersOfIdleLeader(t *testing.T) {
 	mon := NewMonitor(NewTracker(0), fakeTwoReplicaCluster{}, fakeTwoReplicaCluster{}, nil)
 	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, defaultMeasurementInterval: 1} { // order does not matter

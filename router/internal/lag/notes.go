@@ -12,9 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/health"
 )
 
-// These thresholds decide which consumer lag appears in the health report. They are meant to
-// exclude nightly batch jobs and consumer groups left over from tests. Consumer lag never makes the
-// cluster unhealthy.
+// These thresholds decide which consumer lag appears in the health report. They are chosen so that
+// the report omits nightly batch jobs and consumer groups left over from tests. Reported lag is
+// only a note, and never makes the cluster unhealthy.
 const (
 	reportedLagMin = 10 * time.Minute
 	// A slow consumer is not reported if it is expected to catch up within catchUpTimeMax.
@@ -57,9 +57,11 @@ func lagFindingsOf(g *multiraftv1.DescribeConsumerGroupResponse, include func(*m
 	return all
 }
 
-// findingsToHealthNotes converts lag findings to health notes, and returns how many were omitted
-// for space. Partitions with an assigned member come first, because an unassigned partition may be
-// intentional. Within each of these two sets, the largest lag comes first.
+// findingsToHealthNotes converts lag findings to notes for the health report. It keeps a limited
+// number of notes, and also returns how many it omitted.
+//
+// The notes are sorted by lag, largest first. Partitions without an assigned member come last,
+// because the application may have stopped reading them on purpose.
 func findingsToHealthNotes(all []*lagFinding) (notes []*multiraftv1.HealthReason, omittedCount int) {
 	slices.SortStableFunc(all, func(a, b *lagFinding) int {
 		return cmp.Or(boolToInt(a.member == nil)-boolToInt(b.member == nil), cmp.Compare(b.oldestRecordAge, a.oldestRecordAge))

@@ -148,7 +148,8 @@ func TestNonMemberCommitCountsAsConsumer(t *testing.T) {
 func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 	old, other := laggingPosition(0, causeNotFetching, time.Hour, 0, 0), laggingPosition(0, causeNoMember, 48*time.Hour, 0, 48*time.Hour)
 	more := int64(100)
-	// The consumer group no longer consumes the topic "another".
+	// The position in topic "another" has had no consumer and no commit for 48 hours, so lagByTopic
+	// must omit it.
 	old.Lag, other.Topic = &more, "another"
 	got := lagByTopic(newTestConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
 	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, causeSlow}) {

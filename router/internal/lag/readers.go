@@ -26,9 +26,9 @@ func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
 	return h.Readers.Load().(*replicaConsumerActivity)
 }
 
-// RecordFetch records that a consumer fetches from a replica, starting at an offset. tracer may be
-// nil. If session is not nil, its later requests count as fetches at the same offset, until the
-// caller calls LeaveSession.
+// RecordFetch records that a consumer fetches from a replica, starting at the given offset. tracer
+// and session may be nil. Later requests in the fetch session count as fetches at the same offset,
+// until LeaveSession is called.
 func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, fetcher Fetcher, session *SessionActivity, from raftcore.Offset) {
 	r, now := consumerActivityOf(h), time.Now()
 	if f := r.fetches.recordFetch(fetcher, session, from, now); tracer != nil {

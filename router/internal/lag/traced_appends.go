@@ -13,8 +13,8 @@ import (
 const (
 	tracedAppendsMax = 64               // limit per replica; the oldest traced append is dropped first
 	tracedAppendTTL  = 10 * time.Minute // how long to wait for a fetch and an offset commit
-	// consumerSpansMax limits the fetch spans of one traced append, and separately its consume
-	// spans.
+	// consumerSpansMax limits the trace spans that consumers add to one traced append. The limit
+	// applies separately to "fetch" spans and to "consume" (offset commit) spans.
 	consumerSpansMax = 16
 )
 
@@ -65,8 +65,8 @@ func (ts *tracedAppends) expire(now time.Time) {
 	}
 }
 
-// recordFetch emits a "fetch" trace span for each traced append whose records the consumer at
-// position f has all received.
+// recordFetch emits a "fetch" trace span for each traced append that a consumer has received
+// completely. f is that consumer's position.
 func (ts *tracedAppends) recordFetch(t actors.Tracer, f fetchPosition, now time.Time) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -119,9 +119,11 @@ func (ts *tracedAppends) recordCommit(t actors.Tracer, q *multiraftv1.LagQuestio
 	}
 }
 
-// emitConsumeSpan emits the trace span that ends at a consumer group's offset commit, at most once
-// per consumer group. Its parent is the fetch span of the member that is assigned the partition, or
-// the first fetch span if that member has none.
+// emitConsumeSpan emits a "consume" trace span, which lasts from the fetch of the records until a
+// consumer group commits their offset. It emits at most one per consumer group.
+//
+// The parent span is the fetch span of the member that is assigned the partition. If that member
+// has none, the parent is the append's first fetch span.
 func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuestion) {
 	for _, g := range ta.committedByGroups {
 		if g == q.GetConsumerGroup() {

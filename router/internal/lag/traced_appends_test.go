@@ -34,9 +34,9 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2, Duplicate: true}, stored)
 	anna, late := Fetcher{Client: "anna", Host: "h"}, Fetcher{Client: "late", Host: "h"}
 	ts.recordFetch(tracer, f.recordFetch(anna, nil, 5, stored), stored)
-	// The consumer has received only half of the append.
+	// At offset 11, the consumer has received only one of the append's two records.
 	ts.recordFetch(tracer, f.recordFetch(anna, nil, 11, stored), stored)
-	// This consumer starts beyond the traced records.
+	// The consumer "late" starts at offset 12, after the traced records, so it never receives them.
 	ts.recordFetch(tracer, f.recordFetch(late, nil, 12, stored), stored)
 	ts.recordFetch(tracer, f.recordFetch(late, nil, 20, stored), stored)
 	if len(tracer.spans) > 0 {

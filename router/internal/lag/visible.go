@@ -10,25 +10,28 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// These constants limit the search for the first record that a consumer group would receive, past
-// transaction markers and aborted records. Each lag query reads at least one Raft entry, even if
-// other queries have used up the byte limit, so that it always makes progress.
+// These constants limit how much a lag query may read while it skips transaction markers and
+// aborted records to find a consumer group's next record. Each query reads at least one Raft entry,
+// even if other queries have used up the byte limit, so that it always makes progress.
 const (
 	searchReadsPerQueryMax = 256
-	// Bytes of Raft entries that all queries of one MeasureLag call may read.
+	// searchBytesPerCallMax limits the bytes of Raft entries that all lag queries of one MeasureLag
+	// call may read together.
 	searchBytesPerCallMax = 32 << 20
 )
 
-// invisibleOffsetRange caches the latest known range of offsets that holds only transaction markers
-// and aborted records, which consumers never receive. Such a range never changes. With the cache,
-// measuring an idle consumer group needs no read. A search for the first visible record that has
-// reached its read limit can also continue in the next measurement.
+// invisibleOffsetRange caches a range of offsets that holds only transaction markers and aborted
+// records, which consumers never receive. Such a range never changes.
+//
+// Lag queries skip the cached range without reading it, so measuring an idle consumer group needs
+// no read. A query that reaches its read limit within the range also makes progress, because the
+// next measurement continues where it stopped.
 type invisibleOffsetRange struct {
 	mu       sync.Mutex
 	from, to raftcore.Offset
 }
 
-// skip returns the end of the range if the range contains o, and otherwise o.
+// skip returns the end of the cached range if offset o is inside the range. Otherwise it returns o.
 func (r *invisibleOffsetRange) skip(o raftcore.Offset) raftcore.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,9 +64,11 @@ type storedPartition struct {
 }
 
 // firstVisibleOffset returns the offset of the first record in [from, end) that a consumer would
-// receive, or end if there is none. If it reaches searchReadsPerQueryMax or uses up bytesLeft
-// first, it returns the offset at which it stopped. It subtracts the size of the Raft entries that
-// it reads from bytesLeft.
+// receive, or end if there is none. It subtracts the size of the Raft entries that it reads from
+// bytesLeft.
+//
+// The search stops early after searchReadsPerQueryMax reads, or when bytesLeft is used up. It then
+// returns the offset that it has reached.
 func (p *storedPartition) firstVisibleOffset(from, end raftcore.Offset, committedOnly bool, bytesLeft *int) (raftcore.Offset, error) {
 	if has, err := partition.HasTransactions(p.view, p.keyPrefix); !has || err != nil {
 		return from, err
@@ -78,7 +83,8 @@ func (p *storedPartition) firstVisibleOffset(from, end raftcore.Offset, committe
 		var outOfRange *partition.OutOfRangeError
 		switch {
 		case errors.As(err, &outOfRange):
-			// The offset came from the replica's status, which may be older or newer than p.view.
+			// The offset is outside the log in p.view. That is not an error: the offset came from
+			// the replica's status, which was read at a different time than p.view.
 			return from, nil
 		case err != nil || c.Next == from:
 			return from, err

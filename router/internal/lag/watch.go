@@ -13,10 +13,11 @@ import (
 const trackedOffsetsMax = 50_000
 
 // Tracker holds the latest lag of the consumer groups that this node coordinates, so that metrics
-// and health checks need not query other nodes. A [Monitor] updates it once per interval.
+// and health checks need not query other nodes. A [Monitor] updates it once per measurement
+// interval.
 //
-// For each lagging partition it also keeps a history, and caches the log append time of the next
-// uncommitted record, which never changes. It keeps no history for partitions without lag.
+// For each lagging partition, and only for those, it also keeps a history of lag samples. The
+// history caches the append time of the first record that the consumer group has not committed.
 type Tracker struct {
 	measurementInterval time.Duration
 	createdAt           time.Time
@@ -44,8 +45,9 @@ func NewTracker(interval time.Duration) *Tracker {
 	return &Tracker{measurementInterval: cmp.Or(interval, defaultMeasurementInterval), createdAt: time.Now()}
 }
 
-// useCachedAppendTime copies the cached log append time of the next uncommitted record into a
-// measurement. This saves the partition leader a read from the store.
+// useCachedAppendTime copies an append time from the previous measurement into st. It is the append
+// time of the first record that the consumer group has not committed. If that record is still the
+// same, the partition leader need not read it from disk again.
 func (w *Tracker) useCachedAppendTime(st *Measurement) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -78,8 +80,8 @@ func (w *Tracker) diagnoseLagCause(st *Measurement) {
 	}
 }
 
-// storeMeasurements replaces the previous results with the new ones, and adds a sample to the lag
-// history of each lagging partition.
+// storeMeasurements saves the latest lag measurements in place of the previous ones. It also adds a
+// sample to the lag history of each lagging partition.
 func (w *Tracker) storeMeasurements(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -22,7 +22,7 @@ const (
 type Key struct {
 	Group   raftcore.GroupID
 	Version actors.StoreVersion
-	// These fields have the same meaning as in partition.ReadOptions.
+	// These fields copy the read options of the same names in partition.ReadOptions.
 	CommittedOnly, WithMarkers, WithAppendTimes bool
 }
 
@@ -62,9 +62,9 @@ func (c *Cache) Get(key Key, from raftcore.Offset, bytesMax int) (partition.Chun
 	return chunk, true
 }
 
-// Put caches a copy of the result of a read from the given offset, if the result is small and
-// reaches the end of the partition. It ignores the first result for each key, so that a partition
-// with only one consumer does not pay for the copy.
+// Put caches a copy of a read result that starts at the given offset. It caches only small results
+// that reach the end of the partition. It also skips the first result for each key, so that no copy
+// is made for a partition with only one consumer.
 func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
 	end := chunk.HighWatermark
 	if key.CommittedOnly {
@@ -83,7 +83,8 @@ func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
 	}
 }
 
-// newCachedRead copies a chunk. It returns nil if a batch has an invalid header.
+// newCachedRead returns a cachedRead with a copy of a read result. It returns nil if a batch has an
+// invalid header.
 func newCachedRead(from raftcore.Offset, chunk partition.Chunk) *cachedRead {
 	read := &cachedRead{firstOffset: from, chunk: chunk, endOffsets: make([]raftcore.Offset, len(chunk.Batches))}
 	for i, b := range chunk.Batches {

@@ -39,7 +39,7 @@ func TestCacheHitEqualsReadFromStore(t *testing.T) {
 	if _, ok := c.Get(key, 12, slotBytesMax); ok {
 		t.Error("the first read was cached")
 	}
-	// The cache keeps the read that starts earliest, at 11.
+	// Of these three reads, the cache must keep the one that starts earliest, at offset 11.
 	for _, from := range []raftcore.Offset{14, 11, 13} {
 		offered := readToEnd(t, from, 1)
 		c.Put(key, from, offered)

@@ -1,9 +1,10 @@
-// Package tailcache shares the result of a read at the end of a partition among consumers.
+// Package tailcache caches recent reads at the end of each partition, so that consumers can share
+// them.
 //
-// After an append, every consumer that follows the partition reads the same few records. For such a
-// small read, searching the store costs far more than copying the records.
+// After an append, every caught-up consumer of the partition reads the same few records. For such a
+// small read, searching the key-value store costs far more than copying the records.
 //
-// A cached result is valid for one version of a replica's stored state, so a hit returns exactly what
-// the store would return. Appends, truncation, compaction and the end of a transaction all change the
-// version, and nothing has to be invalidated.
+// The cache key includes a version of the replica's stored state. Appends, truncation, compaction
+// and the end of a transaction all change that version. A hit therefore returns exactly what the
+// key-value store would return, and nothing has to be invalidated.
 package tailcache
