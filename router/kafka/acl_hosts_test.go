@@ -38,7 +38,8 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 			t.Errorf("%s: %v, %v", user, resp, err)
 		}
 	}
-	// The filters spell the hosts as the client did when it created the ACLs.
+	// Delete the ACLs by the host strings that created them, which may differ from the stored
+	// canonical form.
 	for _, host := range []string{"127.0.0.0/8", "0:0:0:0:0:0:0:1"} {
 		resp := sendRequestToNode[*kmsg.DeleteACLsResponse](g.cluster, root, 1, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{Host: &host,
 			ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}})

@@ -18,7 +18,7 @@ type securityHandler struct {
 }
 
 // securityCodeAndMessage returns the error code and message for the response to an ACL, credential
-// or quota request. If err is nil, the message is empty instead of null, as in Kafka's responses to
+// or quota request. On success, it returns an empty message rather than null, as Kafka does for
 // these requests.
 func securityCodeAndMessage(err error) (int16, *string) {
 	if err == nil {
@@ -78,9 +78,9 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	if err == nil && len(rules) > 0 {
 		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
-	// The metadata leader may reject the change because some ACLs need a newer cluster version.
-	// Only the leader knows the version for certain. In that case, retry without those ACLs, so
-	// that the remaining ones are still created.
+	// Some ACLs need a newer cluster version, and only the metadata leader knows the version for
+	// certain. If the leader rejects the change for that reason, retry without those ACLs, so that
+	// the other ACLs are still created.
 	newTypeErr := err
 	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
 		if rules = slices.DeleteFunc(rules, needsClusterVersion8); len(rules) > 0 {
@@ -100,8 +100,8 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	return resp
 }
 
-// needsClusterVersion8 reports whether an ACL requires cluster version 8, because it has a host
-// range or applies to a transactional ID.
+// needsClusterVersion8 reports whether an ACL uses a feature that was added in cluster version 8: a
+// range of hosts, or a transactional ID as the resource.
 func needsClusterVersion8(r acl.Rule) bool {
 	return r.HostRange.IsSet() || r.Kind == acl.TransactionalID
 }

@@ -217,7 +217,8 @@ func TestLastAdminKeepsOneSCRAMCredential(t *testing.T) {
 	must(t, kerr.ErrorForCode(deleteCredentials(sha256).ErrorCode))
 }
 
-// The test changes quotas one key at a time, as Kafka's tools do.
+// Quotas that AlterClientQuotas sets must appear in DescribeClientQuotas. The test changes one
+// quota key at a time, as Kafka's tools do.
 func TestClientQuotasAlterAndDescribe(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
@@ -286,8 +287,8 @@ func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 	}
 }
 
-// The test sends changes to both nodes, so the node that is not the metadata leader must forward
-// them.
+// Any node must accept changes to users and ACLs. The test sends them to both nodes, so the node
+// that is not the metadata leader has to forward them.
 func TestAnyNodeAltersUsersAndACLs(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)

@@ -39,8 +39,8 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 	if version.Has(raftcore.FeatureTransactions) {
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: transactionVersionFeature, MinVersionLevel: 2, MaxVersionLevel: 2})
 	}
-	// Clients keep the features that have the highest epoch. The cluster version can serve as that
-	// epoch because it never decreases.
+	// Clients keep the feature list with the highest epoch, so the epoch must never decrease. The
+	// cluster version has that property.
 	resp.FinalizedFeaturesEpoch = int64(version)
 	return resp
 }

@@ -13,8 +13,8 @@ import (
 // returns nil if the request gets no response.
 type buildResponseFunc func(context.Context) kmsg.Response
 
-// startRequestFunc starts handling a request without blocking. It returns the function that later
-// builds the response.
+// startRequestFunc starts handling a request, and must not block. It returns a function that the
+// connection calls later to build the response.
 type startRequestFunc func(context.Context, *conn, kmsg.Request) buildResponseFunc
 
 // apiSpec describes one supported Kafka request type: its versions, handler and required ACLs. The
@@ -27,8 +27,8 @@ type apiSpec struct {
 	requiredACLs           requiredACLOps
 }
 
-// supportedAPIs returns the table of supported requests. Old versions are included because clients
-// that skip ApiVersions send them.
+// supportedAPIs returns the table of supported request types. It includes old request versions,
+// because clients that do not negotiate with ApiVersions send those.
 func supportedAPIs(l *listener) apiTable {
 	return apiTable{
 		{kmsg.Produce, 3, 13, l.recordHandler.produce, requiredACLOps{topic: acl.Write, transactionalID: acl.Write}},

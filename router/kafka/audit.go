@@ -21,9 +21,9 @@ import (
 )
 
 // auditedAPIs maps each administrative request type to the function that writes its audit log
-// lines: one for each item of the request (such as a topic or an ACL), with the item's
-// result. The broker package logs the items that it executes itself, so audit.Request does not log
-// those again.
+// lines. The function writes one line for each item of the request, such as a topic or an ACL, with
+// the item's result. The broker package may already have logged an item while executing it, and
+// audit.Request then skips the duplicate.
 var auditedAPIs = map[kmsg.Key]func(*requestAudit, kmsg.Request, kmsg.Response){
 	kmsg.CreateTopics:              itemLogger((*requestAudit).createTopics),
 	kmsg.DeleteTopics:              itemLogger((*requestAudit).deleteTopics),
@@ -47,9 +47,9 @@ func itemLogger[Req kmsg.Request, Resp kmsg.Response](log func(*requestAudit, Re
 	return func(a *requestAudit, req kmsg.Request, resp kmsg.Response) { log(a, req.(Req), resp.(Resp)) }
 }
 
-// withAuditLog makes the administrative handlers of apis write to the node's audit log, if it has
-// one. These handlers must do all their work in their buildResponseFunc, because only that function
-// is audited.
+// withAuditLog wraps the administrative handlers in apis so that they write to the node's audit
+// log, if it has one. It wraps only the function that builds a handler's response
+// (buildResponseFunc), so these handlers must do all their work there.
 func withAuditLog(l *listener, apis apiTable) apiTable {
 	for i, api := range apis {
 		logItems := auditedAPIs[api.key]
@@ -59,7 +59,8 @@ func withAuditLog(l *listener, apis apiTable) apiTable {
 		apis[i].startRequest = func(ctx context.Context, c *conn, req kmsg.Request) buildResponseFunc {
 			buildResponse := api.startRequest(ctx, c, req)
 			if commit, ok := req.(*kmsg.OffsetCommitRequest); ok && commit.MemberID != "" && commit.Generation >= 0 {
-				// A member's regular commit is not audited. Only offset resets are.
+				// Do not audit the routine commits of a consumer group member. Only commits from
+				// outside the consumer group (offset resets) are audited.
 				return buildResponse
 			}
 			return func(ctx context.Context) kmsg.Response {
@@ -94,11 +95,12 @@ type requestAudit struct {
 	metadataLookup *metadataLookup
 	meta           *metadata.State // as of the start of the request
 	request        *audit.Request
-	// groupsWithUnknownOutcome holds the consumer groups whose coordinator may have made a change
-	// without confirming it. The error codes of the response do not show this.
+	// groupsWithUnknownOutcome holds the consumer groups for which the request failed but may still
+	// have taken effect. The response's error codes do not distinguish this from a definite
+	// failure.
 	groupsWithUnknownOutcome map[string]bool
 	// hadOffsetBeforeDelete holds the partitions that had a committed offset before an OffsetDelete
-	// request. It is nil if they are unknown.
+	// request. It is nil if the offsets could not be read.
 	hadOffsetBeforeDelete map[coordinator.Partition]bool
 	// abortItems holds the audit log items for the transactions that a WriteTxnMarkers request
 	// aborts. They cannot be built from the response, which has no transactional IDs.
@@ -107,8 +109,9 @@ type requestAudit struct {
 
 type requestAuditContextKey struct{}
 
-// auditCoordinatorError marks the consumer group's outcome as unknown for the audit log, if err
-// leaves it open whether the coordinator made the change. It returns err.
+// auditCoordinatorError inspects the error of a request to a consumer group's coordinator, and
+// returns it unchanged. If the request may have taken effect despite the error, the audit log will
+// record its outcome as unknown.
 func auditCoordinatorError(ctx context.Context, group string, err error) error {
 	if err == nil {
 		return nil
@@ -127,7 +130,8 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHand
 		return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
 	})
 	if err != nil {
-		// Without the earlier offsets, a successful deletion is logged as done, never as unchanged.
+		// It is now unknown which offsets existed. The audit log will record every successful
+		// deletion as "done", even one that had nothing to delete.
 		return
 	}
 	a.hadOffsetBeforeDelete = map[coordinator.Partition]bool{}
@@ -136,9 +140,11 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHand
 	}
 }
 
-// newAuditItem returns an audit log item with the error code and message from the response. The
-// item's Decision is used only if the broker package did not execute the action. A success code
-// then means that there was nothing to do, so it maps to Unchanged.
+// newAuditItem returns an audit log item with the error code and message from a response.
+//
+// The item's Decision (its outcome) is only a fallback, for an action that never reached the broker
+// package. If such an action succeeds, there was nothing to do. A success code therefore maps to
+// Unchanged.
 func newAuditItem(action audit.Action, code int16, message *string, resources ...acl.Resource) audit.Item {
 	item := audit.Item{Action: action, Resources: resources, Err: kerr.ErrorForCode(code), Decision: access.Failed}
 	if code != 0 && valueOr(message, "") != "" {
@@ -157,8 +163,9 @@ func (a *requestAudit) log(action audit.Action, code int16, message *string, res
 	a.request.LogItem(newAuditItem(action, code, message, resources...))
 }
 
-// logGroupItem logs an action that this package sent directly to a consumer group's coordinator.
-// The broker package does not log such actions.
+// logGroupItem writes the audit log line for an action on a consumer group. Such actions go
+// directly to the coordinator, so the broker package, which logs most other actions, does not see
+// them.
 func (a *requestAudit) logGroupItem(action audit.Action, group string, r itemResult, resources ...acl.Resource) {
 	item := newAuditItem(action, r.code, nil, append([]acl.Resource{{Kind: acl.Group, Name: group}}, resources...)...)
 	if r.code == 0 && !r.unchanged {
@@ -359,16 +366,17 @@ func (a *requestAudit) writeTxnMarkers(*kmsg.WriteTxnMarkersRequest, *kmsg.Write
 
 func (a *requestAudit) createACLs(req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
 	for i, got := range resp.Results {
-		if got.ErrorCode != 0 { // successful creations were already logged by the broker package
-			// Ignore a validation error, because the response already has it.
+		if got.ErrorCode != 0 { // log only failures; the broker package logs each created ACL
+			// The rule is needed only to name the ACL in the log. Ignore its validation error,
+			// which got.ErrorCode already reports.
 			rule, _ := aclFromCreateRequest(req.Creations[i], a.meta.Version())
 			a.log(audit.NewAction(audit.AddACL, audit.ACLTarget(rule)), got.ErrorCode, got.ErrorMessage)
 		}
 	}
 }
 
-// deleteACLs logs the filters that failed or matched no ACL. The broker package has already
-// logged each deleted ACL.
+// deleteACLs writes an audit log line for each DeleteAcls filter that failed or matched no ACL.
+// ACLs that were deleted need no line here, because the broker package logs them.
 func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
 	for i, f := range req.Filters {
 		got := resp.Results[i]
@@ -378,9 +386,9 @@ func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.Delete
 		action := audit.NewAction(audit.RemoveACL, "acl-filter").With("permission", f.PermissionType).With("principal", valueOr(f.Principal, "(any)")).
 			With("operation", f.Operation).With("type", f.ResourceType).With("name", valueOr(f.ResourceName, "(any)")).
 			With("pattern", f.ResourcePatternType).With("host", valueOr(f.Host, "(any)"))
-		// Derive the outcome from the filter's error code. The broker call's result is recorded
-		// under each matched ACL, and cannot be looked up because an error response omits
-		// those ACLs.
+		// Take the outcome from the filter's error code. The broker package records its result per
+		// matched ACL, but an error response does not list the matched ACLs, so that result cannot
+		// be looked up.
 		item := newAuditItem(action, got.ErrorCode, got.ErrorMessage)
 		if got.ErrorCode == kerr.RequestTimedOut.Code {
 			item.Decision = access.Unknown

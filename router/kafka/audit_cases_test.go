@@ -35,7 +35,7 @@ var nonAdminRequests = map[string]string{
 // the target and the details, as in "done add-partitions topic:k partitions=2".
 type auditCase struct {
 	// request is a gRPC request, a Kafka request, a kafkaRequestToNode (a Kafka request for a
-	// specific node) or a form (a form submission in the web console).
+	// specific node) or a consoleForm (a form submitted in the web console).
 	request any
 	want    string
 }
@@ -55,7 +55,8 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	must(c.t, err)
 	moved := c.addTopic("moved", uint32(len(c.Nodes)))
 	c.awaitTopic("moved")
-	// A second offset keeps consumer group g alive when a case deletes its offset in topic t.
+	// Give consumer group g an offset in a second topic, so that g still exists after a test case
+	// deletes its offset in topic t.
 	c.addGroup("g", moved)
 	leader, coordinator := c.awaitTopic("t"), c.addGroup("g", id)
 	for _, more := range [][]auditCase{
@@ -114,7 +115,7 @@ func grpcAccessCases(c *auditedCluster) []auditCase {
 		{&v1.SetAuthorizationRequest{}, "unchanged set-authorization cluster on=false"},
 		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(false)}, "unchanged set-authentication cluster required=false"},
 		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(true)}, "refused set-authentication cluster required=true"}, // authorization is off
-		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},                                  // the nodes have no certificates
+		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},                                  // fails because the nodes have no TLS certificates
 	}
 }
 
@@ -222,7 +223,7 @@ func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
 	deleteOffset := kafkaRequestToNode{coordinator, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}}
 	return []auditCase{
 		{commit("", -1), reset},
-		// Generation -1 makes this an offset reset despite the member ID.
+		// A commit with generation -1 is audited as an offset reset, even if it has a member ID.
 		{commit("member", -1), reset},
 		{commit("member", 1), ""},
 		{deleteOffset, "done delete-offsets group:g topic=t partitions=0"},

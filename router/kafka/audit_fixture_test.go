@@ -139,14 +139,16 @@ func requestName(req any) string {
 	return "POST " + req.(consoleForm).path
 }
 
-// send sends a request as auditUser. It returns the error of a gRPC call or of a Kafka connection.
+// send sends a request as auditUser. For gRPC, it returns the call's error. For Kafka, it returns
+// only connection errors, not the error codes in the response.
 func (c *auditedCluster) send(ctx context.Context, req any) (err error) {
 	login := "Basic " + base64.StdEncoding.EncodeToString([]byte(auditUser+":"+auditUser))
 	switch r := req.(type) {
 	case proto.Message:
 		m := grpcMethodsByRequestName()[proto.MessageName(r)]
 		ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs("authorization", login))
-		// The response is ignored, so an empty message type can decode it for any method.
+		// The test ignores the response, so decode it into a message type that has no fields. That
+		// works for every method.
 		err = c.conn.Invoke(ctx, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()), r, new(multiraftv1.DeleteConsumerGroupResponse))
 	case kafkaRequestToNode:
 		_, err = c.kafka.Broker(int(r.node)).Request(ctx, r.Request)

@@ -101,8 +101,8 @@ func (c *auditedCluster) sendAll(cases []auditCase) (want []string) {
 	return want
 }
 
-// checkOutcomeLines stops the cluster, which flushes the audit logs. It then checks that the lines
-// that record the outcomes of auditUser's requests equal want.
+// checkOutcomeLines checks the audit log lines that record the outcomes of auditUser's requests
+// against want. It first stops the cluster, to flush the audit logs.
 func (c *auditedCluster) checkOutcomeLines(want []string, format func(auditLine) string) {
 	c.Stop(c.IDs()...)
 	var got []string
@@ -192,8 +192,8 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 	kv := &pausableStore{KV: store.NewMem()}
 	c := startAuditedAuthCluster(t, func(cfg *node.Config) { cfg.KV = kv })
 	c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.All, acl.Topic, "*"), allowRule(auditUser, acl.All, acl.Group, "*")}, nil)
-	// Each request goes to a different Raft group, because a Raft group rejects further proposals
-	// once a proposal has waited too long for the disk.
+	// The test blocks the disk, and a Raft group rejects further proposals once one has waited too
+	// long for the disk. Each request must therefore go to a different Raft group.
 	topic := c.addTopic("t", 1)
 	c.addGroup("g", topic)
 	c.addGroup("h", topic)

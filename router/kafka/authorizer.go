@@ -26,8 +26,10 @@ type authorizer struct {
 }
 
 // requiredACLOps holds the ACL operations that a request type requires. The caller needs them on
-// each topic, consumer group and transactional ID in the request. If the cluster field is set, a
-// caller with that permission on the cluster needs no permission on the topics and consumer groups.
+// each topic, consumer group and transactional ID in the request.
+//
+// The cluster field, if set, is an operation on the cluster. A caller who may perform it needs no
+// permission on the topics and consumer groups.
 type requiredACLOps struct{ topic, group, cluster, transactionalID acl.Operation }
 
 // noACLRequired marks the requests that any client may send, such as ApiVersions and the SASL
@@ -69,7 +71,8 @@ func (a *authorizer) authorizeCluster(ctx context.Context, req kmsg.Request) err
 }
 
 // hasClusterPermission reports whether the caller has the cluster-wide permission that authorizes
-// req for all topics and consumer groups. A false result is not audited as a denial.
+// req for all topics and consumer groups. It writes no denial to the audit log if the permission is
+// missing.
 func (a *authorizer) hasClusterPermission(ctx context.Context, req kmsg.Request) bool {
 	return a.accessGate.Allows(ctx, a.requiredOpsFor(req).cluster, acl.ClusterResource)
 }
@@ -184,9 +187,9 @@ func (a *authorizer) authorizeConsumerHeartbeat(ctx context.Context, req *kmsg.C
 	return err
 }
 
-// errGroupReadsUnauthorizedTopics is the error for describing a consumer group that reads a topic
-// which is hidden from the caller by ACLs. As in Kafka, a consumer group is described completely or
-// not at all.
+// errGroupReadsUnauthorizedTopics is returned if the caller asks to describe a consumer group but
+// may not describe one of its topics. As in Kafka, the whole description is refused instead of
+// omitting that topic.
 var errGroupReadsUnauthorizedTopics = errors.New("cannot describe the consumer group: it reads topics that you are not authorized to describe")
 
 // groupUsesUnauthorizedTopic reports whether a KIP-848 consumer group uses a topic that the caller

@@ -132,8 +132,9 @@ func TestOAuthExpiryClosesConnection(t *testing.T) {
 	}
 }
 
-// While the key set is unavailable, the node is not ready, and it disconnects clients instead of
-// sending an authentication error, which they would not retry.
+// While a node cannot load the OAuth provider's public keys, it must report that it is not ready.
+// It must also disconnect OAuth clients instead of sending an authentication error, because clients
+// do not retry after such an error.
 func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	t.Parallel()
 	i, provider := newTokenIssuer(t), httptest.NewServer(http.NotFoundHandler())

@@ -28,8 +28,8 @@ func BenchmarkRequestRoundTrip(b *testing.B) {
 	}
 }
 
-// BenchmarkRead reads the same eight batches of 120 KB over both protocols. The clients do not
-// decode the responses.
+// BenchmarkRead reads the same eight batches of 120 KB over the Kafka protocol and over gRPC. The
+// clients do not decode the responses.
 func BenchmarkRead(b *testing.B) {
 	c := startCluster(b, 1)
 	c.createTopic("t", 1)

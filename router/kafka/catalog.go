@@ -22,8 +22,9 @@ import (
 // metadataLookup looks up topics, partitions and brokers in the cluster metadata, by the names and
 // IDs that Kafka uses.
 type metadataLookup struct {
-	broker        *broker.Direct
-	listenerIndex int // selects which of each node's Kafka addresses to advertise
+	broker *broker.Direct
+	// Index into each node's list of Kafka addresses; selects the one to advertise.
+	listenerIndex int
 }
 
 func (c *metadataLookup) brokerForNode(n *metav1.Node) (b kmsg.MetadataResponseBroker, ok bool) {
@@ -110,8 +111,8 @@ func findLiveOrDeletedTopic(meta *metadata.State, name string) *metav1.Topic {
 	return nil
 }
 
-// topicSettings returns a topic's configs, together with the replication factor and size limit
-// against which they are validated.
+// topicSettings returns a topic's configs, along with the values needed to validate changes to
+// them: the replication factor and a size limit.
 func (c *metadataLookup) topicSettings(t *metav1.Topic) settings.TopicProperties {
 	return c.broker.TopicProperties(t.GetConfig(), t.GetReplicas())
 }

@@ -15,8 +15,8 @@ import (
 )
 
 // rebalanceTimeoutMargin is how long a JoinGroup or SyncGroup request may wait beyond the rebalance
-// timeout. Other members may join late, and a new group delays its first rebalance to wait for more
-// members.
+// timeout. The margin is needed because other members may join late, and because a new consumer
+// group delays its first rebalance to wait for more members.
 const rebalanceTimeoutMargin = time.Minute
 
 // joinGroup serves JoinGroup. It responds when the other members have joined too.

@@ -111,7 +111,8 @@ func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.Alter
 	for _, e := range req.Entries {
 		key := quotaEntityKey(e)
 		if mentions[key] == 0 {
-			continue // the response already has this entity
+			// An earlier request entry for the same entity has already produced its result.
+			continue
 		}
 		change, err := parseQuotaChange(e, h.broker.Table().Meta.Version())
 		if mentions[key] > 1 {

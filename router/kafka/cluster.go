@@ -19,12 +19,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-// brokerList is a snapshot of the nodes that have a Kafka address for this listener. A response is
-// built from one snapshot, so that it lists every leader and controller that it names.
+// brokerList is a snapshot of the nodes that have a Kafka address for this listener. Each response
+// uses a single snapshot, so that it never names a leader or controller that is missing from its
+// broker list.
 type brokerList struct {
 	// available and fenced are sorted by node ID. "Fenced" is Kafka's term for a broker that is down.
 	available, fenced []kmsg.MetadataResponseBroker
-	controllerID      int32 // node ID of an available broker, or -1
+	controllerID      int32 // the broker to report as the controller: an available one, or -1
 }
 
 func (l brokerList) isAvailable(id int32) bool {
@@ -189,9 +190,9 @@ func quorumErrorResponse(req *kmsg.DescribeQuorumRequest, code *kerr.Error, mess
 	return resp
 }
 
-// describeQuorumMember converts a member's progress to Kafka's form, in which -1 means unknown. The
-// leader does not record when a member last responded or caught up, so each timestamp is either the
-// current time or unknown.
+// describeQuorumMember converts the replication progress of a metadata Raft group member to a
+// DescribeQuorum entry. The leader does not record when a member last responded or caught up. Each
+// of these timestamps is therefore either the current time or -1 (unknown).
 func describeQuorumMember(m broker.QuorumMember, n *metav1.Node, commit raftcore.Index, now time.Time) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	state := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 	state.ReplicaID, state.LogEndOffset = int32(m.Node), -1

@@ -21,7 +21,7 @@ func decodedRoundTrip[T kmsg.Response](w *rawConn, version int16, req kmsg.Reque
 	req.SetVersion(version)
 	resp, headerBytes := req.ResponseKind(), 4
 	if req.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
-		headerBytes++ // the header's tagged fields
+		headerBytes++ // skip the response header's empty list of tagged fields
 	}
 	must(w.t, resp.ReadFrom(w.roundTrip(1, req)[headerBytes:]))
 	return resp.(T)
@@ -56,8 +56,8 @@ func (w *rawConn) listedBrokers() (ids []int32, resp *kmsg.MetadataResponse) {
 	return ids, resp
 }
 
-// The steps share one idle cluster, in which the metadata leader fails, then a second node fails,
-// and then both return.
+// Metadata must list the right brokers as nodes fail and return. The test stops the metadata leader
+// of an idle cluster, then stops a second node, and then restarts both.
 func TestMetadataListsAvailableBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -151,7 +151,8 @@ func checkQuorumReportsFailedNode(t *testing.T, w *rawConn, down int32) {
 	}
 }
 
-// Admin clients need a controller that they can connect to.
+// Metadata must name a controller that admin clients can connect to, even if the metadata leader
+// has no Kafka listener.
 func TestMetadataControllerHasKafkaListener(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaAddrs = nil })

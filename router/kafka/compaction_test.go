@@ -83,8 +83,9 @@ func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 	}
 }
 
-// A topic that got the compact policy in a release without compaction is not compacted, and accepts
-// records without keys. That lasts until its cleanup policy changes.
+// An upgrade must not start compacting a topic that got the "compact" policy in a release without
+// compaction. The topic stays uncompacted, and accepts records without keys, until its cleanup
+// policy changes.
 func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	s := c.newConfigTestTopic(t, "old", "cleanup.policy=compact")
 	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -106,12 +107,12 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	if code := s.produce(keyless).ErrorCode; code != kerr.InvalidRecord.Code {
 		t.Errorf("after the policy change, a record without a key gets %v", kerr.ErrorForCode(code))
 	}
-	// Repeating the request changes nothing, and must not block.
+	// Adding "delete" a second time changes nothing, and must not block.
 	s.mustAlter("cleanup.policy+=delete")
 }
 
-// A compacted topic stores Kafka's retention settings without applying them, and keeps them across
-// a backup and restore. Setting its retention through the gRPC API fails.
+// A compacted topic accepts retention settings from Kafka clients but does not apply them. The
+// settings survive a backup and restore. Setting the retention through the gRPC API fails.
 func testIgnoredRetention(t *testing.T, c *cluster) {
 	hour := time.Hour
 	topic := client.NewTopic{Name: "ignoring", Partitions: 1, Replicas: 1, Retention: client.Retention{Age: hour}, Settings: map[string]string{"cleanup.policy": "compact"}}
@@ -121,7 +122,7 @@ func testIgnoredRetention(t *testing.T, c *cluster) {
 	s := c.newConfigTestTopic(t, topic.Name, "")
 	_, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour})
 	must(t, err)
-	for range 2 { // the second request changes nothing
+	for range 2 { // repeating the same change must succeed too
 		s.mustAlter("cleanup.policy=compact retention.bytes=5")
 	}
 	if _, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour}); !errors.Is(err, client.InvalidArgument) {
@@ -184,8 +185,8 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 			t.Errorf("a fetch of one batch from offset %d returns %q, want %q", offset, got, want)
 		}
 	}
-	// MinBytes cannot be reached within the 1-byte partition limit. The Fetch must still respond
-	// immediately, because the limit leaves records unread.
+	// With a partition limit of 1 byte, the response can never reach MinBytes. The Fetch must
+	// respond immediately instead of waiting.
 	limited := withLongWait(f.request(fetchAt(0, 4)))
 	limited.MinBytes, limited.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1
 	f.fetchAndCheck(limited, "0:[0,9)+")

@@ -208,8 +208,8 @@ func topicConfigs(t settings.TopicProperties) (all []kmsg.DescribeConfigsRespons
 // omits them from the synonyms in a DescribeConfigs response.
 var brokerSettingsWithoutDefault = []string{"log.flush.interval.ms", "log.retention.ms", "log.roll.jitter.ms", "log.roll.ms"}
 
-// describeSetting converts a topic setting to a DescribeConfigs entry. The entry's synonyms
-// (Kafka's list of config sources) are the topic's own value, if set, followed by the broker
+// describeSetting converts a topic setting to a DescribeConfigs entry. The entry's synonyms list
+// where the value can come from: first the topic's own value, if it has one, and then the broker
 // default.
 func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.DescribeConfigsResponseResourceConfig {
 	value, set := s.EffectiveValue(t)

@@ -32,8 +32,8 @@ func invalidConfigError(format string, args ...any) error {
 	return &codedError{kerr.InvalidConfig.Code, fmt.Sprintf(format, args...)}
 }
 
-// newSetting returns a change that sets a value. Like Kafka, it ignores whitespace around the
-// value.
+// newSetting returns a TopicSetting that sets the named config to a value. Like Kafka, it trims
+// whitespace around the value.
 func newSetting(name, value string) *metav1.TopicSetting {
 	value = settings.TrimValue(value)
 	return &metav1.TopicSetting{Name: name, Value: &value}
@@ -159,7 +159,8 @@ func (h *configHandler) alterTopicConfigs(ctx context.Context, u configUpdate) e
 	if err := checkConfigTopicName(u.name); err != nil {
 		return err
 	}
-	// Like Kafka, report an invalid value even if the topic does not exist.
+	// Like Kafka, report an invalid value even if the topic does not exist. For a missing topic,
+	// validate against default settings.
 	current := h.broker.TopicProperties(nil, metadata.ReplicasMax)
 	t, lookupErr := h.broker.Topic(u.name)
 	if lookupErr == nil {

@@ -227,7 +227,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 		}
 		for _, noSettings := range []bool{false, true} {
 			restored := configTestTopic{s.cluster, fmt.Sprint(name, "-", noSettings)}
-			for range 2 { // the second restore only compares the records
+			for range 2 { // restoring a second time must succeed without duplicating records
 				_, err = backup.Restore(c.ctx, c.goClient, backup.RestoreOptions{Dir: dir, As: restored.name, NoSettings: noSettings})
 				must(t, err)
 			}
@@ -243,8 +243,9 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 	}
 }
 
-// A compressed LogAppendTime batch can be restored after its topic has returned to CreateTime, even
-// if its uncompressed size exceeds max.message.bytes.
+// A restore must keep a batch compressed, because the uncompressed batch may exceed
+// max.message.bytes. The test writes such a batch with LogAppendTime, and switches the topic to
+// CreateTime before the backup.
 func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 	s := c.newConfigTestTopic(t, "returned", "message.timestamp.type=LogAppendTime max.message.bytes=1000")
 	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: make([]byte, 10_000), TimestampMillis: 1}})

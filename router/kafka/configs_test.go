@@ -98,7 +98,8 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 		{"remote.storage.enable=true", false, kerr.InvalidConfig, "remote.storage.enable", "false", false},
 		{"retention.ms=00", false, nil, "retention.ms", "0", true},
 		{"message.downconversion.enable=FALSE", false, nil, "message.downconversion.enable", "false", true},
-		// MirrorMaker 2 deletes every setting that has its default value in the source cluster.
+		// Deleting ("!") an unknown or default setting must succeed. MirrorMaker 2 deletes every
+		// setting that has its default value in the source cluster.
 		{"no.such! message.downconversion.enable! retention.ms=7", false, nil, "retention.ms", "7", true},
 		{"leader.replication.throttled.replicas+=0:1,0:2", false, nil, "leader.replication.throttled.replicas", "0:1,0:2", true},
 		{"leader.replication.throttled.replicas+=0:3,0:1", false, nil, "leader.replication.throttled.replicas", "0:1,0:2,0:3", true},
@@ -128,7 +129,7 @@ func checkRetentionChangeUpdatesConfig(t *testing.T, c *cluster, cl *kgo.Client)
 	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.ms=5000", false); code != 0 {
 		t.Error(text)
 	}
-	day := 24 * time.Hour // set over gRPC in the next line
+	day := 24 * time.Hour
 	_, _, err := c.goClient.AlterTopic(c.ctx, "t", client.RetentionChange{Age: &day})
 	must(t, err)
 	testkit.Eventually(t, "Describe shows the change", func() error {

@@ -7,9 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestAlterConfigsUnchangedCompactedTopics sends the current settings of two compacted topics in
-// one request, as MirrorMaker 2 does periodically. If the node waited for the first topic's config
-// to change, the request would time out before it reached the second topic.
+// TestAlterConfigsUnchangedCompactedTopics checks that a request which changes nothing returns
+// without waiting for a change. It resends the current settings of two compacted topics in one
+// request, as MirrorMaker 2 does periodically. A wait on the first topic would make the request
+// time out before it reached the second.
 func TestAlterConfigsUnchangedCompactedTopics(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)

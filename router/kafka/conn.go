@@ -25,8 +25,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// These constants limit the requests on a connection. The maximum request size is not among them:
-// it is half of the node's request buffer (see broker.Direct.RequestBytesMax).
+// These constants set the sizes, limits and timeouts of a connection. The maximum request size is
+// defined elsewhere, by broker.Direct.RequestBytesMax, as half of the node's request buffer.
 const (
 	requestPrefixBytes = 8 // the start of a request: size, API key and version
 	correlationIDBytes = 4 // the correlation ID follows the prefix
@@ -36,9 +36,9 @@ const (
 	// decodedSizeFactor is the memory reserved for a decoded request, as a multiple of its encoded
 	// size. It does not apply to Produce requests, which consist mostly of records.
 	decodedSizeFactor = 32
-	// waitingRequestElementBytes is the memory reserved for each array element of a request that
-	// waits for records or for other members, such as each partition of a Fetch. It covers the
-	// decoded element and the handler's state for it.
+	// waitingRequestElementBytes is the memory reserved for each array element of a waiting
+	// request, such as each partition of a Fetch that waits for records. It covers the decoded
+	// element and the handler's state for it.
 	waitingRequestElementBytes = 256
 	pendingRequestsMax         = 64               // requests per connection that are queued for a response
 	idleTimeout                = 10 * time.Minute // maximum time between two requests; Kafka's default
@@ -65,8 +65,8 @@ type conn struct {
 	clientLibrary                 clientLibrary
 	resendTracker                 resendTracker
 	redirectGuard                 redirect.Guard // used only by the goroutine that writes responses
-	// produceThrottledUntil is the time until which no request is read, because the user has
-	// exceeded the produce quota. It is zero if the connection is not throttled.
+	// produceThrottledUntil enforces the user's produce quota: the connection reads no request
+	// before this time. It is zero if the connection is not throttled.
 	produceThrottledUntil time.Time
 	// reservedResponseBytes is the memory reserved in responseBuffer for the response being built.
 	reservedResponseBytes int
@@ -76,7 +76,8 @@ type conn struct {
 	pendingRequestsChanged sync.Cond  // signaled when pendingRequests or idle changes
 	pendingRequests        []pendingRequest
 	responderRunning       bool
-	// The goroutine that writes responses should exit once pendingRequests is empty.
+	// idle is true if the client has sent no request recently. The goroutine that writes responses
+	// then exits once pendingRequests is empty.
 	idle                bool
 	fetchThrottledUntil time.Time // no request is read before this time, to enforce the fetch quota
 }
@@ -176,7 +177,8 @@ func (c *conn) dequeueRequest() (p pendingRequest, ok bool) {
 	return p, true
 }
 
-// markIdle lets the goroutine that writes responses exit once it has sent all pending responses.
+// markIdle marks the connection as idle. The goroutine that writes responses then exits once it has
+// sent all pending responses.
 func (c *conn) markIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -267,10 +269,13 @@ func detectNonKafkaProtocol(prefix [requestPrefixBytes]byte) error {
 	return nil
 }
 
-// readSizeAndAPIKey waits for the next request and reads its first bytes into b. After
-// responderIdleTimeout without data, it lets the goroutine that writes responses exit. After a
-// further stuckclient.SilenceDurationMax without data, it checks whether the client may be silent
-// because it cannot reach the advertised addresses.
+// readSizeAndAPIKey waits for the next request and reads its first bytes into b. While no data
+// arrives, it goes through three stages:
+//
+//  1. After responderIdleTimeout, it lets the goroutine that writes responses exit.
+//  2. After a further stuckclient.SilenceDurationMax, it reports the silence to
+//     stuckClientObserver. The client may be unable to reach the advertised addresses.
+//  3. After a further idleTimeout, it fails.
 func (c *conn) readSizeAndAPIKey(b []byte) error {
 	n, err := c.readWithTimeout(b, responderIdleTimeout)
 	b = b[n:]
@@ -332,17 +337,17 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	return p, nil
 }
 
-// retainedBytes returns the memory that a decoded request occupies while it waits for other
-// consumer group members or for records. waits is false for the request types that do not wait.
+// retainedBytes returns how much memory a decoded request occupies while it waits for records or
+// for other consumer group members. waits is false for request types that never wait.
 //
-// A waiting request must not keep the worst-case reservation that was made for decoding it.
-// Otherwise the members of one consumer group could fill the request buffer, and the node could not
-// read the JoinGroup request that they are all waiting for.
+// The connection reserves the worst-case size to decode a request, and a waiting request must give
+// up the excess. Otherwise the waiting members of one consumer group could fill the node's request
+// buffer. The node could then not read the JoinGroup request that they all wait for.
 func retainedBytes(req kmsg.Request, encodedBytes int) (retained int, waits bool) {
 	items := 0
-	// count adds one item for a struct of the request, and two for each of its tagged fields.
-	// Tagged fields are decoded into a map, which needs about twice as much memory as an array
-	// element.
+	// count estimates the memory of one struct in the request, in array elements. The struct counts
+	// as one. Each of its tagged fields counts as two, because tagged fields are decoded into a
+	// map, which needs more memory.
 	count := func(tags *kmsg.Tags) { items += 1 + 2*tags.Len() }
 	switch req := req.(type) {
 	case *kmsg.JoinGroupRequest:

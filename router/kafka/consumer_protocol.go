@@ -38,8 +38,8 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 		return resp
 	}
 	if req.ServerAssignor != nil && *req.ServerAssignor == "" {
-		// Reject an empty assignor name here, because the coordinator would treat it as
-		// "unchanged".
+		// Reject an empty assignor name here. The coordinator would take it to mean that the member
+		// keeps its current assignor.
 		resp.ErrorCode, resp.ErrorMessage = kerr.UnsupportedAssignor.Code, kmsg.StringPtr(coordinator.ErrUnsupportedAssignor.Error())
 		return resp
 	}
@@ -65,15 +65,18 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 }
 
 // describableTopicFilter limits a regular-expression subscription to the topics that the subscriber
-// may describe. It uses the node's ACLs even if they may be stale, so that an outage of the
-// metadata Raft group does not revoke partitions. That gives the member no extra access, because
-// its heartbeats are denied during such an outage.
+// may describe.
+//
+// It applies the node's ACLs even if they may be stale. Otherwise an outage of the metadata Raft
+// group would revoke the member's partitions. The member gains no access from this, because its
+// heartbeats are denied during the outage.
 type describableTopicFilter struct {
 	gate       *access.Gate
 	subscriber access.Caller
 }
 
-// Allows implements coordinator.TopicFilter.
+// Allows reports whether the subscriber may describe the topic. It implements
+// coordinator.TopicFilter.
 func (f describableTopicFilter) Allows(topic string) bool {
 	decision, _ := f.gate.Explain(f.subscriber, acl.Describe, acl.Resource{Kind: acl.Topic, Name: topic})
 	return decision.Allowed

@@ -91,7 +91,8 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 	rest := newConsumedValueCounter(2000 - len(committed))
 	ctx, cancel := context.WithCancel(c.ctx)
 	first := c.runConsumer(ctx, stays, rest)
-	// A new member triggers a rebalance, in which the crashed member never releases its partitions.
+	// A new member triggers a rebalance. The rebalance must complete even though the crashed member
+	// never releases its partitions.
 	again, _ := c.newConsumer(client.ConsumerConfig{})
 	second := c.runConsumer(ctx, again, rest)
 	<-rest.allValuesRead

@@ -30,9 +30,9 @@ const (
 	// JoinGroup and SyncGroup, which wait for other members.
 	coordinatorTimeout = 30 * time.Second
 
-	// repeatedMentionsMax limits how often one request that reads consumer group state may name the
-	// same consumer group, or the same partition of a consumer group. The response repeats the
-	// state for each mention, so a small request could otherwise cause a response of gigabytes.
+	// repeatedMentionsMax limits how often a request that reads consumer group state may name the
+	// same consumer group or partition. The response repeats the state each time, so a small
+	// request could otherwise cause a response of gigabytes.
 	repeatedMentionsMax = 8
 )
 
@@ -63,16 +63,17 @@ var coordinatorErrorCodes = map[error]*kerr.Error{
 	errGroupReadsUnauthorizedTopics:       kerr.TopicAuthorizationFailed,
 }
 
-// groupErrorCode returns the Kafka error code for a coordinator error, or 0 for nil. Any other
-// error becomes NOT_COORDINATOR, after which clients look up the coordinator again and safely
-// retry.
+// groupErrorCode returns the Kafka error code for the error of a consumer group request, or 0 for
+// nil. An error without a code of its own becomes NOT_COORDINATOR. Clients then look up the
+// coordinator again and safely retry.
 func groupErrorCode(err error) int16 {
 	if err == nil {
 		return 0
 	}
 	if isTemporaryDenial(err) {
-		// Use this code even if the denied resource is a topic. The usual code for a topic is
-		// LEADER_NOT_AVAILABLE, which consumers do not expect from a coordinator.
+		// Return COORDINATOR_NOT_AVAILABLE even if the denied resource is a topic. A temporary
+		// denial on a topic normally maps to LEADER_NOT_AVAILABLE, but consumers do not expect that
+		// code from a coordinator.
 		return kerr.CoordinatorNotAvailable.Code
 	}
 	if code, ok := authorizationErrorCode(err); ok {
@@ -122,7 +123,8 @@ func (h *groupHandler) authorizeAndValidateGroup(ctx context.Context, req kmsg.R
 	return nil
 }
 
-// checkAndCallCoordinator calls authorizeAndValidateGroup, and then callCoordinator.
+// checkAndCallCoordinator authorizes req and validates the consumer group ID. It then sends a
+// request to the consumer group's coordinator and waits for the reply.
 func checkAndCallCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
 	if err := h.authorizeAndValidateGroup(ctx, req, group); err != nil {
 		var none T

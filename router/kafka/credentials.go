@@ -89,7 +89,8 @@ func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *km
 	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.authorizer.authorizeCluster(ctx, req)
 	if logins := &c.listener.server.logins; denied == nil {
 		logins.postponeRevalidation(&c.authSession, coordinatorTimeout)
-		// Keep the connection open long enough to send the response.
+		// If the client changes its own password, its login becomes invalid. Keep the connection
+		// open long enough to send the response.
 		defer logins.postponeRevalidation(&c.authSession, loginCheckInterval)
 	}
 	var order []string

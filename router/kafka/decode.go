@@ -45,7 +45,8 @@ const produceElementBytesMin = 3
 // kmsg decoder allocates as many topics and partitions as the request declares, up to one per
 // remaining byte. A malformed request of several megabytes could thus exhaust memory.
 //
-// A valid request has at most one topic and one partition for each batch header that fits in it.
+// In a valid request, each partition has a record batch. The number of batch headers that fit in
+// the request therefore limits the number of topics and partitions.
 func validateProduceLengths(p *kmsg.ProduceRequest, b []byte) error {
 	r := wireReader{remaining: b, flexibleEncoding: p.IsFlexible()}
 	if p.Version >= 3 {
@@ -81,7 +82,7 @@ type wireReader struct {
 	remaining            []byte
 	flexibleEncoding     bool // flexible version: varint lengths and tagged fields
 	failed, arrayTooLong bool
-	elementsLeft         int // limit on the total length of the arrays that are still to be read
+	elementsLeft         int // how many more array elements the input may contain, in total
 }
 
 func (r *wireReader) skip(n int) {

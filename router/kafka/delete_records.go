@@ -47,8 +47,8 @@ func (h *recordHandler) deletePartitionRecords(ctx context.Context, req kmsg.Req
 		return -1, errorCode(err)
 	}
 	// As in Kafka, a compacted topic rejects DeleteRecords unless its cleanup policy also includes
-	// "delete". A topic that has the compact policy but is not being compacted accepts the request,
-	// as it did in earlier releases.
+	// "delete". A topic can also have the "compact" policy while compaction is not enabled for it.
+	// Such a topic accepts the request, as it did in earlier releases.
 	if c := topic.GetConfig(); c.GetCompacting() && !metadata.CleanupPolicyOf(c).Delete {
 		return -1, kerr.PolicyViolation.Code
 	}

@@ -67,7 +67,7 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, 
 	return resp
 }
 
-// hasValidCursor reports whether the request has no cursor, or one that points into the requested
+// hasValidCursor reports whether the request's paging cursor is absent or points into the requested
 // topics.
 func hasValidCursor(req *kmsg.DescribeTopicPartitionsRequest) bool {
 	if req.Cursor == nil {

@@ -18,8 +18,8 @@ var (
 // findLeaderAndCheckEpoch returns a handle for a partition that this node leads. It returns an
 // error if clientEpoch is not the partition's current leader epoch.
 //
-// A clientEpoch of -1 or 0 skips the check. No multiraftd leader has epoch (Raft term) 0, so a
-// client that sends 0 has left the field unset. Kafka accepts 0 for a new topic.
+// A clientEpoch of -1 or 0 skips the check. Some clients leave the field at 0, which works in Kafka
+// for a new topic. In multiraftd, the epoch is the Raft term and is never 0.
 func (h *recordHandler) findLeaderAndCheckEpoch(topic string, partition, clientEpoch int32) (*broker.Led, error) {
 	led, err := h.broker.Led(topic, partition)
 	switch {
@@ -77,7 +77,9 @@ func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupQueue, re
 		return got
 	}
 	term := uint64(max(0, requested.LeaderEpoch))
-	if requested.LeaderEpoch == math.MaxInt32 { // all Raft terms from MaxInt32 upward map to this epoch
+	if requested.LeaderEpoch == math.MaxInt32 {
+		// Leader epochs are Raft terms capped at math.MaxInt32, so this epoch stands for all later
+		// terms too.
 		term = math.MaxUint64
 	}
 	last, end, err := led.EpochEnd(ctx, term)

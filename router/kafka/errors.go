@@ -40,7 +40,7 @@ var reasonToKafkaError = map[reason.Reason]*kerr.Error{
 	reason.UnknownPartition: kerr.UnknownTopicOrPartition,
 	reason.OffsetOutOfRange: kerr.OffsetOutOfRange,
 
-	// Another node denied a request that this node forwarded to it.
+	// NotAllowed means that another node denied a request that this node forwarded to it.
 	reason.NotAllowed: kerr.ClusterAuthorizationFailed,
 }
 

@@ -23,25 +23,29 @@ const (
 	fetchReservationBytes = 8 << 20
 	fetchBytesMax         = 2 * fetchReservationBytes
 	fetchWaitMax          = 30 * time.Second // caps how long a Fetch waits for records
-	// rereadInterval is the minimum time between two reads of the partitions by a Fetch that has
-	// found fewer than MinBytes. Each time, a changed partition is read again from its fetch
-	// offset, so frequent reads would be expensive.
+	// rereadInterval is the minimum time between two rounds of reading by a Fetch that has not
+	// reached MinBytes. Frequent rounds would be expensive, because each round reads a changed
+	// partition again from its fetch offset.
 	rereadInterval = 20 * time.Millisecond
 	// fetchElectionWaitMax is how long a Fetch waits for a leader election before it reports an
-	// error. It covers a leadership transfer, so that the response can name the new leader.
+	// error. It is long enough for a leadership transfer, so that the response can name the new
+	// leader.
 	fetchElectionWaitMax = 100 * time.Millisecond
-	// fetchStoreWriteTimeout is how long a Fetch may wait for acknowledged records to be written to
-	// the key-value store, even if the request's maximum wait is shorter. That normally takes a
-	// single write. A follower also waits this long for the records before the fetch offset.
+	// fetchStoreWriteTimeout is how long a Fetch may wait for records that are acknowledged but not
+	// yet in the key-value store. It applies even if the request's maximum wait is shorter. The
+	// wait normally lasts for a single write. A follower waits equally long to catch up to the
+	// fetch offset.
 	fetchStoreWriteTimeout = time.Second
 	// discardedBytesMax limits the bytes that a Fetch reads and then discards because they do not
 	// fit in the response. That happens because the size of a batch is known only after reading it.
 	// At the limit, the Fetch reads no more partitions.
 	discardedBytesMax = 256 << 10
-	// A batch larger than largeBatchBytes may exceed the Fetch's per-partition byte limit, as long
-	// as it fits in the response. Kafka rejects such batches by default, so the clients' default
-	// per-partition limit is too small for them. Without this exception, each response would hold
-	// only one such batch.
+	// largeBatchBytes is the size above which a batch may exceed a Fetch's per-partition byte
+	// limit. The batch must still fit in the response.
+	//
+	// Kafka rejects batches of this size by default, so the clients' default per-partition limit is
+	// too small for them. Normally only the first batch of a response may exceed that limit, so
+	// each response would hold just one large batch.
 	largeBatchBytes = 1 << 20
 )
 
@@ -53,9 +57,9 @@ const (
 	fetchLeaderHintMinVersion   = 16
 )
 
-// activeFetch is a Fetch request in progress. It reads in rounds. Each round reads only the
-// partitions that the fetch session marks as pending, such as those that have changed, and replaces
-// their results. Between rounds, the Fetch waits for a replica to change and holds no records in
+// activeFetch is a Fetch request in progress. It alternates between reading partitions and waiting
+// for a replica to change. Each round of reading covers only the partitions that the fetch session
+// marks as pending, such as those that have changed. While the Fetch waits, it holds no records in
 // memory.
 type activeFetch struct {
 	*recordHandler
@@ -69,35 +73,41 @@ type activeFetch struct {
 	deadline           time.Time
 	electionDeadline   time.Time // zero unless a partition is waiting for an election
 
-	results                      []fetchResult
-	rejectedCount, electingCount int // results with rejected set, and with electionInProgress set
-	// Bytes of records found so far, including those released during a wait.
+	results []fetchResult
+	// How many results are rejected, and how many have an election in progress.
+	rejectedCount, electingCount int
+	// foundBytes is the size of all records found so far. It includes records that were dropped
+	// from memory while the Fetch waited.
 	foundBytes     int
-	heldBytes      int // bytes of records that are currently in memory
-	discardedBytes int // the size of the batches that were read but did not fit
+	heldBytes      int // bytes of the records that the Fetch currently holds in memory
+	discardedBytes int // bytes of the batches that were read but did not fit in the response
 
-	// unreadPartitions holds the partitions that the Fetch has not read even once. It is emptied by
-	// awaitAcknowledgedRecords, so that the Fetch waits for acknowledged records at most once.
+	// unreadPartitions holds the partitions that the Fetch has not read yet.
+	// awaitAcknowledgedRecords waits for their pending writes and then empties the list, so that
+	// this wait happens only once.
 	unreadPartitions []*fetchsession.Partition
 
 	// lastTopicLookup caches the latest topic lookup, so that it is not repeated for each
 	// partition. It is cleared before each round of reading the partitions.
-	lastTopicLookup   topicLookup
-	quotaThrottleTime time.Duration // how long the user will stay over its fetch quota
+	lastTopicLookup topicLookup
+	// How long the client must wait because its user has exceeded the fetch quota.
+	quotaThrottleTime time.Duration
 	hasWaited         bool
 	respondNow        bool
 }
 
 // fetchResult is the latest result of reading one partition.
 type fetchResult struct {
-	partition                           *fetchsession.Partition
-	metadata                            *metav1.Partition // nil unless the caller may read the partition
+	partition *fetchsession.Partition
+	// Nil if the partition does not exist or the caller may not read it.
+	metadata                            *metav1.Partition
 	logStart, lastStable, highWatermark int64
-	records                             *broker.Records // nil if there are none, or if they were released
-	recordBytes                         int
-	divergence                          *broker.Divergence
-	errorCode                           int16
-	preferredReplica                    int32 // the node to which the consumer is redirected, or 0
+	// Nil if no records were read, or if their memory was released.
+	records          *broker.Records
+	recordBytes      int
+	divergence       *broker.Divergence
+	errorCode        int16
+	preferredReplica int32 // the node to which the consumer is redirected, or 0
 	// rejected means that the partition does not exist or the ACLs deny access to it. As in Kafka,
 	// the Fetch still waits for records on its other partitions. An immediate response would make
 	// the client retry in a tight loop.
@@ -180,7 +190,7 @@ func (f *activeFetch) isReadyToRespond() bool {
 	return f.respondNow || f.quotaThrottleTime > 0 || f.foundBytes >= f.bytesMin || f.rejectedCount == f.session.Len() || !now.Before(f.responseDeadline())
 }
 
-// responseDeadline returns the time at which to respond even if no replica changes.
+// responseDeadline returns the time at which the Fetch stops waiting and responds.
 func (f *activeFetch) responseDeadline() time.Time {
 	if !f.electionDeadline.IsZero() && f.electionDeadline.Before(f.deadline) {
 		return f.electionDeadline
@@ -217,8 +227,7 @@ func (f *activeFetch) releaseRecords() {
 	f.shrinkResponseMemoryReservation(0)
 }
 
-// rereadReleasedRecords reads again each partition whose records the Fetch released before it
-// waited.
+// rereadReleasedRecords reloads the records that the Fetch dropped from memory while it waited.
 func (f *activeFetch) rereadReleasedRecords(ctx context.Context) {
 	for i := range f.results {
 		if r := &f.results[i]; r.records == nil && r.recordBytes > 0 {
@@ -264,10 +273,12 @@ func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 	}
 }
 
-// awaitAcknowledgedRecords waits until the partitions that the Fetch has yet to read have stored
-// every record that was acknowledged before the request arrived. This is needed because a leader
-// acknowledges a record before its write to the key-value store has completed. The waits are
-// concurrent, so that many busy partitions take no longer than one.
+// awaitAcknowledgedRecords ensures that the Fetch sees every record that was acknowledged to a
+// producer before the Fetch arrived. A leader acknowledges a record before writing it to the
+// key-value store, so the Fetch must wait for that write.
+//
+// It waits only for the partitions that the Fetch has not read yet, and for all of them
+// concurrently.
 func (f *activeFetch) awaitAcknowledgedRecords(ctx context.Context) {
 	deadline := f.startedAt.Add(max(fetchStoreWriteTimeout, f.deadline.Sub(f.startedAt)))
 	var waits sync.WaitGroup
@@ -294,16 +305,17 @@ func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partitio
 	if err := f.readPartition(ctx, r); err != nil {
 		r.errorCode, r.logStart, r.lastStable, r.highWatermark = fetchErrorCode(err, f.req.Version), -1, -1, -1
 		r.rejected = r.metadata == nil && r.errorCode != kerr.NotLeaderForPartition.Code
-		// An error normally causes an immediate response, with two exceptions: an election may
-		// resolve the error, or the partition is rejected (unknown or denied by ACLs) before the
-		// Fetch has started to wait.
+		// An error makes the Fetch respond immediately, with two exceptions:
+		//
+		//   - The partition is electing a leader, which may resolve the error.
+		//   - The partition is unknown or denied by ACLs, and the Fetch has not started to wait.
 		f.respondNow = f.respondNow || !r.electionInProgress && (!r.rejected || f.hasWaited)
 	}
 	f.addToTotals(r, 1)
 }
 
-// addToTotals adds r to the Fetch's counts of bytes found and of rejected and electing partitions.
-// If sign is -1 instead of 1, it subtracts r.
+// addToTotals adds a partition's result to foundBytes, rejectedCount and electingCount if sign is
+// 1, and subtracts it if sign is -1.
 func (f *activeFetch) addToTotals(r *fetchResult, sign int) {
 	f.foundBytes += sign * r.recordBytes
 	if r.rejected {
@@ -364,9 +376,9 @@ func (f *activeFetch) findTopic(ctx context.Context, t *fetchsession.Topic) (*me
 	return f.lastTopicLookup.topic, f.lastTopicLookup.err
 }
 
-// findTopicByID looks up a topic by its ID, and checks that the caller may read it. If the topic
-// was deleted, it returns an error even if a new topic has the same name. As in Kafka, that error
-// depends on whether the fetch session has seen the topic before.
+// findTopicByID looks up a topic by its ID, and checks that the caller may read it. It returns an
+// error for a deleted topic, even if a new topic has the same name. As in Kafka, the error is
+// UNKNOWN_TOPIC_ID only if the fetch session has never seen the topic.
 func (f *activeFetch) findTopicByID(ctx context.Context, t *fetchsession.Topic) (*metav1.Topic, error) {
 	meta := f.broker.Table().Meta
 	topic, exists := meta.Topic(f.authorizer.metadataLookup.topicIDFromUUID(t.ID))
@@ -386,9 +398,9 @@ func (f *activeFetch) findTopicByID(ctx context.Context, t *fetchsession.Topic) 
 	return nil, kerr.UnknownTopicOrPartition
 }
 
-// isLeaderEpochSet reports whether a request field holds a leader epoch. It treats 0 as unset, like
-// -1, because no multiraftd leader has epoch 0. Some clients leave the field at 0, which works in
-// Kafka until the partition's first leader change.
+// isLeaderEpochSet reports whether a request field holds a leader epoch. Kafka's value for "unset"
+// is -1, but some clients leave the field at 0. That works in Kafka until the partition's first
+// leader change. No multiraftd leader has epoch 0, so 0 counts as unset too.
 func isLeaderEpochSet(epoch int32) bool { return epoch != -1 && epoch != 0 }
 
 // checkFetchLeader returns an error unless the local replica leads its partition in the leader
@@ -421,7 +433,9 @@ func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led
 		return kerr.OffsetOutOfRange
 	}
 	term := uint64(epoch)
-	if epoch == current { // use the real Raft term, which can exceed the 32-bit leader epoch
+	if epoch == current {
+		// Use the full Raft term here. Leader epochs are Raft terms capped at math.MaxInt32, so the
+		// term may be larger than epoch.
 		term = led.Term
 	}
 	r.setBounds(b.LogStart, b.LastStable, b.HighWatermark)
@@ -440,8 +454,10 @@ type partitionReader interface {
 }
 
 // readRecords reads a partition within the Fetch's byte limits. The first batch of a response is
-// returned even if it exceeds the limits. If a limit leaves records unread, the Fetch responds
-// immediately, because the whole batches that fit may never reach MinBytes.
+// returned even if it exceeds the limits.
+//
+// If a limit leaves records unread, the Fetch responds immediately. Waiting for MinBytes would be
+// pointless, because batches cannot be split and the next one does not fit.
 func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
 	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.responseBytesMax()-f.heldBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
@@ -465,8 +481,8 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	case size == 0:
 	case f.heldBytes == 0 || size <= limit || size > largeBatchBytes && size <= spaceLeft:
 		// The batches may be a small part of a large Raft entry, as is usual in a compacted
-		// partition. Release the entry's buffer in that case, because heldBytes counts only the
-		// batches.
+		// partition. In that case, copy them and release the entry's buffer. Otherwise the Fetch
+		// would use far more memory than heldBytes shows.
 		records.ReleaseIfMostlyUnused(records.Batches)
 		r.records, r.recordBytes = &records, size
 		f.heldBytes += size

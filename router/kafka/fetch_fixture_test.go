@@ -109,8 +109,9 @@ func (f *fetchTestTopic) fetchFrom(node int32, req *kmsg.FetchRequest) *kmsg.Fet
 	return f.startRequest(node, req)().(*kmsg.FetchResponse)
 }
 
-// fetchAndCheck sends a Fetch to node 1 and compares the response with want, in describeFetch's
-// format.
+// fetchAndCheck sends a Fetch to node 1 and compares a summary of the response with want. For
+// example, "0:[0,2)++" means that partition 0 has the offsets [0,2) and returned two batches (see
+// describeFetch).
 func (f *fetchTestTopic) fetchAndCheck(req *kmsg.FetchRequest, want string) *kmsg.FetchResponse {
 	f.t.Helper()
 	return f.checkFetchResponse(f.fetchFrom(1, req), want)
@@ -186,7 +187,7 @@ func (f *fetchTestTopic) openSession(want string, partitions ...kmsg.FetchReques
 	return &fetchSession{fetchTestTopic: f, sessionID: resp.SessionID}
 }
 
-// next returns the session's next request.
+// next builds the next incremental Fetch request of the fetch session.
 func (s *fetchSession) next(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
 	s.epoch++
 	req := s.request(partitions...)

@@ -17,17 +17,19 @@ import (
 // A Fetch that names a rack may be served by a follower in that rack (KIP-392). The leader
 // redirects the consumer with the response field PreferredReadReplica.
 //
-// A node that cannot serve such a Fetch returns NOT_LEADER_OR_FOLLOWER, and also names the leader as
-// the preferred read replica. Both are needed. The Java client returns to the leader because of the
-// error. franz-go and librdkafka 2.0 only refresh their metadata, and stay with the follower if the
-// leader is unchanged, but they follow the preferred read replica even with an error.
+// A node that cannot serve such a Fetch sends the consumer back to the leader in two ways, because
+// clients differ:
+//
+//   - It returns NOT_LEADER_OR_FOLLOWER, which makes the Java client return to the leader.
+//   - It names the leader as the preferred read replica. franz-go and librdkafka 2.0 need this,
+//     because after the error alone they stay with the follower if the leader is unchanged.
 
 // consumerLocation is the location of a consumer, relative to this node.
 type consumerLocation uint8
 
 const (
-	// rackIgnored means that the request or this node has no rack, or that followers do not serve
-	// consumers at the current cluster version.
+	// rackIgnored means that racks play no part in this Fetch. The request or this node has no
+	// rack, or the cluster version is too old for fetching from followers.
 	rackIgnored consumerLocation = iota
 	sameRack
 	otherRack
@@ -46,9 +48,9 @@ func (f *activeFetch) locateConsumer() consumerLocation {
 	return otherRack
 }
 
-// redirectToFollower sets the preferred read replica in r to a follower in the consumer's rack, if
-// there is a suitable one. The result then has no records. The leader validates the fetch offset
-// before it redirects, because a follower cannot.
+// redirectToFollower redirects the consumer to a follower in the consumer's rack, if there is a
+// suitable one. It sets r.preferredReplica and leaves r without records. It validates the fetch
+// offset first, because only the leader can do that reliably.
 func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r *fetchResult) (redirected bool, err error) {
 	nodes := slices.DeleteFunc(f.replicaSelector.FollowersInRack(led, f.req.Rack), func(n *metav1.Node) bool {
 		_, hasAddress := f.metadataLookup.brokerForNode(n)
@@ -67,8 +69,8 @@ func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r
 	return true, nil
 }
 
-// readFromFollower reads a partition into r from this node's replica, which is not the leader.
-// leaderErr is the error with which checkFetchLeader refused to serve the partition as its leader.
+// readFromFollower reads a partition into r from this node's follower replica. leaderErr is the
+// error that checkFetchLeader returned for the partition.
 func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, leaderErr error) error {
 	// UNKNOWN_LEADER_EPOCH means that this follower has missed an election. The Java client would
 	// keep fetching from the follower after that error, so return NOT_LEADER_OR_FOLLOWER instead.
@@ -95,10 +97,11 @@ func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, lead
 	return err
 }
 
-// redirectToLeader sets the preferred read replica in r to the leader, if r has an error that is
-// specific to this node (NOT_LEADER_OR_FOLLOWER or a storage error). A follower that is cut off
-// from the cluster names the last leader that it knew. If that node no longer leads, it redirects
-// the consumer again.
+// redirectToLeader redirects the consumer to the leader if r has an error that is specific to this
+// node: NOT_LEADER_OR_FOLLOWER or a storage error. It does so by setting r.preferredReplica.
+//
+// A follower that is cut off from the cluster names the last leader that it knew. If that node is
+// no longer the leader, it redirects the consumer in turn.
 func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	if r.metadata == nil || r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
 		return

@@ -56,7 +56,8 @@ func (f *fetchTestTopic) awaitResponses(t *testing.T, want string, observe func(
 	})
 }
 
-// fetchInOneSession sends req twice on one connection, the second time as an incremental request.
+// fetchInOneSession opens a fetch session with req, and then sends an incremental Fetch that lists
+// no partitions. It returns a summary of both responses.
 func (f *fetchTestTopic) fetchInOneSession(node int32, req *kmsg.FetchRequest) string {
 	conn := f.dial(f.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
 	var all []string
@@ -184,7 +185,9 @@ func TestFetchFromFollowerWakes(t *testing.T) {
 		{"deletion", func(f *fetchTestTopic, _, _ uint64) error {
 			_, err := c.goClient.DeleteTopic(c.ctx, f.name)
 			return err
-		}, "0:"}, // the error depends on whether the metadata or the replica changes first
+			// Any error is accepted: it depends on which the node removes first, the topic's metadata
+			// or its replica.
+		}, "0:"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			f := c.createFetchTestTopic(t, tc.name, 1)

@@ -19,16 +19,16 @@ import (
 // isolationReadCommitted is the isolation level of a consumer that skips aborted transactions.
 const isolationReadCommitted = 1
 
-// The tags of the tagged fields that a Fetch response uses.
+// These constants identify the tagged fields of a Fetch response.
 const (
-	tagDivergingEpoch = 0 // in each partition entry
-	tagCurrentLeader  = 1 // in each partition entry
-	tagNodeEndpoints  = 0 // at the top level
+	tagDivergingEpoch = 0 // a tag of each partition entry
+	tagCurrentLeader  = 1 // a tag of each partition entry
+	tagNodeEndpoints  = 0 // a tag of the response as a whole
 )
 
-// fetchErrorCode returns the error code for one partition of a Fetch. The Java consumer throws an
-// exception for any code that it does not expect, even a retriable one. Transient errors without an
-// expected code therefore become NOT_LEADER_OR_FOLLOWER.
+// fetchErrorCode returns the error code for one partition of a Fetch. The Java consumer handles
+// only certain codes, and throws an exception for all others, even retriable ones. fetchErrorCode
+// therefore replaces other transient errors with NOT_LEADER_OR_FOLLOWER.
 func fetchErrorCode(err error, version int16) int16 {
 	var kafkaErr *kerr.Error
 	if errors.As(err, &kafkaErr) {
@@ -59,8 +59,8 @@ func sessionErrorResponse(err error) kmsg.Response {
 	return resp
 }
 
-// responseFromResults builds the response, and updates the fetch session with what the response
-// contains. As in Kafka, the partitions are in the session's order, except that unknown and denied
+// responseFromResults builds the Fetch response, and records in the fetch session what the client
+// is sent. As in Kafka, the partitions keep the session's order, except that unknown and denied
 // partitions come last.
 func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: make([]*broker.Records, 0, len(f.results))}
@@ -96,7 +96,8 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 	return resp
 }
 
-// responsePartition converts a result to an entry of resp, without its records.
+// responsePartition converts one partition's result to its entry in the Fetch response, without the
+// records.
 func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kmsg.FetchResponseTopicPartition {
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.Partition, p.ErrorCode = r.partition.Index, r.errorCode
@@ -222,7 +223,7 @@ func encodeFetchPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartiti
 	if records != nil {
 		batches = records.Batches
 	}
-	// Send length 0 rather than null, which librdkafka cannot parse.
+	// If there are no records, send length 0. librdkafka cannot parse a null records field.
 	m.CopiedBytes = appendLength(m.CopiedBytes, totalBytes(batches), flexible)
 	for _, b := range batches {
 		m.AppendBytes(b)

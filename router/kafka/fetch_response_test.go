@@ -84,8 +84,9 @@ func TestFetchResponseReleaseDropsRecords(t *testing.T) {
 	}
 }
 
-// The Java consumer throws an exception for LEADER_NOT_AVAILABLE, NOT_ENOUGH_REPLICAS and the other
-// codes that it does not expect in a Fetch response.
+// fetchErrorCode must return only codes that the Java consumer expects in a Fetch response. The
+// Java consumer throws an exception for others, such as LEADER_NOT_AVAILABLE and
+// NOT_ENOUGH_REPLICAS.
 func TestFetchErrorCodesAreExpectedByJava(t *testing.T) {
 	topic := acl.Resource{Kind: acl.Topic, Name: "t"}
 	for _, c := range []struct {

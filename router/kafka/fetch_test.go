@@ -154,8 +154,8 @@ func testFetchMinBytes(f *fetchTestTopic) {
 	}
 	f.checkFetchResponse(response(), "0:[0,2)++ 1:[0,1)+")
 
-	// The Fetch must not wait for MinBytes here. Only two batches fit in the partition's limit of
-	// 2500 bytes, so they can never reach a minimum of 2500 bytes.
+	// The Fetch must respond without waiting for MinBytes. Only two batches fit in the partition
+	// limit of 2500 bytes, and they are smaller than the MinBytes of 2500.
 	f.appendBatch(0, 1000)
 	req = withLongWait(f.request(fetchAt(0, 0)))
 	req.MinBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 2500, 2500
@@ -187,7 +187,8 @@ func testFetchSession(f *fetchTestTopic) {
 	f.fetchAndCheck(s.next(), "")
 	f.appendBatch(1, 1)
 	f.fetchAndCheck(s.next(), "1:[0,1)+")
-	f.fetchAndCheck(s.next(), "1:[0,1)+") // the client has not advanced its offset
+	// The batch is returned again, because the client has not advanced its offset.
+	f.fetchAndCheck(s.next(), "1:[0,1)+")
 	f.fetchAndCheck(s.next(fetchAt(1, 1), fetchAt(2, 0)), "2:[0,0)")
 	f.fetchAndCheck(s.next(fetchAt(2, 5)), "2:OFFSET_OUT_OF_RANGE")
 	f.fetchAndCheck(s.next(), "2:OFFSET_OUT_OF_RANGE")
@@ -223,7 +224,8 @@ func testFetchSessionRotates(f *fetchTestTopic) {
 func testFetchSessionWakes(f *fetchTestTopic) {
 	f.appendBatch(0, 1)
 	s := f.openSession("0:[0,1)", fetchAt(0, 1))
-	// The request adds partition 1, so that the test can observe when the request has started.
+	// An append to partition 0 must wake a Fetch that does not list it. The Fetch adds partition 1
+	// to the session, so that the test can detect when the Fetch has started to wait.
 	response := f.startRequest(1, withLongWait(s.next(fetchAt(1, 0))))
 	f.awaitWaitingReaders(1, 1, 1)
 	f.appendBatch(0, 1)
@@ -242,9 +244,10 @@ func testFetchSessionWakes(f *fetchTestTopic) {
 	f.checkFetchResponse(response(), "0:OFFSET_OUT_OF_RANGE")
 }
 
-// A Fetch must not open a view of the key-value store for a partition without new records, with or
-// without a fetch session. The node's background work opens a few views too, so the test only
-// requires fewer views than partitions.
+// A Fetch must not open a read view of the key-value store for a partition without new records. The
+// test covers the first request of a fetch session and the incremental requests after it. The
+// node's background work opens a few views too, so the test only requires fewer views than
+// partitions.
 func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCountingKV) {
 	req := f.request()
 	for p := range int32(partitions) {
@@ -294,7 +297,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 			t.Errorf("node %d, epoch %d: hint %+v and addresses %+v, want node %d in epoch %d", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
 		}
 	}
-	// The new leader epoch has no records yet.
+	// The Fetch must succeed although no record has been written in the new leader epoch.
 	f.checkFetchResponse(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)")
 	f.appendBatch(0, 1)
 	for _, c := range []struct {
@@ -372,8 +375,8 @@ func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 
 	f.appendBatch(0, 1)
 	response := f.startRequest(1, withLongWait(f.request(fetchAt(0, 0))))
-	// The Fetch counts as two waiting readers: it watches the partition for changes, and it waits
-	// for the blocked store write.
+	// The single Fetch is counted twice among the partition's waiting readers. It waits once for
+	// new records, and once for the blocked write to the key-value store.
 	f.awaitWaitingReaders(1, 0, 2)
 	release()
 	f.checkFetchResponse(response(), "0:[0,2)++")

@@ -40,7 +40,8 @@ func FuzzDecodeRequest(f *testing.F) {
 	})
 }
 
-// validateProduceLengths must accept what kmsg encodes, and reject it when it is truncated.
+// validateProduceLengths must accept every Produce request that the kmsg package encodes, and must
+// reject truncated ones.
 func TestDecodeAcceptsValidProduce(t *testing.T) {
 	id := "transaction"
 	for v := int16(3); v <= 13; v++ {

@@ -132,8 +132,8 @@ func wantErrorCode(t *testing.T, what string, code int16, want error) {
 	wantErrors(t, what, []error{kerr.ErrorForCode(code)}, want)
 }
 
-// The subtests share a cluster. Each subtest uses its own name as its consumer group ID and topic
-// name.
+// The node must respond to consumer group requests as Kafka does. The subtests share a cluster, and
+// each uses its own name as its consumer group ID and topic name.
 func TestGroupRequestsMatchKafka(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.MemoryBytes = 1 << 30 })
@@ -319,9 +319,9 @@ func testOffsetDeleteWithPattern(t *testing.T, c *cluster, w groupConn, name str
 	}
 }
 
-// Six members send large JoinGroup and SyncGroup requests. Decoding one such request reserves half
-// of the client host's request buffer. The rebalance can finish only if each request releases most
-// of its reservation while it waits.
+// A rebalance must finish even if its members' requests are very large. Six members send JoinGroup
+// and SyncGroup requests that each reserve half of their host's request buffer for decoding. All
+// six can be read only if each request releases most of its reservation while it waits.
 func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string) {
 	large := make([]byte, 300_000)
 	conns, joins, syncs := make([]groupConn, 6), make([]*kmsg.JoinGroupRequest, 6), make([]*kmsg.SyncGroupRequest, 6)

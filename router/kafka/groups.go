@@ -28,8 +28,9 @@ func groupTypeOf(g coordinator.Description) string {
 	return groupTypeClassic
 }
 
-// describeGroup authorizes req on a consumer group and returns the coordinator's description of
-// that group. mentions counts how often req has named each consumer group so far.
+// describeGroup authorizes req on a consumer group, and returns the coordinator's description of
+// the consumer group. It fails if req has named the consumer group too often, which mentions keeps
+// track of.
 func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, group string, mentions repeatCounter[string]) (coordinator.Description, error) {
 	if err := mentions.add(group); err != nil {
 		return coordinator.Description{}, err
@@ -42,8 +43,8 @@ func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, grou
 }
 
 // checkACLsCurrent returns a retriable error if the node cannot evaluate the caller's ACLs at the
-// moment. In that state, filtering a response by ACLs removes every entry. Call it after such
-// filtering, so that the client retries instead of accepting an empty result.
+// moment. Call it after filtering a response by ACLs. Without usable ACLs the filter removes every
+// entry, and the client must retry instead of accepting the empty result.
 func (h *groupHandler) checkACLsCurrent(ctx context.Context) error {
 	return h.authorizer.accessGate.CheckCurrent(ctx, acl.Resource{Kind: acl.Group, Name: acl.AnyName})
 }
@@ -111,9 +112,9 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 	defer cancel()
 	results := make(chan []coordinator.Description, len(h.broker.Table().Meta.Coordinators().GetPartitions()))
 	asked := h.broker.CoordinateAll(func() coordinator.Request {
-		// Ignore errors, because admin clients would fail the whole listing on NOT_COORDINATOR. An
-		// error means that the coordinator has moved to another node, and that node now lists its
-		// consumer groups.
+		// An error means that the coordinator has moved to another node, which now lists its
+		// consumer groups. Ignore the error, because NOT_COORDINATOR would make admin clients fail
+		// the whole listing.
 		return &coordinator.ListGroupsRequest{Reply: func(all []coordinator.Description, _ error) { results <- all }}
 	})
 	resp, mayListAll := kmsg.NewPtrListGroupsResponse(), h.authorizer.hasClusterPermission(ctx, req)
@@ -246,8 +247,8 @@ func subscriptionMatcher(d coordinator.Description) func(name string, id uint64)
 		for _, t := range m.GetTopics() {
 			names[t] = true
 		}
-		// The target assignments cover regular-expression subscriptions, because every matching
-		// topic is assigned to some member.
+		// A member that subscribes with a regular expression lists no topic names. Every matching
+		// topic is assigned to some member, so the target assignments reveal those topics.
 		for _, t := range m.GetTarget() {
 			ids[t.GetTopicId()] = true
 		}

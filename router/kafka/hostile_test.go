@@ -125,8 +125,8 @@ var batchCorruptions = map[string]func(b []byte) []byte{
 // invalidGroupIDs holds consumer group IDs that the node must reject.
 var invalidGroupIDs = map[string]string{"a group without a name": "", "a group with a name of 10 KiB": strings.Repeat("g", 10<<10)}
 
-// Each malformed input must have the result that malformedInputDocPath documents, and must not
-// affect a well-behaved client on another connection.
+// Each malformed input must have the result that is documented in the file at
+// malformedInputDocPath. It must not affect a well-behaved client on another connection.
 func TestMalformedInputHandledAsDocumented(t *testing.T) {
 	t.Parallel()
 	disconnects := &disconnectReasonRecorder{Handler: slog.DiscardHandler, reasonLogged: make(chan struct{}, 1)}

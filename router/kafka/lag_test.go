@@ -37,8 +37,8 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 	c.pollAndCommit("nobody")
 	late := fill(1000)
 	// stored maps each consumer group to the time range in which its oldest uncommitted record was
-	// appended. For a group that keeps committing, the range covers both the early and the late
-	// records.
+	// appended. For a consumer group that keeps committing, that record can be among either the
+	// early or the late records.
 	either := [2]time.Time{early[0], late[1]}
 	stored := map[string][2]time.Time{"nobody": late, "idle": early, "careless": early, "slow": either, "well": either}
 	var work sync.WaitGroup
@@ -89,14 +89,16 @@ func consumeWithFault(ctx context.Context, cl *kgo.Client, fault string) {
 	defer pause.Stop()
 	for ctx.Err() == nil {
 		if got := cl.PollRecords(ctx, most); got.NumRecords() > 0 && fault != "careless" {
-			_ = cl.CommitUncommittedOffsets(ctx) // a failed commit shows up as a wrong lag cause
+			// Ignore the error. A failed commit would make the test fail with a wrong lag cause.
+			_ = cl.CommitUncommittedOffsets(ctx)
 		}
 		<-pause.C
 	}
 }
 
-// hasLagCause reports whether the cause of a consumer group's lag has been diagnosed. It fails the
-// test if the cause is wrong, or if the lag differs from the expected value by more than a second.
+// hasLagCause reports whether the node has diagnosed the cause of a consumer group's lag. It fails
+// the test if the cause differs from wantLagCauses. It also fails the test if the lag in time does
+// not match appendTimeRange, when the records were appended, to within a second.
 func (c *cluster) hasLagCause(group string, appendTimeRange [2]time.Time) bool {
 	c.t.Helper()
 	before := time.Now()

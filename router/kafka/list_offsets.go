@@ -38,9 +38,11 @@ var (
 	errUnsupportedTimestamp = &codedError{kerr.UnsupportedVersion.Code, "this request version does not define the negative timestamp"}
 )
 
-// partitionLookupQueue holds the lookup result (a partition handle or an error) for each partition
-// of a request, in request order. All partitions are looked up before any is read, so that the node
-// can confirm concurrently that it still leads them.
+// partitionLookupQueue holds the result of looking up each partition of a request, in request
+// order. A result is a handle for the partition's leader replica, or an error.
+//
+// Before it reads a partition, the node must confirm that it is still the leader. Looking up all
+// partitions first lets these confirmations run concurrently.
 type partitionLookupQueue struct {
 	partitions []*broker.Led
 	errs       []error
@@ -110,7 +112,8 @@ func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, r
 	}
 	led.Uncommitted = !committedOnly
 	switch requested.Timestamp {
-	case timestampLatestTiered, timestampEarliestPendingUpload: // no record is in tiered storage
+	case timestampLatestTiered, timestampEarliestPendingUpload:
+		// These two timestamps ask about tiered storage, which multiraftd does not have.
 	case timestampLatest, timestampEarliest, timestampEarliestLocal:
 		err = lookUpLogStartOrEnd(ctx, led, &got, requested.Timestamp)
 	default:

@@ -45,7 +45,7 @@ func TestSASLPasswordMechanisms(t *testing.T) {
 	}
 }
 
-// Kafka 0.10 clients send SASL messages without a Kafka header.
+// The node must accept SASL messages without a Kafka header, which Kafka 0.10 clients send.
 func TestSASLWithoutKafkaHeader(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
@@ -138,14 +138,15 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 }
 
 // anyFetchAwaitsRecords reports whether any node in this process has a Fetch that waits for
-// records. A test that calls it must not be parallel.
+// records. It would also see the nodes of other tests, so the calling test must not run in
+// parallel.
 func anyFetchAwaitsRecords() bool {
 	stacks := make([]byte, 4<<20)
 	return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("kafka.(*activeFetch).awaitRecords("))
 }
 
-// Authentication works while authorization is off, so that clients can get their passwords before
-// it is enabled.
+// SASL authentication works while authorization is off, so that operators can set up the clients'
+// passwords before they enable authorization.
 func TestSASLWorksWithAuthorizationOff(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)

@@ -49,8 +49,8 @@ func (l activeLogin) validate(users *metadata.Access, at time.Time) error {
 	return nil
 }
 
-// loginRegistry tracks the sessions that authenticated with a password or a token, and the
-// anonymous ones.
+// loginRegistry tracks the connections whose login can become invalid: those that used a password
+// or an OAuth token, and anonymous ones.
 type loginRegistry struct {
 	mu        sync.Mutex
 	bySession map[*authSession]activeLogin

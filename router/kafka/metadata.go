@@ -63,7 +63,8 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 		return nil // the connection has closed
 	}
 	h.awaitLeaders(ctx, topics)
-	// List brokers after the waits, during which nodes can fail or return.
+	// List the brokers only after waiting for leaders, because nodes can fail or return during the
+	// wait.
 	brokers := h.listBrokers()
 	resp.ClusterID, resp.Brokers, resp.ControllerID = kmsg.StringPtr(h.broker.Cluster()), brokers.available, brokers.controllerID
 	for _, t := range topics {
@@ -145,9 +146,9 @@ func (h *metadataHandler) describeMissingTopic(ctx context.Context, want kmsg.Me
 	got := kmsg.NewMetadataResponseTopic()
 	got.Topic, got.TopicID = want.Topic, want.TopicID
 	got.ErrorCode, _ = codeAndMessage(err)
-	// NoLeader means that this node's metadata may be stale. It usually maps to
-	// NOT_LEADER_OR_FOLLOWER, but librdkafka would treat that code as a permanent error of the
-	// topic.
+	// NoLeader means that this node's metadata may be stale. Return LEADER_NOT_AVAILABLE instead of
+	// the usual NOT_LEADER_OR_FOLLOWER, because librdkafka would treat the latter as a permanent
+	// error of the topic.
 	if reason.FromError(err) == reason.NoLeader {
 		got.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
@@ -156,7 +157,8 @@ func (h *metadataHandler) describeMissingTopic(ctx context.Context, want kmsg.Me
 	}
 	name := *want.Topic
 	if metadata.ValidateTopic(name, 1, 1) != nil {
-		// The partition and replica counts (1 and 1) are valid, so the name must be invalid.
+		// ValidateTopic was given valid partition and replica counts, so it must have rejected the
+		// name.
 		got.ErrorCode = kerr.InvalidTopicException.Code
 	}
 	got.IsInternal = slices.Contains(kafkaInternalTopics, name)
@@ -192,10 +194,12 @@ func omitUnavailableReplicas(p *kmsg.MetadataResponseTopicPartition, brokers bro
 	p.Replicas, p.ISR = slices.DeleteFunc(p.Replicas, unavailable), slices.DeleteFunc(p.ISR, unavailable)
 }
 
-// describePartition builds the Metadata entry of one partition. It lists the preferred leader as
-// the first replica, as tools expect. As in Kafka, it also lists the replicas that a reassignment
-// is adding, but such a replica is in the ISR only if it is the leader. It names the leader only if
-// the leader is an available broker.
+// describePartition builds the Metadata entry of one partition.
+//
+//   - The preferred leader is the first replica, as tools expect.
+//   - Replicas that a reassignment is adding are listed too, as in Kafka. Such a replica is in the
+//     ISR only if it is the leader.
+//   - The leader is -1 unless it is an available broker.
 func (h *metadataHandler) describePartition(number int32, v broker.Partition, brokers brokerList) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
 	p.Partition, p.Leader, p.LeaderEpoch = number, -1, leaderEpoch(v.Term)

@@ -49,7 +49,8 @@ func TestNativeReadsOfTransactions(t *testing.T) {
 			c := &cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}
 			c.createTopic(name, 1)
 			p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
-			// Every subtest starts with transaction markers at offsets 2 (commit) and 4 (abort).
+			// Every subtest starts with the same log: a plain record (offset 0), a committed record
+			// and its marker (1, 2), and an aborted record and its marker (3, 4).
 			p.appendPlain("plain")
 			p.runTransaction(kgo.TryCommit, committedValue)
 			p.runTransaction(kgo.TryAbort, "aborted")
@@ -129,7 +130,8 @@ func testCommittedReader(p *transactionalTopic) {
 	defer r.Close()
 	batch, err := r.NextBatch(p.ctx)
 	must(p.t, err)
-	_, err = recordbatch.Check(batch) // fails if the batch still has the transactional flag
+	// Readers must clear the batch's transactional flag. Check fails if the flag is still set.
+	_, err = recordbatch.Check(batch)
 	must(p.t, err)
 }
 
@@ -308,8 +310,8 @@ func testLagOfTransactions(p *transactionalTopic) {
 	wantLag := func(committed, lag, end int64) {
 		p.t.Helper()
 		p.commitOffset(committed)
-		// Retry, because the leader can report new offsets shortly before its key-value store has
-		// them.
+		// Retry, because the leader can report a new end offset shortly before the records reach
+		// its key-value store.
 		testkit.Eventually(p.t, fmt.Sprintf("the lag from offset %d is %d, up to offset %d", committed, lag, end), func() bool {
 			at := p.consumerPosition()
 			return at.GetLag() == lag && at.GetEnd() == end && (lag > 0 || at.LagMs != nil && at.GetLagMs() == 0)
@@ -344,8 +346,8 @@ func (p *transactionalTopic) backUp(runs map[string]backup.Options) {
 	}
 }
 
-// restore restores a backup to a new topic and returns the topic's name. Like a test restore (mrctl
-// backup rehearse), it then repeats the restore and checks that no record was missing.
+// restore restores a backup to a new topic and returns the topic's name. To verify the result, it
+// runs the restore a second time, which must find every record already present.
 func (p *transactionalTopic) restore(name string, o backup.Options) string {
 	p.t.Helper()
 	as := p.name + "-" + name
@@ -365,7 +367,7 @@ func testBackupOfTransactions(p *transactionalTopic) {
 	p.commitOffset(5)
 	p.backUp(runs)
 	p.runTransaction(kgo.TryAbort, "aborted")
-	p.backUp(runs) // this run backs up only the offsets of the aborted transaction, no records
+	p.backUp(runs) // this backup finds no new records, only offsets used by the aborted transaction
 	p.runTransaction(kgo.TryCommit, "second")
 	p.commitOffset(9)
 	p.backUp(runs)
@@ -402,8 +404,9 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	p.wantRead(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
 }
 
-// testBackupAfterMarkerExpired deletes the transaction markers that follow the last backed-up
-// record. No application record is lost, so the next backup run must succeed.
+// testBackupAfterMarkerExpired checks that a backup still succeeds after the transaction markers
+// that follow the last backed-up record were deleted from the log. Markers hold no application
+// data, so nothing is missing from the backup.
 func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	runs := p.backupOptions()
 	p.backUp(runs)

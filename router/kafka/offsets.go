@@ -23,11 +23,10 @@ const (
 )
 
 // findTopicForOffsets returns the topic that an OffsetCommit or OffsetFetch request names, and
-// checks the caller's permission on it. If no topic has the given name, the result is nil and that
-// is not an error.
+// checks the caller's permission on it. For an unknown topic name, it returns nil without an error.
 //
-// A lookup by ID or by name also finds a deleted topic, as long as it can be undeleted and its name
-// has not been reused.
+// It also finds a deleted topic, by ID or by name, if the topic can still be undeleted and no new
+// topic has its name.
 func (h *groupHandler) findTopicForOffsets(ctx context.Context, req kmsg.Request, meta *metadata.State, name string, uuid [16]byte) (*metav1.Topic, error) {
 	if req.GetVersion() < offsetTopicIDMinVersion {
 		return findLiveOrDeletedTopic(meta, name), h.authorizer.authorizeTopic(ctx, req, name)
@@ -50,7 +49,7 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 	commit := &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)}
 	resp, meta := kmsg.NewPtrOffsetCommitResponse(), h.broker.Table().Meta
 	groupErr := h.authorizeAndValidateGroup(ctx, req, req.Group)
-	var codes []*int16 // the response's error code for each element of commit.Offsets
+	var codes []*int16 // codes[i] points to the response's error code for commit.Offsets[i]
 	for _, t := range req.Topics {
 		var found *metav1.Topic
 		err := groupErr
@@ -84,9 +83,9 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 	return resp
 }
 
-// commitOffsets sends an offset commit to the coordinator. The map holds the error of each offset
-// that was rejected individually, by its index in commit.Offsets. The returned error applies to all
-// other offsets.
+// commitOffsets sends an offset commit to the coordinator. The returned map holds the errors of
+// individually rejected offsets, keyed by their index in commit.Offsets. The returned error is the
+// result for all other offsets.
 func (h *groupHandler) commitOffsets(ctx context.Context, commit *coordinator.OffsetCommitRequest) (map[int]error, error) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -191,8 +190,8 @@ func newOffsetFetchTopic(req kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg
 func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
 	meta, mentions := h.broker.Table().Meta, repeatCounter[coordinator.Partition]{}
 	var topics, failed []kmsg.OffsetFetchResponseGroupTopic
-	// keys has one element for each partition in topics. It must not be nil, because nil selects
-	// all partitions.
+	// keys lists the partitions to look up. It must not be nil, because readCommittedOffsets treats
+	// nil as "all partitions".
 	keys := []coordinator.Partition{}
 	for _, t := range req.Topics {
 		found, err := h.findTopicForOffsets(ctx, parent, meta, t.Topic, t.TopicID)
@@ -204,7 +203,7 @@ func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.O
 			continue
 		}
 		for _, p := range t.Partitions {
-			// An unknown topic gets ID 0, which has no offsets.
+			// If the topic is unknown, found is nil and its ID is 0. No offsets exist for that ID.
 			key := coordinator.Partition{TopicID: found.GetTopicId(), PartitionIndex: uint32(p)}
 			if err := mentions.add(key); err != nil && found != nil {
 				return nil, err
@@ -238,7 +237,8 @@ func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetch
 		return nil, err
 	}
 	last := uint64(0)
-	for _, o := range offsets { // the offsets are sorted by topic
+	// The offsets are sorted by topic, so each topic's offsets are adjacent.
+	for _, o := range offsets {
 		t, ok := meta.Topic(o.GetTopicId())
 		if !ok || !h.authorizer.canDescribeTopic(ctx, t.GetName()) {
 			continue
@@ -257,9 +257,13 @@ func (h *groupHandler) fetchAllOffsets(ctx context.Context, req kmsg.OffsetFetch
 // readCommittedOffsets returns a consumer group's offsets for the given partitions, or all its
 // offsets if partitions is nil.
 //
-// It returns errOffsetsForUnknownTopic if a requested partition has no offset and the consumer
-// group has an offset for a topic that meta does not contain yet. That unknown topic may be the
-// requested one. Reporting "no offset" for it would make the consumer reset its position.
+// It returns errOffsetsForUnknownTopic if both of these hold:
+//
+//   - A requested partition has no offset.
+//   - The consumer group has an offset for a topic that is not in meta yet.
+//
+// This node's metadata is then stale, and that topic may be the requested one. Reporting "no
+// offset" would wrongly make the consumer reset its position.
 func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, partitions []coordinator.Partition, requireStable bool) ([]fetchedOffset, error) {
 	read := func(partitions []coordinator.Partition) ([]fetchedOffset, error) {
 		return callCoordinator(ctx, h, req.Group, func(reply func([]fetchedOffset, error)) coordinator.Request {
