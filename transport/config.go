@@ -28,9 +28,9 @@ type Identity struct {
 	// SupportedClusterVersion is the highest cluster version (version of the storage and
 	// replication formats) that this build supports.
 	SupportedClusterVersion uint32
-	// DisasterRecoveryCount is the number of disaster recoveries that the cluster had been through
-	// when this data directory last took part in one. It is 0 if the directory has never taken part
-	// in one.
+	// DisasterRecoveryCount is the sequence number (1, 2, ...) of the cluster's latest disaster
+	// recovery that included this data directory, or 0 if there was none. Nodes with different
+	// numbers reject each other.
 	DisasterRecoveryCount uint64
 }
 
@@ -56,9 +56,9 @@ type Receiver interface {
 	Gone(node uint64)
 }
 
-// RPCHandler handles the RPCs of the Raft paper. The transport calls it only after Start, and has
-// already validated the sender's cluster ID, node ID and restart count. The handler must validate
-// the Raft group and replica IDs.
+// RPCHandler handles the AppendEntries, RequestVote and InstallSnapshot RPCs. The transport calls
+// it only after Start, and only after validating the identity of the sending node (cluster ID, node
+// ID and number of process starts). The handler must validate the Raft group and replica IDs.
 type RPCHandler interface {
 	AppendEntries(context.Context, *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error)
 	RequestVote(context.Context, *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error)
@@ -67,9 +67,11 @@ type RPCHandler interface {
 	InstallSnapshot(context.Context, *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
 }
 
-// RegisteredNode is what the cluster metadata records about a node. BootHistory holds the start
-// count and the random boot ID of the node's latest process start; it omits the boot IDs of earlier
-// starts. StoreID identifies the node's data directory, and is empty if unknown.
+// RegisteredNode is what the cluster metadata records about a node:
+//
+//   - BootHistory holds the number of times that the node's process has started, and the random ID
+//     (boot ID) of the latest start only.
+//   - StoreID identifies the node's data directory. It is empty if unknown.
 type RegisteredNode struct {
 	BootHistory lineage.Start
 	StoreID     string
@@ -84,7 +86,8 @@ type Config struct {
 	// Listener listens on the peer address. It is required, and the transport closes it. gRPC
 	// reflection is enabled if it is a loopback address.
 	Listener net.Listener
-	// Probe returns the response to the Probe RPC. It is required and may be called before Start.
+	// Probe supplies this node's response to the Probe RPC, with which other nodes ask for the
+	// state of its data directory. It is required and may be called before Start.
 	Probe func() *raftv1.ProbeResponse
 	// LookupNode looks up a node in the cluster metadata, to validate its handshake. By default, a
 	// handshake is only compared with the earlier handshakes that this process has seen.
@@ -103,9 +106,9 @@ type Config struct {
 	// Logger logs connection events and rejected handshakes. By default nothing is logged.
 	Logger *slog.Logger
 	// EnvelopeBytesMax is the maximum size of one envelope (Raft message); the default is 16 MiB. A
-	// larger entry can never be replicated, so the limit must exceed both the largest entry and
-	// Raft's MaxSizePerMsg, plus overhead. It also determines FrameBytesMax, the largest gRPC
-	// message accepted.
+	// log entry that does not fit can never be replicated. The limit must therefore exceed both the
+	// largest entry and Raft's MaxSizePerMsg, with some space for message overhead. FrameBytesMax,
+	// the largest gRPC message accepted, is derived from it.
 	EnvelopeBytesMax int
 	// QueueBytesMax limits the bytes queued for one peer; the default is 64 MiB. Appends above the
 	// limit are dropped and reported as lost. A larger queue survives longer stalls but uses more
@@ -124,9 +127,10 @@ type Config struct {
 	// network bandwidth for other work.
 	SnapshotBytesPerSecond int
 	// SnapshotStallTimeout is how long a snapshot stream may make no progress before either side
-	// ends it; the default is 30 s. A transfer that has stalled for a sixth of this time can also
-	// be canceled to make space: that happens when ConcurrentSnapshotsMax is reached and a snapshot
-	// must be sent to a different node.
+	// ends it; the default is 30 s.
+	//
+	// A stalled transfer can be canceled sooner, after a sixth of this time, if
+	// ConcurrentSnapshotsMax is reached and a snapshot must be sent to a different node.
 	SnapshotStallTimeout time.Duration
 	// HandshakeTimeout limits the duration of a handshake on both sides; the default is 5 s.
 	HandshakeTimeout time.Duration

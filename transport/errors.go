@@ -7,8 +7,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// These errors reject a peer's handshake or the header of a unary RPC. They enforce the identity
-// checks of invariants 19 and 20 in docs/invariants.md.
+// These errors are the reasons for rejecting a peer's handshake or the header of its unary RPC.
+// Most of them report a wrong cluster, node ID or data directory (invariants 19 and 20 in
+// docs/invariants.md).
 var (
 	ErrMalformed            = errors.New("malformed header or handshake from a peer")
 	ErrWrongCluster         = errors.New("peer belongs to a different cluster")

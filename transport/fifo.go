@@ -32,9 +32,9 @@ func (q *fifo[T]) pop() T {
 	return v
 }
 
-// compact limits memory use. It frees the slice if the queue is empty after a large burst. If the
-// queue is not empty and more than half of a long slice has been popped, it moves the remaining
-// items to the front.
+// compact releases unused space in q.items. If the queue is empty, it resets the slice, or frees it
+// if it has grown very large. If many items have been popped and they outnumber the remaining ones,
+// it moves the remaining items to the front.
 func (q *fifo[T]) compact() {
 	switch {
 	case q.len() == 0 && cap(q.items) > fifoRetainedCapacityMax:
@@ -80,9 +80,11 @@ func (q *coalescingQueue[K, V]) put(key K, v V) (old V, replaced bool) {
 	return old, false
 }
 
-// pop removes and returns the oldest value. It deletes that value's key from seqByKey, instead of
-// clearing the map once the queue is drained. Clearing takes time proportional to the largest size
-// that the map ever had, and the queue is drained for every frame.
+// pop removes and returns the oldest value.
+//
+// It deletes keys from seqByKey one by one, which is cheaper than clearing the map each time the
+// queue becomes empty. That happens for every frame, and clearing takes time proportional to the
+// largest size that the map ever had.
 func (q *coalescingQueue[K, V]) pop() V {
 	item := q.queue.pop()
 	delete(q.seqByKey, item.key)

@@ -90,9 +90,9 @@ func wantNilOrKnownRejection(t *testing.T, err error) {
 	}
 }
 
-// FuzzOutbox queues arbitrary messages and then drains the Outbox. No frame may exceed its
-// estimated size. Each Raft group's messages, other than heartbeats, must leave in order and
-// unchanged.
+// FuzzOutbox queues arbitrary messages and then drains the Outbox. It checks that no encoded frame
+// is larger than the Outbox estimated. It also checks that each Raft group's messages, other than
+// heartbeats, come out in order and unchanged.
 func FuzzOutbox(f *testing.F) {
 	f.Add(mustMarshal(f, sampleFrame()), uint16(1000))
 	f.Add(mustMarshal(f, sampleFrame()), uint16(0))

@@ -24,8 +24,8 @@ import (
 type incarnationTracker struct {
 	self       Identity
 	lookupNode NodeLookupFunc
-	// hasAddress reports whether the node's address is known. Such a node is a peer even if it is
-	// not in the metadata yet.
+	// hasAddress reports whether this node has been given the address of node. If so, node counts
+	// as a known peer even if it is not in the cluster metadata yet.
 	hasAddress func(node uint64) bool
 
 	mu               sync.Mutex
@@ -84,7 +84,8 @@ func (s *incarnationTracker) admitHandshake(h *raftv1.Handshake) error {
 			return err
 		}
 	}
-	claim.bootHistory.Earlier = nil // the earlier boot IDs are needed only for the checks above
+	// Do not store the IDs of the peer's earlier process starts. Only the checks above need them.
+	claim.bootHistory.Earlier = nil
 	s.lastIncarnations[node] = claim
 	return nil
 }
@@ -164,11 +165,12 @@ type identityMatchLevel int
 
 const (
 	matchesNothing identityMatchLevel = iota
-	// matchesDataDirOnly means that the data directory ID matches, but the peer's current process
-	// start is not registered in the metadata yet.
+	// matchesDataDirOnly means that the peer has the data directory ID that the cluster metadata
+	// expects, but the metadata has not yet recorded that the peer's current process has started.
 	matchesDataDirOnly
-	// matchesDataDirAndBootID means that the metadata has this very process start: the data
-	// directory ID, the start count and the random boot ID all match.
+	// matchesDataDirAndBootID means that the cluster metadata has recorded the peer's current
+	// process: the data directory ID, the number of process starts and the random ID of this start
+	// (boot ID) all match.
 	matchesDataDirAndBootID
 )
 
@@ -187,8 +189,8 @@ func (s *incarnationTracker) checkAgainstMetadata(node uint64, claim incarnation
 		return matchesNothing, copiedDataDirError(node, r.BootHistory, claim.bootHistory)
 	case r.StoreID == "":
 		return matchesNothing, nil
-	// The peer claims the same start number as the metadata. Its boot ID then matches too, because
-	// an earlier case rejects a mismatch as a copied data directory.
+	// The peer has been started as many times as the metadata records, so this is the registered
+	// process. A different boot ID would have been rejected above as a copied data directory.
 	case len(r.BootHistory.ID) > 0 && claim.bootHistory.Number == r.BootHistory.Number:
 		return matchesDataDirAndBootID, nil
 	}

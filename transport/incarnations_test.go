@@ -91,7 +91,8 @@ func TestHandshakeValidation(t *testing.T) {
 	for _, h := range []*raftv1.Handshake{
 		handshakeFrom(testIdentity(2, 5, "b"), nil), withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "b", "a"), handshakeFrom(testIdentity(3, 8, "b"), nil),
 		withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "b"),
-		// A handshake that lists no IDs of earlier starts is accepted too.
+		// A handshake is also accepted if it omits the boot IDs of the node's earlier process
+		// starts.
 		handshakeFrom(testIdentity(2, 7, "x"), nil),
 	} {
 		if err := s.admitHandshake(h); err != nil {
@@ -107,8 +108,9 @@ func TestMetadataBootIDOverridesLastHandshake(t *testing.T) {
 	real := withEarlierBootIDs(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
 	known := RegisteredNode{testIdentity(2, 5, "b").BootHistory, "store-2"}
 	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true }, onlyNode2HasAddress)
-	// An impostor of node 2 connects first. It is accepted because it knows the random IDs (boot
-	// IDs) of the real node's earlier starts.
+	// An impostor of node 2 connects before the real node. The tracker accepts it, because its
+	// handshake correctly lists the random boot IDs ("c", "b") of the real node's earlier process
+	// starts.
 	if err := s.admitHandshake(withEarlierBootIDs(handshakeFrom(testIdentity(2, 7, "x"), nil), "c", "b")); err != nil {
 		t.Fatal(err)
 	}
@@ -202,8 +204,8 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 	s.untrackIfUnknownPeer(3)
 	for h, want := range map[*raftv1.Handshake]error{
 		handshakeFrom(testIdentity(99, 1, "b"), nil): nil,
-		// Node 100 previously reported 2 process starts. The tracker has discarded that
-		// information, so it now accepts the lower count of 1.
+		// Node 100 has reported 2 process starts, so a count of 1 would normally be rejected. It is
+		// accepted because untrackIfUnknownPeer has discarded the record of node 100.
 		handshakeFrom(testIdentity(100, 1, "b"), nil): nil,
 		handshakeFrom(testIdentity(2, 0, "b"), nil):   ErrMalformed,
 		handshakeFrom(testIdentity(2, 1, "x"), nil):   ErrCopiedDataDir,

@@ -74,8 +74,8 @@ type InprocEndpoint struct {
 }
 
 // inprocOutboundQueue holds the messages that one node has queued for another node. It is replaced
-// when the sending node restarts. It survives reconnects, so that a lost append message is not
-// reported twice.
+// when the sending node restarts. It is kept across reconnects, because it records which lost
+// append messages were already reported to the sending node.
 //
 // Invariant: at most one flush is scheduled at a time, and flushScheduled is true while one is.
 type inprocOutboundQueue struct {
@@ -207,7 +207,8 @@ func (l *InprocEndpoint) Detach() {
 		delete(n.endpointsByNode, l.identity.Node)
 	}
 	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool { return p.conn != nil && p.conn.to == l })
-	for _, p := range n.outboundQueues { // this only updates counters, so the order does not matter
+	// The iteration order does not matter: the loop only drops queued messages and counts them.
+	for _, p := range n.outboundQueues {
 		if p.from == l {
 			n.counters.countDroppedOnDisconnect(p.outbox.MarkDisconnected())
 		}

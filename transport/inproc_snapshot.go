@@ -32,7 +32,7 @@ type inprocSnapshotTransfer struct {
 	to                    uint64
 	streamDestination     *InprocEndpoint // destination of the current stream; nil between streams
 	streamAttempt         int
-	deliveredRequestCount int  // number of requests delivered
+	deliveredRequestCount int
 	idle                  bool // no request was delivered within the idle timeout
 	ended                 bool
 
@@ -88,10 +88,10 @@ func (l *InprocEndpoint) SendSnapshot(to uint64, s SnapshotSource) {
 	})
 }
 
-// pickSnapshotToEvict picks a stalled transfer that l may cancel to make space for a new snapshot.
-// It skips transfers to the new snapshot's own destination node, and returns nil if no transfer
-// qualifies. It clears the idle flag of the transfer so that it is not picked twice. n.mu must be
-// held.
+// pickSnapshotToEvict picks a stalled snapshot transfer that the endpoint l may cancel to make
+// space for a new snapshot, or returns nil. It never picks a transfer that has the same destination
+// node as the new snapshot. It clears the picked transfer's idle flag, so that the transfer is not
+// picked twice. n.mu must be held.
 func (n *InprocNetwork) pickSnapshotToEvict(l *InprocEndpoint, to uint64) *inprocSnapshotTransfer {
 	i := slices.IndexFunc(n.snapshotTransfers, func(o *inprocSnapshotTransfer) bool { return o.from == l && o.to != to && o.idle })
 	if i < 0 {
@@ -101,9 +101,8 @@ func (n *InprocNetwork) pickSnapshotToEvict(l *InprocEndpoint, to uint64) *inpro
 	return n.snapshotTransfers[i]
 }
 
-// scheduleIdleCheck sets a timer for the idle timeout. The parameter is the current value of
-// o.deliveredRequestCount. If that count is unchanged when the timer fires, the transfer is marked
-// as idle.
+// scheduleIdleCheck sets a timer that marks the transfer as idle if no further request is delivered
+// within the idle timeout. The caller passes the current value of o.deliveredRequestCount.
 func (o *inprocSnapshotTransfer) scheduleIdleCheck(delivered int) {
 	o.net.schedule(snapshotStallTimeout/snapshotIdleTimeoutDivisor, func() {
 		o.net.mu.Lock()

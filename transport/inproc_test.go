@@ -122,7 +122,8 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 	if got := uint64(len(w.receivedLogIndexes(2))); got != frames-lost+doubled || c.FramesReceived.Load() != got {
 		t.Errorf("%d arrived, %d counted, want %d", got, c.FramesReceived.Load(), frames-lost+doubled)
 	}
-	wantLostGroups(t, w.recorders[1].lostGroupsFor(2)) // injected frame loss is not reported to the sender
+	// The simulated network loses frames silently, so the sender must get no Receiver.Lost report.
+	wantLostGroups(t, w.recorders[1].lostGroupsFor(2))
 }
 
 func TestInprocExtraDelayIsOneWay(t *testing.T) {
@@ -179,7 +180,8 @@ func TestInprocDetachDropsInboundFrames(t *testing.T) {
 	w.node2.Send(1, newEnvelope(typeAppendResponse, 4, 2, 0))
 	var successor recordingReceiver
 	w.schedule(time.Millisecond, func() {
-		w.node2.Send(1, newEnvelope(typeAppendResponse, 4, 3, 0)) // still queued when node 2 crashes
+		// The Detach below must drop this message, which is still queued.
+		w.node2.Send(1, newEnvelope(typeAppendResponse, 4, 3, 0))
 		w.node2.Detach()
 		w.node2.Send(1, newEnvelope(typeVote, 4, 4, 0))
 		w.node1.Send(2, newEnvelope(typeAppend, 5, 5, 0))

@@ -24,9 +24,11 @@ const (
 	frameTargetBytes     = 1 << 20
 	bulkEnvelopeBytesMin = 64 << 10  // larger Raft messages are queued separately from small ones
 	nodeReportBytesMax   = 512 << 10 // encoded size of one node status report
-	frameOverheadBytes   = 32 << 10  // header, framing and trace contexts of one frame
-	// When a connection breaks, at least the last bytesAssumedLostOnDisconnect bytes sent on it are
-	// assumed lost. The Raft append messages in those bytes are reported as lost.
+	// Allowance for the header, encoding and trace contexts of one batch of Raft messages.
+	frameOverheadBytes = 32 << 10
+	// bytesAssumedLostOnDisconnect is how much of the most recently sent data is assumed not to
+	// have arrived when a connection breaks. It is a minimum. Raft groups with an append message in
+	// that data are reported through Receiver.Lost.
 	bytesAssumedLostOnDisconnect = 32 << 20
 	streamWindowBytes            = 8 << 20  // HTTP/2 flow-control window of one stream
 	connWindowBytes              = 16 << 20 // HTTP/2 flow-control window of one connection
@@ -38,8 +40,9 @@ const (
 	// decompressedBytesMax limits the total decompressed size of all compressed requests. Nodes
 	// themselves never compress requests.
 	decompressedBytesMax = 64 << 20
-	handshakeBytesMax    = 2 << 10 // limits a handshake, and so the state kept per peer
-	bootIDBytes          = lineage.IDBytes
+	// Maximum size of a peer's handshake, parts of which stay in memory.
+	handshakeBytesMax = 2 << 10
+	bootIDBytes       = lineage.IDBytes
 )
 
 // Count and rate limits.
@@ -80,14 +83,14 @@ const (
 	livenessProbeTimeout = time.Second
 	backoffMin           = 50 * time.Millisecond
 	backoffMax           = time.Second
-	// unreachedPeerDialInterval limits the dialing of peers that were never reached. All such
-	// peers together are dialed about once per interval.
+	// unreachedPeerDialInterval limits how often this node dials peers that it has never reached:
+	// about one dial per interval, shared among all such peers.
 	unreachedPeerDialInterval = 50 * time.Millisecond
 	// Timeout of a unary AppendEntries or RequestVote call.
 	unaryRPCTimeout = 10 * time.Second
 	// clientPingInterval is the gRPC client's keepalive interval. It must exceed
-	// serverPingIntervalMin. If the two were equal, jitter would make the server count some pings
-	// as too frequent.
+	// serverPingIntervalMin, the shortest interval that the server tolerates. If the two were
+	// equal, jitter would make the server count some pings as too frequent.
 	clientPingInterval = 15 * time.Second
 	// clientPingTimeout is how long the gRPC client waits for the response to a keepalive ping.
 	// gRPC also uses it as TCP_USER_TIMEOUT, which closes a connection whose data stays

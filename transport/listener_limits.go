@@ -32,8 +32,9 @@ func (t *Transport) listenerLimitsConfig() guard.Config {
 	}
 }
 
-// IsPeerHost reports whether a configured peer is known to run on host, because a connection to or
-// from that peer has used that host. host has the format that guard.ClientHost returns.
+// IsPeerHost reports whether host is known to run one of the configured peers. A peer's host is
+// known once this node has connected to the peer, or the peer to this node. host must have the
+// format that guard.ClientHost returns.
 func (t *Transport) IsPeerHost(host string) bool {
 	for _, p := range *t.peers.Load() {
 		for _, at := range []*string{p.dialedHost.Load(), p.inboundHost.Load()} {

@@ -17,9 +17,9 @@ type lostAppendTracker struct {
 	// notifiedRaftGroups holds the Raft groups already reported during the current outage, so that
 	// none is reported twice.
 	notifiedRaftGroups map[uint64]struct{}
-	// groupsWithRecentAppends holds the Raft groups that sent appends recently. The sent data is
-	// divided into windows of bytesAssumedLostOnDisconnect bytes. Index 0 covers the current
-	// window, and index 1 the previous one.
+	// groupsWithRecentAppends holds the Raft groups whose append messages may still be in flight.
+	// Index 0 has the Raft groups in the current window of sent data, and index 1 those in the
+	// previous window. A window ends after bytesAssumedLostOnDisconnect bytes.
 	groupsWithRecentAppends [recentAppendWindowCount]raftGroupSet
 	bytesSentInWindow       int
 }
@@ -35,7 +35,8 @@ func (l *lostAppendTracker) recordSentAppend(group uint64, size int) {
 	}
 }
 
-// recordDroppedAppend records an append that the queue rejected while the connection was up.
+// recordDroppedAppend records that a Raft group's append message was dropped instead of queued,
+// although the connection was up.
 func (l *lostAppendTracker) recordDroppedAppend(group uint64) { l.raftGroupsToNotify.add(group) }
 
 // recordAppendLostInOutage records that a Raft group lost an append message because the connection

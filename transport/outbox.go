@@ -23,9 +23,9 @@ type OutboxLimits struct {
 	// BulkEnvelopeBytesMin is the minimum size at which a Raft message counts as bulk data. Bulk
 	// messages wait in a separate queue, so that small messages can overtake them.
 	BulkEnvelopeBytesMin int
-	// BytesAssumedLostOnDisconnect is the minimum number of most recently sent bytes that are
-	// assumed lost when the connection breaks. The Raft append messages in those bytes are reported
-	// as lost.
+	// BytesAssumedLostOnDisconnect is how much of the most recently sent data is assumed not to
+	// have arrived when the connection breaks. It is a minimum. The Raft append messages in that
+	// data are reported as lost.
 	BytesAssumedLostOnDisconnect int
 	// ControlMessagesMax limits the number of distinct control messages (notices between nodes that
 	// are not Raft messages) in the queue.
@@ -146,16 +146,18 @@ func (o *Outbox) MarkDialing() {
 	}
 }
 
-// MarkConnected marks the peer as connected. A Raft group's lost appends are reported only once per
-// outage, and this call ends the outage, so the next loss is reported again.
+// MarkConnected marks the peer as connected, which ends the current outage. During one outage, the
+// Outbox reports each Raft group that lost append messages only once. After this call, every Raft
+// group can be reported again.
 func (o *Outbox) MarkConnected() {
 	o.state = linkUp
 	o.lostAppends.resetNotifiedRaftGroups()
 }
 
-// MarkDisconnected handles a lost connection or a failed dial. It drops all queued messages, and
-// records a loss for each Raft group with a queued or recently sent append. It returns the number
-// of dropped Raft messages (including heartbeats) and of dropped control messages.
+// MarkDisconnected handles a lost connection or a failed dial by dropping all queued messages. Each
+// Raft group with a queued or recently sent append message is added to the result of
+// TakeGroupsWithLostAppends. MarkDisconnected returns the number of dropped Raft messages
+// (including heartbeats) and of dropped control messages.
 func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	o.state = linkDown
 	envelopes, controls = o.heartbeats.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len(), o.controlMessages.len()
@@ -176,8 +178,7 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	return envelopes, controls
 }
 
-// Add queues the Raft message e. The Outbox takes ownership of e, unless the outcome is that e was
-// dropped.
+// Add queues the Raft message e. If e is queued, the Outbox owns it from then on.
 func (o *Outbox) Add(e *raftv1.Envelope) QueueOutcome { return o.AddWithTraces(e, nil) }
 
 // AddWithTraces is like Add, but also sends traces in the same frame as e. These are the trace
@@ -218,8 +219,8 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	return Queued
 }
 
-// AddControlMessage queues the control message c. The Outbox takes ownership of c, unless the
-// outcome is that c was dropped.
+// AddControlMessage queues the control (non-Raft) message c. If c is queued, the Outbox owns it
+// from then on.
 func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 	if c == nil {
 		return Malformed
@@ -238,8 +239,8 @@ func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 	return Queued
 }
 
-// SetNodeReport queues the node status report r, replacing any queued report. The Outbox takes
-// ownership of r, unless the outcome is that r was dropped.
+// SetNodeReport queues r, a status report of this node, in place of any report that is still
+// queued. If r is queued, the Outbox owns it from then on.
 func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	switch size := proto.Size(r); {
 	case r == nil:
@@ -265,10 +266,11 @@ func (o *Outbox) HasFrame() bool {
 	return o.state == linkUp && (o.nodeReport != nil || o.heartbeats.len()+o.controlMessages.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len() > 0)
 }
 
-// TakeFrame removes up to about maxBytes of messages and returns them as a frame without a header.
-// It returns nil if nothing is queued or the peer is not connected. The first message from each of
-// the Outbox's queues is taken even if the frame then exceeds maxBytes. Config.FrameBytesMax
-// includes space for that.
+// TakeFrame removes about maxBytes of queued messages and returns them as one frame, whose header
+// the caller must set. It returns nil if nothing is queued or the peer is not connected.
+//
+// The frame can exceed maxBytes, because it always takes the first message that is ready in each of
+// the Outbox's internal queues. Config.FrameBytesMax allows for that excess.
 func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	if !o.HasFrame() {
 		return nil
@@ -307,8 +309,9 @@ func (o *Outbox) TakeGroupsWithLostAppends() []uint64 {
 	return o.lostAppends.takeGroupsWithLostAppends()
 }
 
-// canSendBulkEnvelope reports whether the oldest message in the bulk queue may be sent. It must
-// wait for older messages in the small queue, which could belong to the same Raft group.
+// canSendBulkEnvelope reports whether the oldest queued large (bulk) Raft message may be sent. That
+// message must not overtake an older small message, because both could belong to the same Raft
+// group.
 func (o *Outbox) canSendBulkEnvelope() bool {
 	return o.bulkEnvelopes.len() > 0 && (o.smallEnvelopes.len() == 0 || o.bulkEnvelopes.front().seq < o.smallEnvelopes.front().seq)
 }

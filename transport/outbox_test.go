@@ -123,7 +123,8 @@ func TestOutboxSmallMessagesOvertakeLarge(t *testing.T) {
 	o := connectedOutbox(OutboxLimits{})
 	o.Add(newEnvelope(typeAppend, 1, 1, 900<<10))
 	o.Add(newEnvelope(typeAppend, 1, 2, 900<<10))
-	// Must wait for the large appends of Raft group 1.
+	// This small message must not overtake the two large ones, because it belongs to the same Raft
+	// group.
 	o.Add(newEnvelope(typeAppendResponse, 1, 3, 0))
 	o.Add(newEnvelope(typeAppendResponse, 2, 4, 0))
 	o.Add(newHeartbeat(1, 5, ""))
@@ -168,7 +169,8 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 1, 0)), Queued)
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 4, 1, 0)), Queued)
 	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 1, 2)
-	// Real votes carry no entries. Here the entries only make the messages large.
+	// Fill the queue with votes, which may exceed QueueBytesMax by a fixed amount. Real votes are
+	// small; these are padded to almost 1 MiB each.
 	outcomes := [queueOutcomeCount]int{}
 	for i := range uint64(20) {
 		outcomes[o.Add(newEnvelope(typeVote, 5, i, 1<<20-1024))]++

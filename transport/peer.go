@@ -143,9 +143,10 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	return stream, nil
 }
 
-// detectMissedDisasterRecovery checks why the peer rejected this node's handshake. If the reason is
-// that a disaster recovery of the cluster left out this node's data directory, it calls
-// Config.OnExcludedByRecovery. This node trusts that claim only from a peer that it dialed itself.
+// detectMissedDisasterRecovery calls Config.OnExcludedByRecovery if handshakeErr reports that a
+// disaster recovery has rebuilt the cluster without this node's data directory. It is used only for
+// connections that this node dialed, because any client could make the same claim on an inbound
+// connection.
 func (p *peer) detectMissedDisasterRecovery(handshakeErr error) {
 	if status.Code(handshakeErr) == codes.FailedPrecondition && strings.Contains(handshakeErr.Error(), ErrPeerMissedRecovery.Error()) {
 		p.t.cfg.OnExcludedByRecovery(p.nodeID)
@@ -299,10 +300,11 @@ func (p *peer) backOff(ctx context.Context, failures int) bool {
 	}
 }
 
-// reconnectDelayMax returns the maximum reconnect delay for this peer. For a peer that was never
-// reached, the delay grows with the number of such peers, because a client may have registered
-// hundreds of nodes that do not exist. A long delay is harmless: when the peer does start, it
-// connects to this node, and that ends the backoff.
+// reconnectDelayMax returns the maximum delay between attempts to connect to this peer.
+//
+// A client may have registered hundreds of nodes that do not exist. To limit the attempts to dial
+// them, a peer that was never reached gets a delay that grows with the number of such peers. A long
+// delay is harmless: when the peer does start, it connects to this node, which ends the backoff.
 func (p *peer) reconnectDelayMax() time.Duration {
 	if p.everConnected.Load() {
 		return backoffMax

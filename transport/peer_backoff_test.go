@@ -11,8 +11,9 @@ import (
 func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 	t.Parallel()
 	var longest atomic.Uint64
-	// This stub for Config.Rand returns 0, so the backoff jitter is always minimal. It records the
-	// largest n that it receives. The transport passes half of the current backoff as n.
+	// The test observes the reconnect backoff through this stub for Config.Rand. The transport
+	// computes its jitter by calling Rand with n set to half of the current backoff. The stub
+	// records the largest n, and returns 0 so that the waits stay short.
 	shortest := func(n uint64) uint64 {
 		for before := longest.Load(); n > before && !longest.CompareAndSwap(before, n); before = longest.Load() {
 		}

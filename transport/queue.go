@@ -71,8 +71,8 @@ func (q *sendQueue) addDelayedCommitUpdate(e *raftv1.Envelope) QueueOutcome {
 	return Queued
 }
 
-// flushCommitUpdates moves the messages that SendLater has delayed into the Outbox, and wakes the
-// sender goroutine.
+// flushCommitUpdates queues the delayed commit index updates (see Transport.SendLater) for sending,
+// and wakes the sender goroutine.
 func (q *sendQueue) flushCommitUpdates() {
 	q.mu.Lock()
 	q.moveCommitUpdatesToOutbox()
@@ -81,8 +81,8 @@ func (q *sendQueue) flushCommitUpdates() {
 	q.wakeSenderIf(wakeup)
 }
 
-// moveCommitUpdatesToOutbox moves the messages that SendLater has delayed into the Outbox. q.mu
-// must be held.
+// moveCommitUpdatesToOutbox queues the delayed commit index updates (see Transport.SendLater) for
+// sending. q.mu must be held.
 func (q *sendQueue) moveCommitUpdatesToOutbox() {
 	for q.delayedCommitUpdates.len() > 0 {
 		if e := q.delayedCommitUpdates.pop(); e != nil {
@@ -145,7 +145,8 @@ func (q *sendQueue) markConnected() {
 func (q *sendQueue) markDisconnected() (envelopes, controls int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	// The Outbox must also drop, count and report the messages that SendLater is delaying.
+	// Move the delayed commit index updates to the Outbox first, so that they are dropped, counted
+	// and reported like all other queued messages.
 	q.moveCommitUpdatesToOutbox()
 	return q.outbox.MarkDisconnected()
 }

@@ -46,7 +46,9 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 			t.Error("the first frame is not the append alone")
 		}
 		began := time.Now()
-		q.takePendingWork() // finds nothing and marks the sender as asleep
+		// Nothing is ready to send yet, so this call only makes the queue signal q.wake for the
+		// next message.
+		q.takePendingWork()
 		if <-q.wake; !slices.Equal(takeFrameLogIndexes(q), []uint64{3, 4}) {
 			t.Error("the second frame is not what had waited")
 		}
@@ -71,7 +73,8 @@ func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
 	if wantLostGroups(t, lost, 7); f != nil {
 		t.Errorf("got frame %v, want none", f)
 	}
-	q.takePendingWork() // finds nothing and marks the sender as asleep
+	// Nothing is left to send, so this call only makes the queue signal q.wake for the next event.
+	q.takePendingWork()
 	wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 2)), NotConnected)
 	select {
 	case <-q.wake:

@@ -118,8 +118,8 @@ type inboundStream struct {
 	header           *raftv1.Header
 	clusterVersion   uint32 // latest cluster version that the peer supports
 	controlSendQueue *sendQueue
-	// superseded is closed to end this stream: when a newer stream from the same node replaces it,
-	// or when the peer's build no longer supports the required cluster version.
+	// superseded is closed to end this stream. That happens when the same peer opens a newer
+	// stream, or when the cluster starts to require a version that the peer does not support.
 	superseded *oneTimeSignal
 	readErr    chan error     // receives the error that ended readFrames
 	done       *oneTimeSignal // closed after this stream's last call to the Receiver

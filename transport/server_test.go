@@ -247,7 +247,7 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// The server closes the connection above the limit, so Close may fail.
+		// Ignore the error: the server may have closed the connection for exceeding the limit.
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
@@ -367,7 +367,8 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 			t.Errorf("docs/limits.md does not list %q for %q", want, what)
 		}
 	}
-	// These limits are in other tables of docs/limits.md, which have only one value column.
+	// docs/limits.md lists the following limits in tables with a single value column, so they need
+	// a different row pattern.
 	for what, want := range map[string]int{
 		"Peer": reservedNodeConnections,
 		"`Exchange` streams from unregistered nodes":            unknownPeersMax,

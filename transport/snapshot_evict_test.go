@@ -30,8 +30,9 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	if <-early.ended; !errors.Is(early.err, ErrTooManySnapshots) {
 		t.Errorf("while the first may still move: %v", early.err)
 	}
-	// A stalled transfer is never evicted for a snapshot to the same node. Keep trying, until one
-	// attempt has been made after the transfer became idle.
+	// Check that the stalled transfer to node 2 is not evicted for another snapshot to node 2.
+	// Repeat until one attempt has started after the stalled transfer became idle (eligible for
+	// eviction).
 	for idle := false; !idle; {
 		idle = from.firstOutgoingSnapshotIsIdle()
 		same := newFakeSource(3, 1, 10)

@@ -168,7 +168,8 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 	return resp, nil
 }
 
-// withTraceparent adds the W3C trace context of a sampled snapshot to the outgoing metadata.
+// withTraceparent adds the snapshot's W3C trace context to the outgoing gRPC metadata in ctx, if
+// the snapshot was sampled for tracing.
 func (o *outgoingSnapshot) withTraceparent(ctx context.Context) context.Context {
 	if s, ok := o.source.(interface{ Traceparent() string }); ok && s.Traceparent() != "" {
 		return metadata.AppendToOutgoingContext(ctx, "traceparent", s.Traceparent())

@@ -123,8 +123,8 @@ func (t *Transport) handleSnapshotChunk(ctx context.Context, first *raftv1.Heade
 	return resp, err
 }
 
-// registerSnapshot admits a snapshot stream. If the same node is already sending a snapshot to the
-// same replica, that older stream must have broken unnoticed, so it is canceled.
+// registerSnapshot validates and records an incoming snapshot stream. It cancels any older stream
+// from the same node to the same replica: that stream must have broken without this node noticing.
 func (t *Transport) registerSnapshot(h *raftv1.Header, key snapshotKey, in *incomingSnapshot) error {
 	se := t.localNode.Load()
 	if se == nil {

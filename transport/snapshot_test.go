@@ -25,7 +25,7 @@ import (
 type fakeSnapshotSource struct {
 	chunks         [][]byte
 	ended          chan *raftv1.InstallSnapshotResponse // receives the response passed to Ended
-	err            error                                // valid after receiving from ended
+	err            error                                // error passed to Ended; read it only after receiving from ended
 	endedCallCount atomic.Int32
 	chunkErr       error
 	group          uint64
@@ -120,8 +120,8 @@ func (a *snapshotAssembler) wantComplete(t *testing.T, c *fakeSnapshotSource) {
 	}
 }
 
-// startSnapshotPair starts a sender and a receiver. The sender dials addr, or the receiver's real
-// address if addr is empty.
+// startSnapshotPair starts a node that sends snapshots and a node that receives them. The sender
+// connects to addr, or directly to the receiver if addr is empty.
 func startSnapshotPair(t *testing.T, a *snapshotAssembler, cfg Config, addr string) (from, to *testNode) {
 	t.Helper()
 	from, to = newStartedNode(t, testIdentity(1, 1, "a"), cfg), newUnstartedNode(t, Config{})
@@ -476,8 +476,9 @@ func TestRateLimiterDelaysCallers(t *testing.T) {
 				if err := p.Wait(t.Context(), 4<<10); err != nil {
 					t.Error(err)
 				}
-				// Each call waits until the rate limit has covered the bytes of all earlier calls.
-				// The bound below allows each of the 4 goroutines to be one call (4 KiB) ahead.
+				// Check that the n bytes so far did not pass faster than 1 MiB/s. Allow 4 KiB of
+				// slack for each of the 4 goroutines, because a call waits only for the bytes of
+				// earlier calls, not for its own.
 				if n := passed.Add(4 << 10); time.Since(began) < time.Duration(n-4*4<<10)*time.Second/(1<<20) {
 					t.Errorf("%d bytes after %v", n, time.Since(began))
 				}

@@ -84,8 +84,8 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 		return c.newRequest(resumeQueryOffset, nil, false), true, nil
 	}
 	offset := c.nextOffset()
-	// The receiver already has all the data, but its final response was lost. Send an empty last
-	// chunk to get that response again.
+	// If the receiver has all the data but the transfer has not ended, its final response was lost.
+	// Send an empty last chunk to get that response again.
 	if c.sizeKnown && c.nextChunk == len(c.chunkOffsets) {
 		return c.newRequest(offset, nil, true), true, nil
 	}

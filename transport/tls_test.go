@@ -131,7 +131,7 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 				if refused != 0 || answer.GetHandshake() == nil {
 					t.Errorf("%d refused, answered %v", refused, answer)
 				}
-				_ = stream.CloseSend() // the deferred Close ends the stream anyway
+				_ = stream.CloseSend() // cleanup only, so an error does not matter
 				return
 			}
 			if refused != 4 || n.Connected(2) {

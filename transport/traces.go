@@ -11,9 +11,10 @@ import (
 // Further trace contexts are left out, but their Raft messages are still sent.
 const TracesPerFrameMax = 256
 
-// attachTraces adds to frame f the trace contexts of the traced client writes in one Raft message,
-// and ends their send spans. No span therefore covers the time spent in gRPC and on the network. In
-// a trace, that time appears as the gap before the receive span.
+// attachTraces adds the trace contexts of one Raft message to frame f. There is one context for
+// each traced client write in the message. It also ends the send span of each write. No span covers
+// the time spent afterwards in gRPC and on the network: a trace shows that time as a gap before the
+// receive span.
 func attachTraces(f *raftv1.Frame, group uint64, traces []trace.Carried) {
 	for _, c := range traces {
 		if c.Context.Valid() && len(f.Traces) < TracesPerFrameMax {

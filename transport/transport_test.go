@@ -209,7 +209,7 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 	close(release)
 	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(b.envelopes()) == 1000 })
 	c := a.Counters()
-	// The sender counts a frame only after sending it.
+	// The frame can arrive before the sender has counted it, so wait for the counter.
 	testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 })
 	if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsCoalesced.Load() != 990 {
 		t.Errorf("%d frames, %d heartbeats sent, %d folded; want 1, 10, 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsCoalesced.Load())
@@ -273,8 +273,8 @@ func TestPeerIsReportedGoneOnlyAfterProcessExit(t *testing.T) {
 	}
 	testkit.Eventually(t, "node 2 is reported as gone", func() bool { return slices.Equal(a.exitedNodes(), []uint64{2}) })
 
-	// The proxy closes the connection but keeps listening, so node 3 must not be reported as
-	// exited.
+	// A broken connection alone must not be reported as a process exit. Connect to node 3 through a
+	// proxy that closes the connection but keeps listening.
 	c := newStartedNode(t, testIdentity(3, 1, "c"), Config{})
 	proxy := listen(t, testkit.ReserveAddr(t))
 	defer proxy.Close()

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// Limit for one lookup; the system resolver normally gives up sooner.
+	// lookupTimeout limits one DNS lookup. The system resolver normally gives up sooner.
 	lookupTimeout = 30 * time.Second
-	// perFamilyQueryDelay is how long a DNS lookup runs before IPv4 and IPv6 are queried
-	// separately.
+	// perFamilyQueryDelay is how long a combined IPv4 and IPv6 DNS query may run before a separate
+	// query is started for each address family.
 	perFamilyQueryDelay = 250 * time.Millisecond
-	// skipSearchDomainsDelay is the additional time, after perFamilyQueryDelay, until the host name
-	// is also queried without DNS search domains.
+	// skipSearchDomainsDelay is how long after perFamilyQueryDelay a slow lookup starts one more
+	// kind of query: for the host name as given, without DNS search domains.
 	skipSearchDomainsDelay = time.Second
 	// moreAddressesTimeout is how long to wait for more addresses after the first ones arrive.
 	moreAddressesTimeout = 50 * time.Millisecond
@@ -91,8 +91,8 @@ func (n *dnsCache) lookupAddrs(ctx context.Context, host string) ([]string, erro
 	return q.addrs, q.err
 }
 
-// startLookup starts a lookup of host unless one is in progress. It returns that lookup and the
-// last known addresses.
+// startLookup starts a DNS lookup of host, unless one is already in progress. It returns the lookup
+// in progress and the cached addresses of host.
 func (n *dnsCache) startLookup(host string) (*pendingLookup, []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

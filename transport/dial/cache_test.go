@@ -50,7 +50,9 @@ func TestLookupIgnoresHangingQueries(t *testing.T) {
 				if got, err := newDNSCache(r).lookupAddrs(ctx, "node-1"); err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
 					t.Errorf("got %v, %v", got, err)
 				}
-				<-time.After(lookupTimeout) // let the unanswered queries time out
+				// Let the hanging queries time out, so that their goroutines exit before the test
+				// ends.
+				<-time.After(lookupTimeout)
 			})
 		})
 	}
@@ -59,7 +61,8 @@ func TestLookupIgnoresHangingQueries(t *testing.T) {
 func TestNXDOMAINSkipsFallbackQueries(t *testing.T) {
 	n := newDNSCache(func(_ context.Context, _, host string) ([]netip.Addr, error) {
 		if host == "node-1." {
-			// Without search domains, the name resolves to an unrelated host.
+			// The lookup must not get this far. The trailing dot skips the DNS search domains, and
+			// that name belongs to an unrelated host.
 			return parseAsLookupResult("127.0.0.66")
 		}
 		return nil, errNotFound

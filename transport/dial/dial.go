@@ -31,7 +31,8 @@ type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
-	// An empty host means this machine. For a malformed address, dial returns the error.
+	// Skip the DNS lookup if the host is empty (which means this machine) or addr is malformed. In
+	// the second case, dial returns the error.
 	if err != nil || host == "" {
 		return dial(ctx, "tcp", addr)
 	}
@@ -50,7 +51,8 @@ func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Co
 	return nil, errors.Join(failures...)
 }
 
-// dialWithSplitTimeout dials addr. Its timeout is the time left in ctx divided by addrsLeft.
+// dialWithSplitTimeout dials addr, which is one of addrsLeft addresses still to be tried. It uses
+// only an equal share of the time left in ctx, so that the other addresses get their turn.
 func dialWithSplitTimeout(ctx context.Context, addrsLeft int, addr string, dial dialFunc) (net.Conn, error) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc

@@ -84,7 +84,7 @@ func startHealthServer(t *testing.T, addr string) (*grpc.Server, string) {
 	must(t, err)
 	s := grpc.NewServer()
 	healthv1.RegisterHealthServer(s, health.NewServer())
-	go func() { _ = s.Serve(lis) }() // a failure shows up as an unreachable server
+	go func() { _ = s.Serve(lis) }() // if Serve fails, the test's calls to this server fail
 	t.Cleanup(s.Stop)
 	return s, lis.Addr().String()
 }
@@ -129,7 +129,7 @@ func (n *fakeDNSServer) serve(conn net.PacketConn) {
 	for {
 		size, from, err := conn.ReadFrom(buf)
 		if err != nil {
-			return // the test closed the socket
+			return // ReadFrom fails once the test has closed the socket
 		}
 		var m dnsmessage.Message
 		if m.Unpack(buf[:size]) != nil || len(m.Questions) != 1 {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// resolver has the signature of net.Resolver.LookupNetIP.
+// resolver looks up the IP addresses of a host, like net.Resolver.LookupNetIP.
 type resolver func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 // addressFamilies lists the IP address families by their network names.
@@ -27,9 +27,10 @@ type hostLookup struct {
 
 // queryResult is the result of one of the DNS queries that a hostLookup makes.
 type queryResult struct {
-	// completedIPFamilyCount is the number of address families (IPv4, IPv6) for which this result
-	// is final. It is 2 for the combined query, 1 for a query of one family, and 0 for a query
-	// without search domains.
+	// completedIPFamilyCount is the number of address families (IPv4, IPv6) that the lookup no
+	// longer has to wait for after this result. It is 2 for the query of both families, and 1 for a
+	// query of one family. It is 0 for a query without DNS search domains, because the regular
+	// query may still find addresses.
 	completedIPFamilyCount int
 	foundAddrs             []netip.Addr
 	err                    error

@@ -13,9 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
-// Codec returns the protobuf codec for a gRPC server. It decompresses a message only if the memory
-// budget allows, and rejects a message that has too many elements for its size. Elements are nested
-// messages and repeated strings or bytes, at any depth.
+// Codec returns the protobuf codec for a gRPC server. The codec limits the memory that decoding can
+// use. It decompresses a message only within Limits.DecompressedBytesMax. It also rejects a message
+// that has too many elements for its size. Elements are nested messages and repeated strings or
+// bytes, at any depth.
 func Codec() encoding.CodecV2 { return codec{packing.Codec()} }
 
 type codec struct{ encoding.CodecV2 }
@@ -72,9 +73,9 @@ func checkElementCount(b []byte, d protoreflect.MessageDescriptor) error {
 	return nil
 }
 
-// countedProtoFields lists the fields of a protobuf message type that count toward the limit on
-// elements per message: nested messages and repeated strings or bytes. The slice is indexed by
-// field number, and holds nil for fields that do not count.
+// countedProtoFields lists the fields of one protobuf message type that checkElementCount counts:
+// nested messages and repeated strings or bytes. The slice is indexed by field number, and holds
+// nil for the other fields.
 type countedProtoFields struct{ fields []*countedProtoField }
 
 type countedProtoField struct {
@@ -92,9 +93,9 @@ func (e *countedProtoField) nestedCountedFields() *countedProtoFields {
 	return e.nested
 }
 
-// countedFieldNumberMax is the highest protobuf field number that is inspected when the elements
-// (nested messages and repeated strings) of a message are counted. No schema in use has such a
-// field with a higher number.
+// countedFieldNumberMax is the highest protobuf field number that checkElementCount inspects when
+// it counts the nested messages and repeated strings in a message. In the schemas that this server
+// uses, no field of those types has a higher number.
 const countedFieldNumberMax = 255
 
 var countedFieldsCache sync.Map // protoreflect.FullName -> *countedProtoFields
@@ -111,8 +112,8 @@ func countedFieldsOf(d protoreflect.MessageDescriptor) *countedProtoFields {
 			continue
 		}
 		if f.Message() == nil && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind {
-			// Repeated numeric fields do not count, because each value decodes to at most eight
-			// bytes.
+			// Repeated numeric fields do not count toward the limit on elements per message. They
+			// use little memory: at most eight bytes per value.
 			continue
 		}
 		for len(s.fields) <= n {

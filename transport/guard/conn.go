@@ -39,15 +39,18 @@ type conn struct {
 	mu                            sync.Mutex
 	inboundParser, outboundParser frameParser
 	inboundStreams                map[uint32]*inboundStream // open streams by ID
-	highestStreamID               uint32                    // highest stream ID seen
+	highestStreamID               uint32
 	// Bytes of incomplete messages on all streams.
 	partialMessageBytes int64
 	headerBlockBytes    int // bytes of the header block being read
 	// These count the canceled calls and protocol violations that the frame parsers have found but
 	// that are not yet counted against the host's rate limits. That happens after mu is released.
 	pendingStreamResetCount, pendingViolationCount int
-	plaintext                                      bool // HTTP/2 without TLS
-	// tlsHandshakeBytesRead counts the bytes of the TLS handshake read so far. It is -1 afterwards.
+	// These count the canceled calls and protocol violations found while mu is held. After mu is
+	// released, they are charged to the rate limits of the client's host.
+	plaintext bool
+	// tlsHandshakeBytesRead counts the bytes of the TLS handshake read so far. It is -1 once the
+	// handshake is over.
 	tlsHandshakeBytesRead int
 	// replayBytes holds the bytes that the TLS handshake consumed before the client turned out to
 	// use plaintext. gRPC must still read them.
@@ -79,7 +82,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	case c.evicted.Load() && c.plaintext:
 		return 0, c.sendGoAwayAndClose(c)
 	case c.evicted.Load():
-		// The GOAWAY frame must be encrypted, so tlsConn.Read sends it when it gets this error.
+		// An evicted connection must be sent a GOAWAY frame, but this layer is below TLS and cannot
+		// encrypt one. Return io.EOF, which makes tlsConn.Read send the frame.
 		return 0, io.EOF
 	case !c.plaintext:
 		return c.enforceLimitsOnTLSRead(b[:n], err)
@@ -191,9 +195,9 @@ func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
 	}
 }
 
-// LastWriteProgress returns when a write to the connection in ctx last made progress. It returns
-// the zero time for an HTTP/2 connection: many calls share that connection, so its progress does
-// not show whether one call is progressing.
+// LastWriteProgress returns the time at which a write last made progress on the client connection
+// that ctx belongs to. For an HTTP/2 connection it returns the zero time, because many calls share
+// such a connection and the result would not be about any one call.
 func LastWriteProgress(ctx context.Context) time.Time {
 	if c := connOf(ctx); c != nil {
 		if at := c.lastWriteProgress.Load(); at != nil {
@@ -240,7 +244,7 @@ type addrWithConn struct {
 // forceClose closes the underlying connection. gRPC notices the failure and calls Close.
 func (c *conn) forceClose() {
 	c.untrackAllStreams()
-	_ = c.Conn.Close() // the connection is unusable regardless of the error
+	_ = c.Conn.Close() // the connection is being discarded, so a Close error does not matter
 }
 
 // untrackAllStreams stops tracking the connection's streams and removes them and their bytes from
@@ -326,13 +330,14 @@ func (r *inboundFrameSink) onData(stream uint32, piece []byte) {
 	}
 }
 
-// onStreamEnd handles a stream that the client has reset or half-closed. After a half-close the
-// call continues. A partially received message can then never be completed, so its bytes stop
-// counting toward the limit.
+// onStreamEnd handles a stream that the client has reset or half-closed. A reset ends the call, but
+// a half-close does not. In both cases the client can no longer complete a partially received
+// message, so its bytes stop counting toward Limits.PartialMessageBytesMax.
 func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 	c := (*conn)(r)
 	if reset {
-		if c.inboundStreams[stream] != nil { // count only calls that the server has not ended yet
+		if c.inboundStreams[stream] != nil {
+			// A reset counts as a canceled call only if the server has not already ended the call.
 			c.pendingStreamResetCount++
 		}
 		c.untrackStream(stream)
@@ -346,9 +351,9 @@ func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 
 func (r *inboundFrameSink) onGoAway(uint32) {}
 
-// outboundFrameSink is the frameSink for frames from the server. Its methods are called with c.mu
-// held. It stops tracking a stream when the server ends it, because gRPC discards any further data
-// that the client sends on that stream.
+// outboundFrameSink processes the HTTP/2 frames that the server writes. When the server ends a
+// stream, the sink stops counting that stream's memory, because gRPC discards any further data that
+// the client sends on it. Its methods are called with c.mu held.
 type outboundFrameSink conn
 
 func (s *outboundFrameSink) onFrameHeader(byte, uint32, int)   {}

@@ -14,7 +14,8 @@ import (
 // does not count as progress.
 func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 	const timeout, reads = 2 * time.Second, 10
-	for bytesPerSecond, want := range map[int]error{writeProgressBytesMin: nil, 100: os.ErrDeadlineExceeded} { // order does not matter
+	// The iteration order does not matter.
+	for bytesPerSecond, want := range map[int]error{writeProgressBytesMin: nil, 100: os.ErrDeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
 			server, client := net.Pipe()
 			c := newConn(server, Listen(nil, Config{NonHTTP2: true, Limits: Limits{WriteTimeout: timeout}}), "host")

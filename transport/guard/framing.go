@@ -13,7 +13,7 @@ const (
 	frameRST            = 0x3
 	frameGoAway         = 0x7
 	frameContinuation   = 0x9
-	goAwayBytes         = 8 // last stream ID and error code
+	goAwayBytes         = 8 // size of a GOAWAY frame's fixed fields: last stream ID and error code
 	codeNoError         = 0x0
 	codeEnhanceYourCalm = 0xb
 	flagEndStream       = 0x1
@@ -29,7 +29,8 @@ type frameParser struct {
 
 	prefaceBytesLeft int // bytes of the client preface not yet read
 	headerBuf        [frameHeaderBytes]byte
-	// Bytes in headerBuf, which holds a frame header or the start of a GOAWAY payload.
+	// headerLen is the number of bytes in headerBuf. The buffer collects a frame header, and is
+	// reused for the start of a GOAWAY payload.
 	headerLen int
 	// The remaining fields describe the current frame.
 	frameType, flags byte

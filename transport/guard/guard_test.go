@@ -149,7 +149,8 @@ func (s *testServer) sendPartialMessage(c *guardtest.Client, announced, sent int
 	id, err := c.OpenStream(testMethod)
 	s.must(err)
 	s.must(c.Send(id, guardtest.GRPCLengthPrefix(false, announced), false))
-	// The message exceeds the initial window, so wait for the server's window update.
+	// A message above 64 KiB exceeds the initial HTTP/2 flow-control window, so wait until the
+	// server enlarges the window.
 	if announced > 1<<16 {
 		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.WindowUpdates[id] >= int64(announced) }))
 	}
@@ -180,7 +181,9 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	}
 	s.sendPartialMessage(s.dial(), 8<<20, 1<<20-30_000)
 	s.must(cs[0].Await(s.ctx, isClosed))
-	s.must(s.callEcho(1 << 20)) // exceeds PartialMessageBytesMax, so the server closes cs[1]
+	// While this 1 MiB message arrives, the total exceeds PartialMessageBytesMax again. The server
+	// must close cs[1], which now has the oldest incomplete message.
+	s.must(s.callEcho(1 << 20))
 	s.must(cs[1].Await(s.ctx, isClosed))
 	s.must(cs[2].Ping())
 	s.must(cs[2].Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
@@ -197,7 +200,8 @@ func TestPartialMessageLimitCountsOverhead(t *testing.T) {
 	id, err := c.OpenStream(testMethod)
 	s.must(err)
 	s.must(c.Send(id, guardtest.GRPCLengthPrefix(false, 10_000), false))
-	// SendInFrames fails if the server closes the connection first.
+	// Send one-byte frames, whose overhead exceeds the limit. Ignore the error, because the server
+	// is expected to close the connection.
 	_ = c.SendInFrames(id, make([]byte, 9_000), 1, false)
 	s.must(c.Await(s.ctx, isClosed))
 }
@@ -210,8 +214,9 @@ func TestPartialMessageIsReleasedOnStreamEnd(t *testing.T) {
 	s.must(c.Send(half, nil, true)) // half-close the stream in the middle of the message
 	s.must(c.Send(whole, make([]byte, 400), false))
 	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialMessageBytes.Load() == 0 })
-	// Next, the server ends a call while the client is still sending: the message on the stream
-	// "over" announces a size above the limit. The stream "small" must not be affected.
+	// Memory must also be released when the server ends a call in the middle of a message. The
+	// stream "over" announces an oversized message, so the server rejects it. The stream "small"
+	// must keep working.
 	small := s.sendPartialMessage(c, 1000, 600)
 	over, err := c.OpenStream(testMethod)
 	s.must(err)
@@ -244,7 +249,8 @@ func TestStreamLimitGuaranteesStreamsPerConn(t *testing.T) {
 		}))
 	}
 	testkit.Eventually(s.t, "all streams are in use", func() bool { return s.openStreamCount.Load() == int64(limits.StreamsMax) })
-	for range 10 { // another client can still make any number of sequential calls
+	// Although the stream limit is reached, another connection can still make calls one at a time.
+	for range 10 {
 		s.must(s.callEcho(10))
 	}
 	if n := s.counters.Calls.Load(); n != 10 {
@@ -261,7 +267,7 @@ func TestConnectionLimits(t *testing.T) {
 	for name, tc := range map[string]struct {
 		limits Limits
 		hosts  []string // source addresses of the accepted connections
-		many   string   // source address of the connection above the limit
+		many   string   // source address of one more connection, which exceeds the limit
 	}{
 		"in all":        {Limits{ConnectionsMax: 3, ConnectionsPerHostMax: 3}, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, "127.0.0.4"},
 		"from one host": {Limits{ConnectionsMax: 9, ConnectionsPerHostMax: 2}, []string{"127.0.0.1", "127.0.0.2", "127.0.0.2"}, "127.0.0.2"},
@@ -273,7 +279,8 @@ func TestConnectionLimits(t *testing.T) {
 			dial := func(from string) *guardtest.Client {
 				c, err := s.dialFrom(from)
 				s.must(err)
-				// The server closes the connection above the limit, so Close may fail.
+				// Ignore the error: the server may have closed the connection for exceeding the
+				// limit.
 				t.Cleanup(func() { _ = c.Close() })
 				return c
 			}
@@ -342,7 +349,8 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 	if n := s.counters.Resets.Load(); n != 1 {
 		t.Errorf("%d connections closed for it", n)
 	}
-	// The host's other connection stays open, but new connections are refused.
+	// The host has exceeded its limit on canceled calls. Its first connection must stay open, but
+	// new connections must be refused.
 	s.must(first.Ping())
 	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 2 }))
 	s.must(s.dial().Await(s.ctx, isClosed))
@@ -352,7 +360,8 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 	reset(other, 10)
 	s.must(other.Ping())
 	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
-	s.must(other.Reset(1)) // resetting a closed stream is not counted
+	// The stream is already closed, so resetting it again must not count toward the host's limit.
+	s.must(other.Reset(1))
 	s.must(other.Ping())
 	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 2 }))
 }
@@ -388,8 +397,9 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 		}
 		l.removeConn(c)
 		l.mu.Lock()
-		// Simulate a full token bucket for every host except host 7. The Listener may discard a
-		// host's state only when its buckets are full.
+		// The Listener discards a host's state only after the host's rate limit buckets have
+		// refilled. Simulate that refill for every host except host 7, which must therefore be
+		// kept.
 		if l.hosts[c.host].connectBucket.tokens = 2; i == 7 {
 			l.hosts[c.host].connectBucket.tokens = 1
 		}
@@ -421,7 +431,9 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 	limits := veryHighLimits()
 	limits.WriteTimeout = 50 * time.Millisecond
 	s := startEchoServer(t, limits)
-	s.responseBytes = 64 << 20 // larger than the kernel's socket buffers
+	// The response exceeds the kernel's socket buffers. The client never reads, so the server's
+	// write blocks.
+	s.responseBytes = 64 << 20
 	conn, err := s.connect("127.0.0.1")
 	s.must(err)
 	defer conn.Close()
@@ -430,7 +442,8 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 	fr := http2.NewFramer(conn, nil)
 	s.must(fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30}))
 	s.must(fr.WriteWindowUpdate(0, 1<<30))
-	// The HPACK block encodes POST, http, :path, :authority and content-type.
+	// block holds the HPACK-encoded headers of a gRPC call: :method, :scheme, :path, :authority and
+	// content-type.
 	block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc"
 	s.must(fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(block), EndHeaders: true}))
 	s.must(fr.WriteData(1, false, guardtest.GRPCLengthPrefix(false, 0)))

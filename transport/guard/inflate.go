@@ -9,7 +9,8 @@ import (
 	"sync"
 
 	"google.golang.org/grpc/codes"
-	// This import also makes gRPC compress its responses to gzipped requests.
+	// Importing this package also registers its compressor, so gRPC responds to a gzipped request
+	// with a gzipped response.
 	grpcgzip "google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/status"
 )
@@ -52,17 +53,18 @@ type messageReceiveState struct {
 	limitErr error
 }
 
-// prepareReceive releases the decompression memory of the previous message, and makes m the
-// destination of the next one. Pass the result to gRPC in place of m.
+// prepareReceive prepares to receive the call's next message into m. Pass the result to gRPC's
+// RecvMsg in place of m. It also releases the memory reserved for decompressing the previous
+// message.
 func (a *messageReceiveState) prepareReceive(m any) *messageReceiveState {
 	a.releaseMemory()
 	a.destinationMessage = m
 	return a
 }
 
-// finishReceive takes the error of a completed receive and returns the error for the caller. If the
-// message exceeded a limit, that is a.limitErr. It counts an undecodable message as a protocol
-// violation by the sending host.
+// finishReceive takes the error from gRPC's RecvMsg and returns the error to pass on to the
+// handler. If RecvMsg succeeded but the message exceeded a limit, it returns a.limitErr. It counts
+// an undecodable message as a protocol violation by the sending host.
 func (a *messageReceiveState) finishReceive(err error) error {
 	if err == nil {
 		err = a.limitErr
@@ -94,9 +96,9 @@ func (a *messageReceiveState) reserveMemory(n int) bool {
 	return true
 }
 
-// reserveDecompressionMemory reserves n bytes of decompression memory for c's host, or frees them
-// if n is negative. It returns false if the host's new total would exceed the memory that is
-// currently free. That keeps a single host from taking all of the memory.
+// reserveDecompressionMemory reserves n bytes of decompression memory for c's host, or frees memory
+// if n is negative. So that one host cannot take all of the memory, it returns false if the host
+// would then hold more than is free now.
 func (l *Listener) reserveDecompressionMemory(c *conn, n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -105,14 +107,16 @@ func (l *Listener) reserveDecompressionMemory(c *conn, n int) bool {
 		return false
 	}
 	l.decompressedBytes += n
-	h.decompressedBytes += n // h is not nil, because evictIdleHosts keeps hosts with reserved memory
+	// h is not nil, even when freeing memory: a host stays in l.hosts as long as it has memory
+	// reserved.
+	h.decompressedBytes += n
 	return true
 }
 
 var errInflateNoMemory, errInflateTooLarge = errors.New("no memory is available to decompress the message"), errors.New("decompressed message is too large")
 
-// decompress returns b, decompressed if it is gzip data. If a limit is exceeded, it sets a.limitErr
-// and returns no message.
+// decompress decompresses b if it is gzip data, and otherwise returns b unchanged. If decompression
+// would exceed a limit of the Listener, it sets a.limitErr and returns (nil, nil).
 func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 	if !isGzip(b) {
 		return b, nil
@@ -136,8 +140,9 @@ func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 
 var gzipReaderPool = sync.Pool{New: func() any { return new(gzip.Reader) }}
 
-// inflate decompresses b, which may expand to at most limit bytes. It calls reserve before each
-// allocation.
+// inflate decompresses the gzip data b, and fails if the result exceeds limit bytes. Before it
+// grows its buffer, it calls reserve with the number of additional bytes, and fails if reserve
+// returns false.
 func inflate(b []byte, limit int, reserve func(int) bool) (out []byte, err error) {
 	r := gzipReaderPool.Get().(*gzip.Reader)
 	defer gzipReaderPool.Put(r)
@@ -145,7 +150,9 @@ func inflate(b []byte, limit int, reserve func(int) bool) (out []byte, err error
 		return nil, err
 	}
 	for next := max(sizeFromGzipTrailer(b), inflateBufferBytesMin); ; next = 2 * cap(out) {
-		next = min(next, limit) + 1 // the extra byte lets the reader detect the end of the data
+		// Allocate one extra byte, so that a read can still return io.EOF when the data has exactly
+		// the expected size.
+		next = min(next, limit) + 1
 		if !reserve(next - cap(out)) {
 			return nil, errInflateNoMemory
 		}

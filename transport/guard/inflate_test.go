@@ -87,7 +87,8 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 		})
 	}
 	held(0)
-	// One host may reserve at most half of DecompressedBytesMax.
+	// One host may reserve at most half of DecompressedBytesMax. The first large message fits in
+	// that half, and a second one from the same host must be rejected.
 	first := s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)
 	held(1<<20 - 100)
 	if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)); outcome != "8 no room to inflate" {

@@ -6,8 +6,8 @@ import "time"
 // unlimited: a zero limit allows nothing, and a zero rate allows nothing after the initial burst.
 type Limits struct {
 	// ConnectionsMax limits the open connections in total. ConnectionsPerHostMax limits those from
-	// one IPv4 address or IPv6 /64. To leave some for other hosts, a host may also hold at most
-	// three times as many connections as are still available.
+	// one host (an IPv4 address or an IPv6 /64). So that one host cannot take all connections, it
+	// is also limited to three times the number that are still free.
 	ConnectionsMax, ConnectionsPerHostMax int
 	// StreamResetBurst is how many calls a host may cancel in a burst. It is limited because a
 	// canceled call costs the server as much as a completed one.
@@ -26,8 +26,9 @@ type Limits struct {
 	// PartialMessageBytesMax limits the total size of partially received messages.
 	PartialMessageBytesMax int64
 	// MessageBytesMax is the maximum size of a message, before and after decompression.
+	//
 	// DecompressedBytesMax limits the memory that all calls together hold for decompressed
-	// messages. One host may use at most half of the memory that other hosts leave free.
+	// messages. One host may use at most half of the part that other hosts are not using.
 	MessageBytesMax, DecompressedBytesMax int
 	// WriteTimeout is how long a write may stay blocked before the connection is closed. If
 	// Config.NonHTTP2 is set, the timeout restarts whenever the write makes progress.
@@ -43,7 +44,8 @@ const (
 	// Beyond protoElementBaseAllowance, a message is allowed one more element for each
 	// bytesPerExtraProtoElement bytes of its encoded size.
 	bytesPerExtraProtoElement = 8
-	frameMemoryOverheadBytes  = 128 // memory overhead of one DATA frame
+	// Estimated memory that each buffered DATA frame uses on top of its payload.
+	frameMemoryOverheadBytes = 128
 	// trackedStreamsPerConnMax limits the HTTP/2 streams tracked per connection, including rejected
 	// streams. A legitimate client never has that many open.
 	trackedStreamsPerConnMax = 1 << 14
@@ -51,8 +53,8 @@ const (
 	// idleHostEvictionThreshold is how many disconnected hosts the Listener remembers before it
 	// starts to discard their rate limit state.
 	idleHostEvictionThreshold = 1024
-	// tlsHandshakeBytesMax limits the bytes read during a TLS handshake. The limit is enough for a
-	// few certificates. Without it, crypto/tls would buffer ten times as much.
+	// tlsHandshakeBytesMax limits the bytes read during a TLS handshake. It is enough for a few
+	// certificates. Without this limit, a client could make crypto/tls buffer ten times as much.
 	tlsHandshakeBytesMax = 32 << 10
 	// headerBlockBytesMax limits the encoded headers of a call, in bytes. The gRPC servers have a
 	// much lower header limit of their own, but apply it only after reading all of the headers.
@@ -62,8 +64,9 @@ const (
 	// unknown, because its service was not registered through WrapServiceRegistrar.
 	fallbackDecompressedBytesMax = 64 << 10
 	gzipCompressionRatioMax      = 1032 // maximum compression ratio of gzip
-	// To leave space for other hosts, one host may hold at most this many times as many connections
-	// as there are free connection slots.
+	// hostConnsToFreeSlotsRatioMax keeps one host from taking all connections. A host's connection
+	// count may be at most this multiple of the number of connections that the Listener can still
+	// accept.
 	hostConnsToFreeSlotsRatioMax = 3
 	goAwayTimeout                = time.Second
 	// Minimum time between warnings about refused connections.

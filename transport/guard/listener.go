@@ -20,8 +20,9 @@ import (
 // Config configures a Listener.
 type Config struct {
 	Limits
-	// NonHTTP2 selects a protocol other than HTTP/2. The Listener then limits only connections and
-	// blocked writes, and the server must limit what it reads.
+	// NonHTTP2 must be set if the server uses a protocol other than HTTP/2, such as Kafka's. The
+	// Listener then limits only connections and blocked writes, and the server must limit what it
+	// reads.
 	NonHTTP2 bool
 	Overflow OverflowConfig
 	// TooManyCallsErr is the error returned for calls above Limits.StreamsMax.
@@ -43,13 +44,13 @@ type Listener struct {
 	errNoMemory         error // returned when decompression memory is exhausted
 	counters            *Counters
 	log                 *slog.Logger
-	usesTLS             bool // Credentials was called, so connections use TLS
-	nonHTTP2            bool // the protocol is not HTTP/2, so nothing is parsed
+	usesTLS             bool // set by Listener.Credentials
+	nonHTTP2            bool // copy of Config.NonHTTP2: the traffic is not parsed as HTTP/2
 	allowPlaintext      bool // clients without TLS are accepted too
 	openStreamCount     atomic.Int64
 	partialMessageBytes atomic.Int64
-	// lastMessageSeq is the last sequence number given to an incoming message. The numbers identify
-	// the oldest incomplete message.
+	// lastMessageSeq numbers the partially received messages in order of arrival, so that the
+	// oldest one can be found. It holds the last number assigned.
 	lastMessageSeq atomic.Uint64
 
 	mu                  sync.Mutex // guards the fields below; lock it before any conn.mu
@@ -59,7 +60,8 @@ type Listener struct {
 	// decompressedBytes is the total memory reserved for decompressed messages.
 	decompressedBytes int
 	// evictableConns holds the connections that may be closed to admit a new one, oldest first.
-	// These are connections above the regular limits that have not made a permitted call yet.
+	// They were accepted although the Listener was full, and OverflowConfig.AllowsCall has not
+	// permitted any of their calls yet.
 	evictableConns           []*conn
 	refusedConnsSinceWarning int // connections refused since the last warning
 	lastWarningAt            time.Time
@@ -70,8 +72,8 @@ type hostState struct {
 	connCount           int
 	connCountBySlotKind [connSlotKindCount]int
 	decompressedBytes   int // bytes reserved for decompressed messages
-	// Token buckets for the host's rate limits. Overflow connections are those above the regular
-	// connection limits.
+	// These token buckets limit the host's rates of new connections, of new connections to a full
+	// Listener (see OverflowConfig), of canceled calls and of protocol violations.
 	connectBucket, overflowConnectBucket, streamResetBucket, violationBucket tokenBucket
 }
 
@@ -95,11 +97,12 @@ func (a *tokenBucket) spend(n int, burst int) bool {
 
 // Counters holds monotonic counts of the connections, calls and messages that a Listener rejected.
 type Counters struct {
-	Connections atomic.Uint64 // connections refused, or accepted only above the regular limits
+	// Connections that were refused, or that got only an overflow slot (see OverflowConfig).
+	Connections atomic.Uint64
 	Calls       atomic.Uint64 // calls rejected because of a limit
 	Resets      atomic.Uint64 // connections closed for canceling too many calls
 	Uploads     atomic.Uint64 // connections closed to free the memory of incomplete messages
-	Severed     atomic.Uint64 // connections closed by CloseConnection
+	Severed     atomic.Uint64 // connections that the server closed by calling CloseConnection
 	Inflated    atomic.Uint64 // compressed messages rejected for their size or for lack of memory
 	Offences    atomic.Uint64 // connections closed for protocol violations
 	Handshakes  atomic.Uint64 // connections closed because the TLS handshake failed or timed out
@@ -135,9 +138,9 @@ func (l *Listener) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.InTapHandle(l.admitCall), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.BufferPool()), grpc.MaxRecvMsgSize(l.limits.MessageBytesMax), passthrough}
 }
 
-// Accept implements net.Listener. It immediately closes a new connection that exceeds the
-// connection limits and gets no overflow slot either (see OverflowConfig). Otherwise
-// unauthenticated clients could use unlimited memory.
+// Accept implements net.Listener. It enforces the connection limits, which keep unauthenticated
+// clients from using unlimited memory. A connection above the limits is closed immediately, unless
+// OverflowConfig allows it as an extra connection.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -192,8 +195,9 @@ func (l *Listener) removeConn(c *conn) {
 	l.releaseConnSlot(c, h)
 }
 
-// evictIdleHosts removes the hosts that hold no resources and whose token buckets are full. It runs
-// only when many disconnected hosts have accumulated. l.mu must be held.
+// evictIdleHosts discards the state of hosts that hold no resources and whose rate limit buckets
+// have refilled completely. It does nothing until many disconnected hosts have accumulated. l.mu
+// must be held.
 func (l *Listener) evictIdleHosts(now time.Time) {
 	if len(l.hosts) < idleHostEvictionThreshold+2*len(l.conns) {
 		return
@@ -240,14 +244,16 @@ func (l *Listener) recordProtocolViolations(c *conn, n int) {
 func (l *Listener) spendViolationTokens(c *conn, n int) (ok bool) {
 	h := l.hosts[c.host]
 	if h == nil {
-		return true // the connection is closed and the host's state was discarded
+		// A host's state is discarded only when it has no open connection, so c is already closed.
+		return true
 	}
 	l.refillBuckets(h, time.Now())
 	return h.violationBucket.spend(n, l.limits.ProtocolViolationBurst)
 }
 
-// enforcePartialMessageLimit closes the connections with the oldest incomplete messages until the
-// total is within Limits.PartialMessageBytesMax.
+// enforcePartialMessageLimit keeps the memory held by partially received messages within
+// Limits.PartialMessageBytesMax. It closes connections, starting with the one that has the oldest
+// such message.
 func (l *Listener) enforcePartialMessageLimit() {
 	if l.partialMessageBytes.Load() <= l.limits.PartialMessageBytesMax {
 		return
@@ -262,7 +268,7 @@ func (l *Listener) enforcePartialMessageLimit() {
 				victim, first = c, since
 			}
 		}
-		if victim == nil { // the incomplete messages have finished in the meantime
+		if victim == nil { // No connection has a partially received message any more.
 			return
 		}
 		l.counters.Uploads.Add(1)
@@ -271,9 +277,9 @@ func (l *Listener) enforcePartialMessageLimit() {
 	}
 }
 
-// admitCall is gRPC's admission hook for new calls (tap.ServerInHandle). It rejects calls above the
-// stream limit. On a connection above the regular connection limits, it also rejects the calls that
-// OverflowConfig.AllowsCall does not permit.
+// admitCall is gRPC's admission hook for new calls (tap.ServerInHandle). It enforces
+// Limits.StreamsMax. If the connection was accepted although the Listener was full, the call must
+// also pass OverflowConfig.AllowsCall.
 func (l *Listener) admitCall(ctx context.Context, call *tap.Info) (context.Context, error) {
 	c := connOf(ctx)
 	if c != nil && c.usesOverflowSlot.Load() && !l.allowsOverflowCall(c, call) {
@@ -297,8 +303,8 @@ func CloseConnection(ctx context.Context) bool {
 	}
 	c.listener.counters.Severed.Add(1)
 	c.forceClose()
-	// A client of a non-gRPC listener may be slow for legitimate reasons, so closing its connection
-	// does not count as a protocol violation.
+	// Only a gRPC client is penalized with a protocol violation. Servers of other protocols may
+	// also close a client that is legitimately slow.
 	if !c.listener.nonHTTP2 {
 		c.listener.recordProtocolViolations(c, 1)
 	}

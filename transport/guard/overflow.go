@@ -22,8 +22,9 @@ import (
 // If a new connection needs an overflow slot and none is free, the Listener evicts an overflow
 // connection that has not made a permitted call yet, with a GOAWAY frame.
 type OverflowConfig struct {
-	// ExtraConnsForAnyHost is the number of overflow slots for any host, and ExtraConnsForNodes the
-	// number reserved for the hosts of cluster nodes.
+	// ExtraConnsForAnyHost and ExtraConnsForNodes are the numbers of connections that a full
+	// Listener still accepts. Any host may use the first allowance. The second is reserved for
+	// hosts that run a cluster node.
 	ExtraConnsForAnyHost, ExtraConnsForNodes int
 	// IsNodeHost reports whether a cluster node runs on host. It must not block or call the
 	// Listener.
@@ -49,9 +50,9 @@ const (
 	connSlotKindCount
 )
 
-// countFreeConnSlots returns how many more connections the host may open in the regular or overflow
-// slots selected by s. The result shrinks as the Listener fills up, so that even a greedy host
-// leaves some slots for others. l.mu must be held.
+// countFreeConnSlots returns how many more connections of kind s (regular or overflow) the host h
+// may open. A host's allowance shrinks as the Listener fills up, so that one host cannot take every
+// slot. l.mu must be held.
 func (l *Listener) countFreeConnSlots(s connSlotKind, h *hostState) int {
 	switch s {
 	case slotRegular:
@@ -63,8 +64,9 @@ func (l *Listener) countFreeConnSlots(s connSlotKind, h *hostState) int {
 	}
 }
 
-// assignConnSlot counts the new connection c against the regular connection limits or, if those are
-// reached, gives it an overflow slot. It reports whether either had space. l.mu must be held.
+// assignConnSlot counts the new connection c against the regular connection limits. If those are
+// reached, it tries to give c one of the extra slots of OverflowConfig. It reports whether c got a
+// slot of either kind. l.mu must be held.
 func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 	if h.connectBucket.tokens >= 1 && l.countFreeConnSlots(slotRegular, h) > 0 {
 		h.connectBucket.spend(1, l.limits.ConnectionsPerHostMax)
@@ -84,10 +86,10 @@ func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 	return true
 }
 
-// evictOldestOverflowConn frees an overflow slot of class s for a new connection from host, and
-// reports whether it succeeded. It evicts the oldest evictable connection of the same host. If that
-// host holds no slot of class s, it evicts the oldest evictable connection of any host instead.
-// l.mu must be held.
+// evictOldestOverflowConn makes space for a new connection from host when all overflow slots of
+// kind s are taken. It closes the oldest connection in l.evictableConns that has such a slot, and
+// reports whether it found one. A host that already holds such a slot can evict only its own
+// connections. l.mu must be held.
 func (l *Listener) evictOldestOverflowConn(s connSlotKind, host string, h *hostState) bool {
 	i := slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slotKind == s && c.host == host })
 	if i < 0 && h.connCountBySlotKind[s] == 0 {
@@ -182,9 +184,9 @@ func (c *conn) markEvicted() {
 
 var expiredDeadline = time.Unix(1, 0)
 
-// SetDeadline implements net.Conn, but leaves the read deadline of an evicted connection in the
-// past. Eviction uses that expired deadline to interrupt the goroutine that reads the connection,
-// and gRPC calls SetDeadline to clear all deadlines after its handshake.
+// SetDeadline implements net.Conn. On an evicted connection, it keeps the read deadline expired,
+// because markEvicted uses that deadline to interrupt the reading goroutine. Otherwise gRPC would
+// undo the eviction when it clears all deadlines after its handshake.
 func (c *conn) SetDeadline(t time.Time) error {
 	err := c.Conn.SetDeadline(t)
 	if err == nil && c.evicted.Load() {
@@ -193,13 +195,14 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return err
 }
 
-// sendGoAwayAndClose sends a GOAWAY frame with the reason for the eviction, and closes the
-// connection. It writes the frame directly, bypassing gRPC. That is safe because all calls on this
-// connection were rejected, so gRPC is never in the middle of writing a frame.
+// sendGoAwayAndClose closes an evicted connection, after sending a GOAWAY frame with the message of
+// OverflowConfig.RejectErr. It writes the frame directly, bypassing gRPC. That is safe because a
+// connection is evicted only if all its calls were rejected, so gRPC is never in the middle of
+// writing a frame.
 func (c *conn) sendGoAwayAndClose(to io.Writer) error {
 	payload := binary.BigEndian.AppendUint32(nil, c.lastStreamID())
 	payload = binary.BigEndian.AppendUint32(payload, codeNoError)
-	// The connection is closed even if the write fails.
+	// Ignore a write error, because the connection is closed next anyway.
 	_, _ = to.Write(encodeFrame(frameGoAway, 0, 0, append(payload, status.Convert(c.listener.overflow.RejectErr).Message()...)))
 	c.forceClose()
 	return net.ErrClosed

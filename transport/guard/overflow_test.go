@@ -54,7 +54,9 @@ func (s *testServer) callForStatus(c *guardtest.Client, path string) (outcome st
 	s.t.Helper()
 	id, err := c.OpenStream(path)
 	s.must(err)
-	_ = c.Send(id, nil, true) // fails if the connection is closed, which Await detects
+	// Ignore a Send error: it means that the connection is closed, which the callback below
+	// reports.
+	_ = c.Send(id, nil, true)
 	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		if outcome = seen.StreamOutcomes[id]; outcome == "" && seen.Closed {
 			outcome = "closed " + seen.GoAway
@@ -88,8 +90,8 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 		}
 	}
 	s.must(full[0].Close())
-	// The operator's connection moves from its overflow slot to the regular slot that was just
-	// freed.
+	// The operator connected while the listener was full, so its calls to testMethod were rejected.
+	// Another connection has now closed, so those calls must succeed.
 	testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callForStatus(operator, testMethod) == "0 " })
 	if n := s.counters.Connections.Load(); n != 2 {
 		t.Errorf("%d connections counted, want 2", n)
@@ -112,8 +114,8 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 	if outcome := s.callForStatus(operator, operatorMethod); outcome != "0 " {
 		t.Errorf("the operator's call: %q", outcome)
 	}
-	// Host 127.0.0.3 gets no second overflow slot. A host gets one only while it holds fewer slots
-	// than are free, and this host holds one and one is free.
+	// Another connection from 127.0.0.3 must be refused. A host gets an overflow slot only while it
+	// holds fewer than are free. This host holds one, and only one is free.
 	s.must(s.mustDial("127.0.0.3").Await(s.ctx, isClosed))
 	if outcome := s.callForStatus(s.mustDial("127.0.0.4"), operatorMethod); outcome != "0 " {
 		t.Errorf("another operator's call: %q", outcome)
@@ -131,7 +133,8 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 		s.must(c.Close())
 	}
 	testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
-	// Reading the log is safe now, because nothing is logged after the last connection is counted.
+	// It is safe to read the log buffer now. The listener warns at most once per warnInterval, so
+	// it finished writing long before it counted the last connection.
 	s.Listener.mu.Lock()
 	defer s.Listener.mu.Unlock()
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {

@@ -7,9 +7,10 @@ import (
 	"google.golang.org/grpc"
 )
 
-// WrapServiceRegistrar wraps s so that Codec knows which host sent each message to the registered
-// services. An undecodable message counts as a protocol violation by that host, because it costs
-// the server more to reject than the client to send.
+// WrapServiceRegistrar wraps s so that per-host limits apply to the messages of the services
+// registered through it. The wrapper passes each message's sending host to Codec. It also counts an
+// undecodable message as a protocol violation by that host, because rejecting one costs the server
+// more than sending it costs the client.
 func WrapServiceRegistrar(s grpc.ServiceRegistrar) grpc.ServiceRegistrar { return registrar{s} }
 
 type registrar struct{ grpc.ServiceRegistrar }

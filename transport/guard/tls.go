@@ -47,8 +47,8 @@ var (
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	// raw may be a wrapper around this package's conn, so a type assertion on raw could fail. The
-	// remote address carries a pointer to the conn.
+	// Find the *conn that Listener.Accept returned. raw may be a wrapper around it, so get it from
+	// the remote address, which carries a pointer to it.
 	a, ok := raw.RemoteAddr().(*addrWithConn)
 	if !ok || a.conn.listener != o.listener {
 		return nil, nil, errWrongListener
@@ -82,15 +82,17 @@ func (o *serverCredentials) closeAfterFailedHandshake(raw net.Conn, c *conn, err
 	if errors.Is(err, errPlaintext) {
 		rejectPlaintext(raw, c)
 	}
-	_, _ = io.CopyN(io.Discard, raw, tlsHandshakeBytesMax) // any error also ends the draining
-	// The connection is unusable regardless of the error.
+	// Discard the client's input, so that Close does not send a TCP reset. A read error just ends
+	// this early.
+	_, _ = io.CopyN(io.Discard, raw, tlsHandshakeBytesMax)
+	// The connection is being discarded, so a Close error does not matter.
 	_ = raw.Close()
 	o.onHandshakeFailure(c.host, err)
 }
 
-// These constants form the response to a client that starts HTTP/2 without TLS. Do not change the
-// words "the client speaks plaintext" in tlsRequiredMessage: released clients search the error for
-// them to decide whether to show a hint.
+// These constants are used to detect a client that starts HTTP/2 without TLS, and to reject it.
+// Keep the words "the client speaks plaintext" in tlsRequiredMessage: released clients search the
+// error for these words to decide whether to show a hint.
 const (
 	clientPreface          = "PRI *"
 	frameSettings          = 0x4
@@ -127,10 +129,11 @@ func encodeFrame(kind, flags byte, stream uint32, payload []byte) []byte {
 // encodeTLSRequiredResponse returns a trailers-only gRPC response with status UNAVAILABLE and
 // tlsRequiredMessage. It is HPACK-encoded without the dynamic table.
 func encodeTLSRequiredResponse() []byte {
-	b := []byte{0x88} // :status 200
+	b := []byte{0x88} // HPACK encoding of the header ":status: 200"
 	for _, h := range [][2]string{{"content-type", "application/grpc"}, {"grpc-status", strconv.Itoa(int(codes.Unavailable))}, {"grpc-message", tlsRequiredMessage}} {
 		b = append(append(b, 0, byte(len(h[0]))), h[0]...)
-		// Every length is below 127 and fits in one byte.
+		// HPACK encodes a length below 127 in a single byte, and all of these strings are that
+		// short.
 		b = append(append(b, byte(len(h[1]))), h[1]...)
 	}
 	return b
@@ -150,9 +153,9 @@ func (c *conn) markHandshakeDone() {
 	c.tlsHandshakeBytesRead = -1
 }
 
-// enforceLimitsOnTLSRead enforces the handshake size limit on the raw bytes just read from a TLS
-// listener. If the client has sent the HTTP/2 preface instead of a TLS handshake, it marks the
-// connection as plaintext and returns errPlaintext.
+// enforceLimitsOnTLSRead checks b, the raw bytes just read from a connection that should use TLS.
+// It fails if the TLS handshake exceeds tlsHandshakeBytesMax. If the client starts with plaintext
+// HTTP/2 instead of a TLS handshake, it marks the connection as plaintext and returns errPlaintext.
 func (c *conn) enforceLimitsOnTLSRead(b []byte, err error) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

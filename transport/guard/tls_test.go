@@ -245,7 +245,9 @@ func TestHandshakeAlertReachesClient(t *testing.T) {
 	bare := s.certs.client.Clone()
 	bare.Certificates = nil
 	s.certs = &testCerts{client: bare}
-	for range 20 { // repeat, because a TCP reset would only sometimes overtake the TLS alert
+	// The client must receive the TLS alert, not a TCP reset. A server that closed too early would
+	// cause a reset only sometimes, so repeat the call.
+	for range 20 {
 		if err := s.callEcho(10); err == nil || !strings.Contains(err.Error(), "certificate required") {
 			t.Fatalf("got %v, want a certificate-required error", err)
 		}

@@ -51,7 +51,8 @@ func (s *testServer) callAndCheckStatus(c *guardtest.Client, path string, validM
 	if validMessage {
 		message, status = nil, "0 "
 	}
-	// Send fails if the server has closed the connection, which Await detects.
+	// Ignore a Send error: it means that the server closed the connection, and then Await returns
+	// too.
 	_ = c.Send(id, append(guardtest.GRPCLengthPrefix(false, len(message)), message...), true)
 	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		if end, ok := seen.StreamOutcomes[id]; ok && !strings.HasPrefix(end, status) {
@@ -65,7 +66,8 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 	t.Parallel()
 	endless := make([]hpack.HeaderField, 700)
 	for i := range endless {
-		// With Sensitive, HPACK sends each copy of the field in full instead of as a table index.
+		// Sensitive keeps HPACK from compressing the repeated field, so the encoded headers are
+		// really large.
 		endless[i] = hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true}
 	}
 	for name, offend := range map[string]func(*testServer, *guardtest.Client){
@@ -101,7 +103,8 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 				offend(s, s.dial())
 			}
 			s.callAndCheckStatus(first, "/any.Known/Call", true)
-			// Three violations do not block the host yet.
+			// The host has used exactly its ProtocolViolationBurst of 3, so it may still open a new
+			// connection.
 			s.callAndCheckStatus(s.dial(), "/any.Known/Stream", true)
 			last := s.dial()
 			offend(s, last)
@@ -127,7 +130,7 @@ func TestPartialMessageEvictionCountsAsViolation(t *testing.T) {
 	s := startEchoServer(t, limits)
 	first, second := s.dial(), s.dial()
 	s.sendPartialMessage(first, 4000, 800)
-	// Exceeds the memory limit, which closes the first connection.
+	// This second message exceeds the memory limit, so the server must close the first connection.
 	s.sendPartialMessage(second, 4000, 800)
 	s.must(first.Await(s.ctx, isClosed))
 	third := s.dial()

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // the codec that is wrapped
+	_ "google.golang.org/grpc/encoding/proto" // registers the "proto" codec, which Codec wraps
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
@@ -78,7 +78,8 @@ func (p codec) Marshal(v any) (mem.BufferSlice, error) {
 	buf := sharedBufferPool.Get(size)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend((*buf)[:0], m)
 	if err == nil && len(b) != size {
-		// The pooled buffer is not zeroed, so sending it partly filled would leak old data.
+		// Fail instead of sending the buffer. It comes from a pool and is not zeroed, so any
+		// unwritten part would leak old data.
 		err = fmt.Errorf("packing: %T was modified during encoding: expected %d bytes, wrote %d", v, size, len(b))
 	}
 	if err != nil {

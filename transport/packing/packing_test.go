@@ -19,8 +19,8 @@ func TestBufferPoolSizeClasses(t *testing.T) {
 		sharedBufferPool.Put(b)
 	}
 	foreign := make([]byte, 3000)
-	// The pool must discard this buffer, because its capacity is not a power of two. If it were
-	// kept, the next Get would return a buffer that is too small.
+	// The pool must discard this 3000-byte buffer, because its capacity is not a power of two.
+	// Otherwise Get(4096) below could return it, although it is too small.
 	sharedBufferPool.Put(&foreign)
 	if b := sharedBufferPool.Get(4096); len(*b) != 4096 {
 		t.Errorf("%d bytes", len(*b))

@@ -76,7 +76,7 @@ func serverIsPlaintext(err error) bool {
 // redialPlaintext closes raw, whose TLS handshake failed, and connects to the same address without
 // TLS.
 func redialPlaintext(ctx context.Context, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	_ = raw.Close() // the connection is unusable regardless of the error
+	_ = raw.Close() // this connection is being discarded, so a Close error does not matter
 	again, err := new(net.Dialer).DialContext(ctx, raw.RemoteAddr().Network(), raw.RemoteAddr().String())
 	if err != nil {
 		return nil, nil, err

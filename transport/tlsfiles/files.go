@@ -37,8 +37,9 @@ type Config struct {
 	Paths
 	// Name is the flag prefix used in error messages, such as "peer-tls" for --peer-tls-cert.
 	Name string
-	// Mutual means that both sides are nodes. CA is then required, and certificates that allow only
-	// client authentication are rejected.
+	// Mutual is true for TLS between nodes, where each side verifies the other's certificate. It
+	// makes the CA file mandatory. It also rejects a certificate that allows only client
+	// authentication, because a node is a TLS server too.
 	Mutual bool
 	// Optional also allows plaintext connections in both directions, for use during a migration to
 	// TLS.
@@ -82,9 +83,9 @@ type Files struct {
 	lastHandshakeWarningAt time.Time
 }
 
-// fileMetadata is a file's metadata, used to detect changes. FileInfo is nil if the file is missing
-// or not configured. Size and modification time are not enough, because two certificates often have
-// the same size and timestamp, so the inode is compared too.
+// fileMetadata is used to detect that a file has changed. It covers the size, the modification time
+// and the inode, because two certificate files often have the same size and timestamp. FileInfo is
+// nil if the file is missing or not configured.
 type fileMetadata struct{ os.FileInfo }
 
 func (s fileMetadata) same(o fileMetadata) bool {
@@ -139,7 +140,9 @@ func (f *Files) Expires() int64 {
 func (f *Files) currentCerts() *loadedCerts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	seen := f.cfg.statFiles() // stat before reading, so that a concurrent change is seen next time
+	// Stat the files before reading them. If a file changes during the read, the next call then
+	// detects the change.
+	seen := f.cfg.statFiles()
 	changed, now := !slices.EqualFunc(seen[:], f.lastFileMetadata[:], fileMetadata.same), time.Now()
 	if !changed && (f.loadErr == "" || now.Sub(f.lastLoadAttempt) < retryInterval) {
 		return f.activeCerts

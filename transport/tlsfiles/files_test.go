@@ -161,9 +161,10 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 		t.Error("the TLS config was rebuilt although the files did not change")
 	}
 	wants(1, 0, 0)
-	move("next.crt", "n.crt") // the certificate and key do not match until both are moved
+	// Replace only the certificate. The reload must fail until the matching key is moved too.
+	move("next.crt", "n.crt")
 	wants(1, 0, 1)
-	wants(1, 0, 1) // a failure is counted only once per change
+	wants(1, 0, 1) // the files have not changed again, so the failure count stays at 1
 	move("next.key", "n.key")
 	wants(2, 1, 1)
 	d.writeFile("n.crt", "")
@@ -212,9 +213,10 @@ func TestReloadRetriesEverySecond(t *testing.T) {
 		}
 		wants(1)
 		<-time.After(time.Second)
-		wants(1) // the retry does not count the same failure again
-		// Repair the file without changing its size or modification time. This mimics fixes that
-		// stat does not show, such as corrected permissions or a certificate that becomes valid.
+		wants(1) // The reload was retried and failed again, but the failure count must stay at 1.
+		// Check that a failed reload is retried even if the file's size and modification time are
+		// unchanged. Real fixes can look like that, for example corrected permissions or a
+		// certificate that becomes valid.
 		if err := os.Chtimes(d.writeFile("n.crt", string(next)), info.ModTime(), info.ModTime()); err != nil {
 			t.Fatal(err)
 		}

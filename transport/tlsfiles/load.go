@@ -153,7 +153,7 @@ func (c *Config) checkValidityPeriod(leaf *x509.Certificate, f *configProblems) 
 func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 	m.server = &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.keyPair}, NextProtos: []string{alpnHTTP2},
-		// Without session resumption, every connection is verified against the current
+		// Disable session resumption, so that every new connection is verified against the current
 		// certificates.
 		SessionTicketsDisabled: true,
 	}
@@ -172,10 +172,12 @@ func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 	}
 }
 
-// nodeCertVerifier returns a function that checks that the other side's certificate has the given
-// extended key usage. A node certificate must allow both server and client authentication, but the
-// TLS handshake checks only the usage for the role that the node is playing. The caller passes the
-// usage for the opposite role.
+// nodeCertVerifier returns a check that rejects the other side's certificate unless it allows the
+// given extended key usage.
+//
+// A node certificate must allow both server and client authentication, but crypto/tls checks only
+// one of them. For example, it checks a connecting node only for client authentication. The caller
+// passes the other usage.
 func nodeCertVerifier(usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
 	return func(s tls.ConnectionState) error {
 		if !allowsUsage(s.PeerCertificates[0], usage) {

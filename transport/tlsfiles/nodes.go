@@ -28,7 +28,9 @@ func NodeURI(node uint64) *url.URL {
 // every node.
 func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 	for _, u := range c.URIs {
-		if u.Scheme != nodeURIScheme { // url.Parse lowercases the scheme
+		if u.Scheme != nodeURIScheme {
+			// This comparison is case-insensitive in effect, because url.Parse lowercases the
+			// scheme.
 			continue
 		}
 		id, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)

@@ -56,7 +56,8 @@ func unexpectedContentHint(b []byte) string {
 	switch {
 	case bytes.Contains(b, []byte("-----BEGIN")):
 		return "; found a malformed PEM block (-----BEGIN and -----END must each start a line, with only base64 between them)"
-	case len(b) > 0 && b[0] == 0x30: // 0x30 starts an ASN.1 sequence
+	case len(b) > 0 && b[0] == 0x30:
+		// DER and PKCS #12 files start with 0x30, the tag of an ASN.1 sequence.
 		return "; found binary data such as DER or PKCS #12 (convert the file to PEM with openssl x509 or openssl pkcs12)"
 	}
 	return ""

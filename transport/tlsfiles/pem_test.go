@@ -38,8 +38,8 @@ var textEncodings = map[string]func(string) string{
 func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
 	d := newCertDir(t)
 	d.issueNode("n", 1, d.Until())
-	// The certificate file holds a chain of two. A parser that stumbled over the byte-order mark
-	// would skip the first certificate and use the second.
+	// Use a chain of two certificates. A parser that mishandles a byte-order mark (BOM) would
+	// silently skip the first certificate, and the test would then find only one.
 	chain := string(d.readFile("n.crt")) + string(d.readFile("ca.crt"))
 	for how, save := range textEncodings {
 		p := tlsfiles.Paths{Cert: d.writeFile("saved.crt", save(chain)), Key: d.writeFile("saved.key", save(string(d.readFile("n.key")))), CA: d.writeFile("saved-ca.crt", save(string(d.readFile("ca.crt"))))}

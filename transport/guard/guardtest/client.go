@@ -24,7 +24,7 @@ type Client struct {
 	framer        *http2.Framer
 	headerEncoder *hpack.Encoder
 	headerBlock   bytes.Buffer // output buffer of headerEncoder
-	nextStreamID  uint32       // ID of the next stream
+	nextStreamID  uint32
 	readerDone    chan struct{}
 
 	mu              sync.Mutex // guards received and receivedChanged
@@ -34,8 +34,9 @@ type Client struct {
 
 // ReceivedFrames summarizes what the client has received from the server.
 type ReceivedFrames struct {
-	// StreamOutcomes holds the outcome of each ended stream: "RST" and the error code, or the
-	// grpc-status and its message.
+	// StreamOutcomes records how each stream ended, by stream ID. For a reset stream, the value is
+	// "RST" and the error code. Otherwise it is the gRPC status code, a space and the status
+	// message, such as "0 " for success.
 	StreamOutcomes map[uint32]string
 	GoAway         string           // error code and debug data of the GOAWAY frame
 	DataBytes      int64            // total payload bytes of DATA frames

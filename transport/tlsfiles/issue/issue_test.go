@@ -31,7 +31,8 @@ func TestWriteNeverOverwrites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, gone := range []string{"", key} { // first both files exist, then only the certificate
+	// Write must fail both when the two files exist and when only the certificate file exists.
+	for _, gone := range []string{"", key} {
 		if gone != "" {
 			if err := os.Remove(gone); err != nil {
 				t.Fatal(err)
