@@ -92,8 +92,8 @@ func (c *cluster) newProducer(ctx context.Context, topic string, opts ...kgo.Opt
 	return client, nil
 }
 
-// newConsumer returns a read_committed consumer that starts at the partitions and offsets of the
-// given records.
+// newConsumer returns a read_committed consumer. For each of the given records, it reads that
+// record's partition, starting at the record's offset.
 func (c *cluster) newConsumer(from []*kgo.Record) (*kgo.Client, error) {
 	offsets := map[int32]kgo.Offset{}
 	for _, r := range from {

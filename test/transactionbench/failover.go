@@ -46,8 +46,8 @@ func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalI
 		return 0, 0, err
 	}
 	defer producer.Close()
-	// Commit one transaction first. It opens all connections, and the offsets of its records are
-	// where the consumer starts.
+	// Commit a warm-up transaction, which opens all connections. The consumer then starts reading
+	// at the records of this transaction.
 	first := newRecordForEachPartition()
 	if _, err := commitRecords(ctx, producer, first...); err != nil {
 		return 0, 0, err
@@ -67,8 +67,9 @@ func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalI
 		return 0, 0, err
 	}
 	start, killed := time.Now(), make(chan error, 1)
-	// Kill waits for the process to exit, so run it in a goroutine and poll meanwhile. The consumer
-	// sends its next fetch to a server only after a poll, so a late poll would inflate the result.
+	// c.Kill blocks until the process exits, so call it in a goroutine and keep polling the
+	// consumer. The consumer sends its next fetch only after a poll, so a late poll would inflate
+	// the measured time.
 	go func() { killed <- c.Kill(victim) }()
 	err = awaitRecords(ctx, consumer, manyPartitionCount)
 	elapsed = time.Since(start)

@@ -38,7 +38,9 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 	for _, c := range clusters {
 		warmup := o.warmup
 		if c.Nodes != nil {
-			warmup /= 3 // Only Apache Kafka needs a long warm-up, for its JIT compiler.
+			// The cluster is multiraftd, which needs less warm-up than Apache Kafka with its JIT
+			// compiler.
+			warmup /= 3
 		}
 		c.Logf("warming up")
 		for i := range latencyTopicPartitions * len(txnProtocolOptions) {
@@ -50,8 +52,9 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 	for protocol := range txnProtocolOptions {
 		err := trial.RunInRotatingOrder(o.rounds, len(clusters), func(round, i int) error {
 			c := clusters[i]
-			// Each round uses the next of the three partitions. In a third of the rounds, the
-			// partition's leader is then on the same server as the transaction coordinator.
+			// Latency depends on whether the partition's leader is on the same server as the
+			// transaction coordinator. Rotate over the three partitions, so that this is the case
+			// in a third of the rounds.
 			s, err := c.runSequentialTransactions(ctx, protocol, int32(round%latencyTopicPartitions), o.duration)
 			if err != nil {
 				return c.wrapWithSystemName(err)

@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// These are the performance goals that the report compares multiraftd's results with. The rate
-// goals are multiples of Apache Kafka's transaction rate, with and without fsync.
+// These are multiraftd's performance goals, which the report checks. The first two are minimum
+// ratios of multiraftd's transaction rate to Apache Kafka's, with Kafka's fsync on and off.
 const (
 	kafkaFsyncRateRatioMin      = 2
 	kafkaDefaultRateRatioMin    = 1
@@ -32,14 +32,16 @@ const (
 // run has no samples.
 type report struct {
 	multiraftd, kafkaDefault, kafkaFsync systemResults
-	// Throughput of this build (measuredIndex) and of the baseline build (baselineIndex).
+	// throughputByBuild holds the throughput of the build under test at measuredIndex, and that of
+	// the build it is compared with at baselineIndex.
 	throughputByBuild [2][]throughputSample
 }
 
 type systemResults struct {
-	latency [2][]latencySample // transaction protocol versions 1 and 2
-	// Throughput of transactional producers (measuredIndex) and idempotent producers
-	// (baselineIndex).
+	// Index 0 is for Kafka transaction protocol version 1, and index 1 for version 2.
+	latency [2][]latencySample
+	// throughput holds the throughput of transactional producers at measuredIndex, and that of
+	// idempotent producers at baselineIndex.
 	throughput      [2][]throughputSample
 	failoverSeconds []float64
 }

@@ -106,11 +106,11 @@ func (g *loadGenerator) runProducer(ctx context.Context, producer *kgo.Client, e
 	return records, commits, nil
 }
 
-// produceUntil produces records until the given end time, but at least one batch to every
-// partition. It returns when all records are acknowledged.
+// produceUntil produces records until the time end. It writes at least one batch to every
+// partition, even if that takes longer. It returns when all records are acknowledged.
 func produceUntil(ctx context.Context, producer *kgo.Client, end time.Time) (records int, err error) {
 	value := make([]byte, throughputRecordBytes)
-	rand.Read(value) // It never fails.
+	rand.Read(value) // rand.Read never fails
 	first := kgo.AbortingFirstErrPromise(producer)
 	for run := 0; run < manyPartitionCount || time.Now().Before(end) && ctx.Err() == nil; run++ {
 		for range recordsPerBatch {

@@ -15,7 +15,8 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 	}
 	r := report{
 		multiraftd: systemResults{
-			// 3 rounds; Kafka has only 2, as if the run had failed midway.
+			// multiraftd has three samples and Kafka only two, as if the benchmark had failed in
+			// its third round.
 			latency:         rates(300, 600, 900),
 			throughput:      [2][]throughputSample{measuredIndex: {{recordsPerSecond: 85}, {recordsPerSecond: 99}}, baselineIndex: {{recordsPerSecond: 100}, {recordsPerSecond: 100}}},
 			failoverSeconds: []float64{0.1, 2.5, 0.2},

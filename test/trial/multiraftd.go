@@ -22,7 +22,8 @@ type Config struct {
 	MrbenchArgs []string // arguments for `mrbench append`, without --addr
 }
 
-// BenchmarkMultiraftd runs a load once against a new three-node cluster with empty data.
+// BenchmarkMultiraftd starts a new three-node cluster, runs "mrbench append" against it once, and
+// returns the results.
 func BenchmarkMultiraftd(ctx context.Context, config Config) (f Results, err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-trial-")
 	if err != nil {

@@ -50,7 +50,8 @@ func parseResidentMemory(status string) (bytes float64) {
 
 // parseCPUTime returns the user and system time from the text of /proc/PID/stat.
 func parseCPUTime(stat string) time.Duration {
-	const tick = 10 * time.Millisecond // USER_HZ is 100 on all supported Linux platforms.
+	// Linux reports CPU time in ticks of 1/100 s (USER_HZ) on all supported platforms.
+	const tick = 10 * time.Millisecond
 	// utime and stime are fields 12 and 13 after the process name, which may contain any character.
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	user, _ := strconv.Atoi(fields[11])

@@ -48,9 +48,10 @@ func (r *fixture) awaitTopicCompacted(topic string) {
 	})
 }
 
-// The earlier release accepted cleanup.policy=compact but never removed a record. After the
-// upgrade, a topic that it created with that policy is compacted only when an operator opts in. The
-// earlier release's mrctl must then fail to read the topic, rather than silently skip records.
+// TestCompactionRequiresOptIn checks that an upgrade does not start compacting existing topics. The
+// earlier release accepted cleanup.policy=compact but never removed a record, so its topics are
+// compacted only after an operator opts in. Once a topic is compacted, the earlier release's mrctl
+// must fail to read it, rather than silently skip records.
 func TestCompactionRequiresOptIn(t *testing.T) {
 	r := newFixture(t, release{clusterVersion: 7})
 	r.createCompactTopic("old")

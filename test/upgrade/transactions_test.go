@@ -29,8 +29,9 @@ func TestTransactionsRequireFinalize(t *testing.T) {
 	r.rollingRestart("", 1)
 
 	r.runMrctl("", "cluster", "finalize")
-	// Each node learns of the new cluster version at a different time. Try many transactional IDs,
-	// so as to wait for many different coordinators.
+	// Each node learns of the new cluster version at a different time, so wait for the transaction
+	// coordinators to accept transactions. The transactional ID selects the coordinator, so try
+	// many IDs.
 	for i := range 32 {
 		testkit.Eventually(t, "the coordinator accepts transactional IDs", func() bool {
 			_, _, err := newClient(kgo.TransactionalID(fmt.Sprint("id", i))).ProducerID(r.ctx)

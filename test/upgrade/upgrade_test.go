@@ -32,13 +32,14 @@ const recordsPerTopic = 300
 
 // release is an earlier release of multiraftd that the tests upgrade from.
 type release struct {
-	clusterVersion uint32 // its cluster version N; its binaries are in bin/vN
+	clusterVersion uint32 // the release's cluster version N; its binaries are in bin/vN
 	// dataDirTooNewError is the error that the release prints when it opens a data directory
 	// written by a later version.
 	dataDirTooNewError string
 }
 
-// forEachRelease runs a test once per release, on a cluster bootstrapped with that release.
+// forEachRelease runs test once for each earlier multiraftd release, on a cluster bootstrapped with
+// that release.
 func forEachRelease(t *testing.T, test func(*testing.T, *fixture)) {
 	for _, from := range []release{{2, "A-NEWER-MULTIRAFTD-WROTE-THIS"}, {7, "a later build is needed"}} {
 		t.Run(from.binDirName(), func(t *testing.T) { test(t, newFixture(t, from)) })

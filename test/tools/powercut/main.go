@@ -78,9 +78,9 @@ type systemTotals struct {
 	rounds, roundsWithLoss int
 }
 
-// compareSystems runs one power cut per system and round. Rounds that earlier invocations saved in
-// the results file count toward o.rounds. If ctx is done, it stops early and prints the results so
-// far.
+// compareSystems tests each system in o.systems with o.rounds power cuts, and prints the totals. It
+// skips the rounds that are already in the results file. If ctx is done, it stops early and prints
+// the results so far.
 func compareSystems(ctx context.Context, o options, out, progress io.Writer) error {
 	done, err := readResults(o.resultsPath)
 	if err != nil {

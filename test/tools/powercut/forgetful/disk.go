@@ -14,8 +14,9 @@ import (
 	wire "github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// The writeback intervals are Linux's defaults for dirty_expire_centisecs and
-// dirty_writeback_centisecs.
+// Like Linux with its default settings, the disk checks every writebackInterval for data that has
+// been unsynced for writebackAge, and persists it (see dirty_writeback_centisecs and
+// dirty_expire_centisecs).
 const (
 	writebackAge      = 30 * time.Second
 	writebackInterval = 5 * time.Second

@@ -23,7 +23,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// mountTestDisk mounts a disk for a test.
 func mountTestDisk(t *testing.T) *Process {
 	t.Helper()
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
@@ -88,7 +87,8 @@ func TestDiskInjectsFaults(t *testing.T) {
 	}
 }
 
-// writeScenarioFiles writes one file for each case of the power cut test, named after that case.
+// writeScenarioFiles creates files that are left in different states before a simulated power cut,
+// such as synced, never synced, renamed or truncated. Each file is named after its state.
 func writeScenarioFiles(disk string) error {
 	subdir := filepath.Join(disk, "folder")
 	at := func(name string) string { return filepath.Join(subdir, name) }

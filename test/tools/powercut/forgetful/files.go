@@ -23,7 +23,7 @@ type dirtyTracker struct {
 	fault               atomic.Int32
 
 	mu           sync.Mutex
-	dirtyByInode map[uint64]*dirtyRange // keyed by the inode of the live file
+	dirtyByInode map[uint64]*dirtyRange // keyed by the inode of the file in liveDir
 }
 
 // dirtyRange is a byte range that covers all writes to a file since its last fsync. Its lock is

@@ -32,9 +32,9 @@ func (n *node) livePath(name string) string {
 	return filepath.Join(n.tracker.liveDir, n.Path(n.Root()), name)
 }
 
-// mirrorToDurableTree takes the result of an operation on the live directory tree (the one that programs
-// see). If the operation succeeded, it calls repeat to apply it to the durable tree (the one that
-// survives a power cut).
+// mirrorToDurableTree repeats a successful directory operation in the tree of files that survive a
+// power cut. errno is the result of the operation in the tree that programs see. If it is 0,
+// mirrorToDurableTree calls repeat.
 func mirrorToDurableTree(errno syscall.Errno, repeat func() error) syscall.Errno {
 	if errno != 0 {
 		return errno

@@ -23,7 +23,6 @@ const (
 	responseDone       = "done"
 )
 
-// runCommand executes one command.
 func (d *Disk) runCommand(command string) error {
 	switch command {
 	case commandSync:
