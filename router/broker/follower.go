@@ -112,8 +112,8 @@ func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadli
 	_ = r.awaitReadable(from - 1) // the caller's next read fails if the offset is still missing
 }
 
-// Read returns committed batches from this follower, starting with the batch that contains the
-// given offset. bytesMax is a soft limit, as in Led.Read.
+// Read returns batches from this follower, starting with the batch that contains the given offset.
+// bytesMax is a soft limit, as in Led.Read.
 func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
 	c, err := f.local.readLocal(ctx, from, bytesMax)
 	if outside, ok := errors.AsType[*partition.OutOfRangeError](err); ok {

@@ -124,7 +124,7 @@ func (s *NodeAdmin) handleJoinAsLeader(ctx context.Context, h *dispatch.Hosted, 
 }
 
 // persistMetadataVoters stores the metadata Raft group's current voters in the cluster metadata,
-// unless they are already stored. A node cannot join before they are stored. The placement
+// unless they are already stored. Call it before adding or removing a node. The placement
 // controller also stores them, but may not have run yet.
 func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hosted) error {
 	if _, ok := s.backend.Table().Meta.Target(raftcore.MetadataGroup); ok {

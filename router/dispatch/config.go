@@ -44,8 +44,9 @@ type Config struct {
 	// Props.
 	WriterProps, PartitionProps []actor.PropsOption
 	// KnownSince is the time of this node's last upgrade, in Unix seconds. Only an upgrade that
-	// raised the node's highest supported cluster version counts. The node reports this time so
-	// that the cluster can finalize the upgrade automatically. A value of 0 is not reported.
+	// raised the node's highest supported cluster version counts. The node reports how long it has
+	// run since then, so that the cluster can finalize the upgrade automatically. If KnownSince is
+	// 0, the node does not report that duration.
 	KnownSince int64
 	// MetadataKeep limits the applied entries that the metadata Raft group retains in its log. Zero
 	// means 4096 entries or 16 MiB.

@@ -85,10 +85,8 @@ func (r *routerState) isTopicPermanentlyDeleted(id uint64) bool {
 }
 
 // topicUnreadableUntil returns the time until which a deletion kept a topic unreadable, in Unix
-// milliseconds:
-//   - 0 if the topic was never undeleted.
-//   - math.MaxInt64 if the topic is deleted now, but can still be undeleted.
-//   - Otherwise, the time of the latest undelete.
+// milliseconds. It returns math.MaxInt64 if the topic is deleted now but can still be undeleted.
+// Otherwise it returns the time of the latest undelete, or 0 if there was none.
 func (r *routerState) topicUnreadableUntil(id uint64) int64 {
 	meta := r.cfg.Tables.Load().Meta
 	if _, waits := meta.DeletedTopic(id); waits {
