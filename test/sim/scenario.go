@@ -154,8 +154,8 @@ func (sc *standardScenario) maybeCreateLowReplicationTopic() {
 }
 
 // runFaultPhase injects faults while the clients work, and creates another topic at a random time.
-// The phase ends early if one particular fault takes effect: the loss of a leader during a Raft
-// membership change (see partialLeaveJointFault).
+// The phase ends early once partialLeaveJointFault has hidden the end of a Raft membership change
+// from the new members.
 func (sc *standardScenario) runFaultPhase() {
 	sim := sc.sim
 	if sim.violation != nil {

@@ -57,9 +57,10 @@ func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 	}
 	r.wantMrctlError("mrctl cluster finalize", "cluster", "rebalance", "--resume")
 	r.runMrctl("", "cluster", "finalize")
-	// The earlier release has no coordinator Raft groups (they store consumer groups and
-	// transactions), so finalizing the upgrade creates them. Wait until they exist before adding a
-	// node. Otherwise the new node would get some of their replicas even without rebalancing.
+	// Cluster version 2 has no coordinator Raft groups (they store consumer groups and
+	// transactions), so an upgrade from it creates them after it is finalized. Wait until they
+	// exist before adding a node. Otherwise the new node would get some of their replicas even
+	// without rebalancing.
 	testkit.Eventually(t, "there are 9 partitions, 16 coordinators and the metadata group", func() bool {
 		return strings.Contains(r.runMrctl("", "cluster", "status", "-o", "json"), `"groups":26,`)
 	})

@@ -46,8 +46,7 @@ type conn struct {
 	// These count the canceled calls and protocol violations that the frame parsers have found but
 	// that are not yet counted against the host's rate limits. That happens after mu is released.
 	pendingStreamResetCount, pendingViolationCount int
-	// These count the canceled calls and protocol violations found while mu is held. After mu is
-	// released, they are charged to the rate limits of the client's host.
+	// plaintext is true if the client uses HTTP/2 without TLS.
 	plaintext bool
 	// tlsHandshakeBytesRead counts the bytes of the TLS handshake read so far. It is -1 once the
 	// handshake is over.

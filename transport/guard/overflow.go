@@ -87,9 +87,9 @@ func (l *Listener) assignConnSlot(c *conn, h *hostState) bool {
 }
 
 // evictOldestOverflowConn makes space for a new connection from host when all overflow slots of
-// kind s are taken. It closes the oldest connection in l.evictableConns that has such a slot, and
-// reports whether it found one. A host that already holds such a slot can evict only its own
-// connections. l.mu must be held.
+// kind s are taken, and reports whether it succeeded. It evicts that host's oldest connection in
+// l.evictableConns that has such a slot. If the host holds no such slot, it evicts the oldest one
+// of any host instead. l.mu must be held.
 func (l *Listener) evictOldestOverflowConn(s connSlotKind, host string, h *hostState) bool {
 	i := slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slotKind == s && c.host == host })
 	if i < 0 && h.connCountBySlotKind[s] == 0 {

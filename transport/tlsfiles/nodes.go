@@ -29,8 +29,7 @@ func NodeURI(node uint64) *url.URL {
 func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 	for _, u := range c.URIs {
 		if u.Scheme != nodeURIScheme {
-			// This comparison is case-insensitive in effect, because url.Parse lowercases the
-			// scheme.
+			// Skip other URIs. url.Parse lowercases the scheme, so the comparison ignores case.
 			continue
 		}
 		id, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)

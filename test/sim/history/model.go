@@ -79,8 +79,9 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 }
 
 // addStepsForAppend adds the steps that represent append lm.logicalAppends[n] in the Porcupine
-// model. One step stores the batch. If a retry was acknowledged or reported as a duplicate, a
-// further step checks that the batch was in the log by then.
+// model. One step stores the batch, if it was acknowledged or is in the log. Each attempt that was
+// acknowledged or reported as a duplicate may add a step that checks that the batch was in the log
+// by then.
 func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []modelStep {
 	lm := b.lm
 	s := &lm.logicalAppends[n]

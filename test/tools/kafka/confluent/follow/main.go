@@ -35,8 +35,8 @@ func follow(seeds, topic, rack string) error {
 			fmt.Println(int64(e.TopicPartition.Offset), string(e.Key))
 		case kafka.Error:
 			if e.Code() != kafka.ErrTransport {
-				// Ignore transport errors: librdkafka reports each lost connection, but reconnects
-				// by itself.
+				// Fail on any error except a transport error. librdkafka reports each lost
+				// connection as one, but reconnects by itself.
 				return e
 			}
 		}
