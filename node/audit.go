@@ -141,9 +141,9 @@ func (l auditLine) encode() []byte {
 	return append(text, '\n')
 }
 
-// checkAndAuditConsoleRequest returns an error if a web console request must be refused because it
-// comes from another host. It writes a refused form submission (POST) to the audit log. The gRPC
-// services audit all other actions, but a refused request never reaches them.
+// checkAndAuditConsoleRequest returns an error if a web console request may come from another host
+// (see checkClientOnSameHost). It writes a refused form submission (POST) to the audit log. The
+// gRPC services normally write the audit log, but a refused request never reaches them.
 func (p *httpHandlers) checkAndAuditConsoleRequest(r *http.Request, caller access.Caller) error {
 	err := p.checkClientOnSameHost(r, caller)
 	if err != nil && r.Method == http.MethodPost {

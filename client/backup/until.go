@@ -33,7 +33,7 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 //   - the committed offsets, capped at the end of the restored records
 //
 // Compaction may have removed records that a partition still held at time t. Such a partition comes
-// entirely from the earlier point. If there is no earlier point, the error is ErrCompacted.
+// from the earlier point instead. If there is no earlier point, the error is ErrCompacted.
 //
 // names selects the topics that will be restored; an empty list selects all.
 func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []string) (view *Manifest, notes []string, err error) {

@@ -84,8 +84,8 @@ type runningPass struct {
 	// proposedStep holds the compaction commands that the leader is replicating. It is nil if no
 	// commands are in flight.
 	proposedStep *compaction.StepResult
-	// stalledTicks counts the ticks for which the cleaner has been waiting for the leader to commit
-	// a compaction command. It is -1 if the cleaner is not waiting.
+	// stalledTicks counts the ticks for which the cleaner has been proposing compaction commands
+	// without getting any accepted. It is -1 if the cleaner is not waiting for an acceptance.
 	stalledTicks int
 }
 
@@ -182,9 +182,9 @@ func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
 	}
 }
 
-// takeMostUrgentJob removes the next job from the queue and returns it. If any jobs have waited
-// longer than jobWaitMinutesMax, it picks the oldest. Otherwise it picks the partition with the
-// highest share of uncompacted bytes (Kafka's dirty ratio).
+// takeMostUrgentJob removes the next job from the queue and returns it. It picks the oldest job
+// that is overdue (see compaction.Plan.Overdue) or has waited for jobWaitMinutesMax. If there is
+// none, it picks the partition with the highest share of uncompacted bytes (Kafka's dirty ratio).
 func (c *cleaner) takeMostUrgentJob() queuedJob {
 	best := 0
 	for i, j := range c.waitingJobs {
