@@ -18,8 +18,8 @@ import (
 )
 
 // Subdirectories of the data directory. storeDir holds the key-value store. journalDir holds the
-// journal: append-only segment files of Raft log entries. A cluster that still runs an older
-// storage format does not use the journal.
+// journal: append-only segment files of Raft log entries. Cluster versions before
+// raftcore.FeatureJournal do not use the journal.
 const (
 	storeDir   = "store"
 	journalDir = "journal"

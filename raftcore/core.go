@@ -34,11 +34,11 @@ type Core struct {
 
 	// emittedTermAndVote is the latest term and vote that Effects has asked the caller to write.
 	// syncedTermAndVote is the latest that Effects has also asked the caller to fsync. If the two
-	// differ, an fsync is still outstanding.
+	// differ, Effects has not requested an fsync of the emitted values yet.
 	emittedTermAndVote, syncedTermAndVote termAndVote
 	// termStartIndex is the last log index at the time when this replica became leader. Every write
-	// acknowledged in an earlier term is at or below it, so it is the lowest safe index for a
-	// linearizable read.
+	// acknowledged in an earlier term is at or below it, so Effects uses it as a lower bound for
+	// read indexes.
 	termStartIndex Index
 }
 

@@ -246,8 +246,8 @@ func (s *LeaderView) splitVotersByReadiness(t TargetMembership) (next []uint64, 
 // replacements that are not ready.
 //
 // It returns next with at most one old voter added per missing replacement. It prefers the leader,
-// and then caught-up voters. The Raft group thus never has fewer voters than both its current and
-// its desired membership.
+// and then caught-up voters. The number of voters thus stays at or above the smaller of the current
+// and the desired number.
 func (s *LeaderView) keepVotersAwaitingReplacement(t TargetMembership, next []uint64, missing int) []uint64 {
 	missing = min(missing, min(len(s.ConfState.GetVoters()), len(t.Voters))-len(next))
 	if missing <= 0 {

@@ -102,7 +102,7 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 	add = func(parent string, depth int) {
 		all := below[parent]
 		// Remove the parent from the map, so that its children are visited only once. A client can
-		// send spans whose parent IDs form a cycle, which would otherwise recurse forever.
+		// send parent IDs that form a cycle, which would otherwise cause endless recursion.
 		delete(below, parent)
 		for _, s := range all {
 			d.addBar(s, depth, begin, scale)

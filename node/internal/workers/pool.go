@@ -17,7 +17,7 @@ import (
 type Pool struct {
 	goroutineCache *GoroutineCache
 	workerLimit    int // maximum number of workers; exceeded only when all workers are blocked
-	// time that the queue may stand still before the pool adds a worker.
+	// stallTimeout is how long the queue may make no progress before the pool adds a worker.
 	stallTimeout time.Duration
 
 	mu                 sync.Mutex
