@@ -185,8 +185,8 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 			t.Errorf("a fetch of one batch from offset %d returns %q, want %q", offset, got, want)
 		}
 	}
-	// With a partition limit of 1 byte, the response can never reach MinBytes. The Fetch must
-	// respond immediately instead of waiting.
+	// MinBytes cannot be reached within the 1-byte partition limit. The Fetch must still respond
+	// immediately, because the limit leaves records unread.
 	limited := withLongWait(f.request(fetchAt(0, 4)))
 	limited.MinBytes, limited.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1
 	f.fetchAndCheck(limited, "0:[0,9)+")

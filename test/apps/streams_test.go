@@ -93,9 +93,8 @@ func TestStreamsRestoresState(t *testing.T) {
 	testkit.Must(t, err)
 	testkit.Must(t, os.RemoveAll(s.stateDir))
 
-	// The changelog's old leader, which did the compaction, stays down. The restarted application
-	// must therefore restore its state from a replica that received the compacted log by
-	// replication.
+	// The changelog's old leader stays down. The restarted application must therefore restore its
+	// state from a replica that did not run the compaction itself.
 	s.startApplication(t)
 	s.addEvents(t, func(int) bool { return true })
 	s.waitUntilProcessed(t)

@@ -203,8 +203,8 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The health report suggests stopping the node before replacing it.
 	if _, err := w.Kill(n); err != nil {
-		// The health report suggests stopping the node before replacing it.
 		return err
 	}
 	return w.replaceWithNewNode(ctx, r)

@@ -16,7 +16,6 @@ import (
 // If it does not, the health check tolerates partitions with too few replicas. An operator who
 // removed replicas on purpose has no way to lower the replication factor. The cluster would
 // therefore stay unhealthy, and that would block the rolling upgrade to a newer version.
-
 func (c *ClusterView) canChangeReplicationFactor() bool {
 	return max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureAlterReplicationFactor)
 }

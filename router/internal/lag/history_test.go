@@ -38,7 +38,7 @@ func TestHistoryDiagnosesLagCause(t *testing.T) {
 	behindStep := func(s int64) int64 { return s % 60 }
 	// The committed offset of a consumer that hangs after 100 s.
 	hangs := func(s int64) int64 { return min(s, 100) * 50 }
-	// behindStep is the lag, in seconds, of a consumer that commits once a minute.
+	// The committed offset of a consumer that commits nothing (-1) during the first 200 s.
 	begins := func(s int64) int64 { return max(-1, s-200) }
 	for name, test := range map[string]struct {
 		consumerScenario

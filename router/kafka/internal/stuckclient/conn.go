@@ -114,8 +114,8 @@ func (c *Conn) ObserveResponse(resp kmsg.Response) {
 }
 
 // ObserveSilence records that the client has sent nothing for SilenceDurationMax. It logs a warning
-// if the client is a Java client and a response named this node as its leader or coordinator. A
-// Java client looks up a leader or coordinator just before using it, so silence suggests that it
+// if the client is a Java client and a response named only this node as its leader or coordinator.
+// A Java client looks up a leader or coordinator just before using it, so silence suggests that it
 // cannot reach the advertised address.
 func (c *Conn) ObserveSilence() {
 	c.mu.Lock()
