@@ -31,8 +31,8 @@ type Propose struct {
 	// Transaction identifies the sender of a transactional batch, and is nil for other payloads. Err
 	// in the result can then also be a transaction.Error.
 	Transaction *transaction.Writer
-	// Transaction identifies the producer of a transactional batch, and is nil for other payloads.
-	// If it is set, ProposeResult.Err can be a transaction.Error.
+	// ProducerTrace is the sampled trace context that the producer sent with a transactional batch,
+	// if any. The transaction joins that trace.
 	ProducerTrace trace.Context
 	// MailboxSpan is the trace span for the time in the mailbox, or nil if the append is not
 	// sampled.

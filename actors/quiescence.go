@@ -129,8 +129,9 @@ func wakesReplica(msg any) bool {
 	return true
 }
 
-// isLateResponse reports whether msg is a follower's response to messages that the leader sent
-// before it quiesced. If that follower has the whole log, the response must not wake the leader.
+// isLateResponse reports whether msg is a late response, which must not wake the quiesced leader. A
+// late response comes from a follower that has the whole log, and responds only to messages that
+// the leader sent before it quiesced.
 //
 // Late responses are common. A linearizable read waits only for a majority of the heartbeat
 // responses, and one event loop iteration can send several heartbeats.

@@ -126,8 +126,9 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 	if last := b.latestStatus.Load(); last != nil {
 		s = *last
 	}
-	// Clear the corruption fields, because a Status with both Failure and Damage means that the
-	// replica is permanently disabled. Board.Mark sets Damage again once that is recorded on disk.
+	// Clear the corruption fields, because a Status with Failure and Damage but no Repair means
+	// that the replica is permanently disabled. Board.Mark sets Damage again once that is recorded
+	// on disk.
 	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair
 	s.InSync = false
 	b.publish(&s)
