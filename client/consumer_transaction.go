@@ -90,9 +90,9 @@ func (a *assignment) setMemberEpoch(epoch int32) {
 }
 
 // offsetsForTransaction marks the current record as processed, and returns the offsets that the
-// transaction must commit. memberEpoch is the member epoch to send with those offsets. ok is false
-// if the member has lost a partition that is part of the transaction. The transaction must then
-// abort.
+// transaction must commit. memberEpoch is an epoch in which this member owned the partitions of
+// those offsets. ok is false if the member has lost a partition that is part of the transaction.
+// The transaction must then abort.
 func (a *assignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCommit, memberEpoch int32, ok bool) {
 	a.markRecordProcessed()
 	a.mu.Lock()

@@ -224,10 +224,10 @@ func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 	return &abortedError{t.id, cause}
 }
 
-// stopIfFenced makes all later calls of t fail if coordinatorErr is ProducerFenced, which means
-// that another producer has taken over the transactional ID. Do not pass an error from a partition
-// leader. A leader also returns ProducerFenced after a transaction has merely timed out, and t can
-// recover from that.
+// stopIfFenced makes all later calls of t fail if coordinatorErr is ProducerFenced. That error
+// means that another producer has taken over the transactional ID, or that the cluster was
+// recovered from a disaster. Do not pass an error from a partition leader. A leader also returns
+// ProducerFenced after a transaction has merely timed out, and t can recover from that.
 func (t *Transactor) stopIfFenced(coordinatorErr error) {
 	if errors.Is(coordinatorErr, ProducerFenced) {
 		t.terminalErr = &Error{Op: fmt.Sprintf("transaction of %q", t.id), Code: codes.FailedPrecondition, Reason: ProducerFenced,
