@@ -176,9 +176,9 @@ func (s *State) metadataGroupTargetMembership() (Target, bool) {
 	return t, true
 }
 
-// Births calls f for each replica that node n must create because of a replica move, in Raft group
-// ID order. Such a replica starts empty and is filled by a snapshot. Replicas that were placed at
-// topic creation are not included.
+// Births calls f, in Raft group ID order, for each replica that a replica move has added on node n,
+// whether or not the move has completed. Such a replica starts empty and is filled by a snapshot.
+// Initial replicas are not included.
 func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
 	for _, id := range s.movedRaftGroups {
 		p := s.partition(id)

@@ -79,12 +79,9 @@ func (l RackLayout) RackSpreadGain(voters []raftcore.NodeID, from, to raftcore.N
 	return l.CountInRack(voters, l.rackByNode[from]) - l.CountInRack(voters, l.rackByNode[to]) - 1
 }
 
-// CanRelieveCriticalRack reports whether both of these hold:
-//
-//   - The failure of one rack would take down a majority of the voters.
-//   - Moving one voter from that rack to a non-draining node would spread the voters more evenly.
-//
-// It always returns false if some non-draining node has no rack.
+// CanRelieveCriticalRack reports whether the voters would lose their majority if one rack failed,
+// and moving one voter from that rack to a non-draining node would spread them more evenly. It
+// always returns false if some non-draining node has no rack.
 func (l RackLayout) CanRelieveCriticalRack(voters []raftcore.NodeID) bool {
 	rack, critical := l.CriticalRack(voters)
 	if !critical || !l.AllNodesHaveRacks() {

@@ -102,8 +102,8 @@ func (t *machineState) withIDsSkippedAfterRecovery(p *metav1.Partition) *metav1.
 	return next
 }
 
-// resetToSurvivingReplica makes the replica in g the only member of its partition's Raft group. It
-// is used in disaster recovery, after the other replicas have been lost.
+// resetToSurvivingReplica makes the replica in g the only member of its partition's Raft group, as
+// part of a disaster recovery. Any other surviving replicas are scheduled for removal.
 func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b *store.Batch) {
 	p, only := m.state.partition(raftcore.GroupID(g.GetGroupId())), g.GetReplica()
 	ids := m.withIDsSkippedAfterRecovery(p)

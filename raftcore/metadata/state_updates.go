@@ -183,7 +183,7 @@ func withAutoCreateBlocks(s *State, a AutoCreateBlocks) *State {
 }
 
 // withPartition returns a state in which p replaces the partition with the same Raft group ID. It
-// also records in movedRaftGroups that the partition has had a replica move.
+// also adds that ID to movedRaftGroups, even if the partition was only pinned.
 func withPartition(s *State, p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := shallowCopyTopic(t)
