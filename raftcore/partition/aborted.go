@@ -20,8 +20,8 @@ type abortedTransaction struct {
 	producerID int64
 	first, end raftcore.Offset
 	// lastStableAfterAbort is the partition's last stable offset just after this transaction was
-	// aborted. It lets an index scan stop early: every later entry of the index starts at or after
-	// this offset.
+	// aborted. It lets an index scan stop early: every transaction that is aborted later starts at
+	// or after this offset.
 	lastStableAfterAbort raftcore.Offset
 }
 
@@ -97,8 +97,9 @@ func (f *abortedBatchFilter) loadThrough(offset raftcore.Offset) error {
 		if t, undecodable = decodeAbortedTransaction(f.keyPrefix, key, value); undecodable != nil {
 			return false
 		}
-		// Never stop between two transactions that have the same end offset, because the next scan
-		// resumes after that offset and would miss the second one.
+		// Never stop between two transactions that have the same end offset. The index orders them
+		// by producer ID, not by when they were aborted, and the next scan resumes after that
+		// offset.
 		if stopped = count >= transactionsPerScanMin && stable > offset && t.end >= f.loadedEnd; !stopped {
 			f.byProducerID[t.producerID] = append(f.byProducerID[t.producerID], t)
 			count, stable, f.loadedEnd = count+1, max(stable, t.lastStableAfterAbort), t.end+1

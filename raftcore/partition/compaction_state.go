@@ -20,7 +20,7 @@ type CompactionState struct {
 	// PackedEnd is the offset up to which compaction has rewritten the log. The surviving records
 	// before it are stored in Raft entries called packs.
 	PackedEnd raftcore.Offset
-	PackBytes int64 // PackBytes is the total size of the batches that compaction has rewritten.
+	PackBytes int64 // total size of the batches currently stored in packs
 	// CleanEnd is the offset up to which compaction is complete: no key occurs twice before it.
 	CleanEnd raftcore.Offset
 	// Horizon is the offset that a reader must reach to be sure that it has seen every key.

@@ -162,8 +162,9 @@ func (l *producerSessionTable) trimDedupWindows(before raftcore.Offset) {
 	l.dedupWindowTrimCutoff, l.dedupWindowTrimCursor = before, l.sessionSlab.highestSlot
 }
 
-// freeTrimmedDedupWindows frees the memory of the old batches that idle producer sessions no longer
-// remember (see trimDedupWindows). To spread out the work, each call checks at most n sessions.
+// freeTrimmedDedupWindows frees the memory of the old batches that trimDedupWindows has dropped.
+// Until they are freed, dedupWindowOf ignores them. To spread out the work, each call checks at
+// most n sessions.
 func (l *producerSessionTable) freeTrimmedDedupWindows(n int) {
 	for ; n > 0 && l.dedupWindowTrimCursor > 0; n-- {
 		if s := l.sessionSlab.at(l.dedupWindowTrimCursor); s.lastBatch.offset < l.dedupWindowTrimCutoff {

@@ -35,8 +35,8 @@ func decodeTransactionCommand(payload []byte) (*coordinatorv1.ParticipantCommand
 	return c, proto.Unmarshal(encoded, c) == nil
 }
 
-// transactionOffsets holds the offsets that a read_committed read needs. It is the zero value until
-// the partition has records in an open transaction or has aborted a transaction.
+// transactionOffsets holds the offsets that a read_committed read needs. It is the zero value
+// whenever the partition has no records in an open transaction and has never aborted one.
 type transactionOffsets struct {
 	hasUnstableRecords  bool
 	firstUnstableOffset raftcore.Offset // first offset of the oldest open transaction, if hasUnstableRecords
