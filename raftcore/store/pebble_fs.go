@@ -71,9 +71,9 @@ func (f *manifestFile) Write(p []byte) (int, error) {
 	return f.File.Write(p)
 }
 
-// tableFile wraps the Pebble files other than the WAL, mainly the SSTables written by flushes and
-// compactions. It counts each sync of such a file, which lets Progress report that this background
-// work is advancing.
+// tableFile wraps the Pebble files that need no special handling, mainly the SSTables written by
+// flushes and compactions. It counts each sync of such a file, which lets Progress report that this
+// background work is advancing.
 type tableFile struct {
 	vfs.File
 	kv *pebbleKV
