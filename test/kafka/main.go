@@ -87,8 +87,8 @@ func selectSuites(list string) ([]suite, error) {
 	return chosen, nil
 }
 
-// errUnexpectedResults means that a test failed unexpectedly, or that a test listed as failing did
-// not fail. It has no details, because runAll has already printed them.
+// errUnexpectedResults means that a suite's results do not match its list of expected failures. It
+// has no details, because runAll has already printed them.
 var errUnexpectedResults = errors.New("some tests did not end as listed")
 
 // runAll runs the suites in order, each on its own cluster, and prints their results.

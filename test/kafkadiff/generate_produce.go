@@ -132,9 +132,9 @@ func pickBatch(s *script, version int16) *batch {
 	return b.withCodec(codec)
 }
 
-// makeIdempotent turns b into a batch of an idempotent producer. It usually assigns the next
-// sequence number, and sometimes another sequence number or epoch. To simulate a retry, it
-// sometimes returns the partition's previous batch instead of b.
+// makeIdempotent turns b into a batch of an idempotent producer. It assigns either the next
+// sequence number, or another sequence number or epoch. To simulate a retry, it sometimes returns
+// the partition's previous batch instead of b.
 func makeIdempotent(s *script, p *partition, b *batch) *batch {
 	if s.producer == nil {
 		s.producer = newProducer(s)

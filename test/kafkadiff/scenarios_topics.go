@@ -243,7 +243,8 @@ func settingValuesScenario(s *script) {
 	}
 }
 
-// storedSettingsScenario sets, reads back and deletes each topic setting that has valid values.
+// storedSettingsScenario sets each topic setting that has valid values, and then deletes every
+// setting. It reads the settings back after both steps.
 func storedSettingsScenario(s *script) {
 	name := ensureConfigTopic(s)
 	describeAll := func() {

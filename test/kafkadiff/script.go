@@ -33,9 +33,8 @@ type script struct {
 	usualValuesOnly bool
 	notes           []string // remarks that script.note has queued for the next request
 
-	// A script uses two brokers, identified here by ID. homeBroker leads most of the script's
-	// partitions and coordinates most of its consumer groups. farBroker leads and coordinates the
-	// rest.
+	// These are broker IDs. homeBroker leads most of the script's partitions and coordinates most
+	// of its consumer groups. farBroker leads and coordinates the rest.
 	homeBroker, farBroker int32
 	topics                *topicSet
 	groups                *groupSet

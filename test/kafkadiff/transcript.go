@@ -52,7 +52,8 @@ type exchange struct {
 	Version int16
 	Broker  int32  // the broker that received the request
 	Role    string // that broker's role, such as "coordinator"
-	Note    string // a remark on the request for the report, such as "retry"; may be empty
+	// What is unusual about the request if its fields do not show it, such as "retry".
+	Note string
 	// Race identifies a set of requests that were sent concurrently. It is 0 for any other request.
 	// The responses in a set are sorted before they are compared, because a broker may handle the
 	// requests in any order.

@@ -21,8 +21,8 @@ var workloads = []workload{
 	{name: "256clients", partitions: 48, clients: 256, recordsInFlight: 256 * 64, recordBytes: 16},
 }
 
-// kafkaWorkloads lists the workloads of `make compare-kafka-fsync`. Each has 40,000 records in
-// flight, which matches the Kafka client's default limit.
+// kafkaWorkloads lists the workloads of `make compare-kafka-fsync`. The first two have 40,000
+// records in flight, which matches the Kafka client's default limit.
 var kafkaWorkloads = []workload{
 	{name: "kafka-100B", partitions: 48, clients: 4, recordsInFlight: 40_000, recordBytes: 100},
 	{name: "kafka-1KiB", partitions: 48, clients: 4, recordsInFlight: 40_000, recordBytes: 1024},

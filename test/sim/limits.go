@@ -60,8 +60,8 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	bytes(&l.raftLimits.AppendBytesMax, 1, 1000)
 	lower(&l.raftLimits.AppendsInFlightMax, 1, 4)
 	if l.raftLimits.AppendBytesMax > 0 {
-		// AppendBytesMax was lowered, so allow four appends in flight. With fewer, such small
-		// appends could not commit a backlog of hundreds of entries within progressTimeout.
+		// AppendBytesMax was lowered, so allow at least four appends in flight. With fewer, such
+		// small appends could not commit a backlog of hundreds of entries within progressTimeout.
 		if l.raftLimits.AppendsInFlightMax > 0 {
 			l.raftLimits.AppendsInFlightMax = 4
 		}

@@ -34,7 +34,7 @@ type logWriterState struct {
 	// Raft groups that sent a pre-vote response during the log writer's current run.
 	groupsWithPreVoteResponse   []raftcore.GroupID
 	groupsWithUnsyncedHardState []raftcore.GroupID // Raft groups whose hard state is not fsynced yet
-	// Number of disk commits since the log writer actor was last scheduled.
+	// Number of disk commits in the log writer's current or most recent run.
 	commitCount     int
 	lastCommitBytes int
 }
@@ -70,9 +70,8 @@ func (d *disk) checkPreVotesNotDelayed() {
 	}
 }
 
-// checkWritesWereBatched is called for each batch that the node's log writer commits to disk, and
-// records that batch. It fails the simulation if the batch would have fitted into the previous
-// commit.
+// checkWritesWereBatched records each batch that the node's log writer commits to disk. It fails
+// the simulation if the batch should have been part of the previous commit of the same run.
 func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 	wr, l := &d.logWriter, &d.node.sim.limits
 	if !wr.running {

@@ -39,8 +39,7 @@ func TestMain(m *testing.M) {
 
 // sweepSeedCount is the number of seeds that TestSweepFindsNoViolation runs, and
 // determinismSeedCount the number that TestSeedTraceIsDeterministic runs. Both are lower in the
-// quick test suite, which uses the race detector. The race detector makes a seed five times slower,
-// and finds little because the simulator has a single goroutine.
+// quick test suite.
 var sweepSeedCount, determinismSeedCount = testkit.QuickOrLong[uint64](12, 200), testkit.QuickOrLong[uint64](2, 5)
 
 // mutatedBuildDir holds the output of buildWithMutations. It is empty until that has run.

@@ -300,8 +300,8 @@ func (ra *partitionReassigner) cancelMove(meta *metadata.State) {
 }
 
 // movePartition moves a random partition to random nodes. It does nothing unless there are more
-// nodes than replicas. The number of target nodes is the configured replication factor, so the move
-// does not reduce the partition's fault tolerance.
+// nodes than replicas. The number of target nodes is the simulation's configured replication
+// factor, so that the partition keeps a majority if one node is down.
 func (ra *partitionReassigner) movePartition() {
 	sim := ra.sim
 	groups := sim.activeRaftGroups()[1:]
