@@ -28,7 +28,7 @@ type applier struct {
 	traces            *traces
 
 	appliedEntrySizes appliedEntrySizes
-	catchUpWindow     catchUpWindow
+	truncationDelay   truncationDelay
 }
 
 // openStateMachine loads the applied state from the log and opens the state machine.
@@ -70,7 +70,7 @@ func (a *applier) apply(m *raftpb.Message) {
 	w.CompletionMessage = &WriteCompleted{ActorIncarnation: a.cfg.Incarnation, Responses: m.GetResponses(), IsStateMachineWrite: true, ReadableEndOffset: b.HighWatermark, logStart: b.LogStart, lastStable: b.LastStable, appliedIndex: a.appliedState.AppliedIndex}
 	a.disk.pendingWrites++
 	a.submitWrite(w)
-	a.linearizableReads.completeAppliedRounds()
+	a.linearizableReads.completeAppliedReads()
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.stateMachine)
 	}
@@ -79,9 +79,9 @@ func (a *applier) apply(m *raftpb.Message) {
 // putAppliedState adds two things to the batch b: the applied state, and deletes for the Raft
 // entries that are no longer needed.
 func (a *applier) putAppliedState(b *store.Batch) {
-	var entries store.HeldEntries
+	var entries store.RetainedEntries
 	if records, ok := a.stateMachine.(CompactedStateMachine); ok {
-		entries = records.TakeHeldEntries()
+		entries = records.TakeEntriesToRetain()
 	}
 	a.log.PutAppliedStateKeepingEntries(b, a.appliedState, entries)
 }
@@ -91,10 +91,10 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 	if at.Index != a.appliedState.AppliedIndex+1 {
 		panic("cannot apply a Raft entry: its index does not follow the last applied index")
 	}
-	a.appliedState.AppliedEntriesHash = raftcore.ExtendEntriesHash(a.appliedState.AppliedEntriesHash, at, int32(e.GetType()), e.GetData())
+	a.appliedState.AppliedEntriesHash = raftcore.AddEntryToLogHash(a.appliedState.AppliedEntriesHash, at, int32(e.GetType()), e.GetData())
 	a.appliedState.AppliedIndex, a.appliedState.AppliedTerm = at.Index, at.Term
 	a.cfg.Counters.Applied.Add(1)
-	a.catchUpWindow.appliedBytes += int64(len(e.GetData()))
+	a.truncationDelay.appliedBytes += int64(len(e.GetData()))
 	if a.traces.tracedEntries != nil {
 		defer endSpans(a.traces.startApplySpans(at))
 	}
@@ -134,7 +134,7 @@ func (a *applier) applyAtClusterVersion(e *raftcore.Entry, at raftcore.Position,
 	e.Version = a.appliedState.ClusterVersion
 	before := len(b.Ops())
 	outcomes := a.stateMachine.Apply(at, e, b)
-	if a.appliedState.ClusterVersion.Has(raftcore.FeatureVersionedState) {
+	if a.appliedState.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion) {
 		a.appliedState.StateMachineHash = store.ExtendStateMachineHash(a.appliedState.StateMachineHash, b.Ops()[before:], store.StateMachineKeyPrefix(a.cfg.Group, a.log.KeyGeneration()))
 	}
 	return outcomes
@@ -148,7 +148,7 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 	}
 	a.appliedState.ConfState, a.appliedState.Members, a.membersChanged = cs, members, true
 	a.traces.endConfChangeSpan(cs)
-	a.appliedState.LastAppliedAssignmentID = a.raftCore.MembershipTargetID()
+	a.appliedState.LastAssignmentID = a.raftCore.MembershipTargetID()
 	clear(a.nonMemberPeers)
 }
 
@@ -160,7 +160,7 @@ func (a *applier) reloadFromSnapshot() {
 	}
 	a.reloadingSnapshot = false
 	a.raftCore.SetMembers(a.appliedState.Members)
-	a.raftCore.SetMembershipTargetID(a.appliedState.LastAppliedAssignmentID)
+	a.raftCore.SetMembershipTargetID(a.appliedState.LastAssignmentID)
 	a.membersChanged = true
 	clear(a.nonMemberPeers)
 	b := a.appliedOffsetBounds()

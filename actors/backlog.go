@@ -35,9 +35,9 @@ const (
 	// throughputWindowMillisMin is how much write time must accumulate before the disk throughput
 	// is computed again.
 	throughputWindowMillisMin = 100
-	// overloadLateReplicasMin is the number of replicas that must be behind on processing their
+	// lateReplicasForOverload is the number of replicas that must be behind on processing their
 	// ticks for the node to count as overloaded. A smaller number may only be waiting for the disk.
-	overloadLateReplicasMin = 64
+	lateReplicasForOverload = 64
 )
 
 // Tick advances the Backlog by one tick of the node's clock. Calls must not overlap.
@@ -76,7 +76,7 @@ func (b *Backlog) Stalled() int {
 // Overloaded reports whether the node is short of CPU time: when the latest tick arrived, many replicas
 // had not yet processed the previous one.
 func (b *Backlog) Overloaded() bool {
-	return b != nil && b.lateReplicaCount.Load() >= overloadLateReplicasMin
+	return b != nil && b.lateReplicaCount.Load() >= lateReplicasForOverload
 }
 
 func (b *Backlog) recordLateReplicas(count int) {

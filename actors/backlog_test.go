@@ -79,7 +79,7 @@ func TestResponseWaitsForEarlierSyncedWrite(t *testing.T) {
 	}
 }
 
-func tickBacklog(b *Backlog, ticks int) {
+func tickOverloadMonitor(b *Backlog, ticks int) {
 	for range ticks {
 		b.Tick()
 	}
@@ -90,7 +90,7 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 	r := newFollowerFixture(t, b)
 	since := b.recordWriteQueued()
 	b.recordWriteStarted(since)
-	tickBacklog(b, ElectionTicksDefault+1)
+	tickOverloadMonitor(b, ElectionTicksDefault+1)
 	r.queueForReplica(&StartCampaign{})
 	for range 3 * ElectionTicksDefault {
 		r.ticks.addTick()
@@ -111,16 +111,16 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 	}
 }
 
-func TestBacklogAgeIsOldestPendingWrite(t *testing.T) {
+func TestLogWriteWaitTracksOldestWrite(t *testing.T) {
 	b := new(Backlog)
-	tickBacklog(b, 5)
+	tickOverloadMonitor(b, 5)
 	if b.Log() != 0 {
 		t.Fatalf("%d without a write", b.Log())
 	}
 	b.recordWriteQueued()
-	tickBacklog(b, 3)
+	tickOverloadMonitor(b, 3)
 	second := b.recordWriteQueued()
-	tickBacklog(b, 2)
+	tickOverloadMonitor(b, 2)
 	if b.Log() != 5 {
 		t.Errorf("%d, the first write is 5 ticks old", b.Log())
 	}

@@ -34,4 +34,4 @@ func BenchmarkAppend(b *testing.B) {
 
 type discardReply struct{}
 
-func (discardReply) Proposed(ProposeResult) {}
+func (discardReply) OnProposalResult(ProposeResult) {}

@@ -18,8 +18,8 @@ const earlyCampaignAttemptsMax = 10
 // leader is lost. Like Raft's randomized election timeouts, the delay avoids split votes.
 const campaignStaggerTicks = 3
 
-// overloadTickDivisor is the factor by which Raft's clock slows down on an overloaded node.
-const overloadTickDivisor = 3
+// overloadTickSlowdown is the factor by which Raft's clock slows down on an overloaded node.
+const overloadTickSlowdown = 3
 
 // campaigner starts early campaigns, which are elections that do not wait for the election timeout.
 type campaigner struct {
@@ -53,7 +53,7 @@ func (c *campaigner) advanceTicks(ticks int) {
 // replica had to wait for a CPU. Its peers' messages are then probably late too, so timeouts must
 // stretch with the delay.
 //
-// On an overloaded node, Raft receives only one in overloadTickDivisor ticks, because one network
+// On an overloaded node, Raft receives only one in overloadTickSlowdown ticks, because one network
 // round trip includes several waits for a CPU. At the normal rate, heartbeats and repeated
 // campaigns would take CPU time from the elections in progress. The leader of the metadata Raft
 // group is exempt, and keeps its heartbeat interval.
@@ -62,7 +62,7 @@ func (c *campaigner) ticksToPassToRaft(ticks int) int {
 	if ticks == 0 || !c.cfg.Backlog.Overloaded() || isMetadataLeader {
 		return min(ticks, 1)
 	}
-	if c.ticksIgnoredInOverload++; c.ticksIgnoredInOverload < overloadTickDivisor {
+	if c.ticksIgnoredInOverload++; c.ticksIgnoredInOverload < overloadTickSlowdown {
 		return 0
 	}
 	c.ticksIgnoredInOverload = 0
@@ -170,7 +170,7 @@ func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 	}
 }
 
-// onNodeGone handles a report that node n's process has exited. If the leader was on node n, this
+// onNodeExited handles a report that node n's process has exited. If the leader was on node n, this
 // replica schedules a campaign without waiting for the election timeout.
 //
 // The remaining voters campaign one after another, because the first may have too short a log to
@@ -178,7 +178,7 @@ func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 // leaders are spread over the nodes.
 //
 // A false report is safe: a live leader keeps its term unless a majority stops following it.
-func (c *campaigner) onNodeGone(n raftcore.NodeID, delayTicks int) {
+func (c *campaigner) onNodeExited(n raftcore.NodeID, delayTicks int) {
 	leader := c.raftCore.Status().Leader
 	if leader == 0 || c.nodeOf(leader) != n || leader == c.log.Replica() {
 		return

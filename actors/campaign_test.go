@@ -19,8 +19,8 @@ func TestFailoverElectsLeaderWithoutTicks(t *testing.T) {
 			g.isolatedNodes[behind] = behind != 1
 			g.propose("not everywhere")
 			g.isolatedNodes = map[raftcore.NodeID]bool{1: true}
-			g.nodes[2].queueForReplica(&NodeGone{Node: 1})
-			g.nodes[3].queueForReplica(&NodeGone{Node: 1})
+			g.nodes[2].queueForReplica(&NodeExited{Node: 1})
+			g.nodes[3].queueForReplica(&NodeExited{Node: 1})
 			g.runUntilIdle()
 			leader := 5 - behind
 			if behind == 1 {
@@ -63,7 +63,7 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 	g := newTestRaftGroup(t, Keep{})
 	g.propose("one")
 	g.isolatedNodes[1] = true
-	g.nodes[3].queueForReplica(&NodeGone{Node: 1})
+	g.nodes[3].queueForReplica(&NodeExited{Node: 1})
 	g.runUntilIdle()
 	last := g.nodes[3].status().Last
 	term := g.nodes[3].status().Term
@@ -133,8 +133,8 @@ func TestLateTicksStretchElectionTimeout(t *testing.T) {
 func TestOverloadSlowsElectionTimeout(t *testing.T) {
 	backlog := new(Backlog)
 	r := newFollowerFixture(t, backlog)
-	backlog.recordLateReplicas(overloadLateReplicasMin)
-	for tick := 1; tick <= 2*overloadTickDivisor*ElectionTicksDefault; tick++ {
+	backlog.recordLateReplicas(lateReplicasForOverload)
+	for tick := 1; tick <= 2*overloadTickSlowdown*ElectionTicksDefault; tick++ {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
 		if countMessagesOfType(r.runUntilIdle(), preVoteMsgType) == 0 {

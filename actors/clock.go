@@ -43,15 +43,15 @@ func (t *TickCount) setNotifyThreshold(ticks int32) (pendingTicks int) {
 // tickDistributor forwards the node's ticks to its replicas. Ticks are counted instead of sent one
 // by one, so a busy replica has at most one tick message in its mailbox.
 type tickDistributor struct {
-	subscribers []*SubscribeTicks
-	backlog     *Backlog
+	subscribers     []*SubscribeTicks
+	overloadMonitor *Backlog
 }
 
 // ClockProps returns the Props for spawning the clock actor. The caller must send the actor a
 // ClockTick for every tick. If backlog is not nil, the actor records in it how many replicas
 // process their ticks late.
 func ClockProps(backlog *Backlog, opts ...actor.PropsOption) *actor.Props {
-	return actor.PropsFromProducer(func() actor.Actor { return &tickDistributor{backlog: backlog} }, opts...)
+	return actor.PropsFromProducer(func() actor.Actor { return &tickDistributor{overloadMonitor: backlog} }, opts...)
 }
 
 // Receive implements actor.Actor.
@@ -66,7 +66,7 @@ func (c *tickDistributor) Receive(ctx actor.Context) {
 				late++
 			}
 		}
-		c.backlog.recordLateReplicas(late)
+		c.overloadMonitor.recordLateReplicas(late)
 	case *SubscribeTicks:
 		c.subscribers = append(c.subscribers, m)
 	case *UnsubscribeTicks:
@@ -114,9 +114,9 @@ type SteadyClock interface {
 	SteadyMillis() int64
 }
 
-// WithSteadyClock returns c if it is a SteadyClock, and otherwise adds the process's monotonic
+// WithMonotonicClock returns c if it is a SteadyClock, and otherwise adds the process's monotonic
 // clock to it.
-func WithSteadyClock(c Clock) SteadyClock {
+func WithMonotonicClock(c Clock) SteadyClock {
 	if s, ok := c.(SteadyClock); ok {
 		return s
 	}

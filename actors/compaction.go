@@ -17,10 +17,10 @@ type CompactedStateMachine interface {
 	Machine
 	Summary() partition.Summary
 	HasTombstonesToExpire() bool
-	// TakeHeldEntries returns the Raft entries that hold compacted records. Log truncation must not
-	// delete those entries. The result also lists the entries that the state machine has released
-	// since the previous call.
-	TakeHeldEntries() store.HeldEntries
+	// TakeEntriesToRetain returns the Raft entries that hold compacted records. Log truncation must
+	// not delete those entries. The result also lists the entries that the state machine has
+	// released since the previous call.
+	TakeEntriesToRetain() store.RetainedEntries
 }
 
 // CompactionJob asks the cleaner (the node's compaction actor, in internal/cleaner) to compact a
@@ -114,10 +114,10 @@ type compactionScheduler struct {
 	job                        *CompactionJob // the latest compaction job, or nil if it was canceled
 	uncompactedBytesAtJobStart int64          // the partition's uncompacted bytes when job was created
 
-	// passInProgress is set while the partition is being compacted, from the job's first command
-	// until advanceTicks finds that the job has ended. It prevents the Raft group from quiescing. A
-	// quiesced leader ticks rarely, so it would start the next compaction late.
-	passInProgress bool
+	// compactionInProgress is set while the partition is being compacted, from the job's first
+	// command until advanceTicks finds that the job has ended. It prevents the Raft group from
+	// quiescing. A quiesced leader ticks rarely, so it would start the next compaction late.
+	compactionInProgress bool
 
 	// commandsAwaitingSettings holds compaction commands until the leader has confirmed that its
 	// topic settings are current. Compaction pauses during that check instead of being canceled.
@@ -146,7 +146,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 	}
 	c.ticksUntilJobCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
 	if c.job != nil && c.job.finished.Load() {
-		c.passInProgress, c.commandsAwaitingSettings = false, nil
+		c.compactionInProgress, c.commandsAwaitingSettings = false, nil
 	}
 	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
@@ -178,7 +178,7 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 func (c *compactionScheduler) cancelJob() {
 	if c.job != nil {
 		c.job.Cancel()
-		c.job, c.passInProgress, c.commandsAwaitingSettings = nil, false, nil
+		c.job, c.compactionInProgress, c.commandsAwaitingSettings = nil, false, nil
 	}
 }
 
@@ -191,7 +191,7 @@ func (c *compactionScheduler) setPolicy(p compaction.Policy) {
 
 func (c *compactionScheduler) propose(m *ProposeCompaction) {
 	if m.Job == c.job {
-		c.commandsAwaitingSettings, c.passInProgress = m, true
+		c.commandsAwaitingSettings, c.compactionInProgress = m, true
 		c.proposeIfSettingsConfirmed()
 	}
 }
@@ -216,8 +216,8 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 	}
 }
 
-// Proposed implements ProposeReply.
-func (c *compactionScheduler) Proposed(res ProposeResult) {
+// OnProposalResult implements ProposeReply.
+func (c *compactionScheduler) OnProposalResult(res ProposeResult) {
 	switch v := res.Outcome.Verdict; {
 	case res.Err == nil && v == raftcore.Accepted:
 		c.acceptedCommandCount, c.lastCommandIndex = c.acceptedCommandCount+1, res.EntryPosition.Index
@@ -248,7 +248,7 @@ func (c *compactionScheduler) onAppliedStateStored(appliedIndex raftcore.Index) 
 }
 
 func (c *compactionScheduler) hasPendingWork() bool {
-	return c.commandsInFlight != nil || c.passInProgress
+	return c.commandsInFlight != nil || c.compactionInProgress
 }
 
 func (c *compactionScheduler) shutdown() { c.cancelJob() }

@@ -72,10 +72,10 @@ func (m *sharedState) repairStatus() RepairStatus {
 //     by itself, so it could not replace this replica.
 func (r *Replica) stopAfterDiskRollback() {
 	if r.cfg.Group == raftcore.MetadataGroup || len(r.appliedState.ConfState.GetVoters()) == 2 {
-		r.fail(ErrQuarantined)
+		r.fail(ErrAckedEntriesLost)
 		return
 	}
-	panic(&store.CorruptionError{Group: r.cfg.Group, File: "log", Err: ErrQuarantined})
+	panic(&store.CorruptionError{Group: r.cfg.Group, File: "log", Err: ErrAckedEntriesLost})
 }
 
 // raftStorage implements raft.Storage. It hides read errors for corrupt applied entries, because
@@ -99,7 +99,7 @@ func (l *raftStorage) toRaftError(i uint64, err error) error {
 	// While writes are pending, a missing entry may simply not be on disk yet, so it is not
 	// corruption. Raft can ask for such an entry after a vote message has advanced the commit
 	// index.
-	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.hasPendingWork() {
+	if damage == nil || errors.Is(err, store.ErrEntryMissing) && l.disk.hasPendingWork() {
 		return err
 	}
 	if l.replicaState.raftCore == nil || raftcore.Index(i) > l.replicaState.raftCore.Status().Applied {
@@ -114,7 +114,7 @@ func (l *raftStorage) toRaftError(i uint64, err error) error {
 // entries that precede it, if there are any.
 func (l *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	entries, err := l.Log.Entries(lo, hi, maxSize)
-	if err == nil || len(entries) > 0 && errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrNoEntry) {
+	if err == nil || len(entries) > 0 && errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrEntryMissing) {
 		return entries, nil
 	}
 	return nil, l.toRaftError(lo+uint64(len(entries)), err)

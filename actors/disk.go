@@ -14,7 +14,7 @@ import (
 // and reacts to a stalled disk.
 type diskWriteTracker struct {
 	*sharedState
-	unaryRPCs        *unaryRPCQueue
+	raftRPCs         *raftRPCQueue
 	leaderTransfer   *leaderTransfer
 	snapshotReceiver *snapshotReceiver
 	metrics          *replicaMetrics
@@ -22,10 +22,10 @@ type diskWriteTracker struct {
 
 	// pendingWrites counts this replica's writes that the LogWriter has not completed yet.
 	// stallTicks is how long those writes have waited while the node's disk made no progress. A
-	// leader transfers leadership when stallTicks reaches leaderTransferThresholdTicks.
-	pendingWrites, stallTicks, leaderTransferThresholdTicks int
-	fsyncBarrier                                            fsyncBarrier
-	responseSender                                          heldResponseSender
+	// leader transfers leadership when stallTicks reaches stallTicksBeforeTransfer.
+	pendingWrites, stallTicks, stallTicksBeforeTransfer int
+	fsyncBarrier                                        fsyncBarrier
+	responseSender                                      heldResponseSender
 	// lastAckedPosition is the index and leader term of this follower's latest append
 	// acknowledgment.
 	lastAckedPosition raftcore.Position
@@ -34,7 +34,7 @@ type diskWriteTracker struct {
 // submitStorageAppend submits Raft's MsgStorageAppend to the LogWriter, along with the responses to
 // send once the write is durable. u is an RPC that was just passed to Raft, or nil. answered
 // reports whether the responses include the one for that RPC.
-func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *UnaryRPC) (answered bool) {
+func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *RaftRPC) (answered bool) {
 	m := effects.StorageAppend
 	w := d.newWrite()
 	w.Sync = effects.MustSync
@@ -42,7 +42,7 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Una
 	d.log.Append(w.Batch, m)
 	// Let the store treat a follower's entries as rarely read (cold), because most clients read from
 	// the leader.
-	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdJournalValues) {
+	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
 		w.Batch.MarkCold()
 	}
 	done := &WriteCompleted{ActorIncarnation: d.cfg.Incarnation, SnapshotInstalled: m.GetSnapshot() != nil}
@@ -58,7 +58,7 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Una
 		case raftcore.ReplicaID(resp.GetTo()) == d.log.Replica():
 			done.Responses = append(done.Responses, resp)
 		case u.isAnsweredBy(resp):
-			w.heldRPCResponses = append(w.heldRPCResponses, heldRPCResponse{u.Reply, d.unaryRPCs.buildResponse(u, resp)})
+			w.heldRPCResponses = append(w.heldRPCResponses, heldRPCResponse{u.Reply, d.raftRPCs.buildResponse(u, resp)})
 			u, answered = nil, true
 		case d.isRedundantAck(m, resp):
 		default:
@@ -74,7 +74,7 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Una
 		d.pendingWrites++
 		done.proposalCount, d.metrics.proposalsAwaitingLogWrite = d.metrics.proposalsAwaitingLogWrite, 0
 	}
-	d.submitOrSkipWrite(w, done)
+	d.submitWriteUnlessEmpty(w, done)
 	return answered
 }
 
@@ -97,8 +97,8 @@ func (d *diskWriteTracker) isRedundantAck(write, resp *raftpb.Message) bool {
 	return d.lastAckedPosition == before && write.GetCommit() != 0
 }
 
-// submitOrSkipWrite sends a write to the LogWriter. A write with nothing to store bypasses it.
-func (d *diskWriteTracker) submitOrSkipWrite(w *WriteRequest, done *WriteCompleted) {
+// submitWriteUnlessEmpty sends a write to the LogWriter. A write with nothing to store bypasses it.
+func (d *diskWriteTracker) submitWriteUnlessEmpty(w *WriteRequest, done *WriteCompleted) {
 	if w.Sync {
 		d.fsyncBarrier.registerPendingFsync(w)
 	} else if len(w.Batch.Ops()) == 0 {
@@ -135,7 +135,7 @@ func (d *diskWriteTracker) updateStallTicks(ticks int) {
 		d.stallTicks = min(d.stallTicks, d.cfg.Backlog.Stalled())
 	}
 	if d.stallTicks < before {
-		d.leaderTransferThresholdTicks = d.cfg.ElectionTicks
+		d.stallTicksBeforeTransfer = d.cfg.ElectionTicks
 	}
 }
 
@@ -149,14 +149,14 @@ func (d *diskWriteTracker) isStalled() bool { return d.stallTicks >= d.cfg.Elect
 // If it fails, the followers still time out and elect a new leader, because a stalled leader sends
 // no heartbeats.
 func (d *diskWriteTracker) transferLeadershipIfStalled() {
-	if d.leaderTerm == 0 || d.stallTicks < d.leaderTransferThresholdTicks || d.leaderTransfer.hasPendingWork() {
+	if d.leaderTerm == 0 || d.stallTicks < d.stallTicksBeforeTransfer || d.leaderTransfer.hasPendingWork() {
 		return
 	}
 	to := d.leaderTransfer.pickSuccessor(nil)
 	if to == 0 { // no eligible follower; retry on the next tick
 		return
 	}
-	d.leaderTransferThresholdTicks = d.stallTicks + d.cfg.ElectionTicks
+	d.stallTicksBeforeTransfer = d.stallTicks + d.cfg.ElectionTicks
 	d.cfg.Counters.StallHandovers.Add(1)
 	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.stallTicks, "to", d.appliedState.Members[to])
 	d.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to})
@@ -170,7 +170,7 @@ func (d *diskWriteTracker) transferLeadershipIfStalled() {
 // loses no data. The leader retries once per heartbeat, and replication resumes when there is
 // space.
 func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
-	if m.GetType() != raftpb.MsgApp || d.cfg.Space.Level() != SpaceShort {
+	if m.GetType() != raftpb.MsgApp || d.cfg.Space.Level() != DiskSpaceCritical {
 		return false
 	}
 	bytes := 0
@@ -268,7 +268,7 @@ func (o *heldResponseSender) sendResponses(ctx actor.SenderContext, w *WriteRequ
 		o.peerSender.Send(out.Node, out.Envelope)
 	}
 	for _, u := range w.heldRPCResponses {
-		u.reply.Answered(u.response)
+		u.reply.OnRPCResponse(u.response)
 	}
 	if w.CompletionMessage != nil {
 		ctx.Send(w.Requester, w.CompletionMessage)
@@ -280,13 +280,14 @@ type SpaceLevel int32
 
 // Levels of free disk space, from most to least.
 const (
-	SpaceEnough SpaceLevel = iota
-	// SpaceLow means that client appends are rejected. The remaining space is reserved for
+	DiskSpaceEnough SpaceLevel = iota
+	// DiskSpaceLow means that client appends are rejected. The remaining space is reserved for
 	// operations that free space: truncations, deletions and the store's background work.
-	SpaceLow
-	// SpaceShort means that the disk is nearly full, and the next large write may fail. Followers
-	// accept only small appends. Leaders truncate their logs even while they are sending snapshots.
-	SpaceShort
+	DiskSpaceLow
+	// DiskSpaceCritical means that the disk is nearly full, and the next large write may fail.
+	// Followers accept only small appends. Leaders truncate their logs even while they are sending
+	// snapshots.
+	DiskSpaceCritical
 )
 
 var spaceLevelNames = [...]string{"enough", "low", "short"}
@@ -318,10 +319,10 @@ func (s *Space) Bytes() (free, total uint64) {
 	return s.freeBytes.Load(), s.totalBytes.Load()
 }
 
-// Level returns the latest level, or SpaceEnough for a nil Space.
+// Level returns the latest level, or DiskSpaceEnough for a nil Space.
 func (s *Space) Level() SpaceLevel {
 	if s == nil {
-		return SpaceEnough
+		return DiskSpaceEnough
 	}
 	return SpaceLevel(s.level.Load())
 }

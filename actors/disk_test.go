@@ -12,7 +12,7 @@ import (
 // A blocked state machine write must count as a disk stall. Watching only log writes is not enough:
 // Raft may reject new appends while the state machine write is blocked, and then no log write is
 // pending (simulator seed 6000000081).
-func TestBlockedApplyWriteIsDiskStall(t *testing.T) {
+func TestDiskStallIncludesStateMachineWrites(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
 	r.holdStateMachineWrites = true
@@ -126,7 +126,7 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		"a leader":           {raftcore.Version7, lead, false},
 		"before the version": {raftcore.Version6, follow, false},
 	} {
-		kv, gate := &coldFlagRecordingKV{valueSuffix: payload}, NewGate(c.version, nil)
+		kv, gate := &coldFlagRecordingKV{valueSuffix: payload}, NewVersionGate(c.version, nil)
 		r := newFixtureWith(t, func(mem store.KV) store.KV { kv.KV = mem; return kv }, func(cfg *ReplicaConfig) { cfg.Gate = gate })
 		c.append(r)
 		r.runUntilIdle()

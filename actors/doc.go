@@ -33,7 +33,7 @@
 //	compactionScheduler       requests compaction passes and proposes their commands
 //	retentionSettingsChecker  confirms that the topic's retention settings are current
 //	producerExpiry            proposes the expiry of idle producers' state
-//	unaryRPCQueue             queues the unary RPCs of the Raft paper
+//	raftRPCQueue             queues the unary RPCs of the Raft paper
 //	groupCoordinator          serves consumer groups, on a coordinator's Raft leader
 //	transactionLeader         coordinates transactions, and admits transactional writes
 //

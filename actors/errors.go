@@ -38,8 +38,8 @@ var (
 	// ErrStopped means that the replica has stopped or failed. If a proposal fails with ErrStopped,
 	// its payload did not enter the log.
 	ErrStopped = errors.New("the replica has stopped")
-	// ErrQuarantined means that this replica's log lacks entries that it had acknowledged.
-	ErrQuarantined = errors.New("the replica is quarantined: its log is missing entries that it had acknowledged")
+	// ErrAckedEntriesLost means that this replica's log lacks entries that it had acknowledged.
+	ErrAckedEntriesLost = errors.New("the replica is quarantined: its log is missing entries that it had acknowledged")
 	// ErrReadTimeout means that the leader could not confirm its leadership in time.
 	ErrReadTimeout = errors.New("read timed out: the leader could not confirm its leadership with a majority of replicas")
 )

@@ -255,7 +255,7 @@ type proposalResult struct {
 	ProposeResult
 }
 
-func (r *proposalResult) Proposed(res ProposeResult) {
+func (r *proposalResult) OnProposalResult(res ProposeResult) {
 	if r.completed {
 		r.t.Error("a proposal ended twice")
 	}

@@ -17,7 +17,7 @@ import (
 //
 //  1. It loses contact with the leader. The follower detects this by itself. An awake follower
 //     counts the ticks since the leader's last message, and a quiesced (idle) follower is woken by
-//     SuspectNode.
+//     NodeSuspectedDown.
 //  2. It lacks entries. The follower cannot detect this, because a heartbeat's commit index is
 //     capped at what the follower has acknowledged. So once per election timeout, the leader sends
 //     a lag notice (KIND_BEHIND) to each voter that lacks an entry committed an election timeout
@@ -65,10 +65,10 @@ type followerLagTracker struct {
 	// regains contact with the leader. It drops to 0 early if the follower learns the leader's
 	// commit index.
 	reconnectWaitTicksLeft int
-	// The follower is out of sync until it has reached inSyncTermMin and applied
-	// inSyncAppliedIndexMin.
-	inSyncTermMin         uint64
-	inSyncAppliedIndexMin raftcore.Index
+	// The follower is out of sync until it has reached termNeededForSync and applied
+	// appliedIndexNeededForSync.
+	termNeededForSync         uint64
+	appliedIndexNeededForSync raftcore.Index
 }
 
 // onRaftMessage records contact with the leader if m is an append or a heartbeat. Call it only for
@@ -86,7 +86,7 @@ func (t *followerLagTracker) onRaftMessage(m *raftpb.Message) {
 	if kind == raftpb.MsgApp && t.reconnectWaitTicksLeft > 0 {
 		// Only an append carries the leader's real commit index. A heartbeat's commit index is
 		// capped at the last entry that this follower has acknowledged.
-		t.inSyncAppliedIndexMin, t.reconnectWaitTicksLeft = max(t.inSyncAppliedIndexMin, raftcore.Index(m.GetCommit())), 0
+		t.appliedIndexNeededForSync, t.reconnectWaitTicksLeft = max(t.appliedIndexNeededForSync, raftcore.Index(m.GetCommit())), 0
 	}
 }
 
@@ -95,9 +95,9 @@ func (t *followerLagTracker) recordLostLeaderContact() {
 }
 
 func (t *followerLagTracker) onLagNotice(m FollowerLagNotice) {
-	t.inSyncTermMin = max(t.inSyncTermMin, m.Term)
+	t.termNeededForSync = max(t.termNeededForSync, m.Term)
 	if m.Commit != 0 && m.Term == t.lastLeaderMessageTerm {
-		t.inSyncAppliedIndexMin, t.reconnectWaitTicksLeft = m.Commit, 0
+		t.appliedIndexNeededForSync, t.reconnectWaitTicksLeft = m.Commit, 0
 	}
 }
 
@@ -127,7 +127,7 @@ func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
 		t.recordLostLeaderContact()
 		return false
 	}
-	return t.reconnectWaitTicksLeft == 0 && st.Term >= t.inSyncTermMin && st.Applied >= t.inSyncAppliedIndexMin && t.appliedState.AppliedTerm == st.Term &&
+	return t.reconnectWaitTicksLeft == 0 && st.Term >= t.termNeededForSync && st.Applied >= t.appliedIndexNeededForSync && t.appliedState.AppliedTerm == st.Term &&
 		t.fatalErr == nil && !t.reloadingSnapshot && slices.Contains(t.appliedState.ConfState.GetVoters(), uint64(t.log.Replica()))
 }
 
@@ -151,7 +151,7 @@ func (t *followerLagTracker) advanceTicks(ticks int) {
 	t.announceNewTerm()
 	if st.Applied < t.commitAtPreviousCheck {
 		// The follower has committed entries that it is slow to apply.
-		t.inSyncAppliedIndexMin = max(t.inSyncAppliedIndexMin, st.Commit)
+		t.appliedIndexNeededForSync = max(t.appliedIndexNeededForSync, st.Commit)
 	}
 }
 
@@ -198,5 +198,5 @@ func (t *followerLagTracker) shutdown() {}
 // leader's Status. An in-sync voter responds to the leader, and has every entry that was committed
 // more than two election timeouts ago.
 func (s *Status) IsInSyncVoter(p raftcore.Progress) bool {
-	return p.Active && p.Match > 0 && p.Match >= s.inSyncMatchIndexMin && slices.Contains(s.VoterIDs, p.Replica)
+	return p.Active && p.Match > 0 && p.Match >= s.matchIndexNeededForSync && slices.Contains(s.VoterIDs, p.Replica)
 }

@@ -9,13 +9,13 @@ import (
 
 const lagDetectionTicksMax = 4 * ElectionTicksDefault
 
-// newFollowerFetchGroup returns a Raft group whose followers are in sync, at a cluster version that
-// lets consumers fetch from followers (FeatureFollowerFetch).
-func newFollowerFetchGroup(t *testing.T, quiesces bool) *testRaftGroup {
+// newGroupWithInSyncFollowers returns a Raft group whose followers are in sync, at a cluster
+// version that lets consumers fetch from followers (FeatureFollowerFetch).
+func newGroupWithInSyncFollowers(t *testing.T, quiesces bool) *testRaftGroup {
 	t.Helper()
 	g := newGroupWithQuiescence(t, Keep{}, quiesces)
 	for _, m := range g.nodes { // order does not matter
-		m.gate.setVersion(raftcore.Version8)
+		m.versionGate.setVersion(raftcore.Version8)
 	}
 	g.propose("one")
 	g.tick(3)
@@ -37,7 +37,7 @@ func isAppend(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageTyp
 // A follower that receives heartbeats but lacks even one entry must be out of sync, so that it does
 // not serve consumers.
 func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
-	g := newFollowerFetchGroup(t, true)
+	g := newGroupWithInSyncFollowers(t, true)
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
 	g.tick(lagDetectionTicksMax)
@@ -51,8 +51,8 @@ func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
 }
 
 func TestLagNoticeRequiresClusterVersion(t *testing.T) {
-	g := newFollowerFetchGroup(t, true)
-	g.nodes[1].gate.setVersion(raftcore.Version7)
+	g := newGroupWithInSyncFollowers(t, true)
+	g.nodes[1].versionGate.setVersion(raftcore.Version7)
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
 	g.tick(lagDetectionTicksMax)
@@ -62,7 +62,7 @@ func TestLagNoticeRequiresClusterVersion(t *testing.T) {
 }
 
 func TestFollowerWithoutLeaderIsOutOfSync(t *testing.T) {
-	g := newFollowerFetchGroup(t, false)
+	g := newGroupWithInSyncFollowers(t, false)
 	g.isolatedNodes[3] = true
 	g.tick(ElectionTicksDefault)
 	g.wantInSync(false, true, false)
@@ -75,7 +75,7 @@ func TestFollowerWithoutLeaderIsOutOfSync(t *testing.T) {
 // A restarted follower must not count as in sync while it receives only heartbeats. A heartbeat
 // does not reveal that the follower has missed entries.
 func TestRestartedFollowerWaitsForCommitIndex(t *testing.T) {
-	g := newFollowerFetchGroup(t, false)
+	g := newGroupWithInSyncFollowers(t, false)
 	g.nodes[3].dropsIncoming = isAppend
 	g.propose("two")
 	g.nodes[3].crash()
@@ -89,7 +89,7 @@ func TestRestartedFollowerWaitsForCommitIndex(t *testing.T) {
 // receives nothing from node 3, so it quiesces without waiting for node 3 to catch up.
 func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
 	for _, quiesceLost := range []bool{false, true} {
-		g := newFollowerFetchGroup(t, true)
+		g := newGroupWithInSyncFollowers(t, true)
 		g.tickUntil("all are quiesced", g.allQuiesced)
 		g.nodes[3].dropsIncoming = func(*raftv1.Envelope) bool { return true }
 		g.downNodes[3], g.dropControlMessagesTo[3] = true, true
@@ -110,7 +110,7 @@ func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
 // A deposed leader must notify a quiesced follower of the new term. Here node 3 is quiesced and
 // receives no Raft messages, so it misses the election.
 func TestDeposedLeaderNotifiesQuiescedFollower(t *testing.T) {
-	g := newFollowerFetchGroup(t, true)
+	g := newGroupWithInSyncFollowers(t, true)
 	g.tickUntil("all are quiesced", g.allQuiesced)
 	g.nodes[3].dropsIncoming = func(*raftv1.Envelope) bool { return true }
 	g.nodes[1].queueForReplica(&TransferLeadership{ToNode: 2})
@@ -121,8 +121,8 @@ func TestDeposedLeaderNotifiesQuiescedFollower(t *testing.T) {
 
 // A follower must count as in sync again even if a deposed leader once had a higher term. Node 1 is
 // deposed, reaches a high term and goes down. Nodes 2 and 3 then elect a leader in a lower term.
-func TestFollowerInSyncAfterAbandonedTerm(t *testing.T) {
-	g := newFollowerFetchGroup(t, false)
+func TestFollowerInSyncUnderLowerTermLeader(t *testing.T) {
+	g := newGroupWithInSyncFollowers(t, false)
 	for _, id := range []raftcore.NodeID{2, 3} {
 		g.nodes[id].dropsIncoming = func(e *raftv1.Envelope) bool { return e.GetFromReplica() == 1 }
 	}
@@ -152,7 +152,7 @@ func (w *countingWatcher) ReplicaChanged(visible bool) {
 }
 
 func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
-	g := newFollowerFetchGroup(t, true)
+	g := newGroupWithInSyncFollowers(t, true)
 	g.tickUntil("all are quiesced", g.allQuiesced)
 	watcher, before, follower := &countingWatcher{}, g.sentMessageCount, g.nodes[3]
 	follower.publishedStatus.Watch(&Watch{Watcher: watcher})
@@ -170,7 +170,7 @@ func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 // A follower must be in sync after it quiesces, even if it quiesces late. Here node 3 stalls for
 // almost an election timeout while it applies the last entry.
 func TestFollowerIsInSyncAfterLateQuiescing(t *testing.T) {
-	g := newFollowerFetchGroup(t, true)
+	g := newGroupWithInSyncFollowers(t, true)
 	g.tickUntil("all are quiesced", g.allQuiesced)
 	g.delayCommitUpdatesTo[3] = true
 	g.propose("two")

@@ -24,9 +24,9 @@ type Gate struct {
 	version atomic.Uint32
 }
 
-// NewGate returns a Gate for a store whose cluster version is v. The Gate calls blockOlderBuilds
-// before it raises the version, to prevent older builds from using this node.
-func NewGate(v raftcore.Version, blockOlderBuilds func(raftcore.Version) error) *Gate {
+// NewVersionGate returns a Gate for a store whose cluster version is v. The Gate calls
+// blockOlderBuilds before it raises the version, to prevent older builds from using this node.
+func NewVersionGate(v raftcore.Version, blockOlderBuilds func(raftcore.Version) error) *Gate {
 	g := &Gate{Close: blockOlderBuilds}
 	g.version.Store(uint32(v))
 	return g

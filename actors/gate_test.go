@@ -28,7 +28,7 @@ func storedVersion(t *testing.T, kv store.KV) raftcore.Version {
 // that holds that version. The Gate calls blockOlderBuilds before it raises the version.
 func newClusterVersion2Fixture(t *testing.T, blockOlderBuilds func(raftcore.Version) error) (*fixture, *Gate) {
 	t.Helper()
-	gate := NewGate(raftcore.Version2, blockOlderBuilds)
+	gate := NewVersionGate(raftcore.Version2, blockOlderBuilds)
 	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Gate = gate })
 	b := new(store.Batch)
 	store.PutNodeRecord(b, store.Node{Cluster: "c", StoreID: "s", NodeID: 1})
@@ -48,7 +48,7 @@ func appendFromLeader(after raftcore.Position, e *raftcore.Entry) *InboundMessag
 
 var initialPosition = raftcore.Position{Index: 1, Term: 1}
 
-func TestGateBlocksOlderBuildsBeforeWrite(t *testing.T) {
+func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 	var r *fixture
 	var closed []raftcore.Version
 	r, gate := newClusterVersion2Fixture(t, func(v raftcore.Version) error {

@@ -10,10 +10,10 @@ import (
 // runs on another goroutine if the message cannot be delivered.
 type ConsumerGroupRequest struct{ Request coordinator.Request }
 
-// isInternalOffsetPoll reports whether the request comes from the cluster's own monitoring, which
-// periodically reads all committed offsets. Such a request must not wake a quiesced (idle) Raft
-// group.
-func (c *ConsumerGroupRequest) isInternalOffsetPoll() bool {
+// isOffsetMonitoringRequest reports whether the request comes from the cluster's own monitoring,
+// which periodically reads all committed offsets. Such a request must not wake a quiesced (idle)
+// Raft group.
+func (c *ConsumerGroupRequest) isOffsetMonitoringRequest() bool {
 	_, ok := c.Request.(*coordinator.GroupOffsetsRequest)
 	return ok
 }
@@ -74,7 +74,7 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 	// Confirm leadership before serving an offset fetch. A deposed leader could return a stale
 	// offset, and the consumer would then read records twice.
 	_, fetches := r.(*coordinator.OffsetFetchRequest)
-	if fetches || c.processResumedAtMillis != 0 && !m.isInternalOffsetPoll() {
+	if fetches || c.processResumedAtMillis != 0 && !m.isOffsetMonitoringRequest() {
 		c.linearizableReads.pendingReads = append(c.linearizableReads.pendingReads, requestAwaitingReadIndex{c, r, c.processResumedAtMillis})
 		return
 	}
@@ -117,8 +117,8 @@ type requestAwaitingReadIndex struct {
 	processResumedAtMillis int64
 }
 
-// ReadEnd implements EndOffsetReply.
-func (w requestAwaitingReadIndex) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+// OnEndOffset implements EndOffsetReply.
+func (w requestAwaitingReadIndex) OnEndOffset(_, _ raftcore.Offset, _ uint64, err error) {
 	if err == nil && w.coordinator.activeCoordinator == nil {
 		err = w.coordinator.notLeaderError()
 	}
@@ -164,8 +164,8 @@ type coordinatorCommandReply struct {
 	callback    func(error)
 }
 
-// Proposed implements ProposeReply.
-func (r coordinatorCommandReply) Proposed(res ProposeResult) {
+// OnProposalResult implements ProposeReply.
+func (r coordinatorCommandReply) OnProposalResult(res ProposeResult) {
 	err := res.Err
 	if err == nil && res.Outcome.Verdict != raftcore.Accepted {
 		err = coordinator.ErrWriteNotConfirmed

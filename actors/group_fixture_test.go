@@ -90,7 +90,7 @@ type testNode struct {
 	counters        Counters
 	raftCounters    raftcore.Counters
 	startCount      uint64
-	gate            Gate
+	versionGate     Gate
 	// dropsIncoming, if set, selects the Raft messages that do not reach this node.
 	dropsIncoming func(*raftv1.Envelope) bool
 }
@@ -153,7 +153,7 @@ func (m *testNode) start() {
 		Gone:     func(n raftcore.NodeID) bool { return m.group.downNodes[n] },
 		Vouch:    func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
 		Campaign: m.id == 1 && m.startCount == 1, Keep: m.group.logLimits, CacheBytes: 1, GoesQuiet: m.group.quiescenceEnabled,
-		Gate:  &m.gate,
+		Gate:  &m.versionGate,
 		Board: m.publishedStatus, Ticks: m.ticks, Counters: &m.counters, Core: &m.raftCounters, Logger: slog.New(slog.DiscardHandler),
 	}, opts...))
 }
@@ -264,28 +264,28 @@ func (m *testNode) SendSnapshot(to raftcore.NodeID, s *SnapshotSource) {
 // snapshotChunkResult records the response to a snapshot chunk.
 type snapshotChunkResult struct {
 	completed bool
-	UnaryResponse
+	RaftRPCResponse
 }
 
-func (a *snapshotChunkResult) Answered(u UnaryResponse) {
+func (a *snapshotChunkResult) OnRPCResponse(u RaftRPCResponse) {
 	if a.completed {
 		panic("a chunk was answered twice")
 	}
-	a.completed, a.UnaryResponse = true, u
+	a.completed, a.RaftRPCResponse = true, u
 }
 
 // sendNextChunk sends the next chunk and returns the response.
-func (c *snapshotStream) sendNextChunk() UnaryResponse {
+func (c *snapshotStream) sendNextChunk() RaftRPCResponse {
 	c.group.t.Helper()
 	if c.baseRequest == nil {
 		var err error
 		if c.baseRequest, err = c.source.Open(); err != nil {
-			return UnaryResponse{Err: err}
+			return RaftRPCResponse{Err: err}
 		}
 	}
 	data, last, err := c.source.Chunk(c.nextChunk)
 	if err != nil {
-		return UnaryResponse{Err: err}
+		return RaftRPCResponse{Err: err}
 	}
 	a := c.sendChunk(c.offset, data, last)
 	if a.Err == nil && a.Snapshot == nil {
@@ -295,7 +295,7 @@ func (c *snapshotStream) sendNextChunk() UnaryResponse {
 	return a
 }
 
-func (c *snapshotStream) sendChunk(offset uint64, data []byte, last bool) UnaryResponse {
+func (c *snapshotStream) sendChunk(offset uint64, data []byte, last bool) RaftRPCResponse {
 	c.group.t.Helper()
 	from := c.group.nodes[c.from]
 	req := proto.Clone(c.baseRequest).(*raftv1.InstallSnapshotRequest)
@@ -305,7 +305,7 @@ func (c *snapshotStream) sendChunk(offset uint64, data []byte, last bool) UnaryR
 		c.group.modifyChunk(c, req)
 	}
 	a := &snapshotChunkResult{}
-	c.group.nodes[c.to].queueForReplica(&UnaryRPC{From: c.from, Snapshot: req, Reply: a})
+	c.group.nodes[c.to].queueForReplica(&RaftRPC{From: c.from, Snapshot: req, Reply: a})
 	if c.group.onChunkStaged != nil {
 		c.group.dispatcher.runOne()
 		c.group.onChunkStaged()
@@ -314,7 +314,7 @@ func (c *snapshotStream) sendChunk(offset uint64, data []byte, last bool) UnaryR
 	if !a.completed {
 		c.group.t.Fatal("a chunk was not answered")
 	}
-	return a.UnaryResponse
+	return a.RaftRPCResponse
 }
 
 // sendRemainingChunks sends the remaining chunks and ends the transfer with the final response.
@@ -329,7 +329,7 @@ func (c *snapshotStream) sendRemainingChunks() *raftv1.InstallSnapshotResponse {
 	}
 }
 
-func (c *snapshotStream) endTransfer(a UnaryResponse) {
+func (c *snapshotStream) endTransfer(a RaftRPCResponse) {
 	c.source.Ended(a.Snapshot, a.Err)
 	c.ended = true
 	c.group.runUntilIdle()

@@ -81,7 +81,7 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 	case h.hasPendingWork():
 		return 0, ErrTransferInProgress
 	// Reject a transfer that cannot succeed, because it would block proposals until it timed out.
-	case !h.raftCore.CanTransferLeaderTo(to) || matchesOptionalPredicate(h.cfg.Silent, h.nodeOf(to)):
+	case !h.raftCore.CanTransferLeaderTo(to) || isTrueForNode(h.cfg.Silent, h.nodeOf(to)):
 		return 0, ErrNoEligibleNewLeader
 	}
 	return to, nil
@@ -92,16 +92,16 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 // catching up.
 func (h *leaderTransfer) pickSuccessor(avoid []raftcore.NodeID) raftcore.ReplicaID {
 	out := func(n raftcore.NodeID) bool {
-		return slices.Contains(avoid, n) || matchesOptionalPredicate(h.cfg.Leaving, n) || matchesOptionalPredicate(h.cfg.Silent, n)
+		return slices.Contains(avoid, n) || isTrueForNode(h.cfg.Leaving, n) || isTrueForNode(h.cfg.Silent, n)
 	}
-	if to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return out(n) || matchesOptionalPredicate(h.cfg.Returned, n) }); to != 0 {
+	if to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return out(n) || isTrueForNode(h.cfg.Returned, n) }); to != 0 {
 		return to
 	}
 	return h.raftCore.BestTransferTarget(out)
 }
 
-// matchesOptionalPredicate reports whether the optional predicate is set and true for n.
-func matchesOptionalPredicate(pred func(raftcore.NodeID) bool, n raftcore.NodeID) bool {
+// isTrueForNode reports whether the optional predicate is set and true for n.
+func isTrueForNode(pred func(raftcore.NodeID) bool, n raftcore.NodeID) bool {
 	return pred != nil && pred(n)
 }
 
@@ -121,7 +121,7 @@ func (h *leaderTransfer) advancePhase() {
 	}
 	st := h.raftCore.Status()
 	switch {
-	case st.Role == raftcore.Leader && st.Term == t.term && matchesOptionalPredicate(h.cfg.Silent, h.nodeOf(t.newLeader)):
+	case st.Role == raftcore.Leader && st.Term == t.term && isTrueForNode(h.cfg.Silent, h.nodeOf(t.newLeader)):
 		h.raftCore.AbortLeaderTransfer()
 		h.finish(0, ErrNoEligibleNewLeader)
 		return
@@ -145,10 +145,10 @@ func (h *leaderTransfer) advancePhase() {
 	}
 }
 
-// continueIfProposalsCommitted schedules another loop iteration if a leadership transfer was
+// resumeIfProposalsCommitted schedules another loop iteration if a leadership transfer was
 // waiting for proposals to commit, and all have. The transfer then continues without waiting for a
 // tick.
-func (h *leaderTransfer) continueIfProposalsCommitted() {
+func (h *leaderTransfer) resumeIfProposalsCommitted() {
 	if h.hasPendingWork() && !h.leaderTransferState.raftTransferStarted && h.proposer.waiters.len() == 0 {
 		h.scheduleLoopIteration()
 	}
@@ -163,6 +163,6 @@ func (h *leaderTransfer) finish(to raftcore.NodeID, err error) {
 		h.cfg.Counters.TransfersLost.Add(1)
 	}
 	for _, reply := range t.replies {
-		reply.Transferred(to, err)
+		reply.OnTransferResult(to, err)
 	}
 }

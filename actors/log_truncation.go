@@ -23,10 +23,10 @@ type appliedEntrySizes struct {
 	lastIndex  raftcore.Index
 	entrySizes []int // sizes of consecutive entries, ending at lastIndex
 	totalBytes int
-	// trimmedToLogLimits is set once old entries have been dropped from entrySizes because the Raft
+	// logLimitsExceeded is set once old entries have been dropped from entrySizes because the Raft
 	// log exceeded its configured limits. All entries older than those in entrySizes may then be
 	// truncated from the log.
-	trimmedToLogLimits bool
+	logLimitsExceeded bool
 }
 
 // recordAppliedEntries records the sizes of newly applied entries. The keep parameter holds the
@@ -51,7 +51,7 @@ func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.En
 	for ; len(t.entrySizes)-n > keep.Entries || t.totalBytes > keep.Bytes; n++ {
 		t.totalBytes -= t.entrySizes[n]
 	}
-	t.entrySizes, t.trimmedToLogLimits = t.entrySizes[n:], true
+	t.entrySizes, t.logLimitsExceeded = t.entrySizes[n:], true
 }
 
 // highestTruncatableIndex returns the highest index up to which the Raft log may be truncated,
@@ -61,7 +61,7 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 	switch {
 	case keep.Entries == 0:
 		return 0
-	case t.trimmedToLogLimits:
+	case t.logLimitsExceeded:
 		return t.lastIndex - raftcore.Index(len(t.entrySizes))
 	case t.lastIndex > truncatedIndex+raftcore.Index(keep.Entries+keep.Entries/4):
 		return t.lastIndex - raftcore.Index(keep.Entries)
@@ -81,7 +81,7 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 //   - Entries after a snapshot that is being sent, because the follower needs them next. On a
 //     nearly full disk they are truncated anyway, and the follower needs another snapshot.
 //   - In a compacted partition, entries that a lagging member has missed recently (see
-//     catchUpWindow).
+//     truncationDelay).
 func (a *applier) truncateLog() bool {
 	if a.reloadingSnapshot {
 		return false
@@ -93,8 +93,8 @@ func (a *applier) truncateLog() bool {
 	if to <= a.appliedState.LastTruncated.Index {
 		return false
 	}
-	to = a.capTruncationForLag(min(to, a.raftCore.Status().Applied))
-	if floor, busy := a.outgoingSnapshots.highestTruncatableIndex(); busy && a.cfg.Space.Level() != SpaceShort {
+	to = a.keepEntriesForLaggingMember(min(to, a.raftCore.Status().Applied))
+	if floor, busy := a.outgoingSnapshots.highestTruncatableIndex(); busy && a.cfg.Space.Level() != DiskSpaceCritical {
 		to = min(to, floor)
 	}
 	if to <= a.appliedState.LastTruncated.Index {
@@ -117,17 +117,18 @@ func (a *applier) truncateLog() bool {
 // The leader of a compacted partition postpones Raft log truncation for a lagging member. It stops
 // waiting in either of two cases:
 //
-//   - It has waited for catchUpMinutesMax.
+//   - It has waited for truncationDelayMinutesMax.
 //   - The entries applied during the wait are larger than both the partition and catchUpBytesMin.
 const (
-	catchUpMinutesMax = 10
-	catchUpBytesMin   = 1 << 20
+	truncationDelayMinutesMax = 10
+	catchUpBytesMin           = 1 << 20
 )
 
-// catchUpWindow tracks how long a leader has postponed Raft log truncation so that a lagging member
-// can catch up. The delay matters for compacted partitions, whose entries become obsolete within
-// seconds. Without the delay, a restarted node would need a snapshot of each compacted partition.
-type catchUpWindow struct {
+// truncationDelay tracks how long a leader has postponed Raft log truncation so that a lagging
+// member can catch up. The delay matters for compacted partitions, whose entries become obsolete
+// within seconds. Without the delay, a restarted node would need a snapshot of each compacted
+// partition.
+type truncationDelay struct {
 	nowTicks, appliedBytes int64 // elapsed ticks and applied bytes since the replica started
 
 	// catchUpTargetIndex is the log index that the lagging member must reach to end the wait.
@@ -137,19 +138,19 @@ type catchUpWindow struct {
 	waitStartTick, appliedBytesAtWaitStart int64
 }
 
-// capTruncationForLag lowers the given truncation index, so that the log keeps the entries that a
-// lagging member still needs. The leader stops waiting for the member once sending a snapshot is
-// cheaper than sending the missed entries.
+// keepEntriesForLaggingMember lowers the given truncation index, so that the log keeps the entries
+// that a lagging member still needs. The leader stops waiting for the member once sending a
+// snapshot is cheaper than sending the missed entries.
 //
 // A leader with a corrupt log entry does not wait either. The entry may be beyond repair, because
 // the followers may have truncated their copies. While it stayed in the log, the leader could send
 // the lagging member neither entries nor a snapshot.
-func (a *applier) capTruncationForLag(to raftcore.Index) raftcore.Index {
+func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index {
 	records, ok := a.stateMachine.(CompactedStateMachine)
 	if !ok || a.leaderTerm == 0 {
 		return to
 	}
-	s, w, slowest := records.Summary(), &a.catchUpWindow, to
+	s, w, slowest := records.Summary(), &a.truncationDelay, to
 	for _, p := range a.membershipChanger.memberProgress {
 		slowest = min(slowest, p.Match)
 	}
@@ -160,7 +161,7 @@ func (a *applier) capTruncationForLag(to raftcore.Index) raftcore.Index {
 	if slowest >= w.catchUpTargetIndex {
 		w.catchUpTargetIndex, w.waitStartTick, w.appliedBytesAtWaitStart = to, w.nowTicks, w.appliedBytes
 	}
-	if w.nowTicks-w.waitStartTick >= catchUpMinutesMax*int64(a.cfg.MinuteTicks) || w.appliedBytes-w.appliedBytesAtWaitStart > max(s.RowBytes+s.PackBytes, catchUpBytesMin) || a.cfg.Space.Level() != SpaceEnough {
+	if w.nowTicks-w.waitStartTick >= truncationDelayMinutesMax*int64(a.cfg.MinuteTicks) || w.appliedBytes-w.appliedBytesAtWaitStart > max(s.RowBytes+s.PackBytes, catchUpBytesMin) || a.cfg.Space.Level() != DiskSpaceEnough {
 		return to
 	}
 	return slowest

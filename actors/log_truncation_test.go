@@ -17,18 +17,18 @@ func (compactedOnceMachine) Summary() partition.Summary {
 
 // A leader postpones log truncation for a lagging member, unless the leader's own log has a corrupt
 // entry.
-func TestCatchUpWindowEndsOnCorruption(t *testing.T) {
+func TestTruncationNotDelayedIfLogIsCorrupt(t *testing.T) {
 	t.Parallel()
 	const matched, discarded = 10, 50
 	a := &applier{
 		sharedState:       &sharedState{cfg: ReplicaConfig{MinuteTicks: 600}, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
 		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: discarded}, {Match: matched}}},
 	}
-	if got := a.capTruncationForLag(discarded); got != matched {
+	if got := a.keepEntriesForLaggingMember(discarded); got != matched {
 		t.Errorf("an intact leader truncates its log up to entry %d, want %d", got, matched)
 	}
 	a.latestRepairStatus.State = Repairing
-	if got := a.capTruncationForLag(discarded); got != discarded {
+	if got := a.keepEntriesForLaggingMember(discarded); got != discarded {
 		t.Errorf("a leader with a corrupt entry truncates its log up to entry %d, want %d", got, discarded)
 	}
 }

@@ -28,14 +28,14 @@ func (r *Replica) runLoopIteration() {
 	r.groupCoordinator.activateIfLeader()
 	r.transactions.activateIfLeader()
 	r.proposer.proposeQueued()
-	r.settingsChecker.queueRechecksAsReads()
-	r.linearizableReads.startRound()
+	r.settingsChecker.confirmLeadershipForRechecks()
+	r.linearizableReads.startReadBatch()
 	r.processRaftReady(nil)
 	r.groupCoordinator.runCommandCallbacks()
 	r.installSnapshots()
-	r.stepUnaryRPCs()
+	r.stepRaftRPCs()
 	r.applier.retryTruncation()
-	r.leaderTransfer.continueIfProposalsCommitted()
+	r.leaderTransfer.resumeIfProposalsCommitted()
 	r.quiescence.tryQuiesceFollower(r.hasPendingWork)
 	r.traces.clearIncomingWrites()
 	r.publishStatus()
@@ -61,11 +61,11 @@ func (r *Replica) processPendingTicks() {
 	for _, p := range r.components() {
 		p.advanceTicks(n)
 	}
-	r.applier.catchUpWindow.nowTicks += int64(n)
+	r.applier.truncationDelay.nowTicks += int64(n)
 	r.traces.advanceTicks(n)
 	if n > 0 {
-		r.quiescence.allowQuiescingAfterTick()
-		r.log.EvictCacheUpTo(r.membershipChanger.highestEvictableIndex())
+		r.quiescence.allowQuiescing()
+		r.log.EvictCacheUpTo(r.membershipChanger.highestIndexToEvictFromCache())
 	}
 }
 
@@ -88,7 +88,7 @@ func (r *Replica) advanceExpiryTimers(ticks int) {
 	if ticks > 0 {
 		r.retention.advanceTicks(ticks)
 		r.compaction.advanceTicks(ticks)
-		r.applier.catchUpWindow.nowTicks += int64(ticks)
+		r.applier.truncationDelay.nowTicks += int64(ticks)
 		r.producerExpiry.advanceTicks(ticks)
 		r.transactions.advanceExpiryTimers(ticks)
 		r.groupCoordinator.advanceTicks(ticks)
@@ -108,7 +108,7 @@ func (r *Replica) hasPendingWork() bool {
 // processRaftReady processes Raft's Ready structs until none is left. u is an RPC that was just
 // passed to Raft, or nil. Raft's response to that RPC goes to u.Reply instead of the network.
 // answered reports whether Raft produced such a response.
-func (r *Replica) processRaftReady(u *UnaryRPC) (answered bool) {
+func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 	for {
 		eff, ok := r.raftCore.Effects()
 		if !ok {
@@ -131,7 +131,7 @@ func (r *Replica) processRaftReady(u *UnaryRPC) (answered bool) {
 		}
 		for _, m := range eff.Messages {
 			if u.isAnsweredBy(m) {
-				u.Reply.Answered(r.unaryRPCs.buildResponse(u, m))
+				u.Reply.OnRPCResponse(r.raftRPCs.buildResponse(u, m))
 				u, answered = nil, true
 				continue
 			}
@@ -141,7 +141,7 @@ func (r *Replica) processRaftReady(u *UnaryRPC) (answered bool) {
 		if eff.StorageApply != nil {
 			r.applier.apply(eff.StorageApply)
 		}
-		r.linearizableReads.confirmRounds(eff.ReadStates)
+		r.linearizableReads.confirmReadBatches(eff.ReadStates)
 		r.updateLeadership()
 	}
 }
@@ -194,7 +194,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 	if m.wasEmptyWrite {
 		return
 	}
-	r.disk.stallTicks, r.disk.leaderTransferThresholdTicks = 0, r.cfg.ElectionTicks
+	r.disk.stallTicks, r.disk.stallTicksBeforeTransfer = 0, r.cfg.ElectionTicks
 	if m.IsStateMachineWrite {
 		stored := StoredBounds{LogStart: m.logStart, LastStable: m.lastStable, HighWatermark: m.ReadableEndOffset}
 		r.cfg.Board.watches.endWrite(stored)
@@ -221,7 +221,7 @@ func (r *Replica) updateLeadership() {
 	if r.leaderTerm != 0 {
 		r.traces.failOpenSpans(ErrOutcomeUnknown)
 	}
-	r.linearizableReads.failRounds(r.notLeaderError())
+	r.linearizableReads.failReadBatches(r.notLeaderError())
 	r.outgoingSnapshots.cancelTransfersOfOtherTerms(leading)
 	r.metrics.appendsBeingTimed, r.metrics.proposalsAwaitingLogWrite = r.metrics.appendsBeingTimed[:0], 0
 	r.leaderTerm, r.proposer.awaitingVoterClocks, r.proposer.ticksAwaitingVoterClocks = leading, false, 0

@@ -34,12 +34,12 @@ type batchingMailbox struct {
 	running            atomic.Bool // set while runUntilEmpty is scheduled or running
 
 	// Only the goroutine that runs the actor uses currentBatch, nextIndexInBatch and
-	// deliveredSinceLastDrain.
-	currentBatch            []any
-	nextIndexInBatch        int
-	deliveredSinceLastDrain int // messages delivered since the actor last processed its queued work
-	suspended               atomic.Bool
-	stopped                 atomic.Bool // once set, requests fail with ErrStopped
+	// deliveredInThisIteration.
+	currentBatch             []any
+	nextIndexInBatch         int
+	deliveredInThisIteration int // messages delivered since the actor last processed its queued work
+	suspended                atomic.Bool
+	stopped                  atomic.Bool // once set, requests fail with ErrStopped
 
 	batchMessagesMax    int       // maximum number of messages that the actor handles as one batch
 	onUserMessagePosted func(any) // if set, sees each user message before it is queued
@@ -157,16 +157,16 @@ func (b *batchingMailbox) handleSystemMessage(msg any) {
 // nextMessage returns the next queued message, or mailboxDrained at the end of a batch, or nil if
 // there is nothing to do.
 func (b *batchingMailbox) nextMessage() any {
-	if b.deliveredSinceLastDrain < b.batchMessagesMax {
+	if b.deliveredInThisIteration < b.batchMessagesMax {
 		if m := b.popUserMessage(); m != nil {
-			b.deliveredSinceLastDrain++
+			b.deliveredInThisIteration++
 			return m
 		}
 	}
-	if b.deliveredSinceLastDrain == 0 {
+	if b.deliveredInThisIteration == 0 {
 		return nil
 	}
-	b.deliveredSinceLastDrain = 0
+	b.deliveredInThisIteration = 0
 	return mailboxDrained{}
 }
 

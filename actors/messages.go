@@ -44,7 +44,7 @@ type Propose struct {
 }
 
 // ProposeReply receives the result of a Propose. It must not block.
-type ProposeReply interface{ Proposed(ProposeResult) }
+type ProposeReply interface{ OnProposalResult(ProposeResult) }
 
 // ProposeResult is the result of a Propose. If Err is nil, the payload's entry is committed and
 // Outcome is the state machine's result.
@@ -84,30 +84,30 @@ type IncomingTracedEntry struct {
 	MailboxSpan *trace.Span
 }
 
-// UnaryRPC is an AppendEntries or RequestVote RPC, or one chunk of an InstallSnapshot RPC. Exactly
+// RaftRPC is an AppendEntries or RequestVote RPC, or one chunk of an InstallSnapshot RPC. Exactly
 // one of Append, Vote and Snapshot is set.
-type UnaryRPC struct {
+type RaftRPC struct {
 	From     raftcore.NodeID
 	Append   *raftv1.AppendEntriesRequest
 	Vote     *raftv1.RequestVoteRequest
 	Snapshot *raftv1.InstallSnapshotRequest
-	Reply    UnaryReply
+	Reply    RaftRPCReply
 	// Trace is the caller's trace context, or zero if the call is not traced.
 	Trace trace.Context
 
 	raftMessage *raftpb.Message // the request as a Raft message; set when it is passed to Raft
 }
 
-// UnaryReply receives the result of a UnaryRPC. It must not block.
-type UnaryReply interface{ Answered(UnaryResponse) }
+// RaftRPCReply receives the result of a RaftRPC. It must not block.
+type RaftRPCReply interface{ OnRPCResponse(RaftRPCResponse) }
 
-// UnaryResponse is the result of a UnaryRPC. It is delivered once the RPC's changes are durable,
+// RaftRPCResponse is the result of a RaftRPC. It is delivered once the RPC's changes are durable,
 // and holds one of:
 //
 //   - The response that matches the request, without its header.
 //   - An error such as a *raftcore.RejectionError, in which case nothing has changed.
 //   - Nothing, if a snapshot chunk was accepted and the next chunk may be sent.
-type UnaryResponse struct {
+type RaftRPCResponse struct {
 	Append   *raftv1.AppendEntriesResponse
 	Vote     *raftv1.RequestVoteResponse
 	Snapshot *raftv1.InstallSnapshotResponse
@@ -146,26 +146,26 @@ type ReadEndOffset struct{ Reply EndOffsetReply }
 
 // EndOffsetReply receives the result of a ReadEndOffset request. It must not block.
 type EndOffsetReply interface {
-	ReadEnd(logStart, highWatermark raftcore.Offset, term uint64, err error)
+	OnEndOffset(logStart, highWatermark raftcore.Offset, term uint64, err error)
 }
 
-// AllAppliedRecords is a special value of WaitReadable.Offset. It waits until all records applied
-// so far can be read. That includes every append that the replica has acknowledged.
+// AllAppliedRecords is a special value of WaitReadableRequest.Offset. It waits until all records
+// applied so far can be read. That includes every append that the replica has acknowledged.
 const AllAppliedRecords raftcore.Offset = -1
 
-// WaitReadable requests a notification once the record at Offset can be read from the store. ID
-// identifies the request for CancelWaitReadable.
-type WaitReadable struct {
+// WaitReadableRequest requests a notification once the record at Offset can be read from the store.
+// ID identifies the request for CancelWaitReadable.
+type WaitReadableRequest struct {
 	ID     uint64
 	Offset raftcore.Offset
-	// Stable makes the request wait until Offset is below the last stable offset. If Stable is set,
-	// Offset must not be AllAppliedRecords.
-	Stable bool
+	// WaitForLastStable makes the request wait until Offset is below the last stable offset. If
+	// WaitForLastStable is set, Offset must not be AllAppliedRecords.
+	WaitForLastStable bool
 	// Reply receives nil once the offset is readable, or ErrStopped. It needs a capacity of 1.
 	Reply chan<- error
 }
 
-// CancelWaitReadable cancels the WaitReadable with the same ID.
+// CancelWaitReadable cancels the WaitReadableRequest with the same ID.
 type CancelWaitReadable struct{ ID uint64 }
 
 // SetRetention replaces the retention and compaction policies of the replica's partition.
@@ -177,10 +177,10 @@ type SetRetention struct {
 // PeerUnreachable reports that a Raft append message to Node was lost.
 type PeerUnreachable struct{ Node raftcore.NodeID }
 
-// NodeGone reports that a node's process has exited: its connections broke and its port refuses new
-// ones. If the leader was on that node, the replica stops following it, and campaigns after
+// NodeExited reports that a node's process has exited: its connections broke and its port refuses
+// new ones. If the leader was on that node, the replica stops following it, and campaigns after
 // CampaignAfterTicks ticks.
-type NodeGone struct {
+type NodeExited struct {
 	Node               raftcore.NodeID
 	CampaignAfterTicks int
 }
@@ -193,10 +193,10 @@ type LeaderQuiesced struct {
 	Commit raftcore.Index
 }
 
-// SuspectNode reports that a node has sent nothing for an election timeout, or has restarted. Only
-// quiesced (idle) replicas need this message, because their election timers are stopped. If the
-// leader was on that node, a follower campaigns after CampaignAfterTicks.
-type SuspectNode struct {
+// NodeSuspectedDown reports that a node has sent nothing for an election timeout, or has restarted.
+// Only quiesced (idle) replicas need this message, because their election timers are stopped. If
+// the leader was on that node, a follower campaigns after CampaignAfterTicks.
+type NodeSuspectedDown struct {
 	Node               raftcore.NodeID
 	CampaignAfterTicks int
 }
@@ -238,7 +238,7 @@ type TransferLeadership struct {
 // TransferReply receives the result of a leadership transfer: the new leader's node, or an error.
 // It must not block.
 type TransferReply interface {
-	Transferred(to raftcore.NodeID, err error)
+	OnTransferResult(to raftcore.NodeID, err error)
 }
 
 // ticksPending notifies a replica that its TickCount has pending ticks.
@@ -280,10 +280,10 @@ type OutboundMessage struct {
 	traceContexts []trace.Carried
 }
 
-// heldRPCResponse is the response to a UnaryRPC. It is held until the RPC's write is durable.
+// heldRPCResponse is the response to a RaftRPC. It is held until the RPC's write is durable.
 type heldRPCResponse struct {
-	reply    UnaryReply
-	response UnaryResponse
+	reply    RaftRPCReply
+	response RaftRPCResponse
 }
 
 // Messages to the clock actor.
@@ -307,11 +307,11 @@ func FailRequest(msg any, err error) {
 	case *Propose:
 		m.MailboxSpan.Fail(err)
 		m.MailboxSpan.End()
-		m.Reply.Proposed(ProposeResult{Err: err})
+		m.Reply.OnProposalResult(ProposeResult{Err: err})
 	case *ReadEndOffset:
-		m.Reply.ReadEnd(0, 0, 0, err)
+		m.Reply.OnEndOffset(0, 0, 0, err)
 	case *RecheckRetentionSettings:
-		m.Reply.ReadEnd(0, 0, 0, err)
+		m.Reply.OnEndOffset(0, 0, 0, err)
 	case *ReadAppliedIndex:
 		m.Reply.OnAppliedIndex(0, err)
 	case *ConsumerGroupRequest:
@@ -320,17 +320,17 @@ func FailRequest(msg any, err error) {
 		m.Request.Refuse(err)
 	case *TransactionalOffsetCommit:
 		m.Request.Refuse(err)
-	case *WaitReadable:
+	case *WaitReadableRequest:
 		m.Reply <- err
-	case *UnaryRPC:
-		m.Reply.Answered(UnaryResponse{Err: err})
+	case *RaftRPC:
+		m.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 	case *snapshotChunkStored:
-		m.request.Reply.Answered(UnaryResponse{Err: err})
+		m.request.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 	case *InspectReplica:
 		m.Reply <- nil
 	case *TransferLeadership:
 		if m.Reply != nil {
-			m.Reply.Transferred(0, err)
+			m.Reply.OnTransferResult(0, err)
 		}
 	case *InboundMessages:
 		m.notifyProcessed()

@@ -10,20 +10,20 @@ import (
 // ProducerStateMachine is a Machine that keeps state for idempotent producers and can expire it.
 type ProducerStateMachine interface {
 	Machine
-	// IdleMillis is how long a producer must be idle before its state may expire.
-	IdleMillis() int64
+	// ProducerIdleMillis is how long a producer must be idle before its state may expire.
+	ProducerIdleMillis() int64
 	// BuildProducerExpiry returns a command that expires the state of idle producers. It returns
 	// false if the partition does not have too many producers.
 	//
 	// A producer counts as idle if its last write is below oldHighWatermark. The caller passes the
-	// high watermark from at least IdleMillis ago.
+	// high watermark from at least ProducerIdleMillis ago.
 	BuildProducerExpiry(oldHighWatermark raftcore.Offset) (partition.ProducerExpiry, bool)
 }
 
-// retryDelayMarginDivisor sets how much time is allowed for a retried batch to travel from the
+// idleTimeToRetryMarginRatio sets how much time is allowed for a retried batch to travel from the
 // client to the leader. The allowance is the producer idle timeout divided by this value. The
 // leader adds it to the age that the client reports for the batch.
-const retryDelayMarginDivisor = 5
+const idleTimeToRetryMarginRatio = 5
 
 // producerExpiry proposes to expire the state of idle producers when a partition has too many.
 type producerExpiry struct {
@@ -53,7 +53,7 @@ func (p *producerExpiry) advanceTicks(ticks int) {
 	if p.leaderTerm == 0 || p.expiryInFlight {
 		return
 	}
-	f, ok := producers.BuildProducerExpiry(p.highWatermarkHistory.watermarkTicksAgo(p.millisToTicks(producers.IdleMillis())))
+	f, ok := producers.BuildProducerExpiry(p.highWatermarkHistory.highWatermarkTicksAgo(p.millisToTicks(producers.ProducerIdleMillis())))
 	if !ok {
 		return
 	}
@@ -70,29 +70,29 @@ func (p *producerExpiry) shutdown() {}
 // After any result, including a failure, the leader may propose another such command.
 type producerExpiryReply struct{ expiry *producerExpiry }
 
-// Proposed implements ProposeReply.
-func (e producerExpiryReply) Proposed(res ProposeResult) {
+// OnProposalResult implements ProposeReply.
+func (e producerExpiryReply) OnProposalResult(res ProposeResult) {
 	e.expiry.expiryInFlight = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
 		e.expiry.cfg.Logger.Error("command to expire producer state was rejected", "group", e.expiry.cfg.Group, "at", res.EntryPosition.Index)
 	}
 }
 
-// markRetryWithMinOffset helps the partition detect a duplicate from a producer whose state has
-// expired. It marks a retried batch with the lowest offset at which the first attempt could have
-// been stored. The partition can then check whether it has expired any producer that wrote at or
-// after that offset.
+// markRetryWithEarliestOffset helps the partition detect a duplicate from a producer whose state
+// has expired. It marks a retried batch with the lowest offset at which the first attempt could
+// have been stored. The partition can then check whether it has expired any producer that wrote at
+// or after that offset.
 //
-// A retry within IdleMillis of the first attempt is left unchanged, because no producer expires
-// that soon.
-func (p *producerExpiry) markRetryWithMinOffset(m *Propose) {
+// A retry within ProducerIdleMillis of the first attempt is left unchanged, because no producer
+// expires that soon.
+func (p *producerExpiry) markRetryWithEarliestOffset(m *Propose) {
 	producers, ok := p.stateMachine.(ProducerStateMachine)
 	if !ok {
 		return
 	}
-	idle := p.millisToTicks(producers.IdleMillis())
-	if ago := p.millisToTicks(m.FirstSentAgoMillis) + idle/retryDelayMarginDivisor; ago >= idle {
-		m.Payload = partition.MarkAsRetry(m.Payload, p.highWatermarkHistory.watermarkTicksAgo(ago))
+	idle := p.millisToTicks(producers.ProducerIdleMillis())
+	if ago := p.millisToTicks(m.FirstSentAgoMillis) + idle/idleTimeToRetryMarginRatio; ago >= idle {
+		m.Payload = partition.MarkAsRetry(m.Payload, p.highWatermarkHistory.highWatermarkTicksAgo(ago))
 	}
 }
 
@@ -109,10 +109,10 @@ type watermarkSample struct {
 	highWatermark raftcore.Offset
 }
 
-// sampleAgeToGapRatio sets how far apart old samples of the high watermark may be. The time between
-// two samples may reach their age divided by this value. For example, samples that are 8 hours old
-// may be 1 hour apart. A few dozen samples therefore cover a week.
-const sampleAgeToGapRatio = 8
+// sampleAgeToSpacingRatio sets how far apart old samples of the high watermark may be. The time
+// between two samples may reach their age divided by this value. For example, samples that are 8
+// hours old may be 1 hour apart. A few dozen samples therefore cover a week.
+const sampleAgeToSpacingRatio = 8
 
 // record adds a sample if the high watermark has changed. To limit memory use, it also drops old
 // samples that are close in time to their neighbors.
@@ -122,7 +122,7 @@ func (w *watermarkHistory) record(high raftcore.Offset) {
 	}
 	w.samples = append(w.samples, watermarkSample{w.nowTicks, high})
 	for i := 1; i < len(w.samples)-1; {
-		if before, after := w.samples[i-1].tick, w.samples[i+1].tick; after-before <= (w.nowTicks-after)/sampleAgeToGapRatio {
+		if before, after := w.samples[i-1].tick, w.samples[i+1].tick; after-before <= (w.nowTicks-after)/sampleAgeToSpacingRatio {
 			w.samples = slices.Delete(w.samples, i, i+1)
 			continue
 		}
@@ -130,9 +130,9 @@ func (w *watermarkHistory) record(high raftcore.Offset) {
 	}
 }
 
-// watermarkTicksAgo returns the high watermark as it was the given number of ticks ago. The result
-// may be slightly too low, and is 0 if the history does not reach back that far.
-func (w *watermarkHistory) watermarkTicksAgo(ticks int64) raftcore.Offset {
+// highWatermarkTicksAgo returns the high watermark as it was the given number of ticks ago. The
+// result may be slightly too low, and is 0 if the history does not reach back that far.
+func (w *watermarkHistory) highWatermarkTicksAgo(ticks int64) raftcore.Offset {
 	for i := len(w.samples) - 1; i >= 0; i-- {
 		if w.samples[i].tick <= w.nowTicks-ticks {
 			return w.samples[i].highWatermark

@@ -122,8 +122,8 @@ func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, ou
 	fsynced := max(a.raftCore.CountFsyncedVoters(at.Index), len(a.appliedState.ConfState.GetVoters())/2+1)
 	now, settled, proposed := a.cfg.Counters.nowNanos(), 0, int64(0)
 	for i := range outcomes {
-		if w, ok := a.waiters.popAndFailEarlier(e.FirstSeq + uint64(i)); ok {
-			w.Proposed(ProposeResult{Outcome: outcomes[i], EntryPosition: at, FsyncedReplicas: fsynced, CompletedAtNanos: now})
+		if w, ok := a.waiters.popAndFailSkippedWaiters(e.FirstSeq + uint64(i)); ok {
+			w.OnProposalResult(ProposeResult{Outcome: outcomes[i], EntryPosition: at, FsyncedReplicas: fsynced, CompletedAtNanos: now})
 			settled, proposed = settled+1, w.proposedAtNanos
 		}
 	}
@@ -175,7 +175,7 @@ func (m *Propose) reject(err error) {
 		m.proposeSpan.Fail(err)
 		m.proposeSpan.End()
 	}
-	m.Reply.Proposed(ProposeResult{Err: err})
+	m.Reply.OnProposalResult(ProposeResult{Err: err})
 }
 
 func (a *proposer) translateProposeError(err error) error {
@@ -249,15 +249,15 @@ func (q *proposalWaiterQueue) push(seq uint64, r proposalWaiter) {
 	q.waiters = append(q.waiters, r)
 }
 
-// popAndFailEarlier removes and returns the waiter for the proposal with the sequence number seq,
-// if there is one. Proposals are applied in sequence, so any earlier proposal that is still waiting
-// was skipped and may have been lost. Those waiters fail with ErrOutcomeUnknown.
-func (q *proposalWaiterQueue) popAndFailEarlier(seq uint64) (w proposalWaiter, ok bool) {
+// popAndFailSkippedWaiters removes and returns the waiter for the proposal with the sequence number
+// seq, if there is one. Proposals are applied in sequence, so any earlier proposal that is still
+// waiting was skipped and may have been lost. Those waiters fail with ErrOutcomeUnknown.
+func (q *proposalWaiterQueue) popAndFailSkippedWaiters(seq uint64) (w proposalWaiter, ok bool) {
 	if seq < q.firstSeq {
 		return w, false
 	}
 	for q.headIndex < len(q.waiters) && q.firstSeq < seq {
-		q.pop().Proposed(ProposeResult{Err: ErrOutcomeUnknown})
+		q.pop().OnProposalResult(ProposeResult{Err: ErrOutcomeUnknown})
 	}
 	if q.headIndex == len(q.waiters) {
 		return w, false
@@ -282,7 +282,7 @@ func (q *proposalWaiterQueue) pop() proposalWaiter {
 
 func (q *proposalWaiterQueue) failAll(err error) {
 	for q.headIndex < len(q.waiters) {
-		q.pop().Proposed(ProposeResult{Err: err})
+		q.pop().OnProposalResult(ProposeResult{Err: err})
 	}
 }
 

@@ -29,7 +29,7 @@ import (
 // Otherwise one dead node would keep all its Raft groups awake. When the node returns, the Router
 // sends NodeReachable to every leader, and the leader replicates the missed entries.
 //
-// Quiescence is safe because nodes monitor each other. The Router sends SuspectNode to every
+// Quiescence is safe because nodes monitor each other. The Router sends NodeSuspectedDown to every
 // replica when a node is silent or has restarted. A lost KIND_QUIESCE or KIND_WAKE is harmless: a
 // replica that stays awake reaches its election timeout, and its vote requests wake the others.
 //
@@ -76,12 +76,12 @@ func (q *quiescence) tryQuiesceLeader(hasPendingWork func() bool) bool {
 	return true
 }
 
-// quiesceCommitTimeoutTicks is how long a follower that was asked to quiesce waits for the leader's
+// commitUpdateWaitTicksMax is how long a follower that was asked to quiesce waits for the leader's
 // final commit index. After this time, the follower wakes the leader.
 //
 // The limit is needed because a quiesced leader does not resend a lost commit index update. The
 // follower would stay awake without heartbeats, and would start an election.
-const quiesceCommitTimeoutTicks = 3
+const commitUpdateWaitTicksMax = 3
 
 // tryQuiesceFollower handles the leader's pending request to quiesce (KIND_QUIESCE). The follower
 // quiesces once it has stored and applied the leader's whole log. It may have to wait for the final
@@ -98,7 +98,7 @@ func (q *quiescence) tryQuiesceFollower(hasPendingWork func() bool) {
 	case q.fatalErr != nil || q.quiesced || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.LastIndex > m.Commit:
 	case !hasPendingWork() && q.raftCore.CanQuiesceFollower(m.Term, m.Commit):
 		q.quiesce(math.MaxInt32)
-	case st.Term == m.Term && st.LastIndex == m.Commit && q.ticksSinceQuiesceRequest < quiesceCommitTimeoutTicks:
+	case st.Term == m.Term && st.LastIndex == m.Commit && q.ticksSinceQuiesceRequest < commitUpdateWaitTicksMax:
 		return
 	default:
 		q.sendWakeToLeader(m.From)
@@ -122,8 +122,8 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *ConsumerGroupRequest:
-		return !m.isInternalOffsetPoll()
-	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadable, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerLagNotice, *PeerUnreachable, *SuspectNode, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
+		return !m.isOffsetMonitoringRequest()
+	case mailboxDrained, ticksPending, loopIterationRequest, *InspectReplica, *WaitReadableRequest, *CancelWaitReadable, *SetRetention, *LeaderQuiesced, *FollowerLagNotice, *PeerUnreachable, *NodeSuspectedDown, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true
@@ -151,10 +151,10 @@ func (q *quiescence) isLateResponse(msg any) bool {
 	})
 }
 
-// onSuspectNode handles a report that node n may be down. A quiesced leader with a member on node n
-// wakes and resumes its heartbeats. A quiesced follower whose leader is on node n wakes and
+// onNodeSuspectedDown handles a report that node n may be down. A quiesced leader with a member on
+// node n wakes and resumes its heartbeats. A quiesced follower whose leader is on node n wakes and
 // campaigns, without waiting for another election timeout.
-func (q *quiescence) onSuspectNode(n raftcore.NodeID, delayTicks int) {
+func (q *quiescence) onNodeSuspectedDown(n raftcore.NodeID, delayTicks int) {
 	// Cancel a pending quiesce request from the suspected leader.
 	if q.quiesceRequest != nil && q.quiesceRequest.From == n {
 		q.quiesceRequest = nil
@@ -168,7 +168,7 @@ func (q *quiescence) onSuspectNode(n raftcore.NodeID, delayTicks int) {
 		q.wake()
 	case q.leaderTerm == 0 && q.nodeOf(q.raftCore.Status().Leader) == n:
 		q.wake()
-		q.campaigner.onNodeGone(n, delayTicks)
+		q.campaigner.onNodeExited(n, delayTicks)
 	}
 }
 
@@ -222,9 +222,9 @@ func (q *quiescence) wake() {
 	q.cfg.Counters.QuietEnds.Add(1)
 }
 
-// allowQuiescingAfterTick is called after a tick. If the replica had to stay awake until that tick,
+// allowQuiescing is called after a tick. If the replica had to stay awake until that tick,
 // it may now quiesce again.
-func (q *quiescence) allowQuiescingAfterTick() {
+func (q *quiescence) allowQuiescing() {
 	if q.mustTickBeforeQuiescing {
 		q.mustTickBeforeQuiescing, q.lastStateChangeTick = false, q.raftCore.TickCount()
 	}

@@ -180,15 +180,15 @@ func (g *testRaftGroup) requestMoveToMissingNode() {
 // readErrorRecorder records the error of a linearizable read.
 type readErrorRecorder struct{ err error }
 
-func (e *readErrorRecorder) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) { e.err = err }
+func (e *readErrorRecorder) OnEndOffset(_, _ raftcore.Offset, _ uint64, err error) { e.err = err }
 
 func TestQuiescedFollowersReplaceDeadLeader(t *testing.T) {
 	g := newQuiescedGroup(t)
 	g.isolatedNodes[1] = true
 	for _, id := range []raftcore.NodeID{2, 3} {
 		// Wrongly suspect the other follower.
-		g.nodes[id].queueForReplica(&SuspectNode{Node: 5 - id})
-		g.nodes[id].queueForReplica(&SuspectNode{Node: 1})
+		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 5 - id})
+		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 1})
 	}
 	g.runUntilIdle()
 	if st := g.nodes[2].status(); st.Role != raftcore.Leader || st.Commit != st.Last {
@@ -204,7 +204,7 @@ func TestQuiesceCanceledIfLeaderMayBeDown(t *testing.T) {
 	g.isolatedNodes[1] = true
 	for _, id := range []raftcore.NodeID{2, 3} {
 		g.nodes[id].queueForReplica(&LeaderQuiesced{From: 1, Term: st.Term, Commit: st.Commit})
-		g.nodes[id].queueForReplica(&SuspectNode{Node: 1})
+		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 1})
 	}
 	g.tick(5 * ElectionTicksDefault)
 	if st := g.nodes[2].status(); st.Leader == 1 || st.Leader == 0 {
@@ -216,12 +216,12 @@ func TestQuiescedLeaderWakesIfMemberIsDown(t *testing.T) {
 	g := newQuiescedGroup(t)
 	g.isolatedNodes[3] = true
 	// A node that hosts no member must not wake the leader.
-	g.nodes[1].queueForReplica(&SuspectNode{Node: 9})
+	g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: 9})
 	g.runUntilIdle()
 	if !g.nodes[1].status().Quiet {
 		t.Error("a message from an unknown peer woke the group")
 	}
-	g.nodes[1].queueForReplica(&SuspectNode{Node: 3})
+	g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: 3})
 	g.tick(3 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || !st.UnderReplicated() || st.Role != raftcore.Leader {
 		t.Errorf("%+v", st)
@@ -239,7 +239,7 @@ func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	g.downNodes[3], g.isolatedNodes[3] = true, true
 	g.propose("two") // node 3 misses this entry
 	for _, id := range []raftcore.NodeID{1, 2} {
-		g.nodes[id].queueForReplica(&SuspectNode{Node: 3})
+		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 3})
 	}
 	g.tickUntil("both others are quiet", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
 	if st := g.nodes[1].status(); !st.UnderReplicated() || st.Role != raftcore.Leader {
@@ -302,7 +302,7 @@ func TestQuiesceRequiresQuorum(t *testing.T) {
 	g := newQuiescedGroup(t)
 	for _, id := range []raftcore.NodeID{2, 3} {
 		g.downNodes[id], g.isolatedNodes[id] = true, true
-		g.nodes[1].queueForReplica(&SuspectNode{Node: id})
+		g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: id})
 	}
 	g.tick(6 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || st.Role == raftcore.Leader {
@@ -325,18 +325,18 @@ func TestQuiesceRecoversFromLostMessage(t *testing.T) {
 
 func TestQuiescedLeaderWakesForRetention(t *testing.T) {
 	r := newQuiescedPartition(t)
-	r.tickLikeClockActor(10 * testRetentionCheckTicks)
+	r.tickRespectingQuiescence(10 * testRetentionCheckTicks)
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 || r.status().Quiet {
 		t.Errorf("%d truncations, %+v", n, r.status())
 	}
 }
 
-func TestQuiesceCyclesDoNotDelayRetention(t *testing.T) {
+func TestFrequentWakeupsDoNotDelayRetention(t *testing.T) {
 	r := newQuiescedPartition(t)
 	for range 5 {
 		// Stay idle for a fifth of the retention check interval, then wake the replica with a
 		// write.
-		r.tickLikeClockActor(2 * testRetentionCheckTicks)
+		r.tickRespectingQuiescence(2 * testRetentionCheckTicks)
 		r.commitPayload(encodeTestBatch(1))
 	}
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 {
@@ -359,14 +359,14 @@ func newQuiescedPartition(t *testing.T) *fixture {
 	if !r.status().Quiet {
 		t.Fatalf("not quiet: %+v", r.status())
 	}
-	r.tickLikeClockActor(10 * testRetentionCheckTicks)
+	r.tickRespectingQuiescence(10 * testRetentionCheckTicks)
 	r.nowMillis = 5000
 	return r
 }
 
-// tickLikeClockActor advances time in the same way as the clock actor. It notifies the replica only
-// when TickCount.addTick returns true.
-func (r *fixture) tickLikeClockActor(ticks int) {
+// tickRespectingQuiescence advances time in the same way as the clock actor. It notifies the
+// replica only when TickCount.addTick returns true.
+func (r *fixture) tickRespectingQuiescence(ticks int) {
 	for range ticks {
 		if r.ticks.addTick() {
 			r.queueForReplica(ticksPending{})
@@ -384,7 +384,7 @@ func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
 	if asked != 1 || !g.allQuiesced() {
 		t.Errorf("answered %d times; quiet still: %v", asked, g.allQuiesced())
 	}
-	g.nodes[1].queueForReplica(&ConsumerGroupRequest{Request: &coordinator.DescribeGroupRequest{Reply: func(coordinator.Description, error) { count() }}})
+	g.nodes[1].queueForReplica(&ConsumerGroupRequest{Request: &coordinator.DescribeGroupRequest{Reply: func(coordinator.GroupDescription, error) { count() }}})
 	g.runUntilIdle()
 	if asked != 2 || g.nodes[1].status().Quiet {
 		t.Errorf("a client was answered %d times; quiet still: %v", asked-1, g.nodes[1].status().Quiet)

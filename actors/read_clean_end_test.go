@@ -17,16 +17,18 @@ func (m fullyCompactedMachine) Summary() (s partition.Summary) {
 	return s
 }
 
-func (fullyCompactedMachine) HasTombstonesToExpire() bool        { return false }
-func (fullyCompactedMachine) TakeHeldEntries() store.HeldEntries { return store.HeldEntries{} }
+func (fullyCompactedMachine) HasTombstonesToExpire() bool { return false }
+func (fullyCompactedMachine) TakeEntriesToRetain() store.RetainedEntries {
+	return store.RetainedEntries{}
+}
 
 type compactedOffsetRecorder struct {
 	readEndOffsetResult
-	cleanEnd raftcore.Offset
+	compactedUpTo raftcore.Offset
 }
 
-func (c *compactedOffsetRecorder) ReadSummary(s partition.Summary, _ uint64) {
-	c.cleanEnd = s.CleanEnd
+func (c *compactedOffsetRecorder) OnPartitionSummary(s partition.Summary, _ uint64) {
+	c.compactedUpTo = s.CleanEnd
 }
 
 // A linearizable read must return the latest offset up to which the partition is compacted
@@ -43,7 +45,7 @@ func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 	r.queueForReplica(&ReadEndOffset{read})
 	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	r.queueForReplica(ack, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
-	if r.runUntilIdle(); read.cleanEnd != 1 {
+	if r.runUntilIdle(); read.compactedUpTo != 1 {
 		t.Errorf("got %+v, want the clean end 1", read)
 	}
 }

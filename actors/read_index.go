@@ -16,12 +16,12 @@ const readAttemptsMax = 3
 type readIndexQueue struct {
 	*sharedState
 	pendingReads    []EndOffsetReply // reads that arrived in this loop iteration
-	rounds          []readIndexRound
+	readBatches     []readIndexBatch
 	lastReadContext uint64
 }
 
-// readIndexRound is one ReadIndex request and the linearizable reads that wait for its result.
-type readIndexRound struct {
+// readIndexBatch is one ReadIndex request and the linearizable reads that wait for its result.
+type readIndexBatch struct {
 	readContext         uint64
 	readIndex           raftcore.Index // valid once leadershipConfirmed is set
 	leadershipConfirmed bool
@@ -30,8 +30,8 @@ type readIndexRound struct {
 	replies             []EndOffsetReply
 }
 
-// startRound sends one ReadIndex request on behalf of all pending reads.
-func (r *readIndexQueue) startRound() {
+// startReadBatch sends one ReadIndex request on behalf of all pending reads.
+func (r *readIndexQueue) startReadBatch() {
 	if len(r.pendingReads) == 0 {
 		return
 	}
@@ -42,62 +42,63 @@ func (r *readIndexQueue) startRound() {
 		failReads(replies, r.notLeaderError())
 		return
 	}
-	last := len(r.rounds)
+	last := len(r.readBatches)
 	// Add the reads to r.rounds before calling requestReadIndex, which can panic on corrupt data.
 	// After a panic, shutdown can then still find the reads and fail them.
-	r.rounds = append(r.rounds, readIndexRound{replies: replies})
-	if err := r.requestReadIndex(&r.rounds[last]); err != nil {
+	r.readBatches = append(r.readBatches, readIndexBatch{replies: replies})
+	if err := r.requestReadIndex(&r.readBatches[last]); err != nil {
 		failReads(replies, r.notLeaderError())
-		r.rounds = r.rounds[:last]
+		r.readBatches = r.readBatches[:last]
 	}
 }
 
 // requestReadIndex sends or resends the ReadIndex request for a batch of reads. Every attempt uses
 // a new request context. Otherwise a late response to an earlier attempt could cause a stale read.
-func (r *readIndexQueue) requestReadIndex(round *readIndexRound) error {
+func (r *readIndexQueue) requestReadIndex(round *readIndexBatch) error {
 	r.lastReadContext++
 	round.readContext, round.ticksSinceAttempt = r.lastReadContext, 0
 	round.attempts++
 	return r.raftCore.ReadIndex(round.readContext)
 }
 
-func (r *readIndexQueue) confirmRounds(states []raftcore.ReadState) {
+func (r *readIndexQueue) confirmReadBatches(states []raftcore.ReadState) {
 	for _, s := range states {
-		for i := range r.rounds {
-			if r.rounds[i].readContext == s.RequestContext {
-				r.rounds[i].readIndex, r.rounds[i].leadershipConfirmed = s.Index, true
+		for i := range r.readBatches {
+			if r.readBatches[i].readContext == s.RequestContext {
+				r.readBatches[i].readIndex, r.readBatches[i].leadershipConfirmed = s.Index, true
 			}
 		}
 	}
 	if len(states) > 0 {
-		r.completeAppliedRounds()
+		r.completeAppliedReads()
 	}
 }
 
 // SummaryReply is an EndOffsetReply that receives all of the partition's offsets (a
-// partition.Summary). After a successful read, the replica calls ReadSummary instead of ReadEnd.
+// partition.Summary). After a successful read, the replica calls OnPartitionSummary instead of
+// OnEndOffset.
 //
 // The published Status is no substitute for the summary, because it is updated only after the
 // reply.
 type SummaryReply interface {
 	EndOffsetReply
-	ReadSummary(s partition.Summary, term uint64)
+	OnPartitionSummary(s partition.Summary, term uint64)
 }
 
-// completeAppliedRounds replies to the linearizable reads that are ready. A read is ready once a
+// completeAppliedReads replies to the linearizable reads that are ready. A read is ready once a
 // quorum has confirmed its ReadIndex request and this replica has applied the read index.
-func (r *readIndexQueue) completeAppliedRounds() {
+func (r *readIndexQueue) completeAppliedReads() {
 	s := r.partitionSummary()
-	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool {
+	r.readBatches = slices.DeleteFunc(r.readBatches, func(round readIndexBatch) bool {
 		if !round.leadershipConfirmed || round.readIndex > r.appliedState.AppliedIndex {
 			return false
 		}
 		for _, reply := range round.replies {
 			if c, ok := reply.(SummaryReply); ok {
-				c.ReadSummary(s, r.leaderTerm)
+				c.OnPartitionSummary(s, r.leaderTerm)
 				continue
 			}
-			reply.ReadEnd(s.LogStart, s.HighWatermark, r.leaderTerm, nil)
+			reply.OnEndOffset(s.LogStart, s.HighWatermark, r.leaderTerm, nil)
 		}
 		return true
 	})
@@ -106,9 +107,9 @@ func (r *readIndexQueue) completeAppliedRounds() {
 // advanceTicks resends each ReadIndex request that a quorum has not confirmed within an election
 // timeout. After readAttemptsMax attempts, it fails the reads that wait for that request.
 func (r *readIndexQueue) advanceTicks(ticks int) {
-	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool { return round.attempts == 0 })
-	for i := range r.rounds {
-		round := &r.rounds[i]
+	r.readBatches = slices.DeleteFunc(r.readBatches, func(round readIndexBatch) bool { return round.attempts == 0 })
+	for i := range r.readBatches {
+		round := &r.readBatches[i]
 		if round.leadershipConfirmed {
 			continue
 		}
@@ -129,23 +130,25 @@ func (r *readIndexQueue) advanceTicks(ticks int) {
 	}
 }
 
-func (r *readIndexQueue) hasPendingWork() bool { return len(r.pendingReads) > 0 || len(r.rounds) > 0 }
+func (r *readIndexQueue) hasPendingWork() bool {
+	return len(r.pendingReads) > 0 || len(r.readBatches) > 0
+}
 
 func (r *readIndexQueue) shutdown() {
 	failReads(r.pendingReads, ErrStopped)
 	r.pendingReads = nil
-	r.failRounds(ErrStopped)
+	r.failReadBatches(ErrStopped)
 }
 
-func (r *readIndexQueue) failRounds(err error) {
-	for _, round := range r.rounds {
+func (r *readIndexQueue) failReadBatches(err error) {
+	for _, round := range r.readBatches {
 		failReads(round.replies, err)
 	}
-	r.rounds = nil
+	r.readBatches = nil
 }
 
 func failReads(replies []EndOffsetReply, err error) {
 	for _, reply := range replies {
-		reply.ReadEnd(0, 0, 0, err)
+		reply.OnEndOffset(0, 0, 0, err)
 	}
 }

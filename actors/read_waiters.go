@@ -10,15 +10,15 @@ import (
 // readWaiters holds the long polls that wait for records which are not readable yet.
 type readWaiters struct {
 	readableBounds StoredBounds
-	waitingReads   []WaitReadable
+	waitingReads   []WaitReadableRequest
 }
 
-func (r *readWaiters) isReadable(w WaitReadable) bool {
-	return w.Offset < r.readableBounds.LastStable || !w.Stable && w.Offset < r.readableBounds.HighWatermark
+func (r *readWaiters) isReadable(w WaitReadableRequest) bool {
+	return w.Offset < r.readableBounds.LastStable || !w.WaitForLastStable && w.Offset < r.readableBounds.HighWatermark
 }
 
 // addWaiter registers w, or replies immediately if its offset is already readable.
-func (r *readWaiters) addWaiter(w WaitReadable) {
+func (r *readWaiters) addWaiter(w WaitReadableRequest) {
 	if r.isReadable(w) {
 		w.Reply <- nil
 		return
@@ -27,12 +27,12 @@ func (r *readWaiters) addWaiter(w WaitReadable) {
 }
 
 func (r *readWaiters) cancelWaiter(id uint64) {
-	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool { return w.ID == id })
+	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadableRequest) bool { return w.ID == id })
 }
 
 func (r *readWaiters) setReadableBounds(b StoredBounds) {
 	r.readableBounds = b
-	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool {
+	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadableRequest) bool {
 		if !r.isReadable(w) {
 			return false
 		}

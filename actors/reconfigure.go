@@ -89,10 +89,10 @@ func (s *membershipChanger) updateMemberProgress() {
 	}
 }
 
-// highestEvictableIndex returns the highest index that can be evicted from the entry cache. Entries
-// up to that index are applied locally. On a leader, every member on a live node has also stored
-// them.
-func (s *membershipChanger) highestEvictableIndex() raftcore.Index {
+// highestIndexToEvictFromCache returns the highest index that can be evicted from the entry cache.
+// Entries up to that index are applied locally. On a leader, every member on a live node has also
+// stored them.
+func (s *membershipChanger) highestIndexToEvictFromCache() raftcore.Index {
 	held := s.appliedState.AppliedIndex
 	for i := range s.memberProgress {
 		if p := &s.memberProgress[i]; !s.isMemberDown(p) {

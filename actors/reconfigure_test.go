@@ -51,7 +51,7 @@ type leaderTransferResult struct {
 	err       error
 }
 
-func (e *leaderTransferResult) Transferred(to raftcore.NodeID, err error) {
+func (e *leaderTransferResult) OnTransferResult(to raftcore.NodeID, err error) {
 	if e.completed {
 		e.t.Error("a transfer ended twice")
 	}
@@ -227,7 +227,7 @@ func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
 	}
 }
 
-func TestTransferPicksRestartedNodeLast(t *testing.T) {
+func TestTransferAvoidsJustRestartedNode(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
 	st := r.status()
@@ -302,11 +302,11 @@ func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
 	}
 }
 
-// wantNoCampaign tries to start an election with a NodeGone message, election timeouts and
+// wantNoCampaign tries to start an election with a NodeExited message, election timeouts and
 // TimeoutNow. It fails the test if the replica requests votes.
 func (r *fixture) wantNoCampaign() {
 	r.t.Helper()
-	r.queueForReplica(&NodeGone{Node: 2})
+	r.queueForReplica(&NodeExited{Node: 2})
 	out := append(r.runUntilIdle(), r.tickAndCollectMessages(100)...)
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: 9, Commit: 3}))
 	out = append(out, r.runUntilIdle()...)

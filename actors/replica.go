@@ -36,7 +36,7 @@ type Replica struct {
 	producerExpiry    producerExpiry
 	groupCoordinator  groupCoordinator
 	transactions      transactionLeader
-	unaryRPCs         unaryRPCQueue
+	raftRPCs          raftRPCQueue
 	quiescence        quiescence
 	followerLag       followerLagTracker
 	metrics           replicaMetrics
@@ -69,19 +69,19 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *TransactionRequest, *TransactionalOffsetCommit, *TransactionMessage:
 		r.transactions.receive(m)
 	case *InboundMessages:
-		r.stepInbound(m)
+		r.stepInboundMessages(m)
 	case *WriteCompleted:
 		r.onWriteCompleted(m)
 	case *ReadEndOffset:
 		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads, m.Reply)
 	case *ConsumerGroupRequest:
 		r.groupCoordinator.handleRequest(m)
-	case *WaitReadable:
+	case *WaitReadableRequest:
 		r.waitReadable(*m)
 	case *CancelWaitReadable:
 		r.readWaiters.cancelWaiter(m.ID)
-	case *UnaryRPC:
-		r.unaryRPCs.queuedRPCs = append(r.unaryRPCs.queuedRPCs, m)
+	case *RaftRPC:
+		r.raftRPCs.queuedRPCs = append(r.raftRPCs.queuedRPCs, m)
 	case *snapshotChunkStored:
 		r.snapshotReceiver.onChunkStored(m)
 	case *snapshotTransferEnded:
@@ -98,8 +98,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads, appliedIndexReplyAdapter{&r.sharedState, m.Reply})
 	case *PeerUnreachable:
 		r.reportUnreachable(m.Node)
-	case *NodeGone:
-		r.campaigner.onNodeGone(m.Node, m.CampaignAfterTicks)
+	case *NodeExited:
+		r.campaigner.onNodeExited(m.Node, m.CampaignAfterTicks)
 	case *SetTargetMembership:
 		// Stay awake until the next tick, which starts the membership change.
 		r.membershipChanger.targetMembership, r.quiescence.mustTickBeforeQuiescing = m.Target, true
@@ -112,8 +112,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.followerLag.onLeaderQuiesced(m)
 	case *FollowerLagNotice:
 		r.followerLag.onLagNotice(*m)
-	case *SuspectNode:
-		r.quiescence.onSuspectNode(m.Node, m.CampaignAfterTicks)
+	case *NodeSuspectedDown:
+		r.quiescence.onNodeSuspectedDown(m.Node, m.CampaignAfterTicks)
 	case *NodeReachable:
 		r.quiescence.onNodeReachable(m.Node)
 	case ticksPending, loopIterationRequest, *WakeReplica: // these only trigger a loop iteration
@@ -129,7 +129,7 @@ func (r *Replica) queueProposal(m *Propose) {
 		r.traces.startProposeSpan(m)
 	}
 	if m.FirstSentAgoMillis > 0 {
-		r.producerExpiry.markRetryWithMinOffset(m)
+		r.producerExpiry.markRetryWithEarliestOffset(m)
 	}
 	if m.Transaction != nil {
 		r.transactions.receive(m)
@@ -161,7 +161,7 @@ func (r *Replica) startLeaderTransfer(m *TransferLeadership) {
 	r.leaderTransfer.beginTransfer(m)
 }
 
-func (r *Replica) waitReadable(w WaitReadable) {
+func (r *Replica) waitReadable(w WaitReadableRequest) {
 	if w.Offset == AllAppliedRecords {
 		_, high := r.stateMachine.Bounds()
 		w.Offset = high - 1
@@ -176,7 +176,7 @@ func (r *Replica) start(ctx actor.Context) {
 	}
 	r.rpcLoggingEnabled = debugEnabled(r.cfg.Logger)
 	r.disk.responseSender = heldResponseSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
-	if w := r.newWrite(); r.log.DropStaleGenerations(w.Batch) {
+	if w := r.newWrite(); r.log.DropLeftoverData(w.Batch) {
 		r.submitWrite(w)
 	}
 	if r.cfg.Campaign {
@@ -184,7 +184,7 @@ func (r *Replica) start(ctx actor.Context) {
 	}
 	r.readWaiters.readableBounds = r.appliedOffsetBounds()
 	r.cfg.Board.watches.resetBounds(r.appliedOffsetBounds(), r.cfg.Incarnation)
-	r.disk.leaderTransferThresholdTicks = r.cfg.ElectionTicks
+	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.raftCore.Status().Term
 	// Spread the retention checks of the node's Raft groups over different ticks.
 	r.retention.ticksUntilRetentionCheck = int(uint64(r.cfg.Group) % uint64(r.cfg.RetentionTicks))
@@ -202,7 +202,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	m := &r.sharedState
 	r.proposer = proposer{sharedState: m, disk: &r.disk, leaderTransfer: &r.leaderTransfer, metrics: &r.metrics, traces: &r.traces}
 	r.linearizableReads.sharedState = m
-	r.disk = diskWriteTracker{sharedState: m, unaryRPCs: &r.unaryRPCs, leaderTransfer: &r.leaderTransfer, snapshotReceiver: &r.snapshotReceiver, metrics: &r.metrics, traces: &r.traces}
+	r.disk = diskWriteTracker{sharedState: m, raftRPCs: &r.raftRPCs, leaderTransfer: &r.leaderTransfer, snapshotReceiver: &r.snapshotReceiver, metrics: &r.metrics, traces: &r.traces}
 	r.applier = applier{sharedState: m, proposer: &r.proposer, disk: &r.disk, readWaiters: &r.readWaiters, linearizableReads: &r.linearizableReads, outgoingSnapshots: &r.outgoingSnapshots, membershipChanger: &r.membershipChanger, traces: &r.traces}
 	r.campaigner.sharedState = m
 	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
@@ -213,9 +213,9 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.settingsChecker = retentionSettingsChecker{sharedState: m, linearizableReads: &r.linearizableReads, retention: &r.retention, compaction: &r.compaction}
 	r.compaction = compactionScheduler{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
 	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
-	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, clock: WithSteadyClock(r.cfg.Clock)}
+	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, clock: WithMonotonicClock(r.cfg.Clock)}
 	r.transactions = transactionLeader{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, groupCoordinator: &r.groupCoordinator}
-	r.unaryRPCs.sharedState = m
+	r.raftRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}
 	r.followerLag = followerLagTracker{sharedState: m, membershipChanger: &r.membershipChanger}
 	r.metrics.sharedState = m
@@ -236,7 +236,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 	r.raftCore, err = raftcore.New(raftcore.Config{
 		Group: r.cfg.Group, SelfID: r.log.Replica(), Storage: &raftStorage{Log: r.log, replicaState: &r.sharedState, disk: &r.disk}, AppliedIndex: r.appliedState.AppliedIndex,
 		ElectionTicks: r.cfg.ElectionTicks,
-		Members:       r.appliedState.Members, MembershipTargetID: r.appliedState.LastAppliedAssignmentID, IsReplicaInMetadata: r.cfg.Vouch, Counters: r.cfg.Core, IsSnapshotStaged: r.snapshotReceiver.isStaged,
+		Members:       r.appliedState.Members, MembershipTargetID: r.appliedState.LastAssignmentID, IsReplicaInMetadata: r.cfg.Vouch, Counters: r.cfg.Core, IsSnapshotReceived: r.snapshotReceiver.isFullyReceived,
 		EntryBytesMax: r.cfg.EntryBytesMax + max(raftcore.EntryOverheadBytesMax(r.cfg.TurnMessagesMax), raftcore.EntryOverheadBytesMax(1)+partition.ReplacementOverheadMax), Limits: r.cfg.Raft,
 	})
 	return err
@@ -302,7 +302,7 @@ type replicaComponent interface {
 func (r *Replica) components() [17]replicaComponent {
 	return [...]replicaComponent{
 		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.settingsChecker, &r.readWaiters,
-		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.unaryRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
+		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.raftRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.transactions, &r.groupCoordinator,
 	}
 }
 

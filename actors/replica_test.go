@@ -127,12 +127,12 @@ func TestCommitBeyondLogMarksReplicaCorrupt(t *testing.T) {
 	// The replica is treated as corrupt: it never runs again and is replaced.
 	err, _ := r.panics[0].(error)
 	var damage *store.CorruptionError
-	if !errors.As(err, &damage) || damage.Group != testGroupID || !errors.Is(err, ErrQuarantined) {
+	if !errors.As(err, &damage) || damage.Group != testGroupID || !errors.Is(err, ErrAckedEntriesLost) {
 		t.Errorf("it ended with %v", r.panics[0])
 	}
 }
 
-func TestLogLossWithTwoVotersOnlyStopsReplica(t *testing.T) {
+func TestTwoVoterLogLossIsNotMarkedCorrupt(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
 	r.replicaActor.appliedState.ConfState.Voters = []uint64{1, 2}
@@ -167,7 +167,7 @@ type readEndOffsetResult struct {
 	err           error
 }
 
-func (b *readEndOffsetResult) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
+func (b *readEndOffsetResult) OnEndOffset(_, high raftcore.Offset, _ uint64, err error) {
 	b.completed, b.highWatermark, b.err = true, high, err
 }
 
@@ -214,7 +214,7 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	r.electAsLeader()
 	done := make(chan error, 1)
 	gone := make(chan error, 1)
-	r.queueForReplica(&WaitReadable{ID: 1, Offset: 0, Reply: done}, &WaitReadable{ID: 2, Offset: 0, Reply: gone}, &CancelWaitReadable{ID: 2})
+	r.queueForReplica(&WaitReadableRequest{ID: 1, Offset: 0, Reply: done}, &WaitReadableRequest{ID: 2, Offset: 0, Reply: gone}, &CancelWaitReadable{ID: 2})
 	ms, _ := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
@@ -228,22 +228,22 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	}
 }
 
-func TestNodeGoneStartsElectionImmediately(t *testing.T) {
+func TestNodeExitStartsElectionImmediately(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
 	term := r.status().Term + 3
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
 	r.runUntilIdle()
-	r.queueForReplica(&NodeGone{Node: 2})
+	r.queueForReplica(&NodeExited{Node: 2})
 	if out := r.runUntilIdle(); len(out) != 0 || r.status().Leader != 3 {
 		t.Fatalf("the end of a node that does not lead changed something: %v, %+v", out, r.status())
 	}
-	r.queueForReplica(&NodeGone{Node: 3})
+	r.queueForReplica(&NodeExited{Node: 3})
 	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
 	if ask.Term != term+1 {
 		t.Fatalf("asks for term %d, want %d", ask.Term, term+1)
 	}
-	// The leader is alive after all, although NodeGone reported that its process had exited. Its
+	// The leader is alive after all, although NodeExited reported that its process had exited. Its
 	// next heartbeat must end the campaign.
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
 	r.runUntilIdle()
@@ -315,7 +315,7 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 
 // If an entry commits just as the leader steps down, its result must still report that a majority
 // has fsynced it. The simulator found this case.
-func TestCommitAtStepDownReportsQuorumFsynced(t *testing.T) {
+func TestStepDownCommitReportsMajorityFsynced(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
 	ms, ends := newProposals(t, "a")

@@ -15,10 +15,10 @@ type RecordStateMachine interface {
 	// Discarded returns the index of the last Raft entry whose records have been deleted. Records
 	// are deleted by a committed truncation command.
 	Discarded() raftcore.Index
-	// Empty returns a command that truncates the Raft log up to the given index without deleting
-	// any record. The caller must ensure that those entries hold no records. Empty returns false if
-	// there are too few entries to be worth a command.
-	Empty(raftcore.Index) (partition.Truncation, bool)
+	// RaftLogOnlyTruncation returns a command that truncates the Raft log up to the given index
+	// without deleting any record. The caller must ensure that those entries hold no records. Empty
+	// returns false if there are too few entries to be worth a command.
+	RaftLogOnlyTruncation(raftcore.Index) (partition.Truncation, bool)
 }
 
 // retentionCheckTicksDefault is the default interval between retention checks: ten election
@@ -63,7 +63,7 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 		return
 	}
 	if !ok {
-		t, ok = records.Empty(r.indexBeforeOldestRecord(records))
+		t, ok = records.RaftLogOnlyTruncation(r.indexBeforeOldestRecord(records))
 	}
 	if !ok {
 		return
@@ -139,8 +139,8 @@ func (r *retentionEnforcer) indexBeforeOldestRecord(records RecordStateMachine) 
 // a later retention check proposes it again.
 type truncationReply struct{ retention *retentionEnforcer }
 
-// Proposed implements ProposeReply.
-func (e truncationReply) Proposed(res ProposeResult) {
+// OnProposalResult implements ProposeReply.
+func (e truncationReply) OnProposalResult(res ProposeResult) {
 	e.retention.truncationInFlight = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
 		e.retention.cfg.Logger.Error("log truncation for retention was rejected", "group", e.retention.cfg.Group, "at", res.EntryPosition.Index)

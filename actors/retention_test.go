@@ -249,11 +249,11 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 		level    SpaceLevel
 		first    raftcore.Index
 	}{
-		{"no snapshot", 0, SpaceEnough, 4},
-		{"snapshot", 2, SpaceEnough, 3},
-		{"snapshot on a disk that is low", 2, SpaceLow, 3},
-		{"snapshot on a disk that is nearly full", 2, SpaceShort, 4},
-		{"snapshot from further on", 5, SpaceEnough, 4},
+		{"no snapshot", 0, DiskSpaceEnough, 4},
+		{"snapshot", 2, DiskSpaceEnough, 3},
+		{"snapshot on a disk that is low", 2, DiskSpaceLow, 3},
+		{"snapshot on a disk that is nearly full", 2, DiskSpaceCritical, 4},
+		{"snapshot from further on", 5, DiskSpaceEnough, 4},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			space := &Space{}
@@ -288,12 +288,12 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Space = space })
 	r.dispatcher.runUntilIdle()
 	small, large := encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(1, make([]byte, lowDiskAppendBytesMax))
-	space.Set(SpaceLow)
+	space.Set(DiskSpaceLow)
 	r.replicateFromNode2(5, large)
 	if last := r.status().Last; last != 2 {
 		t.Fatalf("last index %d: a disk that is low takes what is replicated", last)
 	}
-	space.Set(SpaceShort)
+	space.Set(DiskSpaceCritical)
 	third := func(data []byte) *InboundMessages {
 		return newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 2, LogTerm: 5, Commit: 2,
 			Entries: []*raftv1.LogEntry{{Term: 5, Index: 3, Data: data}}})
@@ -307,7 +307,7 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	if r.status().Last != 3 {
 		t.Fatalf("last index %d", r.status().Last)
 	}
-	space.Set(SpaceEnough)
+	space.Set(DiskSpaceEnough)
 	r.queueForReplica(third(large))
 	r.runUntilIdle()
 	if r.status().Last != 3 || len(r.panics) > 0 {
@@ -365,7 +365,7 @@ type fixedTruncationMachine struct {
 
 func (m *fixedTruncationMachine) Bytes() int64              { return 0 }
 func (m *fixedTruncationMachine) Discarded() raftcore.Index { return m.truncatedIndex }
-func (m *fixedTruncationMachine) Empty(raftcore.Index) (partition.Truncation, bool) {
+func (m *fixedTruncationMachine) RaftLogOnlyTruncation(raftcore.Index) (partition.Truncation, bool) {
 	return partition.Truncation{}, false
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// stepInbound passes a peer's messages to Raft, heartbeats first. A rejected message is counted in
-// the metrics and changes nothing.
-func (r *Replica) stepInbound(m *InboundMessages) {
+// stepInboundMessages passes a peer's messages to Raft, heartbeats first. A rejected message is
+// counted in the metrics and changes nothing.
+func (r *Replica) stepInboundMessages(m *InboundMessages) {
 	defer m.notifyProcessed()
 	if m.TracedEntries != nil {
 		r.traces.recordIncomingWriteTraces(m.TracedEntries)
@@ -60,40 +60,40 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 	}
 }
 
-// stepUnaryRPCs passes the queued Raft RPCs to Raft. In each event loop iteration, it passes at
+// stepRaftRPCs passes the queued Raft RPCs to Raft. In each event loop iteration, it passes at
 // most one RPC per peer, so that Raft's response can be matched to the request. The caller must
 // first call processRaftReady, so that Raft has no earlier output pending.
-func (r *Replica) stepUnaryRPCs() {
-	if len(r.unaryRPCs.queuedRPCs) == 0 {
+func (r *Replica) stepRaftRPCs() {
+	if len(r.raftRPCs.queuedRPCs) == 0 {
 		return
 	}
-	waiting := r.unaryRPCs.queuedRPCs
-	r.unaryRPCs.queuedRPCs = nil
+	waiting := r.raftRPCs.queuedRPCs
+	r.raftRPCs.queuedRPCs = nil
 	var served []uint64
 	for _, u := range waiting {
 		if peer := u.senderReplicaID(); !slices.Contains(served, peer) {
 			served = append(served, peer)
 			if u.Snapshot == nil {
-				r.stepUnaryRPC(u)
+				r.stepRaftRPC(u)
 			} else if !r.snapshotReceiver.receiveChunk(u) {
 				r.installSnapshot(u)
 			}
 			continue
 		}
-		r.unaryRPCs.queuedRPCs = append(r.unaryRPCs.queuedRPCs, u)
+		r.raftRPCs.queuedRPCs = append(r.raftRPCs.queuedRPCs, u)
 	}
-	if len(r.unaryRPCs.queuedRPCs) > 0 {
+	if len(r.raftRPCs.queuedRPCs) > 0 {
 		r.scheduleLoopIteration()
 	}
 }
 
-func (r *Replica) stepUnaryRPC(u *UnaryRPC) {
-	err := r.unaryRPCs.convertToRaftMessage(u)
+func (r *Replica) stepRaftRPC(u *RaftRPC) {
+	err := r.raftRPCs.convertToRaftMessage(u)
 	if err != nil {
 		r.countRejectedMessage(err)
 	} else {
 		if u.Trace.Valid() {
-			r.traces.recordUnaryRPCTrace(u)
+			r.traces.recordRaftRPCTrace(u)
 		}
 		err = r.raftCore.Step(u.From, u.raftMessage)
 		if r.rpcLoggingEnabled {
@@ -101,11 +101,11 @@ func (r *Replica) stepUnaryRPC(u *UnaryRPC) {
 		}
 	}
 	if err != nil {
-		u.Reply.Answered(UnaryResponse{Err: err})
+		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return
 	}
 	if !r.processRaftReady(u) { // Raft sent no response: reject the RPC with the current term
-		u.Reply.Answered(r.unaryRPCs.buildResponse(u, nil))
+		u.Reply.OnRPCResponse(r.raftRPCs.buildResponse(u, nil))
 	}
 }
 
@@ -122,17 +122,17 @@ func (r *Replica) installSnapshots() {
 // installSnapshot passes the MsgSnap of a fully received snapshot to Raft. If Raft accepts the
 // snapshot, the following storage append installs it. If Raft ignores it, the received data is
 // deleted.
-func (r *Replica) installSnapshot(u *UnaryRPC) {
+func (r *Replica) installSnapshot(u *RaftRPC) {
 	err := r.raftCore.Step(u.From, u.raftMessage)
 	if r.rpcLoggingEnabled {
 		r.logRPC(u.From, u.raftMessage, err)
 	}
 	if err != nil {
-		u.Reply.Answered(UnaryResponse{Err: err})
+		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 	} else {
 		r.recordNonMemberPeer(raftcore.ReplicaID(u.raftMessage.GetFrom()), u.From)
 		if !r.processRaftReady(u) { // Raft sends no response to a snapshot from an older term
-			u.Reply.Answered(r.unaryRPCs.buildResponse(u, nil))
+			u.Reply.OnRPCResponse(r.raftRPCs.buildResponse(u, nil))
 		}
 	}
 	in := r.snapshotReceiver.incoming
@@ -203,31 +203,31 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 	r.cfg.Logger.Debug(name, append(args, r.traces.traceIDLogArgs(m)...)...)
 }
 
-// unaryRPCQueue holds the AppendEntries, RequestVote and InstallSnapshot gRPC requests that have
+// raftRPCQueue holds the AppendEntries, RequestVote and InstallSnapshot gRPC requests that have
 // not been passed to Raft yet.
-type unaryRPCQueue struct {
+type raftRPCQueue struct {
 	*sharedState
-	queuedRPCs []*UnaryRPC
+	queuedRPCs []*RaftRPC
 }
 
 // advanceTicks does nothing, because queued RPCs are served within a few iterations of the event
 // loop and need no timeout.
-func (c *unaryRPCQueue) advanceTicks(int) {}
+func (c *raftRPCQueue) advanceTicks(int) {}
 
-func (c *unaryRPCQueue) hasPendingWork() bool { return len(c.queuedRPCs) > 0 }
+func (c *raftRPCQueue) hasPendingWork() bool { return len(c.queuedRPCs) > 0 }
 
-func (c *unaryRPCQueue) shutdown() {
+func (c *raftRPCQueue) shutdown() {
 	failRPCs(c.queuedRPCs, ErrStopped)
 	c.queuedRPCs = nil
 }
 
-func failRPCs(all []*UnaryRPC, err error) {
+func failRPCs(all []*RaftRPC, err error) {
 	for _, u := range all {
-		u.Reply.Answered(UnaryResponse{Err: err})
+		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 	}
 }
 
-func (c *unaryRPCQueue) convertToRaftMessage(u *UnaryRPC) (err error) {
+func (c *raftRPCQueue) convertToRaftMessage(u *RaftRPC) (err error) {
 	if u.Append != nil {
 		u.raftMessage, err = c.raftCore.FromAppendEntries(u.Append)
 	} else {
@@ -236,19 +236,19 @@ func (c *unaryRPCQueue) convertToRaftMessage(u *UnaryRPC) (err error) {
 	return err
 }
 
-func (c *unaryRPCQueue) buildResponse(u *UnaryRPC, resp *raftpb.Message) UnaryResponse {
+func (c *raftRPCQueue) buildResponse(u *RaftRPC, resp *raftpb.Message) RaftRPCResponse {
 	term := c.raftCore.Status().Term
 	switch {
 	case u.Append != nil:
-		return UnaryResponse{Append: c.raftCore.ToAppendEntriesResponse(u.Append, u.raftMessage, resp)}
+		return RaftRPCResponse{Append: c.raftCore.ToAppendEntriesResponse(u.Append, u.raftMessage, resp)}
 	case u.Snapshot != nil:
-		return UnaryResponse{Snapshot: raftcore.ToInstallSnapshotResponse(u.raftMessage, resp, term)}
+		return RaftRPCResponse{Snapshot: raftcore.ToInstallSnapshotResponse(u.raftMessage, resp, term)}
 	default:
-		return UnaryResponse{Vote: raftcore.ToRequestVoteResponse(u.raftMessage, resp, term)}
+		return RaftRPCResponse{Vote: raftcore.ToRequestVoteResponse(u.raftMessage, resp, term)}
 	}
 }
 
-func (u *UnaryRPC) senderReplicaID() uint64 {
+func (u *RaftRPC) senderReplicaID() uint64 {
 	switch {
 	case u.Append != nil:
 		return u.Append.GetHeader().GetFromReplica()
@@ -260,6 +260,6 @@ func (u *UnaryRPC) senderReplicaID() uint64 {
 }
 
 // isAnsweredBy reports whether m is Raft's response to the RPC u. It returns false if u is nil.
-func (u *UnaryRPC) isAnsweredBy(m *raftpb.Message) bool {
+func (u *RaftRPC) isAnsweredBy(m *raftpb.Message) bool {
 	return u != nil && raftcore.IsResponseToRequest(u.raftMessage, m)
 }

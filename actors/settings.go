@@ -59,8 +59,8 @@ type appliedIndexReplyAdapter struct {
 	reply        AppliedIndexReply
 }
 
-// ReadEnd implements EndOffsetReply.
-func (c appliedIndexReplyAdapter) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+// OnEndOffset implements EndOffsetReply.
+func (c appliedIndexReplyAdapter) OnEndOffset(_, _ raftcore.Offset, _ uint64, err error) {
 	c.reply.OnAppliedIndex(c.replicaState.appliedState.AppliedIndex, err)
 }
 
@@ -99,12 +99,12 @@ func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 	s.compaction.proposeIfSettingsConfirmed()
 }
 
-// queueRechecksAsReads turns the pending RecheckRetentionSettings requests into linearizable reads,
-// so that they get a reply only if this replica is still the leader. A newer leader would not have
-// received the request, and could still be using the old settings.
+// confirmLeadershipForRechecks turns the pending RecheckRetentionSettings requests into
+// linearizable reads, so that they get a reply only if this replica is still the leader. A newer
+// leader would not have received the request, and could still be using the old settings.
 //
 // It does nothing while a truncation or a compaction command is in flight.
-func (s *retentionSettingsChecker) queueRechecksAsReads() {
+func (s *retentionSettingsChecker) confirmLeadershipForRechecks() {
 	if !s.retention.truncationInFlight && s.compaction.commandsInFlight == nil {
 		s.linearizableReads.pendingReads = append(s.linearizableReads.pendingReads, s.pendingRechecks...)
 		s.pendingRechecks = nil

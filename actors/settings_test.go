@@ -98,7 +98,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		var requestID uint64
 		var job *CompactionJob
 		r := newPartitionFixture(t, func(c *ReplicaConfig) {
-			c.Gate, c.Compaction = NewGate(raftcore.LatestSupportedVersion, nil), compaction.Policy{Enabled: true}
+			c.Gate, c.Compaction = NewVersionGate(raftcore.LatestSupportedVersion, nil), compaction.Policy{Enabled: true}
 			c.AskSettings = func(id uint64) { requestID = id }
 			c.Compact = func(j *CompactionJob) { job = j }
 		})

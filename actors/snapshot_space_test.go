@@ -7,33 +7,33 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// spacePinningView is a fake store view. If pinsSpace is set, it reports that it keeps deleted data
-// from being freed.
-type spacePinningView struct {
+// spaceRetainingView is a fake store view. If retainsSpace is set, it reports that it keeps deleted
+// data from being freed.
+type spaceRetainingView struct {
 	store.View
-	pinsSpace bool
+	retainsSpace bool
 }
 
-func (v *spacePinningView) RetainsDiskSpace() bool { return v.pinsSpace }
+func (v *spaceRetainingView) RetainsDiskSpace() bool { return v.retainsSpace }
 
-func TestSnapshotRestartsToFreePinnedSpace(t *testing.T) {
+func TestSnapshotRestartsToFreeDiskSpace(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.sendNextChunk()
-	view := &spacePinningView{View: c.source.storeView}
+	view := &spaceRetainingView{View: c.source.storeView}
 	c.source.storeView, c.source.diskSpace = view, &Space{}
 	for _, step := range []struct {
 		level SpaceLevel
 		keeps bool
 		want  error
-	}{{SpaceLow, true, nil}, {SpaceShort, false, nil}, {SpaceShort, true, ErrNoSpace}} {
+	}{{DiskSpaceLow, true, nil}, {DiskSpaceCritical, false, nil}, {DiskSpaceCritical, true, ErrNoSpace}} {
 		c.source.diskSpace.Set(step.level)
-		view.pinsSpace = step.keeps
+		view.retainsSpace = step.keeps
 		if a := c.sendNextChunk(); !errors.Is(a.Err, step.want) {
 			t.Fatalf("%+v: %+v", step, a)
 		}
 	}
-	c.endTransfer(UnaryResponse{Err: ErrNoSpace})
+	c.endTransfer(RaftRPCResponse{Err: ErrNoSpace})
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
 	}

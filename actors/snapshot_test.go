@@ -57,10 +57,10 @@ func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 	}
 }
 
-// wantSingleStoreGeneration checks that the node stores only one copy of the replica's data. The
+// wantOnlyOneDataCopy checks that the node stores only one copy of the replica's data. The
 // replica's keys contain a generation number, which each installed snapshot increments. The
 // generation must equal want, and no keys of the previous or next generation may remain.
-func (m *testNode) wantSingleStoreGeneration(want uint64) {
+func (m *testNode) wantOnlyOneDataCopy(want uint64) {
 	m.group.t.Helper()
 	v, err := m.kv.View()
 	if err != nil {
@@ -100,7 +100,7 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 		t.Fatalf("before %+v\nafter  %+v", before, after)
 	}
 	g.wantCaughtUp(3)
-	g.nodes[3].wantSingleStoreGeneration(2)
+	g.nodes[3].wantOnlyOneDataCopy(2)
 	if n := len(g.snapshotStreams); n != 1 {
 		t.Fatalf("%d snapshots, want one", n)
 	}
@@ -124,7 +124,7 @@ func TestSnapshotInitializesEmptyReplica(t *testing.T) {
 		t.Fatalf("%v", resp)
 	}
 	g.wantCaughtUp(4)
-	joiner.wantSingleStoreGeneration(2)
+	joiner.wantOnlyOneDataCopy(2)
 	if st := joiner.status(); !slices.Equal(st.Learners, []raftcore.NodeID{4}) || len(st.Voters) != 3 {
 		t.Fatalf("%+v", st)
 	}
@@ -209,7 +209,7 @@ func TestSnapshotWithInvalidContentIsDropped(t *testing.T) {
 	if after := g.nodes[3].status(); after.Applied != before.Applied || after.Hash != before.Hash {
 		t.Fatalf("before %+v\nafter  %+v", before, after)
 	}
-	g.nodes[3].wantSingleStoreGeneration(1)
+	g.nodes[3].wantOnlyOneDataCopy(1)
 	g.modifyChunk = nil
 	// Raft learns of the failure and retries.
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
@@ -218,7 +218,7 @@ func TestSnapshotWithInvalidContentIsDropped(t *testing.T) {
 	g.wantCaughtUp(3)
 }
 
-func TestSnapshotInvalidRequestStagesNothing(t *testing.T) {
+func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
 	for name, row := range map[string]struct {
@@ -295,20 +295,20 @@ func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 	if m.counters.SnapshotsDropped.Load() != 1 || m.counters.SnapshotsInstalled.Load() != 0 || m.status().Applied > 6 {
 		t.Fatalf("dropped %d, installed %d, %+v", m.counters.SnapshotsDropped.Load(), m.counters.SnapshotsInstalled.Load(), m.status())
 	}
-	m.wantSingleStoreGeneration(1)
+	m.wantOnlyOneDataCopy(1)
 	c.endTransfer(a)
 	if s := g.nodes[1].status(); s.Role == raftcore.Leader {
 		t.Fatalf("leader did not step down after seeing term %d: %+v", term, s)
 	}
 }
 
-func TestSnapshotStagingDeletedOnRestart(t *testing.T) {
+func TestPartialSnapshotDeletedOnRestart(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	c.sendNextChunk()
 	c.sendNextChunk()
 	g.nodes[3].crash()
-	g.nodes[3].wantSingleStoreGeneration(1)
+	g.nodes[3].wantOnlyOneDataCopy(1)
 	a := c.sendNextChunk()
 	if a.Err != nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
 		t.Fatalf("got %+v, want a restart at offset 0", a)
@@ -318,7 +318,7 @@ func TestSnapshotStagingDeletedOnRestart(t *testing.T) {
 		t.Fatalf("%v", resp)
 	}
 	g.wantCaughtUp(3)
-	g.nodes[3].wantSingleStoreGeneration(2)
+	g.nodes[3].wantOnlyOneDataCopy(2)
 }
 
 func TestSnapshotTimesOutOnSenderAndReceiver(t *testing.T) {
@@ -332,7 +332,7 @@ func TestSnapshotTimesOutOnSenderAndReceiver(t *testing.T) {
 	if n := g.nodes[3].counters.SnapshotsDropped.Load(); n != 1 {
 		t.Fatalf("%d dropped, want 1", n)
 	}
-	g.nodes[3].wantSingleStoreGeneration(1)
+	g.nodes[3].wantOnlyOneDataCopy(1)
 	a := c.sendNextChunk()
 	if !errors.Is(a.Err, ErrSnapshotCancelled) {
 		t.Fatalf("%+v", a)
@@ -347,7 +347,7 @@ func TestSnapshotTimesOutOnSenderAndReceiver(t *testing.T) {
 func TestSnapshotResultIsReportedOnce(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
-	c.endTransfer(UnaryResponse{Err: errors.New("planted")})
+	c.endTransfer(RaftRPCResponse{Err: errors.New("planted")})
 	c.source.Ended(nil, errors.New("planted again"))
 	g.tick(snapshotRetryTicks)
 	d := g.awaitSnapshot()

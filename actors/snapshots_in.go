@@ -20,7 +20,7 @@ type snapshotReceiver struct {
 	incoming *incomingSnapshot // nil if no snapshot is being received
 	// readyToInstall holds the final chunk request of each snapshot that was fully received in this
 	// event loop iteration.
-	readyToInstall []*UnaryRPC
+	readyToInstall []*RaftRPC
 }
 
 // incomingSnapshot is a snapshot that is being received. Its data goes under a new key prefix in
@@ -55,7 +55,7 @@ type snapshotKey struct {
 // snapshotChunkStored notifies the replica that the LogWriter has stored a chunk.
 type snapshotChunkStored struct {
 	incarnation uint64
-	request     *UnaryRPC
+	request     *RaftRPC
 	snapshot    *incomingSnapshot
 	isLastChunk bool
 }
@@ -71,7 +71,7 @@ func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) sna
 // receiveChunk stores one snapshot chunk, or responds with the reason for rejecting it. If Raft
 // does not need the snapshot, receiveChunk returns false without responding. The caller must then
 // pass the snapshot's MsgSnap to Raft, which produces the response.
-func (s *snapshotReceiver) receiveChunk(u *UnaryRPC) (needed bool) {
+func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 	req := u.Snapshot
 	var err error
 	if u.raftMessage, err = s.raftCore.FromInstallSnapshot(u.From, req); err == nil {
@@ -79,14 +79,14 @@ func (s *snapshotReceiver) receiveChunk(u *UnaryRPC) (needed bool) {
 	}
 	if err != nil {
 		s.cfg.Counters.ChunksRefused.Add(1)
-		u.Reply.Answered(UnaryResponse{Err: err})
+		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return true
 	}
 	if !s.raftCore.NeedsSnapshot(u.raftMessage) {
 		return false
 	}
-	if s.cfg.Space.Level() == SpaceShort {
-		u.Reply.Answered(UnaryResponse{Err: ErrNoSpace})
+	if s.cfg.Space.Level() == DiskSpaceCritical {
+		u.Reply.OnRPCResponse(RaftRPCResponse{Err: ErrNoSpace})
 		return true
 	}
 	w := s.newWrite()
@@ -95,14 +95,14 @@ func (s *snapshotReceiver) receiveChunk(u *UnaryRPC) (needed bool) {
 	}
 	in := s.incoming
 	if in == nil || in.key != snapshotKeyOf(u.From, req) || in.nextByteOffset != req.GetOffset() {
-		u.Reply.Answered(UnaryResponse{Snapshot: s.buildResumeResponse(u)})
+		u.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: s.buildResumeResponse(u)})
 		return true
 	}
 	if err := in.addChunk(w.Batch, req); err != nil {
 		s.cfg.Logger.Warn("rejected a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", req.GetSnapshotId(), "err", err)
 		s.discardIncomingSnapshot()
 		s.cfg.Counters.ChunksRefused.Add(1)
-		u.Reply.Answered(UnaryResponse{Err: err})
+		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return true
 	}
 	s.cfg.Counters.SnapshotChunks.Add(1)
@@ -123,7 +123,7 @@ func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 
 // startReceiving prepares the store for a new snapshot, and abandons any snapshot that was being
 // received.
-func (s *snapshotReceiver) startReceiving(b *store.Batch, u *UnaryRPC) {
+func (s *snapshotReceiver) startReceiving(b *store.Batch, u *RaftRPC) {
 	key := snapshotKeyOf(u.From, u.Snapshot)
 	s.incoming.failSpan(ErrSnapshotCancelled)
 	s.incoming = &incomingSnapshot{key: key, staging: s.log.StageSnapshot(b, key.lastIncluded, u.raftMessage.GetSnapshot().GetMetadata().GetConfState())}
@@ -151,7 +151,7 @@ func (in *incomingSnapshot) addChunk(b *store.Batch, req *raftv1.InstallSnapshot
 }
 
 // buildResumeResponse returns a response with the offset at which the sender must resume.
-func (s *snapshotReceiver) buildResumeResponse(u *UnaryRPC) *raftv1.InstallSnapshotResponse {
+func (s *snapshotReceiver) buildResumeResponse(u *RaftRPC) *raftv1.InstallSnapshotResponse {
 	resp := &raftv1.InstallSnapshotResponse{Term: s.raftCore.Status().Term}
 	if in := s.incoming; in != nil && in.key == snapshotKeyOf(u.From, u.Snapshot) {
 		resp.NextOffset = in.nextByteOffset
@@ -164,13 +164,13 @@ func (s *snapshotReceiver) buildResumeResponse(u *UnaryRPC) *raftv1.InstallSnaps
 func (s *snapshotReceiver) onChunkStored(m *snapshotChunkStored) {
 	switch {
 	case m.incarnation != s.cfg.Incarnation || s.fatalErr != nil:
-		m.request.Reply.Answered(UnaryResponse{Err: ErrStopped})
+		m.request.Reply.OnRPCResponse(RaftRPCResponse{Err: ErrStopped})
 	case !m.isLastChunk:
-		m.request.Reply.Answered(UnaryResponse{})
+		m.request.Reply.OnRPCResponse(RaftRPCResponse{})
 	// The snapshot was dropped or replaced while its last chunk was being written, but Raft still
 	// needs a snapshot. Respond with the offset from which the leader must resend it.
 	case m.snapshot != s.incoming && s.raftCore.NeedsSnapshot(m.request.raftMessage):
-		m.request.Reply.Answered(UnaryResponse{Snapshot: s.buildResumeResponse(m.request)})
+		m.request.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: s.buildResumeResponse(m.request)})
 	default:
 		s.readyToInstall = append(s.readyToInstall, m.request)
 	}
@@ -186,9 +186,9 @@ func (s *snapshotReceiver) discardIncomingSnapshot() {
 	s.submitWrite(w)
 }
 
-// isStaged reports whether all chunks of the snapshot with the given last index and term have been
-// received. raftcore.Core passes a MsgSnap to Raft only if they have.
-func (s *snapshotReceiver) isStaged(at raftcore.Position) bool {
+// isFullyReceived reports whether all chunks of the snapshot with the given last index and term
+// have been received. raftcore.Core passes a MsgSnap to Raft only if they have.
+func (s *snapshotReceiver) isFullyReceived(at raftcore.Position) bool {
 	return s.incoming != nil && s.incoming.staging.IsComplete() && s.incoming.key.lastIncluded == at
 }
 

@@ -151,7 +151,7 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 // must then restart with a new view.
 func (s *SnapshotSource) blocksFreeingSpace() bool {
 	v, ok := s.storeView.(store.SpaceRetainingView)
-	return ok && s.diskSpace.Level() == SpaceShort && v.RetainsDiskSpace()
+	return ok && s.diskSpace.Level() == DiskSpaceCritical && v.RetainsDiskSpace()
 }
 
 // Ended closes the view of the store and reports the transfer's result to the replica. resp is the

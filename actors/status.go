@@ -86,9 +86,10 @@ type Status struct {
 	// LastLeader is the latest value of Leader that was not 0.
 	LastLeader raftcore.NodeID
 
-	// inSyncMatchIndexMin is the log index that a follower must have stored to count as in sync. It
-	// is the leader's commit index from 1 to 2 election timeouts ago, and is set only on a leader.
-	inSyncMatchIndexMin raftcore.Index
+	// matchIndexNeededForSync is the log index that a follower must have stored to count as in
+	// sync. It is the leader's commit index from 1 to 2 election timeouts ago, and is set only on a
+	// leader.
+	matchIndexNeededForSync raftcore.Index
 }
 
 // Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
@@ -157,7 +158,7 @@ func (r *Replica) publishStatus() {
 	if r.fatalErr != nil {
 		s.Failure, s.Leader = r.fatalErr.Error(), 0
 	}
-	s.FollowedTarget, s.Told, s.Quiet = r.appliedState.LastAppliedAssignmentID, r.raftCore.IsChangeKnownToMajority(), r.quiescence.quiesced
+	s.FollowedTarget, s.Told, s.Quiet = r.appliedState.LastAssignmentID, r.raftCore.MajorityKnowsConfChangeCommitted(), r.quiescence.quiesced
 	r.fillMembership(&s, last)
 	s.Target = r.membershipChanger.targetMembership.ID
 	s.Progress, s.Waits, s.WaitsFor = r.membershipChanger.memberProgress, r.membershipChanger.lastMembershipStep.WaitReason, r.membershipChanger.lastMembershipStep.LaggingLearner
@@ -169,7 +170,7 @@ func (r *Replica) publishStatus() {
 		s.LastLeader = last.LastLeader
 	}
 	if r.leaderTerm != 0 {
-		s.inSyncMatchIndexMin = r.followerLag.commitAtPreviousCheck
+		s.matchIndexNeededForSync = r.followerLag.commitAtPreviousCheck
 	}
 	r.groupCoordinator.fillStatus(&s)
 	r.transactions.fillStatus(&s)
@@ -202,7 +203,7 @@ func (s *Status) equal(o *Status) bool {
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
-		s.InSync == o.InSync && s.inSyncMatchIndexMin == o.inSyncMatchIndexMin &&
+		s.InSync == o.InSync && s.matchIndexNeededForSync == o.matchIndexNeededForSync &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)
 }
@@ -343,7 +344,7 @@ func (r *Replica) inspect(m *InspectReplica) {
 		PendingProposals: r.proposer.waiters.len() + len(r.proposer.queuedProposals), PendingLinearizableReads: len(r.linearizableReads.pendingReads), PendingLongPolls: len(r.readWaiters.waitingReads) + r.cfg.Board.watches.count(),
 		PendingWrites: r.disk.pendingWrites, OutgoingSnapshots: len(r.outgoingSnapshots.transfers), ReceivingSnapshot: r.snapshotReceiver.incoming != nil, StoreGeneration: r.log.KeyGeneration(),
 	}
-	for _, round := range r.linearizableReads.rounds {
+	for _, round := range r.linearizableReads.readBatches {
 		in.PendingLinearizableReads += len(round.replies)
 	}
 	m.Reply <- in

@@ -115,7 +115,7 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 	if f := rec.failuresOf(trace.SpanCommit); !slices.Equal(f, []string{"", ""}) {
 		t.Fatalf("commits ended as %q", f)
 	}
-	for range traceExpiryElectionTimeouts*ElectionTicksDefault + 1 {
+	for range spanWaitElectionTimeoutsMax*ElectionTicksDefault + 1 {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term}))
 		r.runUntilIdle()

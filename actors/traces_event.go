@@ -247,7 +247,7 @@ func (s *outgoingSnapshot) failSpan(cause error) {
 
 // startSnapshotReceiveSpan starts the span for receiving a snapshot. It is called only if the
 // leader traces the transfer.
-func (t *eventTraces) startSnapshotReceiveSpan(in *incomingSnapshot, u *UnaryRPC) {
+func (t *eventTraces) startSnapshotReceiveSpan(in *incomingSnapshot, u *RaftRPC) {
 	in.span = t.cfg.Tracing.startSpan(trace.SpanSnapshotIn, u.Trace).Set(trace.Number(trace.AttrFrom, uint64(u.From)), trace.Number(trace.AttrSnapshot, in.key.snapshotID)).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
 }
 

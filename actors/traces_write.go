@@ -18,9 +18,9 @@ const (
 	// tracedWritesMax limits the traced writes in one Raft entry. It also limits the traced writes
 	// that a follower accepts in one iteration of its event loop.
 	tracedWritesMax = 64
-	// traceExpiryElectionTimeouts is how long the spans of a committed entry stay open while some
+	// spanWaitElectionTimeoutsMax is how long the spans of a committed entry stay open while some
 	// member has not acknowledged it, in election timeouts.
-	traceExpiryElectionTimeouts = 2
+	spanWaitElectionTimeoutsMax = 2
 )
 
 var (
@@ -43,8 +43,8 @@ type writeTraces struct {
 	pendingProposals []pendingProposalTrace
 	tracedEntries    []*tracedEntry // ascending by index; nil if empty
 	// Traced writes that the leader sent in this event loop iteration.
-	incomingWrites        []incomingWriteTrace
-	spansEndingAfterReady []*trace.Span // spans to end once the current Raft Ready is processed
+	incomingWrites    []incomingWriteTrace
+	proposeSpansToEnd []*trace.Span // spans to end once the current Raft Ready is processed
 }
 
 type pendingProposalTrace struct {
@@ -124,13 +124,13 @@ func (t *writeTraces) addEntry(e *tracedEntry) {
 // endProposeSpans ends the propose spans of the entries in the current Raft Ready. Call it after
 // those entries have been sent to the LogWriter and to the peers.
 func (t *writeTraces) endProposeSpans() {
-	if t.spansEndingAfterReady == nil {
+	if t.proposeSpansToEnd == nil {
 		return
 	}
-	for _, s := range t.spansEndingAfterReady {
+	for _, s := range t.proposeSpansToEnd {
 		s.End()
 	}
-	t.spansEndingAfterReady = nil
+	t.proposeSpansToEnd = nil
 }
 
 func (t *writeTraces) findEntry(i raftcore.Index) *tracedEntry {
@@ -187,10 +187,10 @@ func (t *writeTraces) recordIncomingWriteTraces(all []IncomingTracedEntry) {
 	}
 }
 
-// recordUnaryRPCTrace remembers the trace context of an incoming RPC, as the parent for this
+// recordRaftRPCTrace remembers the trace context of an incoming RPC, as the parent for this
 // replica's spans. The context is recorded under the log index of each entry in the RPC. A vote
 // request has no entries, so its context is recorded under index 0.
-func (t *writeTraces) recordUnaryRPCTrace(u *UnaryRPC) {
+func (t *writeTraces) recordRaftRPCTrace(u *RaftRPC) {
 	if u.Append == nil {
 		t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{parent: u.Trace})
 		return
@@ -283,7 +283,7 @@ func (t *writeTraces) advanceTicks(ticks int) {
 		}
 	}
 	t.removeEntries(func(e *tracedEntry) bool {
-		return e.ticksSinceCommit >= traceExpiryElectionTimeouts*t.cfg.ElectionTicks
+		return e.ticksSinceCommit >= spanWaitElectionTimeoutsMax*t.cfg.ElectionTicks
 	})
 }
 

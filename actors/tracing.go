@@ -145,7 +145,7 @@ func (t *traces) matchProposalsToEntries(m *raftpb.Message) {
 				return false
 			}
 			p.proposeSpan.Set(t.groupSpanAttrs(placed.position)...).Set(trace.Number(trace.AttrMerged, len(entry.Payloads)))
-			t.spansEndingAfterReady = append(t.spansEndingAfterReady, p.proposeSpan)
+			t.proposeSpansToEnd = append(t.proposeSpansToEnd, p.proposeSpan)
 			t.traceAppend(placed, p.proposeSpan.Above())
 			return true
 		})

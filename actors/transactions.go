@@ -76,7 +76,7 @@ type transactionLeader struct {
 	traces                     *transaction.Traces
 	messagesAwaitingActivation []any
 
-	ticksUntilOrphanCheck, ticksUntilIDExpiry int
+	ticksUntilOrphanedTxnCheck, ticksUntilTxnIDExpiry int
 }
 
 // receive handles a transactional Propose, a TransactionRequest, a TransactionalOffsetCommit or a
@@ -111,7 +111,7 @@ func (t *transactionLeader) serve(msg any) {
 	}
 	switch m := msg.(type) {
 	case *Propose:
-		t.admitAppend(m)
+		t.admitTransactionalAppend(m)
 	case *TransactionalOffsetCommit:
 		t.commitOffsets(m)
 	case *TransactionRequest:
@@ -121,7 +121,7 @@ func (t *transactionLeader) serve(msg any) {
 		}
 		t.coordinator.Serve(m.Request)
 	case *TransactionMessage:
-		t.traces.BeforeParticipantReceive(m.Message)
+		t.traces.SaveMessageTrace(m.Message)
 		t.participant.Receive(m.From, m.Message)
 		t.deliverToCoordinator(m)
 	}
@@ -134,17 +134,17 @@ type tracedWriteReply struct {
 	span *trace.Span
 }
 
-// Proposed implements ProposeReply.
-func (r tracedWriteReply) Proposed(res ProposeResult) {
+// OnProposalResult implements ProposeReply.
+func (r tracedWriteReply) OnProposalResult(res ProposeResult) {
 	rejection, _ := res.Outcome.Value.(error)
 	if r.span.Fail(cmp.Or(res.Err, rejection)); res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
 		r.span.Set(trace.Number(trace.AttrOffset, int64(res.Outcome.Offset)))
 	}
 	r.span.End()
-	r.ProposeReply.Proposed(res)
+	r.ProposeReply.OnProposalResult(res)
 }
 
-func (t *transactionLeader) admitAppend(m *Propose) {
+func (t *transactionLeader) admitTransactionalAppend(m *Propose) {
 	observer, isObserved := m.Reply.(CoordinatorWaitObserver)
 	if isObserved = isObserved && t.participant.MustWaitForCoordinator(*m.Transaction); isObserved {
 		if err := observer.BeginCoordinatorWait(); err != nil {
@@ -152,7 +152,7 @@ func (t *transactionLeader) admitAppend(m *Propose) {
 			return
 		}
 	}
-	t.traces.BeforeAdmit(*m.Transaction, m.ProducerTrace)
+	t.traces.SaveProducerTrace(*m.Transaction, m.ProducerTrace)
 	t.participant.Admit(*m.Transaction, func(err error) {
 		if err != nil {
 			m.reject(err)
@@ -174,11 +174,11 @@ func (t *transactionLeader) admitAppend(m *Propose) {
 // consumer is a member of the consumer group. If it checked first, a rebalance during the wait
 // could make the check stale.
 func (t *transactionLeader) commitOffsets(m *TransactionalOffsetCommit) {
-	if err := t.participant.CheckConnection(m.Writer, m.Connection); err != nil {
+	if err := t.participant.RejectDelayedRequest(m.Writer, m.Connection); err != nil {
 		m.Request.Refuse(err)
 		return
 	}
-	t.traces.BeforeAdmit(m.Writer, m.ProducerTrace)
+	t.traces.SaveProducerTrace(m.Writer, m.ProducerTrace)
 	t.participant.Admit(m.Writer, func(err error) {
 		if err != nil {
 			m.Request.Refuse(err)
@@ -201,7 +201,7 @@ func (t *transactionLeader) deliverToCoordinator(m *TransactionMessage) {
 		return
 	}
 	deliver := func() {
-		t.traces.BeforeCoordinatorReceive(m.Message)
+		t.traces.TraceBeginRequest(m.Message)
 		c.Receive(m.From, m.Message)
 	}
 	if m.Message.GetBeginRequest() == nil || !t.groupCoordinator.mayHaveBeenDeposed() {
@@ -256,7 +256,7 @@ func (t *transactionLeader) activate() {
 		if !now.Agreed {
 			now.Millis = 0
 		}
-		t.participant, t.coordinator = transaction.NewParticipant(m.OffsetTransactions(), cfg), transaction.NewCoordinator(m.Transactions(), cfg, now.Millis)
+		t.participant, t.coordinator = transaction.NewParticipant(m.OffsetCommitTransactions(), cfg), transaction.NewCoordinator(m.Transactions(), cfg, now.Millis)
 	}
 }
 
@@ -276,15 +276,15 @@ func (t *transactionLeader) deactivate(err error) {
 	t.coordinator, t.participant, t.traces, t.messagesAwaitingActivation = nil, nil, nil, nil
 }
 
-// ProposeTransaction implements transaction.Replica.
-func (t *transactionLeader) ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(transaction.Result, error)) {
+// ProposeCoordinatorCommand implements transaction.Replica.
+func (t *transactionLeader) ProposeCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(transaction.CommandResult, error)) {
 	payload, err := proto.Marshal(&coordinatorv1.Command{Command: &coordinatorv1.Command_Transaction{Transaction: c}})
 	span, then := t.traces.TraceCoordinatorCommand(c, then)
 	proposeTransactionCommand(t, payload, err, span, then)
 }
 
-// ProposeParticipant implements transaction.Replica.
-func (t *transactionLeader) ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(transaction.Effect, error)) {
+// ProposeParticipantCommand implements transaction.Replica.
+func (t *transactionLeader) ProposeParticipantCommand(c *coordinatorv1.ParticipantCommand, then func(transaction.Effect, error)) {
 	span, then := t.traces.TraceParticipantCommand(c, then)
 	if _, ok := t.stateMachine.(TransactionalStateMachine); ok {
 		payload, err := partition.EncodeTransactionCommand(c)
@@ -301,7 +301,7 @@ func (t *transactionLeader) ProposeParticipant(c *coordinatorv1.ParticipantComma
 func proposeTransactionCommand[T any](t *transactionLeader, payload []byte, encodeErr error, span *trace.Span, then func(T, error)) {
 	reply := transactionCommandReply[T]{t.groupCoordinator, then}
 	if encodeErr != nil {
-		reply.Proposed(ProposeResult{Err: encodeErr})
+		reply.OnProposalResult(ProposeResult{Err: encodeErr})
 		return
 	}
 	p := &Propose{Payload: payload, Term: t.leaderTerm, Reply: reply}
@@ -318,8 +318,8 @@ type transactionCommandReply[T any] struct {
 
 var errInvalidTransactionCommand = errors.New("the state machine cannot apply the transaction command")
 
-// Proposed implements ProposeReply.
-func (r transactionCommandReply[T]) Proposed(res ProposeResult) {
+// OnProposalResult implements ProposeReply.
+func (r transactionCommandReply[T]) OnProposalResult(res ProposeResult) {
 	value, _ := res.Outcome.Value.(T) // value is the zero value unless the command was accepted
 	rejection, _ := res.Outcome.Value.(error)
 	if res.Outcome.Verdict == raftcore.Invalid {
@@ -338,8 +338,8 @@ type leadershipCheckReply struct {
 	callback       func(error)
 }
 
-// ReadEnd implements EndOffsetReply.
-func (r leadershipCheckReply) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+// OnEndOffset implements EndOffsetReply.
+func (r leadershipCheckReply) OnEndOffset(_, _ raftcore.Offset, _ uint64, err error) {
 	r.callbackRunner.queueCallback(r.callback, err)
 }
 
@@ -362,17 +362,17 @@ func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 	if t.coordinator != nil {
 		t.coordinator.AdvanceClock(t.ticksToMillis(ticks))
 		t.traces.DropFinishedTransactions()
-		if t.ticksUntilIDExpiry -= ticks; t.ticksUntilIDExpiry <= 0 {
-			t.ticksUntilIDExpiry = t.cfg.MinuteTicks
+		if t.ticksUntilTxnIDExpiry -= ticks; t.ticksUntilTxnIDExpiry <= 0 {
+			t.ticksUntilTxnIDExpiry = t.cfg.MinuteTicks
 			if now := t.timeFromVoterClocks(); now.Agreed {
 				t.coordinator.ExpireIDs(now.Millis)
 			}
 		}
 	}
-	if t.ticksUntilOrphanCheck -= ticks; t.ticksUntilOrphanCheck > 0 {
+	if t.ticksUntilOrphanedTxnCheck -= ticks; t.ticksUntilOrphanedTxnCheck > 0 {
 		return
 	}
-	t.ticksUntilOrphanCheck = t.cfg.RetentionTicks
+	t.ticksUntilOrphanedTxnCheck = t.cfg.RetentionTicks
 	if m, ok := t.stateMachine.(TransactionalStateMachine); ok && m.Transactions().HasOpen() {
 		t.activate()
 	}
@@ -396,7 +396,7 @@ func (t *transactionLeader) fillStatus(s *Status) {
 // timeout needs ticks. A participant (a Raft group that the transaction writes to) may quiesce
 // while the transaction is open.
 func (t *transactionLeader) hasPendingWork() bool {
-	return t.coordinator != nil && t.coordinator.IsBusy() || t.participant != nil && t.participant.IsBusy() || len(t.messagesAwaitingActivation) > 0
+	return t.coordinator != nil && t.coordinator.NeedsTicks() || t.participant != nil && t.participant.NeedsTicks() || len(t.messagesAwaitingActivation) > 0
 }
 
 func (t *transactionLeader) shutdown() { t.deactivate(ErrStopped) }

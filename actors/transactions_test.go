@@ -42,7 +42,7 @@ func (a *appendWaitRecorder) BeginCoordinatorWait() error {
 
 func newTransactionFixture(t *testing.T, v raftcore.Version) (*fixture, *fakeTransactionCluster) {
 	cluster := new(fakeTransactionCluster)
-	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Gate, c.TransactionCluster = NewGate(v, nil), cluster })
+	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Gate, c.TransactionCluster = NewVersionGate(v, nil), cluster })
 	r.electAsLeader()
 	return r, cluster
 }
@@ -76,7 +76,7 @@ func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 	}
 }
 
-func TestTransactionalAppendFailsWithLeadership(t *testing.T) {
+func TestTransactionalAppendFailsOnStepDown(t *testing.T) {
 	r, _ := newTransactionFixture(t, raftcore.Version8)
 	a := r.queueTransactionalAppend(nil)
 	r.runUntilIdle()

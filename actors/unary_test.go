@@ -11,32 +11,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-type unaryRPCResult struct {
+type raftRPCResult struct {
 	t         testing.TB
 	completed bool
-	UnaryResponse
+	RaftRPCResponse
 }
 
-func (u *unaryRPCResult) Answered(a UnaryResponse) {
+func (u *raftRPCResult) OnRPCResponse(a RaftRPCResponse) {
 	if u.completed {
 		u.t.Error("a unary request ended twice")
 	}
-	u.completed, u.UnaryResponse = true, a
+	u.completed, u.RaftRPCResponse = true, a
 }
 
 func newRPCHeader(from uint64) *raftv1.Header {
 	return &raftv1.Header{GroupId: uint64(testGroupID), FromReplica: from, ToReplica: 1, FromNode: from}
 }
 
-func (r *fixture) requestVote(from, term uint64) *unaryRPCResult {
-	res := &unaryRPCResult{t: r.t}
-	r.queueForReplica(&UnaryRPC{From: raftcore.NodeID(from), Reply: res, Vote: &raftv1.RequestVoteRequest{
+func (r *fixture) requestVote(from, term uint64) *raftRPCResult {
+	res := &raftRPCResult{t: r.t}
+	r.queueForReplica(&RaftRPC{From: raftcore.NodeID(from), Reply: res, Vote: &raftv1.RequestVoteRequest{
 		Header: newRPCHeader(from), Term: term, CandidateId: from, LastLogIndex: 9, LastLogTerm: term - 1,
 	}})
 	return res
 }
 
-func TestUnaryVoteResponseWaitsForFsync(t *testing.T) {
+func TestVoteRPCResponseWaitsForFsync(t *testing.T) {
 	synced := false
 	r := newFixture(t, func(kv store.KV) store.KV { return syncObserverKV{kv, func() { synced = true }} })
 	r.dispatcher.runUntilIdle()
@@ -51,7 +51,7 @@ func TestUnaryVoteResponseWaitsForFsync(t *testing.T) {
 		}
 	}
 	if res.Err != nil || !res.Vote.GetVoteGranted() || res.Vote.GetTerm() != 7 {
-		t.Fatalf("%+v", res.UnaryResponse)
+		t.Fatalf("%+v", res.RaftRPCResponse)
 	}
 	again, other := r.requestVote(2, 7), r.requestVote(3, 7)
 	r.runUntilIdle()
@@ -74,25 +74,25 @@ func (k syncObserverKV) Commit(b *store.Batch, sync bool) error {
 	return err
 }
 
-func TestUnaryAppendsGetSeparateResponses(t *testing.T) {
+func TestAppendRPCsGetSeparateResponses(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
-	var results []*unaryRPCResult
+	var results []*raftRPCResult
 	for i := range uint64(3) {
-		res := &unaryRPCResult{t: t}
+		res := &raftRPCResult{t: t}
 		results = append(results, res)
 		prevTerm := uint64(7)
 		if i == 0 {
 			prevTerm = 1
 		}
-		r.queueForReplica(&UnaryRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
+		r.queueForReplica(&RaftRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
 			Header: newRPCHeader(2), Term: 7, LeaderId: 2, PrevLogIndex: 1 + i, PrevLogTerm: prevTerm, Entries: []*raftv1.LogEntry{{Term: 7}},
 		}})
 	}
 	r.runUntilIdle()
 	for i, res := range results {
 		if res.Err != nil || !res.Append.GetSuccess() {
-			t.Fatalf("request %d: %+v", i, res.UnaryResponse)
+			t.Fatalf("request %d: %+v", i, res.RaftRPCResponse)
 		}
 	}
 	if s := r.status(); s.Last != 4 || s.Leader != 2 {
@@ -100,18 +100,18 @@ func TestUnaryAppendsGetSeparateResponses(t *testing.T) {
 	}
 }
 
-func TestUnaryMalformedRequestIsRejected(t *testing.T) {
+func TestMalformedRaftRPCIsRejected(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
 	before := *r.status()
-	res := &unaryRPCResult{t: t}
-	r.queueForReplica(&UnaryRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
+	res := &raftRPCResult{t: t}
+	r.queueForReplica(&RaftRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
 		Header: newRPCHeader(2), Term: 7, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1,
 	}})
 	r.runUntilIdle()
 	var refusal *raftcore.RejectionError
 	if !errors.As(res.Err, &refusal) || refusal.Reason != raftcore.ReasonSenderIDMismatch {
-		t.Fatalf("%+v", res.UnaryResponse)
+		t.Fatalf("%+v", res.RaftRPCResponse)
 	}
 	if after := *r.status(); !after.equal(&before) {
 		t.Fatalf("before %+v\nafter  %+v", before, after)

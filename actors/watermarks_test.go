@@ -16,8 +16,8 @@ func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 			continue
 		}
 		for _, ago := range []raftcore.Offset{0, 1, 15, 60, 7 * 24 * 60, m} {
-			got, want := w.watermarkTicksAgo(int64(ago)*minute), max(0, m-ago)
-			if got > want || got < want-ago/sampleAgeToGapRatio-1 {
+			got, want := w.highWatermarkTicksAgo(int64(ago)*minute), max(0, m-ago)
+			if got > want || got < want-ago/sampleAgeToSpacingRatio-1 {
 				t.Fatalf("minute %d: %d minutes ago it was %d, not %d", m, ago, want, got)
 			}
 		}
@@ -31,10 +31,10 @@ func TestWatermarkHistoryIsZeroBeforeFirstSample(t *testing.T) {
 	var w watermarkHistory
 	w.record(100)
 	w.nowTicks = 50
-	if got := w.watermarkTicksAgo(50); got != 100 {
+	if got := w.highWatermarkTicksAgo(50); got != 100 {
 		t.Fatalf("at the start it was %d", got)
 	}
-	if got := w.watermarkTicksAgo(51); got != 0 {
+	if got := w.highWatermarkTicksAgo(51); got != 0 {
 		t.Fatalf("before the start it was %d", got)
 	}
 }

@@ -75,7 +75,7 @@ func (c *Client) CreateUser(ctx context.Context, name, password string, rules ..
 // [Client.UsersWithKeys] returns such keys.
 func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRequest) error {
 	op := "create user " + req.GetName()
-	rules, err := markHostRanges(ctx, c, op, req.GetRules())
+	rules, err := normalizeACLHosts(ctx, c, op, req.GetRules())
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (c *rpcClient) callNonIdempotent(ctx context.Context, op string, call func(
 		var p peer.Peer
 		err := call(ctx, s, grpc.Peer(&p))
 		if err != nil && p.Addr != nil { // p.Addr is nil if the request was never sent
-			maybeApplied = maybeApplied || errorFromStatus(op, err).maybeStored()
+			maybeApplied = maybeApplied || errorFromStatus(op, err).mayHaveBeenStored()
 		}
 		return err
 	})
@@ -172,7 +172,7 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // host name. It is [UpgradeIncomplete] if an ACL names a CIDR range or a transactional ID and the
 // cluster version is below 8.
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
-	if add, err = markHostRanges(ctx, c, "change ACLs", add); err != nil {
+	if add, err = normalizeACLHosts(ctx, c, "change ACLs", add); err != nil {
 		return nil, err
 	}
 	err = c.rpcClient.callAccessService(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
@@ -182,10 +182,10 @@ func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.Acc
 	return resp, err
 }
 
-// markHostRanges returns a copy of the given ACLs, prepared for sending to the cluster. It sets
+// normalizeACLHosts returns a copy of the given ACLs, prepared for sending to the cluster. It sets
 // HostIsRange if an ACL's host is a CIDR range, and converts a single IP address to its canonical
 // form.
-func markHostRanges(ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule) ([]*multiraftv1.AccessRule, error) {
+func normalizeACLHosts(ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule) ([]*multiraftv1.AccessRule, error) {
 	rules = slices.Clone(rules)
 	for i, r := range rules {
 		if strings.Contains(r.GetHost(), "/") && !r.GetVerbatim() {
@@ -199,13 +199,13 @@ func markHostRanges(ctx context.Context, c *Client, op string, rules []*multiraf
 	if !slices.ContainsFunc(rules, (*multiraftv1.AccessRule).GetHostIsRange) {
 		return rules, nil
 	}
-	return rules, requireClusterVersion(ctx, c, op, "an ACL for a CIDR range", hostRangesMinClusterVersion)
+	return rules, requireClusterVersion(ctx, c, op, "an ACL for a CIDR range", clusterVersionForCIDRHosts)
 }
 
 // The cluster versions that introduced features of access control.
 const (
-	hostRangesMinClusterVersion             = 8
-	requiredAuthenticationMinClusterVersion = 8
+	clusterVersionForCIDRHosts    = 8
+	clusterVersionForRequiredAuth = 8
 )
 
 // requireClusterVersion returns an UpgradeIncomplete error if the cluster version is below
@@ -265,7 +265,7 @@ func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
 // not authenticated, and with [NodeUnproven] if a running node cannot authenticate to the others.
 func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) error {
 	const op = "set whether authentication is required"
-	if err := requireClusterVersion(ctx, c, op, "this setting", requiredAuthenticationMinClusterVersion); err != nil {
+	if err := requireClusterVersion(ctx, c, op, "this setting", clusterVersionForRequiredAuth); err != nil {
 		return err
 	}
 	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
@@ -277,7 +277,7 @@ func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) e
 }
 
 func (c *rpcClient) callAccessService(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error) error {
-	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		return call(ctx, multiraftv1.NewAccessServiceClient(conn))
 	}})
 }

@@ -35,8 +35,8 @@ func newAddressBook(seeds []string) *addressBook {
 	return &addressBook{seedAddrs: slices.Compact(slices.Clone(seeds)), addrByNode: make(map[uint64]string), failedAddrs: make(map[string]addrFailure)}
 }
 
-// setNodes replaces the known node addresses. An empty list changes nothing.
-func (d *addressBook) setNodes(nodes []*multiraftv1.NodeAddress) {
+// setNodeAddrs replaces the known node addresses. An empty list changes nothing.
+func (d *addressBook) setNodeAddrs(nodes []*multiraftv1.NodeAddress) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(nodes) > 0 {
@@ -49,8 +49,8 @@ func (d *addressBook) setNodes(nodes []*multiraftv1.NodeAddress) {
 	}
 }
 
-// setAddr records the address of one node, such as the leader in a NotLeader error.
-func (d *addressBook) setAddr(node uint64, addr string) {
+// setNodeAddr records the address of one node, such as the leader in a NotLeader error.
+func (d *addressBook) setNodeAddr(node uint64, addr string) {
 	if node == 0 || addr == "" {
 		return
 	}
@@ -59,9 +59,9 @@ func (d *addressBook) setAddr(node uint64, addr string) {
 	d.addrByNode[node] = addr
 }
 
-// addrUnlessBackingOff returns the client address of node, or "" if the address is unknown or in
+// usableNodeAddr returns the client address of node, or "" if the address is unknown or in
 // backoff.
-func (d *addressBook) addrUnlessBackingOff(node uint64, now time.Time) string {
+func (d *addressBook) usableNodeAddr(node uint64, now time.Time) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	a := d.addrByNode[node]

@@ -17,21 +17,21 @@ import (
 func (c *Client) Describe(ctx context.Context, topic string, linearizable bool, partitions ...uint32) (*multiraftv1.DescribeResponse, error) {
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: topic}, Linearizable: linearizable, Partitions: partitions}
 	var resp *multiraftv1.DescribeResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe " + topic, attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe " + topic, attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
 		return err
 	}})
 	if err != nil {
 		return nil, err
 	}
-	c.addressBook.setNodes(resp.GetNodes())
+	c.addressBook.setNodeAddrs(resp.GetNodes())
 	return resp, nil
 }
 
 // ListTopics lists all topics, sorted by name.
 func (c *Client) ListTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, error) {
 	var resp *multiraftv1.ListTopicsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list topics", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list topics", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
 		return err
 	}})
@@ -41,7 +41,7 @@ func (c *Client) ListTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, e
 // ClusterStatus returns the state of the cluster as seen by the node that serves the request.
 func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusResponse, error) {
 	var resp *multiraftv1.ClusterStatusResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "get cluster status", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "get cluster status", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		return err
 	}})
@@ -52,7 +52,7 @@ func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusR
 // cause and a suggested fix.
 func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
 	var resp *multiraftv1.ClusterHealthResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "get cluster health", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "get cluster health", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err
 	}})
@@ -62,13 +62,13 @@ func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthR
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support, and
 // returns that version. After finalization, nodes cannot be rolled back to an earlier build.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error) {
-	err = c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "finalize the cluster upgrade", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	err = c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "finalize the cluster upgrade", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := multiraftv1.NewAdminServiceClient(conn).FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		version = resp.GetVersion()
 		return err
 	}})
 	var e *Error
-	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.isNonClientAddress() {
+	if errors.As(err, &e) && e.Code == codes.Unimplemented && !e.addrLacksClientAPI() {
 		return 0, fmt.Errorf("%w: the node runs a build that is too old to finalize an upgrade; upgrade all nodes first", err)
 	}
 	return version, err
@@ -78,7 +78,7 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (version uint32, err error
 // cluster metadata.
 func (c *Client) DescribeGroup(ctx context.Context, group uint64) (*multiraftv1.DescribeGroupResponse, error) {
 	var resp *multiraftv1.DescribeGroupResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("describe Raft group %d", group), attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("describe Raft group %d", group), attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: group})
 		return err
 	}})
@@ -88,7 +88,7 @@ func (c *Client) DescribeGroup(ctx context.Context, group uint64) (*multiraftv1.
 // initProducer allocates a new producer ID. Retrying is safe: at worst it wastes an ID.
 func (c *rpcClient) initProducer(ctx context.Context) (*multiraftv1.InitProducerResponse, error) {
 	var resp *multiraftv1.InitProducerResponse
-	err := c.callWithRetries(ctx, unaryRequest{operationName: "init producer", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.callWithRetries(ctx, unaryRequest{operationName: "init producer", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewLogServiceClient(conn).InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 		return err
 	}})

@@ -56,7 +56,7 @@ func (a *unaryAppender) appendToKnownTopic(ctx context.Context, desc *multiraftv
 	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records), trace.Context{})
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
-	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "append", preferredNode: desc.GetPartitions()[partition].GetLeader(), attemptTimeout: appendTimeout, atMostOnce: true,
+	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "append", preferredNodeID: desc.GetPartitions()[partition].GetLeader(), attemptTimeout: appendTimeout, atMostOnce: true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			r, e := callAppendOnceRPC(ctx, multiraftv1.NewLogServiceClient(conn), item)
 			if e != nil {

@@ -81,7 +81,7 @@ func (t Ticket) Wait(ctx context.Context) (int64, error) {
 // number. Every retry then sends the same bytes.
 //
 // Invariant: once a node may have stored a batch, its bytes never change.
-// partitionQueue.clearSequences checks this before it renumbers a batch.
+// partitionQueue.clearSequenceNumbers checks this before it renumbers a batch.
 type batch struct {
 	queue               *partitionQueue
 	builder             recordbatch.Builder // holds the records until the batch is encoded
@@ -89,10 +89,10 @@ type batch struct {
 
 	// isAlreadyEncoded is true if AppendBatch or the compressor has supplied the batch's encoded
 	// bytes. The builder field is then unused.
-	isAlreadyEncoded     bool
-	bytesWithoutSequence []byte // the encoded batch, until it gets a sequence number
-	awaitsCompression    bool   // whether the batch must wait for compression before it is sent
-	traceparentSampled   bool   // whether traceparentFromRecords belongs to a sampled trace
+	isAlreadyEncoded       bool
+	encodedWithoutSequence []byte // the encoded batch, until it gets a sequence number
+	awaitsCompression      bool   // whether the batch must wait for compression before it is sent
+	traceparentSampled     bool   // whether traceparentFromRecords belongs to a sampled trace
 	// traceparentFromRecords is the W3C traceparent header of the batch's first record that belongs
 	// to a sampled trace. If there is no such record, it is the last valid traceparent header in
 	// the batch.
@@ -100,18 +100,18 @@ type batch struct {
 	// requestTraceparent is the trace context that is sent in the append request of a compressed
 	// batch. It is needed because nodes do not decompress a batch to read the traceparent headers
 	// of its records.
-	requestTraceparent string
-	bytesWithSequence  []byte
-	inFlightSender     appendSender // the sender that is sending the batch; nil if not in flight
-	requestID          uint64       // request ID of the current attempt
-	lastSentAt         time.Time
-	firstSentAt        time.Time // time of the first attempt with the current producer ID
-	maybeStored        bool      // whether any attempt may have been stored
-	completed          bool      // whether ack holds the batch's final result
-	// sentBeforePreviousAck reports whether the batch was sent while an older batch was
+	requestTraceparent  string
+	encodedWithSequence []byte
+	inFlightSender      appendSender // the sender that is sending the batch; nil if not in flight
+	requestID           uint64       // request ID of the current attempt
+	lastSentAt          time.Time
+	firstSentAt         time.Time // time of the first attempt with the current producer ID
+	mayHaveBeenStored   bool      // whether any attempt may have been stored
+	completed           bool      // whether ack holds the batch's final result
+	// mayOvertakeOlderBatch reports whether the batch was sent while an older batch was
 	// unacknowledged. The leader may then receive the two out of order and reject this batch with
 	// SequenceGap. In that case the Producer retries the batch.
-	sentBeforePreviousAck bool
+	mayOvertakeOlderBatch bool
 
 	span                 *trace.Span // nil if the batch is not sampled
 	traceSamplingDecided bool        // whether the Producer has decided whether to trace this batch
@@ -149,23 +149,23 @@ func (b *batch) saveTraceparent(headers []Header) {
 	}
 }
 
-// assignSequence finishes encoding b with the producer ID, epoch and sequence number in p.
-func (b *batch) assignSequence(p recordbatch.Producer) (err error) {
-	if b.bytesWithoutSequence != nil {
-		recordbatch.SetProducer(b.bytesWithoutSequence, p)
-		b.bytesWithSequence, b.bytesWithoutSequence = b.bytesWithoutSequence, nil
+// assignSequenceNumber finishes encoding b with the producer ID, epoch and sequence number in p.
+func (b *batch) assignSequenceNumber(p recordbatch.Producer) (err error) {
+	if b.encodedWithoutSequence != nil {
+		recordbatch.SetProducer(b.encodedWithoutSequence, p)
+		b.encodedWithSequence, b.encodedWithoutSequence = b.encodedWithoutSequence, nil
 		return nil
 	}
-	b.bytesWithSequence, err = b.builder.Batch(p)
+	b.encodedWithSequence, err = b.builder.Batch(p)
 	b.builder = recordbatch.Builder{}
 	return err
 }
 
-// clearSequence removes the producer ID and sequence number from b, so that b can get new ones.
-// Call it only if no node has stored b. It copies the encoded bytes, because a failed stream may
-// still be reading the old slice.
-func (b *batch) clearSequence() {
-	b.bytesWithoutSequence, b.bytesWithSequence = slices.Clone(b.bytesWithSequence), nil
+// clearSequenceNumber removes the producer ID and sequence number from b, so that b can get new
+// ones. Call it only if no node has stored b. It copies the encoded bytes, because a failed stream
+// may still be reading the old slice.
+func (b *batch) clearSequenceNumber() {
+	b.encodedWithoutSequence, b.encodedWithSequence = slices.Clone(b.encodedWithSequence), nil
 }
 
 // millisSinceFirstSend returns how long ago b was first sent, or nil if no attempt can have stored
@@ -175,7 +175,7 @@ func (b *batch) clearSequence() {
 // returned. Either clock alone could give too low an age: the monotonic clock stops while the
 // machine sleeps, and the wall clock can be set back.
 func (b *batch) millisSinceFirstSend(now time.Time) *uint64 {
-	if !b.maybeStored {
+	if !b.mayHaveBeenStored {
 		return nil
 	}
 	ago := max(now.Sub(b.firstSentAt), now.Round(0).Sub(b.firstSentAt.Round(0)))
@@ -185,7 +185,7 @@ func (b *batch) millisSinceFirstSend(now time.Time) *uint64 {
 
 func (b *batch) complete(r Receipt, err error) {
 	b.ack.Receipt, b.ack.Err, b.completed = r, err, true
-	b.builder, b.bytesWithoutSequence, b.bytesWithSequence = recordbatch.Builder{}, nil, nil
+	b.builder, b.encodedWithoutSequence, b.encodedWithSequence = recordbatch.Builder{}, nil, nil
 	if b.span != nil {
 		endAppendSpan(b.span, r, err)
 	}

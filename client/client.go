@@ -23,17 +23,17 @@ type Client struct {
 	rpcClient     rpcClient
 	unaryAppender unaryAppender
 
-	rack              string // rack or availability zone from OpenInRack; empty if none
-	unknownRackLogged atomic.Bool
+	rack                 string // rack or availability zone from OpenInRack; empty if none
+	hasLoggedUnknownRack atomic.Bool
 	// Detects unresponsive nodes during reads; used only if rack is set.
-	prober nodeProber
+	nodeProber nodeProber
 }
 
 func newClient(cfg Config, addrs *addressBook, cluster *clusterBinding) *Client {
 	c := &Client{cfg: cfg, addressBook: addrs}
 	c.rpcClient = rpcClient{cfg: &c.cfg, addressBook: addrs, clusterBinding: cluster, mu: &c.mu, connsByAddr: make(map[string]*grpc.ClientConn)}
 	c.unaryAppender = unaryAppender{client: c, topicCache: make(map[string]*multiraftv1.DescribeResponse)}
-	c.prober = nodeProber{interval: probeInterval, timeout: probeTimeout, probes: make(map[*grpc.ClientConn]*nodeProbe)}
+	c.nodeProber = nodeProber{interval: healthCheckInterval, timeout: healthCheckTimeout, probes: make(map[*grpc.ClientConn]*nodeProbe)}
 	return c
 }
 

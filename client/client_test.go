@@ -129,11 +129,11 @@ func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 
 func TestErrorClassification(t *testing.T) {
 	plain := errorFromStatus("read", status.Error(codes.Unavailable, "connection refused"))
-	if !errors.Is(plain, ErrUnreachable) || !plain.retriable() || !plain.maybeStored() {
+	if !errors.Is(plain, ErrUnreachable) || !plain.retriable() || !plain.mayHaveBeenStored() {
 		t.Errorf("a lost connection: %+v", plain)
 	}
 	refused := &Error{Op: "append", Code: codes.Unavailable, Reason: NotLeader, Metadata: map[string]string{"leader_id": "3", "leader_addr": "c:1"}}
-	if node, addr := refused.leaderHint(); node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.maybeStored() {
+	if node, addr := refused.leaderHint(); node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.mayHaveBeenStored() {
 		t.Errorf("not leader: %d, %q", node, addr)
 	}
 	if !errors.Is(fmt.Errorf("x: %w", refused), NotLeader) || errors.Is(refused, NoLeader) {
@@ -146,9 +146,9 @@ func TestErrorClassification(t *testing.T) {
 
 func TestAddressBookTriesFailedNodesLast(t *testing.T) {
 	d := newAddressBook([]string{"a:1", "b:1", "c:1"})
-	d.setAddr(2, "b:1")
+	d.setNodeAddr(2, "b:1")
 	d.markFailed("b:1", testStartTime, &Error{})
-	if addr := d.addrUnlessBackingOff(2, testStartTime); addr != "" {
+	if addr := d.usableNodeAddr(2, testStartTime); addr != "" {
 		t.Errorf("a dead node is offered as %q", addr)
 	}
 	for range 3 {
@@ -160,7 +160,7 @@ func TestAddressBookTriesFailedNodesLast(t *testing.T) {
 		t.Errorf("order after the pause %v", order)
 	}
 	d.markHealthy("b:1")
-	if addr := d.addrUnlessBackingOff(2, testStartTime); addr != "b:1" {
+	if addr := d.usableNodeAddr(2, testStartTime); addr != "b:1" {
 		t.Errorf("address %q", addr)
 	}
 }
@@ -171,8 +171,8 @@ func TestStreamErrorWithRetryAfterIsRetriable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e := appendStreamError(busy.Err()); !e.retriable() || !e.maybeStored() {
-		t.Errorf("%+v: retriable %v, maybe stored %v", e, e.retriable(), e.maybeStored())
+	if e := appendStreamError(busy.Err()); !e.retriable() || !e.mayHaveBeenStored() {
+		t.Errorf("%+v: retriable %v, maybe stored %v", e, e.retriable(), e.mayHaveBeenStored())
 	}
 	if e := appendStreamError(status.Error(codes.ResourceExhausted, "a message above the limit")); e.retriable() {
 		t.Errorf("%+v is retriable", e)

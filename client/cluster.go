@@ -60,11 +60,11 @@ func (b *clusterBinding) withClusterID(ctx context.Context) (_ context.Context, 
 	return metadata.AppendToOutgoingContext(ctx, clusterIDHeader, *id), true
 }
 
-// senderMissedRecovery reports whether a response header comes from a stale node that missed a
-// disaster recovery of this cluster. Recoveries are numbered, and the header holds the number of
+// nodeMissedDisasterRecovery reports whether a response header comes from a stale node that missed
+// a disaster recovery of this cluster. Recoveries are numbered, and the header holds the number of
 // the latest recovery that the node knows of. The method remembers the highest number seen, and
 // treats a node with a lower number as stale.
-func (b *clusterBinding) senderMissedRecovery(header metadata.MD) bool {
+func (b *clusterBinding) nodeMissedDisasterRecovery(header metadata.MD) bool {
 	id, known := header.Get(clusterIDHeader), b.clusterID.Load()
 	if len(id) == 0 || known == nil || id[0] != *known {
 		return false
@@ -104,7 +104,7 @@ func (b *clusterBinding) interceptUnary(ctx context.Context, method string, req,
 		var header metadata.MD
 		err := call(ctx, method, req, reply, conn, append(opts, grpc.Header(&header))...)
 		sameCluster := b.learnOrVerifyClusterID(header, err)
-		if b.senderMissedRecovery(header) && err == nil {
+		if b.nodeMissedDisasterRecovery(header) && err == nil {
 			return errNodeMissedDisasterRecovery
 		}
 		if sameCluster || known {

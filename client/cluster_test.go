@@ -202,7 +202,7 @@ func TestConcurrentCallsReachOnlyOneCluster(t *testing.T) {
 
 // A retried CreateTopic call must not create the topic in a second cluster. In this test, the
 // response to the Client's first request is lost, and the next address belongs to another cluster.
-func TestRetriedWriteStaysInOneCluster(t *testing.T) {
+func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 	cluster, _ := startCluster(t, 1)
 	users := startOtherCluster(t, "127.0.0.1:0")
 	lost := false

@@ -51,7 +51,7 @@ type compressor struct {
 // uncompressed. Such a batch is not sent until it has been compressed.
 func (c *compressor) enqueue(q *partitionQueue) {
 	for _, b := range q.closedBatches {
-		if b.isAlreadyEncoded || b.awaitsCompression || b.bytesWithSequence != nil || b.completed {
+		if b.isAlreadyEncoded || b.awaitsCompression || b.encodedWithSequence != nil || b.completed {
 			continue
 		}
 		b.awaitsCompression = true
@@ -96,7 +96,7 @@ func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]by
 		if len(c.pendingBatches) > 0 {
 			signalWithoutBlocking(c.wake)
 		}
-		if raw := b.bytesWithoutSequence; raw != nil {
+		if raw := b.encodedWithoutSequence; raw != nil {
 			// The batch was already encoded for an earlier send attempt, so reuse those bytes.
 			return b, func(recordbatch.Producer) ([]byte, error) { return raw, nil }
 		}
@@ -118,7 +118,7 @@ func (c *compressor) storeCompressionResult(b *batch, raw []byte, err error) {
 	case err != nil:
 		b.complete(Receipt{}, err)
 	default:
-		b.isAlreadyEncoded, b.bytesWithoutSequence, b.builder, b.requestTraceparent = true, raw, recordbatch.Builder{}, b.traceparentFromRecords
+		b.isAlreadyEncoded, b.encodedWithoutSequence, b.builder, b.requestTraceparent = true, raw, recordbatch.Builder{}, b.traceparentFromRecords
 	}
 	c.producer.sendAndScheduleQueue(b.queue, time.Now())
 }

@@ -20,22 +20,22 @@ const (
 	// appendRequestBytesMax is a soft size limit for one message on an Append stream. A message
 	// always holds at least one batch, however large.
 	appendRequestBytesMax = 1 << 20
-	// dedupWindowBatchCount is how many recent batches per producer a partition remembers in order
+	// dedupWindowSize is how many recent batches per producer a partition remembers in order
 	// to detect duplicates. A Producer must not have more unacknowledged batches than this in one
 	// partition.
-	dedupWindowBatchCount = 5
+	dedupWindowSize = 5
 
-	retryDelayMin          = 20 * time.Millisecond  // first backoff after an error
-	retryDelayMax          = 250 * time.Millisecond // longest backoff that the client chooses
-	requestedRetryDelayMax = 5 * time.Second        // longest backoff that a node can request
-	overloadDelayMax       = time.Second            // longest backoff after repeated Overloaded errors
+	retryDelayMin      = 20 * time.Millisecond  // first backoff after an error
+	retryDelayMax      = 250 * time.Millisecond // longest backoff that the client chooses
+	retryAfterMax      = 5 * time.Second        // longest backoff that a node can request
+	overloadBackoffMax = time.Second            // longest backoff after repeated Overloaded errors
 
 	// Retry limits for "unknown topic" and "access denied" errors. These errors can be temporary,
 	// because a node may learn of a new topic, user or ACL slightly later than other nodes.
 	unknownTopicTriesMax = 10
 	accessDeniedTriesMax = 2
 
-	attemptTimeout     = 5 * time.Second  // limits one attempt of a unary RPC
+	rpcAttemptTimeout  = 5 * time.Second  // limits one attempt of a unary RPC
 	createTopicTimeout = 10 * time.Second // limits one attempt to create a topic or partitions
 	appendTimeout      = 10 * time.Second // limits the wait for an append response
 	connectTimeout     = 2 * time.Second  // limits one connection attempt
@@ -162,8 +162,8 @@ func (c *ProducerConfig) Validate() error {
 	if c.BatchBytes < 0 || c.BufferBytes < 0 {
 		errs = append(errs, errors.New("client: ProducerConfig.BatchBytes and ProducerConfig.BufferBytes must not be negative"))
 	}
-	if c.InFlight < 0 || c.InFlight > dedupWindowBatchCount {
-		errs = append(errs, fmt.Errorf("client: ProducerConfig.InFlight is %d, but must be between 0 and %d", c.InFlight, dedupWindowBatchCount))
+	if c.InFlight < 0 || c.InFlight > dedupWindowSize {
+		errs = append(errs, fmt.Errorf("client: ProducerConfig.InFlight is %d, but must be between 0 and %d", c.InFlight, dedupWindowSize))
 	}
 	if c.DeliveryTimeout < 0 {
 		errs = append(errs, errors.New("client: ProducerConfig.DeliveryTimeout must not be negative"))
@@ -177,7 +177,7 @@ func (c *ProducerConfig) Validate() error {
 func (c ProducerConfig) withDefaults() ProducerConfig {
 	setDefault(&c.BatchBytes, 256<<10)
 	setDefault(&c.BufferBytes, 32<<20)
-	setDefault(&c.InFlight, dedupWindowBatchCount)
+	setDefault(&c.InFlight, dedupWindowSize)
 	setDefault(&c.Linger, 2*time.Millisecond)
 	c.Linger = max(c.Linger, 0)
 	if c.Unary {

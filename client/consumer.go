@@ -59,8 +59,8 @@ type Consumed struct {
 // A Consumer is not safe for concurrent use. To process partitions in parallel, use several
 // Consumers.
 type Consumer struct {
-	member          *groupMember
-	currentBatch    fetchedBatch
+	member          *consumerGroupMember
+	currentBatch    fetchResult
 	bufferedRecords []Record // records of currentBatch that Next has not returned yet
 	isClosed        atomic.Bool
 }
@@ -77,7 +77,7 @@ func newConsumer(ctx context.Context, c *Client, group string, topics []string, 
 		return nil, errors.New("client: NewConsumer requires at least one topic and a start position (ConsumerConfig.From) of Start, End or a Time, not an Offset")
 	}
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
-	m := newGroupMember(c, group, topics, cfg, isTransactional)
+	m := newConsumerGroupMember(c, group, topics, cfg, isTransactional)
 	interval, err := m.join(ctx)
 	if err != nil {
 		return nil, m.abortJoin(err)

@@ -13,10 +13,10 @@ import (
 const (
 	// prefetchBytesMax limits the prefetched data of all partitions together. Regardless of this
 	// limit, each partition can prefetch one batch.
-	prefetchBytesMax = 64 << 20
-	fetchBytesMin    = 64 << 10 // lowest value for the size limit of one read response
-	fetchBytesMax    = 1 << 20  // highest value for the size limit of one read response
-	fetchWindowBytes = 64 << 10 // flow-control window per partition; gRPC's minimum
+	prefetchBytesMax       = 64 << 20
+	fetchBytesMin          = 64 << 10 // lowest value for the size limit of one read response
+	fetchBytesMax          = 1 << 20  // highest value for the size limit of one read response
+	fetchStreamWindowBytes = 64 << 10 // flow-control window per partition; gRPC's minimum
 )
 
 // fetcher reads the partitions of a Consumer. Each partition has a goroutine that holds one
@@ -24,24 +24,24 @@ const (
 // decompressed at a time.
 type fetcher struct {
 	client     *Client
-	batches    chan fetchedBatch
-	assignment *assignment
-	// onStartOffset, if set, is called once the offset at which a partition's read starts is known.
-	// The fetcher passes no batch of that partition to the Consumer until the call returns.
-	onStartOffset func(context.Context, *assignedPartition) error
+	batches    chan fetchResult
+	assignment *consumerAssignment
+	// onStartOffsetKnown, if set, is called once the offset at which a partition's read starts is
+	// known. The fetcher passes no batch of that partition to the Consumer until the call returns.
+	onStartOffsetKnown func(context.Context, *assignedPartition) error
 }
 
-// errGapSkipped reports that a Reader has moved past offsets without records, and has no batch to
-// return yet.
-var errGapSkipped = errors.New("skipped offsets without records")
+// errOffsetGapSkipped reports that a Reader has moved past offsets without records, and has no
+// batch to return yet.
+var errOffsetGapSkipped = errors.New("skipped offsets without records")
 
-// fetchedBatch is a result that the fetcher passes to the Consumer. It is one of:
+// fetchResult is a result that the fetcher passes to the Consumer. It is one of:
 //
 //   - A record batch of a partition, if batch is set.
 //   - The error that ended the partition's fetch, if err is set.
 //   - A gap, if both are nil: the offsets between the previous batch and firstOffset have no
 //     records.
-type fetchedBatch struct {
+type fetchResult struct {
 	partition *assignedPartition
 	batch     []byte
 	// firstOffset is the offset of the first record to return to the application. If err is io.EOF,
@@ -54,7 +54,7 @@ type fetchedBatch struct {
 // run reads partition s and sends its batches to f.batches until ctx ends or the read fails. leader
 // is the ID of the node to try first.
 func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig, leader uint64) {
-	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, topicID: s.topicID, leader: leader, startPosition: cfg.From, endOffset: -1, reportsGaps: true, cancel: func() {}}
+	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, topicID: s.topicID, leaderNodeID: leader, startPosition: cfg.From, endOffset: -1, reportsOffsetGaps: true, cancel: func() {}}
 	defer r.disconnect()
 	r.onOffsetRewound = func(to int64) { f.assignment.rewindProcessedOffset(s, to) }
 	r.SkipTruncated(func(first, next int64) {
@@ -84,15 +84,15 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 	}
 }
 
-func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *Reader) fetchedBatch {
-	c := fetchedBatch{partition: s}
+func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *Reader) fetchResult {
+	c := fetchResult{partition: s}
 	if !r.startOffsetKnown {
 		if c.err = r.awaitStartOffset(ctx); c.err != nil {
 			return c
 		}
 		f.assignment.setStartOffset(s, r.nextOffset)
-		if f.onStartOffset != nil {
-			if c.err = f.onStartOffset(ctx, s); c.err != nil {
+		if f.onStartOffsetKnown != nil {
+			if c.err = f.onStartOffsetKnown(ctx, s); c.err != nil {
 				return c
 			}
 		}
@@ -125,14 +125,14 @@ func (r *Reader) nextRawBatch(ctx context.Context) (batch []byte, firstOffset in
 		batch, firstOffset = b, r.nextOffset
 		return r.advancePastBatch(b)
 	})
-	if errors.Is(err, errGapSkipped) {
+	if errors.Is(err, errOffsetGapSkipped) {
 		return nil, r.nextOffset, nil
 	}
 	return batch, firstOffset, err
 }
 
 // decodeRecords decodes the batch and returns the records in the range [firstOffset, endOffset).
-func (c *fetchedBatch) decodeRecords() ([]Record, error) {
+func (c *fetchResult) decodeRecords() ([]Record, error) {
 	plain, err := decompress(c.batch)
 	if err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func (c *fetchedBatch) decodeRecords() ([]Record, error) {
 //     memory, and that must not affect other calls.
 func (c *Client) newFetchClient() *Client {
 	cfg := c.cfg
-	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...), grpc.WithStaticStreamWindowSize(fetchWindowBytes))
+	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...), grpc.WithStaticStreamWindowSize(fetchStreamWindowBytes))
 	fetchClient := newClient(cfg, c.addressBook, c.rpcClient.clusterBinding)
 	fetchClient.rack = c.rack
 	return fetchClient

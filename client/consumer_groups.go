@@ -61,7 +61,7 @@ func (c *Client) DeleteConsumerGroup(ctx context.Context, group string) error {
 }
 
 func (c *rpcClient) callConsumerService(ctx context.Context, op string, call func(context.Context, multiraftv1.ConsumerServiceClient) error) error {
-	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		return call(ctx, multiraftv1.NewConsumerServiceClient(conn))
 	}})
 }

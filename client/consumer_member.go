@@ -33,39 +33,39 @@ const (
 	leaveMemberEpoch = -1
 )
 
-// groupMember runs the consumer group protocol for a Consumer: it commits offsets, sends heartbeats
-// and applies the coordinator's assignment.
+// consumerGroupMember runs the consumer group protocol for a Consumer: it commits offsets, sends
+// heartbeats and applies the coordinator's assignment.
 //
 // Only one goroutine runs the protocol at a time: first the caller of NewConsumer, then the
 // background loop, then the caller of Close. The member epoch therefore always comes from the
 // latest heartbeat response.
-type groupMember struct {
-	client      *Client
-	cfg         ConsumerConfig
-	groupName   string
-	topics      []string
-	memberID    string
-	memberEpoch int32
-	joinSent    bool // whether a join request may have been sent
-	// removedWithUncommittedOffsets is set if the coordinator removes this member from the consumer
+type consumerGroupMember struct {
+	client          *Client
+	cfg             ConsumerConfig
+	groupName       string
+	topics          []string
+	memberID        string
+	memberEpoch     int32
+	joinRequestSent bool // whether a join request may have been sent
+	// wasRemovedBeforeCommit is set if the coordinator removes this member from the consumer
 	// group before the member has committed its offsets. The next Commit then returns
 	// ConsumerReplaced and clears the flag.
-	removedWithUncommittedOffsets bool
-	assignment                    *assignment
-	fetcher                       *fetcher
+	wasRemovedBeforeCommit bool
+	assignment             *consumerAssignment
+	fetcher                *fetcher
 
 	partitionLeaders map[topicPartition]uint64 // the node to try first for each partition
 	// endOffsetsAtJoin holds each partition's end offset at the time of joining, or -1 if unknown.
 	// It is nil unless ConsumerConfig.ToEnd is set.
 	endOffsetsAtJoin map[topicPartition]int64
 	// When the Consumer finished reading and began to wait for a rebalance.
-	rebalanceWaitSince  time.Time
-	rebalanceWaitLogged bool // whether the Consumer has logged that it is waiting for a rebalance
-	// partitionWithheldSince is when the coordinator began to withhold a partition from this
+	rebalanceWaitStartedAt time.Time
+	hasLoggedRebalanceWait bool // whether the Consumer has logged that it is waiting for a rebalance
+	// partitionWaitStartedAt is when the coordinator began to withhold a partition from this
 	// member, because an open transaction may still change its committed offset. It is zero if no
 	// partition is withheld.
-	partitionWithheldSince  time.Time
-	partitionWithheldLogged bool
+	partitionWaitStartedAt time.Time
+	hasLoggedPartitionWait bool
 
 	commitRequests     chan chan error // each Commit call sends a channel for its result
 	heartbeatRequested chan struct{}   // requests an early heartbeat; capacity 1
@@ -75,19 +75,19 @@ type groupMember struct {
 	wg     sync.WaitGroup
 }
 
-func newGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool) *groupMember {
+func newConsumerGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig, isTransactional bool) *consumerGroupMember {
 	program := filepath.Base(os.Args[0])
-	m := &groupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: newAssignment(isTransactional), partitionLeaders: map[topicPartition]uint64{},
+	m := &consumerGroupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: newConsumerAssignment(isTransactional), partitionLeaders: map[topicPartition]uint64{},
 		commitRequests: make(chan chan error), heartbeatRequested: make(chan struct{}, 1)}
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
-	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchedBatch), assignment: m.assignment}
+	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchResult), assignment: m.assignment}
 	if isTransactional && cfg.From != Start() {
-		m.fetcher.onStartOffset = m.commitStartOffset
+		m.fetcher.onStartOffsetKnown = m.commitStartOffset
 	}
 	return m
 }
 
-func (m *groupMember) requestHeartbeat() {
+func (m *consumerGroupMember) requestHeartbeat() {
 	select {
 	case m.heartbeatRequested <- struct{}{}:
 	default:
@@ -96,7 +96,7 @@ func (m *groupMember) requestHeartbeat() {
 
 // join looks up the topics and joins the consumer group. It returns the delay until the next
 // heartbeat.
-func (m *groupMember) join(ctx context.Context) (interval time.Duration, err error) {
+func (m *consumerGroupMember) join(ctx context.Context) (interval time.Duration, err error) {
 	if m.cfg.ToEnd {
 		m.endOffsetsAtJoin = map[topicPartition]int64{}
 	}
@@ -114,12 +114,12 @@ func (m *groupMember) join(ctx context.Context) (interval time.Duration, err err
 			}
 		}
 	}
-	m.joinSent = true
+	m.joinRequestSent = true
 	return m.runHeartbeatCycle(ctx)
 }
 
 // run sends heartbeats and serves Commit calls until the Consumer ends.
-func (m *groupMember) run(interval time.Duration) {
+func (m *consumerGroupMember) run(interval time.Duration) {
 	for {
 		var result chan error
 		select {
@@ -139,14 +139,14 @@ func (m *groupMember) run(interval time.Duration) {
 			m.cancel(err)
 		}
 		if result != nil {
-			result <- m.commitErrorForCaller(err)
+			result <- m.commitErrorToReport(err)
 		}
 	}
 }
 
 // runHeartbeatCycle commits offsets and sends a heartbeat. With ConsumerConfig.ToEnd, it also
 // checks whether the Consumer has finished. It returns the delay until the next heartbeat.
-func (m *groupMember) runHeartbeatCycle(ctx context.Context) (interval time.Duration, err error) {
+func (m *consumerGroupMember) runHeartbeatCycle(ctx context.Context) (interval time.Duration, err error) {
 	interval, err = m.commitAndHeartbeat(ctx)
 	if _, isAtEnd := m.assignment.endOfRecordsState(); err == nil && m.endOffsetsAtJoin != nil && !isAtEnd {
 		return m.stopIfAllPartitionsRead(ctx, interval)
@@ -154,12 +154,12 @@ func (m *groupMember) runHeartbeatCycle(ctx context.Context) (interval time.Dura
 	return interval, err
 }
 
-// commitErrorForCaller returns the error that Consumer.Commit reports, given the error of the
+// commitErrorToReport returns the error that Consumer.Commit reports, given the error of the
 // commit request. It returns ConsumerReplaced instead of nil if this member was removed from the
 // consumer group earlier, while it had uncommitted records.
-func (m *groupMember) commitErrorForCaller(err error) error {
-	if err == nil && m.removedWithUncommittedOffsets {
-		m.removedWithUncommittedOffsets = false
+func (m *consumerGroupMember) commitErrorToReport(err error) error {
+	if err == nil && m.wasRemovedBeforeCommit {
+		m.wasRemovedBeforeCommit = false
 		return &Error{Op: "commit offsets of consumer group " + m.groupName, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
 			Message: "this member timed out and was removed from the consumer group; records since the last commit will be redelivered"}
 	}
@@ -170,7 +170,7 @@ func (m *groupMember) commitErrorForCaller(err error) error {
 // the response. If that assignment revokes a partition that the member can give up now, it repeats
 // these steps, so that the coordinator learns of the release immediately. It returns the heartbeat
 // interval.
-func (m *groupMember) commitAndHeartbeat(ctx context.Context) (interval time.Duration, err error) {
+func (m *consumerGroupMember) commitAndHeartbeat(ctx context.Context) (interval time.Duration, err error) {
 	for {
 		var resp *multiraftv1.ConsumerHeartbeatResponse
 		if err = m.commitProcessedOffsets(ctx); err == nil {
@@ -184,7 +184,7 @@ func (m *groupMember) commitAndHeartbeat(ctx context.Context) (interval time.Dur
 			return 0, err
 		}
 		m.memberEpoch = resp.GetMemberEpoch()
-		m.trackWithheldPartition(resp.GetAwaitsStableOffsets(), time.Now())
+		m.trackPartitionWait(resp.GetAwaitsStableOffsets(), time.Now())
 		interval = time.Duration(resp.GetHeartbeatIntervalMs()) * time.Millisecond
 		if !m.applyAssignment(resp) {
 			return interval, nil
@@ -192,20 +192,20 @@ func (m *groupMember) commitAndHeartbeat(ctx context.Context) (interval time.Dur
 	}
 }
 
-func (m *groupMember) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (m *consumerGroupMember) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	return m.client.rpcClient.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: epoch, Topics: m.topics,
 		ClientId: filepath.Base(os.Args[0]), ReleaseTimeoutMs: uint32(m.cfg.ReleaseTimeout.Milliseconds()), Reads: m.assignment.releaseRevokedPartitions()})
 }
 
 // handleRemovalFromGroup drops all partitions after the coordinator has removed this member.
-func (m *groupMember) handleRemovalFromGroup() {
-	m.removedWithUncommittedOffsets = m.assignment.dropAllPartitions() || m.removedWithUncommittedOffsets
+func (m *consumerGroupMember) handleRemovalFromGroup() {
+	m.wasRemovedBeforeCommit = m.assignment.dropAllPartitions() || m.wasRemovedBeforeCommit
 	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining", "group", m.groupName, "member", m.memberID)
 }
 
 // commitProcessedOffsets commits the offsets of processed records. It sends one request per topic,
 // so that a deleted topic does not fail the commits of the others.
-func (m *groupMember) commitProcessedOffsets(ctx context.Context) error {
+func (m *consumerGroupMember) commitProcessedOffsets(ctx context.Context) error {
 	for _, offsets := range m.assignment.uncommittedOffsets() { // topic order does not matter
 		err := m.client.rpcClient.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: m.memberEpoch, Offsets: offsets})
 		if err != nil && !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) {
@@ -218,7 +218,7 @@ func (m *groupMember) commitProcessedOffsets(ctx context.Context) error {
 
 // applyAssignment starts fetching newly assigned partitions and stops fetching revoked ones. It
 // reports whether a revoked partition can be given up immediately.
-func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatResponse) (canRelease bool) {
+func (m *consumerGroupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatResponse) (canRelease bool) {
 	m.assignment.setMemberEpoch(m.memberEpoch)
 	added, canRelease := m.assignment.applyAssignment(resp.GetReads())
 	m.assignment.setInitialOffsets(added, resp.GetCommitted())
@@ -230,31 +230,31 @@ func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatRespons
 
 // startFetch starts reading a partition at its committed offset, or at ConsumerConfig.From if it
 // has none.
-func (m *groupMember) startFetch(s *assignedPartition) {
+func (m *consumerGroupMember) startFetch(s *assignedPartition) {
 	cfg := ReadConfig{Partition: s.partition, From: m.cfg.From, Follow: true, RetryTimeout: m.cfg.RetryTimeout,
 		ResponseBytes: m.assignment.fetchBytesPerPartition(), memberID: m.memberID}
-	if s.offsetAfterLastProcessed >= 0 {
-		cfg.From = Offset(s.offsetAfterLastProcessed)
+	if s.nextOffsetToProcess >= 0 {
+		cfg.From = Offset(s.nextOffsetToProcess)
 	}
 	if m.endOffsetsAtJoin != nil {
 		cfg.Follow = false
 		// If a partition was created after the Consumer joined, the map returns an end offset of 0,
 		// so none of the partition's records are read.
 		if end := m.endOffsetsAtJoin[s.topicPartition]; end >= 0 {
-			cfg.To, cfg.EndMayMove, s.readToEnd = Offset(end), true, s.offsetAfterLastProcessed >= end
+			cfg.To, cfg.EndMayMove, s.isReadToEnd = Offset(end), true, s.nextOffsetToProcess >= end
 		}
 	}
 	ctx, stop := context.WithCancel(m.ctx)
-	m.assignment.setStopFetch(s, stop)
-	if !s.readToEnd {
+	m.assignment.setFetchCancelFunc(s, stop)
+	if !s.isReadToEnd {
 		m.wg.Go(func() { m.fetcher.run(ctx, s, cfg, m.partitionLeaders[s.topicPartition]) })
 	}
 }
 
 // stopIfAllPartitionsRead implements ConsumerConfig.ToEnd. If this member has read all its
 // partitions to the end and no rebalance is in progress, it makes Consumer.Next return io.EOF.
-func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time.Duration) (time.Duration, error) {
-	if !m.assignment.allPartitionsReadToEnd() || !m.partitionWithheldSince.IsZero() {
+func (m *consumerGroupMember) stopIfAllPartitionsRead(ctx context.Context, interval time.Duration) (time.Duration, error) {
+	if !m.assignment.allPartitionsReadToEnd() || !m.partitionWaitStartedAt.IsZero() {
 		return interval, nil
 	}
 	group, err := m.client.DescribeConsumerGroup(ctx, m.groupName)
@@ -270,29 +270,29 @@ func (m *groupMember) stopIfAllPartitionsRead(ctx context.Context, interval time
 	return interval, nil
 }
 
-// trackWithheldPartition tracks how long this member has been waiting for a withheld partition, and
+// trackPartitionWait tracks how long this member has been waiting for a withheld partition, and
 // logs once if the wait lasts a few seconds. The coordinator withholds a partition while an open
 // transaction may still change the partition's committed offset.
-func (m *groupMember) trackWithheldPartition(isWaiting bool, now time.Time) {
+func (m *consumerGroupMember) trackPartitionWait(isWaiting bool, now time.Time) {
 	switch {
 	case !isWaiting:
-		m.partitionWithheldSince, m.partitionWithheldLogged = time.Time{}, false
-	case m.partitionWithheldSince.IsZero():
-		m.partitionWithheldSince = now
-	case !m.partitionWithheldLogged && now.Sub(m.partitionWithheldSince) > outageLogDelay:
-		m.partitionWithheldLogged = true
+		m.partitionWaitStartedAt, m.hasLoggedPartitionWait = time.Time{}, false
+	case m.partitionWaitStartedAt.IsZero():
+		m.partitionWaitStartedAt = now
+	case !m.hasLoggedPartitionWait && now.Sub(m.partitionWaitStartedAt) > outageLogDelay:
+		m.hasLoggedPartitionWait = true
 		m.client.cfg.Logger.Info("multiraftd: this consumer is waiting for an open transaction that commits offsets of its consumer group", "group", m.groupName)
 	}
 }
 
 // logRebalanceWait logs that the Consumer has read all its partitions and is waiting for a
 // rebalance to finish. It logs only once, after the wait has lasted a few seconds.
-func (m *groupMember) logRebalanceWait(now time.Time) {
+func (m *consumerGroupMember) logRebalanceWait(now time.Time) {
 	switch {
-	case m.rebalanceWaitSince.IsZero():
-		m.rebalanceWaitSince = now
-	case !m.rebalanceWaitLogged && now.Sub(m.rebalanceWaitSince) > outageLogDelay:
-		m.rebalanceWaitLogged = true
+	case m.rebalanceWaitStartedAt.IsZero():
+		m.rebalanceWaitStartedAt = now
+	case !m.hasLoggedRebalanceWait && now.Sub(m.rebalanceWaitStartedAt) > outageLogDelay:
+		m.hasLoggedRebalanceWait = true
 		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing. If another member has crashed, the wait can last up to 45 s", "group", m.groupName)
 	}
 }
@@ -300,12 +300,12 @@ func (m *groupMember) logRebalanceWait(now time.Time) {
 // abortJoin cleans up after a failed attempt to join the consumer group. It sends a leave request,
 // because the join may have succeeded and only its response was lost. Without that request, the
 // other members would wait for this member until its session times out.
-func (m *groupMember) abortJoin(cause error) error {
+func (m *consumerGroupMember) abortJoin(cause error) error {
 	m.cancel(cause)
 	m.wg.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), abortJoinTimeout)
 	defer cancel()
-	if m.joinSent {
+	if m.joinRequestSent {
 		// Ignore the error: the leave request fails if the join never took effect.
 		_, _ = m.heartbeat(ctx, leaveMemberEpoch)
 	}
@@ -313,7 +313,7 @@ func (m *groupMember) abortJoin(cause error) error {
 }
 
 // leave commits the offsets of processed records and leaves the consumer group.
-func (m *groupMember) leave() error {
+func (m *consumerGroupMember) leave() error {
 	ctx, cancel := context.WithTimeout(context.Background(), consumerCloseTimeout)
 	defer cancel()
 	err := m.commitProcessedOffsets(ctx)

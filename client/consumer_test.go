@@ -35,9 +35,9 @@ func closeConsumer(t *testing.T, k *Consumer) {
 	}
 }
 
-// startClusterWithPartitions starts a cluster whose topic "t" holds the numbers 0 to n-1 in each
+// startClusterWithFilledTopic starts a cluster whose topic "t" holds the numbers 0 to n-1 in each
 // partition.
-func startClusterWithPartitions(t *testing.T, nodes, partitions, n int) (*clienttest.Cluster, *Client) {
+func startClusterWithFilledTopic(t *testing.T, nodes, partitions, n int) (*clienttest.Cluster, *Client) {
 	t.Helper()
 	cluster, c := startCluster(t, nodes)
 	cluster.CreateTopic("t", partitions)
@@ -48,11 +48,11 @@ func startClusterWithPartitions(t *testing.T, nodes, partitions, n int) (*client
 	return cluster, c
 }
 
-// recordCounts counts the records consumed from each partition. Its methods allow redelivery, but
-// fail the test if an offset is skipped.
-type recordCounts map[uint32]int64
+// recordCountsByPartition counts the records consumed from each partition. Its methods allow
+// redelivery, but fail the test if an offset is skipped.
+type recordCountsByPartition map[uint32]int64
 
-func (s recordCounts) consumeOne(t *testing.T, k *Consumer) {
+func (s recordCountsByPartition) consumeOne(t *testing.T, k *Consumer) {
 	t.Helper()
 	r, err := k.Next(testContext(t))
 	if err != nil {
@@ -61,7 +61,7 @@ func (s recordCounts) consumeOne(t *testing.T, k *Consumer) {
 	s.checkAndCountRecord(t, r)
 }
 
-func (s recordCounts) checkAndCountRecord(t *testing.T, r Consumed) {
+func (s recordCountsByPartition) checkAndCountRecord(t *testing.T, r Consumed) {
 	t.Helper()
 	if r.Topic != "t" || string(r.Value) != fmt.Sprint(r.Offset) || r.Offset > s[r.Partition] {
 		t.Fatalf("%s/%d gives %q at %d after %d records", r.Topic, r.Partition, r.Value, r.Offset, s[r.Partition])
@@ -69,7 +69,7 @@ func (s recordCounts) checkAndCountRecord(t *testing.T, r Consumed) {
 	s[r.Partition] = max(s[r.Partition], r.Offset+1)
 }
 
-func (s recordCounts) total() (n int64) {
+func (s recordCountsByPartition) total() (n int64) {
 	for _, p := range s {
 		n += p
 	}
@@ -119,8 +119,8 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 }
 
 func TestConsumersSharePartitions(t *testing.T) {
-	_, c := startClusterWithPartitions(t, 3, 4, 100)
-	all := recordCounts{}
+	_, c := startClusterWithFilledTopic(t, 3, 4, 100)
+	all := recordCountsByPartition{}
 	first := newTestConsumer(t, c, ConsumerConfig{})
 	for range 150 {
 		all.consumeOne(t, first)
@@ -134,11 +134,11 @@ func TestConsumersSharePartitions(t *testing.T) {
 	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
 		return len(d.GetMembers()[0].GetPartitions()) == 2 && len(d.GetMembers()[1].GetPartitions()) == 2
 	})
-	counts := make(chan recordCounts)
+	counts := make(chan recordCountsByPartition)
 	ctx, cancel := context.WithCancel(testContext(t))
 	for _, k := range []*Consumer{first, second} {
 		go func() {
-			own := recordCounts{}
+			own := recordCountsByPartition{}
 			for r, err := range k.All(ctx) {
 				if err != nil {
 					break
@@ -168,7 +168,7 @@ func TestConsumerRejoinsAfterRemoval(t *testing.T) {
 	var log bytes.Buffer
 	c := openTestClient(t, Config{Addrs: cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	k := newTestConsumer(t, c, ConsumerConfig{})
-	all := recordCounts{}
+	all := recordCountsByPartition{}
 	for range 10 {
 		all.consumeOne(t, k)
 	}
@@ -196,9 +196,9 @@ func TestConsumerRejoinsAfterRemoval(t *testing.T) {
 }
 
 func TestConsumerSurvivesClusterOutage(t *testing.T) {
-	cluster, c := startClusterWithPartitions(t, 3, 3, 200)
+	cluster, c := startClusterWithFilledTopic(t, 3, 3, 200)
 	k := newTestConsumer(t, c, ConsumerConfig{})
-	all := recordCounts{}
+	all := recordCountsByPartition{}
 	for range 50 {
 		all.consumeOne(t, k)
 	}
@@ -219,8 +219,8 @@ func TestConsumerSurvivesClusterOutage(t *testing.T) {
 	closeConsumer(t, k)
 }
 
-func TestConsumerToEndReadsOnlyOwnPartitions(t *testing.T) {
-	_, c := startClusterWithPartitions(t, 1, 3, 20)
+func TestConsumerStopsAtEndOfAssignedPartitions(t *testing.T) {
+	_, c := startClusterWithFilledTopic(t, 1, 3, 20)
 	// This consumer starts with all three partitions and gives up one when a second consumer joins.
 	other := newTestConsumer(t, c, ConsumerConfig{})
 	count := func() (n int) {
@@ -249,14 +249,14 @@ func TestConsumerToEndReadsOnlyOwnPartitions(t *testing.T) {
 	}
 }
 
-func TestConsumerFollowsTopicChanges(t *testing.T) {
+func TestConsumerAdaptsToTopicChanges(t *testing.T) {
 	cluster, c := startClusterWithRecords(t, 1, 10)
 	cluster.CreateTopic("u", 1)
 	k, err := c.NewConsumer(testContext(t), "g", []string{"t", "u"}, ConsumerConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := recordCounts{}
+	all := recordCountsByPartition{}
 	for range 10 {
 		all.consumeOne(t, k)
 	}
@@ -290,7 +290,7 @@ func TestConsumerRetriesUnknownTopic(t *testing.T) {
 		return clienttest.None
 	})
 	k := newTestConsumer(t, c, ConsumerConfig{})
-	all := recordCounts{}
+	all := recordCountsByPartition{}
 	for range 10 {
 		all.consumeOne(t, k)
 	}

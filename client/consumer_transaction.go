@@ -25,7 +25,7 @@ import (
 // Transactor.
 type consumerTransactionState struct {
 	isTransactional bool
-	// A copy of groupMember.memberEpoch that the Transactor's goroutine can read under
+	// A copy of consumerGroupMember.memberEpoch that the Transactor's goroutine can read under
 	// assignment.mu.
 	memberEpoch int32
 	// hasLostPartitions is set if this member has lost a partition whose records are part of the
@@ -51,7 +51,7 @@ func (s *assignedPartition) joinTransaction(offset int64) {
 // Without this commit, records could be lost if all of this member's transactions abort. The
 // partition's next owner would find no committed offset and start at ConsumerConfig.From. If that
 // is End, it would skip the records from the aborted transactions.
-func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartition) error {
+func (m *consumerGroupMember) commitStartOffset(ctx context.Context, s *assignedPartition) error {
 	committed := m.assignment.scheduleStartOffsetCommit(s)
 	if committed == nil {
 		return nil
@@ -74,16 +74,16 @@ func (m *groupMember) commitStartOffset(ctx context.Context, s *assignedPartitio
 // scheduleStartOffsetCommit makes the next offset commit include the offset at which the Consumer
 // starts reading partition s. It returns a channel that is closed after that commit, or nil if s
 // already has a committed offset.
-func (a *assignment) scheduleStartOffsetCommit(s *assignedPartition) <-chan struct{} {
+func (a *consumerAssignment) scheduleStartOffsetCommit(s *assignedPartition) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s.committedOffset < 0 {
-		s.startOffsetCommitted = make(chan struct{})
+		s.startOffsetCommitDone = make(chan struct{})
 	}
-	return s.startOffsetCommitted
+	return s.startOffsetCommitDone
 }
 
-func (a *assignment) setMemberEpoch(epoch int32) {
+func (a *consumerAssignment) setMemberEpoch(epoch int32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.memberEpoch = epoch
@@ -93,18 +93,18 @@ func (a *assignment) setMemberEpoch(epoch int32) {
 // transaction must commit. memberEpoch is an epoch in which this member owned the partitions of
 // those offsets. ok is false if the member has lost a partition that is part of the transaction.
 // The transaction must then abort.
-func (a *assignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCommit, memberEpoch int32, ok bool) {
+func (a *consumerAssignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCommit, memberEpoch int32, ok bool) {
 	a.markRecordProcessed()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // all offsets are committed, so order does not matter
 		// Add s to the transaction if its offset differs from the committed one, even if s has
 		// returned no record. For example, the offset at which reading started may be uncommitted.
-		if !s.revoked && s.offsetAfterLastProcessed >= 0 && s.offsetAfterLastProcessed != s.committedOffset {
-			s.joinTransaction(s.offsetAfterLastProcessed)
+		if !s.isRevoked && s.nextOffsetToProcess >= 0 && s.nextOffsetToProcess != s.committedOffset {
+			s.joinTransaction(s.nextOffsetToProcess)
 		}
 		if s.inTransaction {
-			s.transactionCommitOffset = s.offsetAfterLastProcessed
+			s.transactionCommitOffset = s.nextOffsetToProcess
 			offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.transactionCommitOffset})
 		}
 	}
@@ -114,7 +114,7 @@ func (a *assignment) offsetsForTransaction() (offsets []*multiraftv1.OffsetToCom
 // endTransaction updates the Consumer after a transaction has ended. If committed is false, the
 // transaction was aborted or its outcome is unknown, and the Consumer goes back to its committed
 // offsets.
-func (m *groupMember) endTransaction(committed bool) {
+func (m *consumerGroupMember) endTransaction(committed bool) {
 	if m.assignment.endTransaction(committed) {
 		m.requestHeartbeat()
 	}
@@ -123,10 +123,10 @@ func (m *groupMember) endTransaction(committed bool) {
 // endTransaction updates the partitions that were part of a transaction that has ended. If the
 // transaction committed, it advances their committed offsets. Otherwise it makes the Consumer read
 // their records again. canRelease reports whether a revoked partition can now be given up.
-func (a *assignment) endTransaction(committed bool) (canRelease bool) {
+func (a *consumerAssignment) endTransaction(committed bool) (canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.processingPartition, a.hasLostPartitions = nil, false
+	a.currentRecordPartition, a.hasLostPartitions = nil, false
 	for _, s := range a.partitions { // the order of partitions does not matter
 		if !s.inTransaction {
 			continue
@@ -136,7 +136,7 @@ func (a *assignment) endTransaction(committed bool) (canRelease bool) {
 		} else {
 			a.rewindPartition(s)
 		}
-		canRelease = canRelease || s.revoked
+		canRelease = canRelease || s.isRevoked
 	}
 	return canRelease
 }
@@ -144,13 +144,13 @@ func (a *assignment) endTransaction(committed bool) (canRelease bool) {
 // rewindPartition makes the Consumer read the records of partition s again, after a transaction has
 // failed to commit. It stops fetching s and marks s as revoked. The member then gives s up, and is
 // assigned s again with the next heartbeat. The caller must hold a.mu.
-func (a *assignment) rewindPartition(s *assignedPartition) {
+func (a *consumerAssignment) rewindPartition(s *assignedPartition) {
 	if s.committedOffset < 0 {
 		a.resumeOffsets[s.topicPartition] = s.transactionStartOffset
 	}
-	s.revoked, s.isRewound = true, true
-	s.stopFetch()
-	if a.isAtEnd {
-		a.isAtEnd, a.endOfRecords = false, make(chan struct{})
+	s.isRevoked, s.isRevokedForReread = true, true
+	s.cancelFetch()
+	if a.hasNoMoreRecords {
+		a.hasNoMoreRecords, a.endOfRecords = false, make(chan struct{})
 	}
 }

@@ -183,7 +183,7 @@ const (
 const errorDomain = "multiraft"
 
 // retriableReasons are the reasons of temporary errors. They include OutcomeUnknown, so check
-// Error.maybeStored before retrying a request that is not idempotent.
+// Error.mayHaveBeenStored before retrying a request that is not idempotent.
 var retriableReasons = []Reason{NotLeader, NoLeader, Stopping, ReplicaFailed, OutcomeUnknown}
 
 // Error is an error response from a node or, if Reason is empty, a transport failure.
@@ -229,16 +229,16 @@ func (e *Error) retriable() bool {
 // isAccessDenied reports whether e is an authentication or authorization failure.
 func (e *Error) isAccessDenied() bool { return e.Reason == LoginFailed || e.Reason == NotAllowed }
 
-// maybeStored reports whether an append that failed with e may have been stored anyway. That is
-// possible if the request may have been sent, and e is either OutcomeUnknown or a transport
+// mayHaveBeenStored reports whether an append that failed with e may have been stored anyway. That
+// is possible if the request may have been sent, and e is either OutcomeUnknown or a transport
 // failure, which has no Reason.
-func (e *Error) maybeStored() bool {
+func (e *Error) mayHaveBeenStored() bool {
 	return !e.requestNotSent && (e.Reason == OutcomeUnknown || e.Reason == "")
 }
 
-// isNonClientAddress reports whether e comes from an address that serves gRPC but not the client
+// addrLacksClientAPI reports whether e comes from an address that serves gRPC but not the client
 // API. That is most likely a node's peer address, which is meant for traffic between nodes.
-func (e *Error) isNonClientAddress() bool {
+func (e *Error) addrLacksClientAPI() bool {
 	return e.Reason == "" && e.Code == codes.Unimplemented && strings.Contains(e.Message, "unknown service multiraft.")
 }
 
@@ -272,7 +272,7 @@ func errorFromStatus(op string, err error) *Error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		st = status.FromContextError(err)
 	}
-	e := &Error{Op: op, Code: st.Code(), Message: withSuggestedFix(dial.CauseFromGRPCMessage(st.Message()))}
+	e := &Error{Op: op, Code: st.Code(), Message: withTroubleshootingHint(dial.CauseFromGRPCMessage(st.Message()))}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
@@ -286,9 +286,9 @@ func errorFromStatus(op string, err error) *Error {
 	return e
 }
 
-// suggestedFixes maps parts of error messages from Go, gRPC or a node to a suggested fix. It covers
-// TLS misconfiguration, wrong addresses and missing credentials.
-var suggestedFixes = []struct{ match, fix string }{
+// troubleshootingHints maps parts of error messages from Go, gRPC or a node to a suggested fix. It
+// covers TLS misconfiguration, wrong addresses and missing credentials.
+var troubleshootingHints = []struct{ match, fix string }{
 	{"the client speaks plaintext", "to connect with TLS, set --tls-ca (Config.TLS in Go)"},
 	{"first record does not look like a TLS handshake", "the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
 	{"tls: certificate required", "the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
@@ -304,10 +304,10 @@ var suggestedFixes = []struct{ match, fix string }{
 	{"certificate has expired or is not yet valid", "the node's certificate has expired; renew the node's --client-tls-cert"},
 }
 
-// withSuggestedFix appends troubleshooting advice to an error message, if the message matches an
-// entry of suggestedFixes. The first match is used.
-func withSuggestedFix(message string) string {
-	for _, a := range suggestedFixes {
+// withTroubleshootingHint appends troubleshooting advice to an error message, if the message
+// matches an entry of troubleshootingHints. The first match is used.
+func withTroubleshootingHint(message string) string {
+	for _, a := range troubleshootingHints {
 		if strings.Contains(message, a.match) {
 			return message + ": " + a.fix
 		}

@@ -16,7 +16,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer cluster.Close()
-	if err := run(context.Background(), cluster.Addrs()); err != nil {
+	if err := produceAndRead(context.Background(), cluster.Addrs()); err != nil {
 		log.Fatal(err)
 	}
 	// Output:
@@ -25,7 +25,7 @@ func Example() {
 	// 2 sent
 }
 
-func run(ctx context.Context, addrs []string) error {
+func produceAndRead(ctx context.Context, addrs []string) error {
 	c, err := client.Open(client.Config{Addrs: addrs})
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ func openClientAs(t *testing.T, cluster *clienttest.Cluster, user, password stri
 	return c
 }
 
-func TestAuthSentWithEveryCall(t *testing.T) {
+func TestCredentialsSentWithEveryCall(t *testing.T) {
 	cluster, anonymous := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	cluster.SetLogin("ada", "a:b ü")
@@ -32,7 +32,7 @@ func TestAuthSentWithEveryCall(t *testing.T) {
 	wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
 	for name, other := range map[string]*Client{"nobody": anonymous, "a wrong password": openClientAs(t, cluster, "ada", "b")} {
 		began := time.Now()
-		if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > attemptTimeout {
+		if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > rpcAttemptTimeout {
 			t.Errorf("%s: %v after %v", name, err, time.Since(began))
 		}
 	}
@@ -119,7 +119,7 @@ func TestAuthDenialIsRetriedBriefly(t *testing.T) {
 	wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
 }
 
-func TestAuthRefusesRemotePlaintext(t *testing.T) {
+func TestAuthRequiresTLSForRemoteNodes(t *testing.T) {
 	plain := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{AuthInfo: plaintextAuthInfo(t)})
 	secure := credentials.NewContextWithRequestInfo(context.Background(), credentials.RequestInfo{AuthInfo: credentials.TLSInfo{
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}})

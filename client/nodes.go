@@ -14,7 +14,7 @@ import (
 // callAdmin makes an idempotent AdminService call, with retries.
 func callAdmin[T any](ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error)) (T, error) {
 	var resp T
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = call(ctx, multiraftv1.NewAdminServiceClient(conn))
 		return err
 	}})
@@ -103,7 +103,7 @@ func (c *Client) TransferLeader(ctx context.Context, topic string, partition uin
 // version 8.
 func (c *Client) DescribeRebalancing(ctx context.Context) (*multiraftv1.DescribeRebalancingResponse, error) {
 	var resp *multiraftv1.DescribeRebalancingResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe rebalancing", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "describe rebalancing", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).DescribeRebalancing(ctx, &multiraftv1.DescribeRebalancingRequest{})
 		return err
 	}})
@@ -140,7 +140,7 @@ func (c *Client) unpinPartitions(ctx context.Context, req *multiraftv1.UnpinPart
 // addRebalancingUpgradeHint adds upgrade advice to err if the node does not implement the RPCs for
 // automatic rebalancing.
 func addRebalancingUpgradeHint(err error) error {
-	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.Unimplemented && !e.isNonClientAddress() {
+	if e := (*Error)(nil); errors.As(err, &e) && e.Code == codes.Unimplemented && !e.addrLacksClientAPI() {
 		return fmt.Errorf("%w: the node runs a build without automatic rebalancing; upgrade all nodes, then run mrctl cluster finalize", err)
 	}
 	return err

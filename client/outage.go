@@ -23,7 +23,7 @@ type clusterOutage struct {
 // logOutage logs a rate-limited warning while no node is reachable, and one message when the
 // cluster is reachable again. op names the operation that is waiting.
 func (c *rpcClient) logOutage(op string, now time.Time) {
-	since, due, over := c.addressBook.takeOutageLogEvent(now)
+	since, due, over := c.addressBook.nextOutageLogEvent(now)
 	switch {
 	case over:
 		c.cfg.Logger.Info("multiraftd: the cluster is reachable again")
@@ -32,10 +32,10 @@ func (c *rpcClient) logOutage(op string, now time.Time) {
 	}
 }
 
-// takeOutageLogEvent decides what the caller must log about an outage, a period in which no node
+// nextOutageLogEvent decides what the caller must log about an outage, a period in which no node
 // responds. warn is true if a warning about the ongoing outage is due. ended is true if an outage
 // that was logged has just ended. Each event is returned only once.
-func (d *addressBook) takeOutageLogEvent(now time.Time) (startedAt time.Time, warn, ended bool) {
+func (d *addressBook) nextOutageLogEvent(now time.Time) (startedAt time.Time, warn, ended bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := &d.outage

@@ -84,12 +84,12 @@ func TestErrorResponseEndsOutage(t *testing.T) {
 	if _, err := c.Describe(testContext(t), "t", false); !errors.Is(err, UnknownTopic) {
 		t.Fatal(err)
 	}
-	if since, due, _ := c.addressBook.takeOutageLogEvent(testStartTime.Add(time.Hour)); !since.IsZero() || due {
+	if since, due, _ := c.addressBook.nextOutageLogEvent(testStartTime.Add(time.Hour)); !since.IsZero() || due {
 		t.Errorf("outage reported since %v although a node responded that the topic does not exist", since)
 	}
 }
 
-func TestNonClientAddressIsSkipped(t *testing.T) {
+func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestNonClientAddressIsSkipped(t *testing.T) {
 		if err != nil {
 			t.Fatalf("beside a node: %v", err)
 		}
-		r.leader = 0 // make the Reader forget the leader, as during an election
+		r.leaderNodeID = 0 // make the Reader forget the leader, as during an election
 		if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "x" {
 			t.Errorf("read beside a node: %v, %v", rec, err)
 		}

@@ -21,9 +21,9 @@ import (
 //   - Only an error for the oldest batch can be final. An error for a later batch, such as
 //     SequenceGap, may be caused by an earlier failure.
 type partitionQueue struct {
-	partition uint32
-	leader    uint64 // ID of the leader node; 0 if unknown
-	term      uint64 // highest Raft term in which the Producer has seen a leader
+	partition    uint32
+	leaderNodeID uint64 // ID of the leader node; 0 if unknown
+	leaderTerm   uint64 // highest Raft term in which the Producer has seen a leader
 
 	// The Producer's ID and epoch, and the sequence number that the next batch will get.
 	producerIDAndSequence recordbatch.Producer
@@ -34,31 +34,31 @@ type partitionQueue struct {
 	inFlightBatchCount int
 	inFlightSender     appendSender // the sender of the batches in flight
 	flushRequested     bool         // send openBatch without waiting for ProducerConfig.Linger
-	inActiveQueues     bool         // whether the queue is listed in Producer.activeQueues
+	isListedAsActive   bool         // whether the queue is listed in Producer.activeQueues
 	// Size of the last batch built by Append; used to size the next batch's buffer.
 	lastBatchBytes int
 
 	pausedAfterError bool
 	hasSequenceGap   bool // a rejected batch has left a gap in the sequence numbers
-	// noPendingBatchWasStored is true if it is certain that the partition has stored none of the
+	// canResendAllBatches is true if it is certain that the partition has stored none of the
 	// pending batches. They can then all be resent with a new producer ID. The flag is set only
 	// while hasSequenceGap is set.
-	noPendingBatchWasStored bool
-	retryOnOtherNode        bool // whether to retry on another node without backoff
-	consecutiveFailures     int
-	backoffUntil            time.Time
-	deliveryTimeoutStart    time.Time // when the DeliveryTimeout of the oldest batch began to run
-	lastErr                 error
+	canResendAllBatches  bool
+	retryOnOtherNode     bool // whether to retry on another node without backoff
+	consecutiveFailures  int
+	backoffUntil         time.Time
+	deliveryTimeoutStart time.Time // when the DeliveryTimeout of the oldest batch began to run
+	lastErr              error
 	// fatalErr is set if access is denied or the node addresses now belong to another cluster. All
 	// batches fail with this error as soon as none is in flight.
 	fatalErr error
-	// keepOffsetsErr is set once a batch has failed while ProducerConfig.KeepOffsets is on, and is
-	// never cleared. All later batches fail with this error, because storing them would skip the
-	// failed batch's offsets.
-	keepOffsetsErr error
+	// offsetPreservationErr is set once a batch has failed while ProducerConfig.KeepOffsets is on,
+	// and is never cleared. All later batches fail with this error, because storing them would skip
+	// the failed batch's offsets.
+	offsetPreservationErr error
 }
 
-func (q *partitionQueue) idle() bool { return q.openBatch == nil && len(q.closedBatches) == 0 }
+func (q *partitionQueue) isIdle() bool { return q.openBatch == nil && len(q.closedBatches) == 0 }
 
 // closeOpenBatch stops adding records to the batch that is being filled, if any, and moves that
 // batch to the end of q.closedBatches.
@@ -97,7 +97,7 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 		if !b.isWaitingToBeSent() {
 			continue
 		}
-		if b.bytesWithSequence == nil && (q.needsProducerID || b.awaitsCompression) {
+		if b.encodedWithSequence == nil && (q.needsProducerID || b.awaitsCompression) {
 			return nil
 		}
 		return b
@@ -105,28 +105,28 @@ func (q *partitionQueue) nextSendableBatch(now time.Time, inFlightMax int) *batc
 	return nil
 }
 
-// assignSequence assigns the producer ID and the next sequence number to b, unless b already has
-// them. If isTransactional is true, it also sets the batch's transactional flag. A node without
+// assignSequenceNumber assigns the producer ID and the next sequence number to b, unless b already
+// has them. If isTransactional is true, it also sets the batch's transactional flag. A node without
 // transaction support then rejects the batch, instead of storing it outside a transaction.
-func (q *partitionQueue) assignSequence(b *batch, isTransactional bool) error {
-	if b.bytesWithSequence != nil {
+func (q *partitionQueue) assignSequenceNumber(b *batch, isTransactional bool) error {
+	if b.encodedWithSequence != nil {
 		return nil
 	}
-	if err := b.assignSequence(q.producerIDAndSequence); err != nil {
+	if err := b.assignSequenceNumber(q.producerIDAndSequence); err != nil {
 		return err
 	}
 	if isTransactional {
-		recordbatch.SetTransactional(b.bytesWithSequence, true)
+		recordbatch.SetTransactional(b.encodedWithSequence, true)
 	}
 	if !b.isAlreadyEncoded {
-		q.lastBatchBytes = len(b.bytesWithSequence)
+		q.lastBatchBytes = len(b.encodedWithSequence)
 	}
 	q.producerIDAndSequence.Sequence = recordbatch.NextSequence(q.producerIDAndSequence.Sequence, b.ack.Records)
 	return nil
 }
 
 func (q *partitionQueue) markSent(b *batch, sender appendSender, requestID uint64, now time.Time) {
-	b.inFlightSender, b.requestID, b.lastSentAt, b.sentBeforePreviousAck = sender, requestID, now, b != q.oldestPendingBatch()
+	b.inFlightSender, b.requestID, b.lastSentAt, b.mayOvertakeOlderBatch = sender, requestID, now, b != q.oldestPendingBatch()
 	if b.firstSentAt.IsZero() {
 		b.firstSentAt = now
 	}
@@ -148,20 +148,20 @@ func (q *partitionQueue) handleAck(b *batch, r Receipt) {
 // handleError handles a node's error for b. It either schedules a retry or fails b.
 func (q *partitionQueue) handleError(b *batch, e *Error, now time.Time) {
 	q.clearInFlight(b)
-	b.maybeStored = b.maybeStored || e.maybeStored()
+	b.mayHaveBeenStored = b.mayHaveBeenStored || e.mayHaveBeenStored()
 	outOfSequence := e.Reason == SequenceGap || e.Reason == UnknownProducer
 	switch head := b == q.oldestPendingBatch() && !q.hasSequenceGap; {
-	case outOfSequence && (!head || b.sentBeforePreviousAck):
+	case outOfSequence && (!head || b.mayOvertakeOlderBatch):
 		q.pausedAfterError = true
 	case !head || q.canRetry(e):
 		q.pauseForRetry(e, now)
-	case e.Reason == UnknownProducer && !b.maybeStored:
+	case e.Reason == UnknownProducer && !b.mayHaveBeenStored:
 		// The producer was idle for so long that the partition has expired its state. None of the
 		// pending batches was stored, so all can be resent with a new producer ID.
 		q.markSequenceGap(true)
 	default:
-		b.complete(Receipt{}, batchErrorForCaller(b, e))
-		q.markSequenceGap(!b.maybeStored)
+		b.complete(Receipt{}, batchErrorToReport(b, e))
+		q.markSequenceGap(!b.mayHaveBeenStored)
 		if e.isAccessDenied() { // Access is denied for the later batches too, so fail them all.
 			q.fatalErr = e
 		}
@@ -197,10 +197,10 @@ func (q *partitionQueue) canRetry(e *Error) bool {
 	return e.retriable() || e.Reason == WrongCluster
 }
 
-// batchErrorForCaller returns the error to report for b, whose last attempt failed with e. The
+// batchErrorToReport returns the error to report for b, whose last attempt failed with e. The
 // error is OutcomeUnknown if any attempt may have been stored.
-func batchErrorForCaller(b *batch, e error) error {
-	if b.maybeStored {
+func batchErrorToReport(b *batch, e error) error {
+	if b.mayHaveBeenStored {
 		return unknownOutcomeError(e)
 	}
 	return e
@@ -213,7 +213,7 @@ func (q *partitionQueue) handleSenderFailure(sender appendSender, e *Error, now 
 			continue
 		}
 		q.clearInFlight(b)
-		b.maybeStored = b.maybeStored || e.maybeStored()
+		b.mayHaveBeenStored = b.mayHaveBeenStored || e.mayHaveBeenStored()
 		q.pauseForRetry(e, now)
 	}
 }
@@ -221,12 +221,12 @@ func (q *partitionQueue) handleSenderFailure(sender appendSender, e *Error, now 
 // setLeader sets the partition's leader, unless q already knows one. If term is higher than any
 // that q has seen, an election has just finished, so setLeader also ends the retry backoff.
 func (q *partitionQueue) setLeader(leader, term uint64, now time.Time) {
-	if q.leader != 0 || leader == 0 {
+	if q.leaderNodeID != 0 || leader == 0 {
 		return
 	}
-	q.leader = leader
-	if term > q.term {
-		q.term, q.backoffUntil = term, now
+	q.leaderNodeID = leader
+	if term > q.leaderTerm {
+		q.leaderTerm, q.backoffUntil = term, now
 	}
 }
 
@@ -247,7 +247,7 @@ func (q *partitionQueue) pauseForRetry(e *Error, now time.Time) {
 }
 
 func (q *partitionQueue) markSequenceGap(noSentBatchStored bool) {
-	q.pausedAfterError, q.hasSequenceGap, q.noPendingBatchWasStored, q.needsProducerID = true, true, noSentBatchStored, true
+	q.pausedAfterError, q.hasSequenceGap, q.canResendAllBatches, q.needsProducerID = true, true, noSentBatchStored, true
 }
 
 // resumeAfterError lets q send again after an error, once no batch is in flight.
@@ -256,30 +256,30 @@ func (q *partitionQueue) resumeAfterError() {
 		return
 	}
 	if q.hasSequenceGap {
-		q.clearSequences()
+		q.clearSequenceNumbers()
 	}
 	if q.retryOnOtherNode {
 		q.retryOnOtherNode = false
 		q.consecutiveFailures++
 	}
-	q.pausedAfterError, q.hasSequenceGap, q.noPendingBatchWasStored = false, false, false
+	q.pausedAfterError, q.hasSequenceGap, q.canResendAllBatches = false, false, false
 }
 
-// clearSequences removes the producer ID and sequence numbers from the pending batches, so that
-// they can be resent with a new producer ID. A batch that may have been stored fails with
-// OutcomeUnknown instead, because resending it could create a duplicate. If
-// q.noPendingBatchWasStored is set, all batches are known to be unstored, and none fails.
-func (q *partitionQueue) clearSequences() {
+// clearSequenceNumbers removes the producer ID and sequence numbers from the pending batches, so
+// that they can be resent with a new producer ID. A batch that may have been stored fails with
+// OutcomeUnknown instead, because resending it could create a duplicate. If q.canResendAllBatches
+// is set, all batches are known to be unstored, and none fails.
+func (q *partitionQueue) clearSequenceNumbers() {
 	for _, b := range q.closedBatches {
-		if b.completed || b.bytesWithSequence == nil {
+		if b.completed || b.encodedWithSequence == nil {
 			continue
 		}
-		if b.maybeStored && !q.noPendingBatchWasStored {
+		if b.mayHaveBeenStored && !q.canResendAllBatches {
 			b.complete(Receipt{}, unknownOutcomeError(q.lastErr))
 			continue
 		}
-		b.maybeStored, b.firstSentAt = false, time.Time{}
-		b.clearSequence()
+		b.mayHaveBeenStored, b.firstSentAt = false, time.Time{}
+		b.clearSequenceNumber()
 	}
 }
 
@@ -291,7 +291,7 @@ func (q *partitionQueue) canRenewProducerID() bool {
 		return false
 	}
 	for _, b := range q.closedBatches {
-		if b.bytesWithSequence != nil {
+		if b.encodedWithSequence != nil {
 			return false
 		}
 	}
@@ -313,9 +313,9 @@ func (q *partitionQueue) failAllBatches(cause error) {
 		if b.completed {
 			continue
 		}
-		b.maybeStored = b.maybeStored || b.inFlightSender != nil
+		b.mayHaveBeenStored = b.mayHaveBeenStored || b.inFlightSender != nil
 		b.inFlightSender = nil
-		b.complete(Receipt{}, batchErrorForCaller(b, cause))
+		b.complete(Receipt{}, batchErrorToReport(b, cause))
 	}
 	q.openBatch, q.inFlightBatchCount, q.flushRequested, q.pausedAfterError, q.hasSequenceGap, q.retryOnOtherNode = nil, 0, false, false, false, false
 	q.consecutiveFailures, q.backoffUntil, q.lastErr, q.fatalErr, q.needsProducerID = 0, time.Time{}, nil, nil, true
@@ -340,7 +340,7 @@ func (q *partitionQueue) popCompletedBatches(now time.Time) []*batch {
 // nextDeadline returns when the Producer must next process q. That is when the retry backoff ends,
 // or when the batch that is being filled has waited for the linger time.
 func (q *partitionQueue) nextDeadline(now time.Time, linger time.Duration, inFlightMax int) time.Time {
-	at := now.Add(idleTickInterval)
+	at := now.Add(idleQueueCheckInterval)
 	if q.openBatch != nil && len(q.closedBatches) < inFlightMax && !q.pausedAfterError {
 		at = q.openBatch.ack.Queued.Add(linger)
 	}

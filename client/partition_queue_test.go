@@ -51,7 +51,7 @@ func (t *queueFixture) markSendableBatchesSent() []*batch {
 	var out []*batch
 	t.queue.resumeAfterError()
 	for b := t.queue.nextSendableBatch(t.now, testInFlightLimit); b != nil; b = t.queue.nextSendableBatch(t.now, testInFlightLimit) {
-		if err := t.queue.assignSequence(b, false); err != nil {
+		if err := t.queue.assignSequenceNumber(b, false); err != nil {
 			t.Fatal(err)
 		}
 		t.queue.markSent(b, t.sender, uint64(len(out)), t.now)
@@ -63,7 +63,7 @@ func (t *queueFixture) markSendableBatchesSent() []*batch {
 func (t *queueFixture) baseSequences(bs []*batch) (out []int32) {
 	t.Helper()
 	for _, b := range bs {
-		info, err := recordbatch.ParseHeader(b.bytesWithSequence)
+		info, err := recordbatch.ParseHeader(b.encodedWithSequence)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -97,7 +97,7 @@ func TestQueueLimitsBatchesInFlight(t *testing.T) {
 func TestQueueResendsSameBytesInOrder(t *testing.T) {
 	qt := newQueueFixture(t, 3)
 	out := qt.markSendableBatchesSent()
-	first := string(out[0].bytesWithSequence)
+	first := string(out[0].encodedWithSequence)
 	qt.queue.handleError(out[0], newTestAppendError(NotLeader, 0), qt.now)
 	qt.queue.handleError(out[1], newTestAppendError(SequenceGap, 0), qt.now)
 	qt.now = qt.now.Add(time.Minute)
@@ -110,7 +110,7 @@ func TestQueueResendsSameBytesInOrder(t *testing.T) {
 			t.Fatalf("batch %d has sequence %d", i, s)
 		}
 	}
-	if string(again[0].bytesWithSequence) != first {
+	if string(again[0].encodedWithSequence) != first {
 		t.Fatal("the bytes of a retry differ")
 	}
 }
@@ -118,7 +118,7 @@ func TestQueueResendsSameBytesInOrder(t *testing.T) {
 func TestQueueBacksOffWhileOverloaded(t *testing.T) {
 	qt := newQueueFixture(t, 3)
 	const asked = 50 * time.Millisecond
-	for _, least := range []time.Duration{asked, 2 * asked, 4 * asked, 8 * asked, 16 * asked, overloadDelayMax, overloadDelayMax} {
+	for _, least := range []time.Duration{asked, 2 * asked, 4 * asked, 8 * asked, 16 * asked, overloadBackoffMax, overloadBackoffMax} {
 		out := qt.markSendableBatchesSent()
 		qt.wantCount("sent", len(out), 3)
 		if s := qt.baseSequences(out); s[0] != 0 || s[1] != 2 || s[2] != 4 {
@@ -174,13 +174,13 @@ func TestQueueHonorsRetryAfter(t *testing.T) {
 	qt.wantCount("sent in time", len(qt.markSendableBatchesSent()), 1)
 }
 
-func TestQueueNewTermEndsBackoff(t *testing.T) {
+func TestQueueEndsBackoffOnNewLeaderTerm(t *testing.T) {
 	qt := newQueueFixture(t, 1)
-	qt.queue.term = 4
+	qt.queue.leaderTerm = 4
 	qt.queue.handleError(qt.markSendableBatchesSent()[0], newTestAppendError(NoLeader, time.Second), qt.now)
 	qt.queue.setLeader(2, 4, qt.now)
 	qt.wantCount("sent to the old leader", len(qt.markSendableBatchesSent()), 0)
-	qt.queue.leader = 0
+	qt.queue.leaderNodeID = 0
 	qt.queue.setLeader(3, 5, qt.now)
 	qt.wantCount("sent to the new one", len(qt.markSendableBatchesSent()), 1)
 }
@@ -202,7 +202,7 @@ func TestQueueFailsOldestBatchOnSequenceGap(t *testing.T) {
 	qt.queue.renewProducerID(recordbatch.Producer{ID: 8})
 	again := qt.markSendableBatchesSent()
 	qt.wantCount("sent under the new id", len(again), 1)
-	if info, err := recordbatch.ParseHeader(again[0].bytesWithSequence); err != nil || info.ProducerID != 8 || info.BaseSequence != 0 {
+	if info, err := recordbatch.ParseHeader(again[0].encodedWithSequence); err != nil || info.ProducerID != 8 || info.BaseSequence != 0 {
 		t.Fatalf("header %+v, %v", info, err)
 	}
 }
@@ -221,7 +221,7 @@ func TestQueueRenewsExpiredProducerID(t *testing.T) {
 	}
 }
 
-func TestQueueUnknownOutcomeOnExpiredProducerID(t *testing.T) {
+func TestQueueOutcomeUnknownIfProducerIDExpires(t *testing.T) {
 	qt := newQueueFixture(t, 2)
 	out := qt.markSendableBatchesSent()
 	qt.queue.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable}, qt.now)
@@ -307,7 +307,7 @@ func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 		q.openBatch.addRecord(&Record{Value: []byte("v")}, 10)
 		q.closeOpenBatch(now)
 		b := q.nextSendableBatch(now, 5)
-		if err := q.assignSequence(b, false); err != nil {
+		if err := q.assignSequenceNumber(b, false); err != nil {
 			t.Fatal(err)
 		}
 		q.markSent(b, sender, uint64(i), now)

@@ -39,7 +39,8 @@ type Producer struct {
 	//
 	// A record goes from Append to a partitionQueue, where its batch may be compressed, and then
 	// through an appendSender to the node. The node's response goes from the appendSender through
-	// handleResults to the partitionQueue. The ackNotifier then passes it to OnAck and the Ticket.
+	// handleAppendResults to the partitionQueue. The ackNotifier then passes it to OnAck and the
+	// Ticket.
 	client  *Client
 	cfg     ProducerConfig
 	topic   string
@@ -70,7 +71,7 @@ type Producer struct {
 	lastRequestID    uint64
 	bufferedBytes    int
 	bufferSpaceFreed chan struct{} // closed and replaced when bufferedBytes shrinks
-	nextTickAt       time.Time     // when runTimerLoop next checks the queues
+	nextQueueCheckAt time.Time     // when runTimerLoop next checks the queues
 	// nextMetadataRefreshAt is when to refresh the topic's metadata next. The refresh is skipped if
 	// the Producer has sent nothing since the last one, in which case lastRequestID still equals
 	// requestIDAtLastRefresh.
@@ -162,7 +163,7 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 // batches, and schedules the next refresh.
 func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordbatch.Producer) {
 	for _, info := range desc.GetPartitions()[min(len(p.partitionQueues), len(desc.GetPartitions())):] {
-		p.partitionQueues = append(p.partitionQueues, &partitionQueue{partition: info.GetPartition(), leader: info.GetLeader(), term: info.GetTerm(), producerIDAndSequence: id})
+		p.partitionQueues = append(p.partitionQueues, &partitionQueue{partition: info.GetPartition(), leaderNodeID: info.GetLeader(), leaderTerm: info.GetTerm(), producerIDAndSequence: id})
 	}
 	// Once set, clusterAcceptsCompression stays set. A later response that reports no support for
 	// compression can only come from a node with stale metadata.
@@ -275,7 +276,7 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	now := time.Now()
 	q := p.partitionQueues[partition]
 	b := newBatch(q, now)
-	b.isAlreadyEncoded, b.bytesWithoutSequence, b.reservedBufferBytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
+	b.isAlreadyEncoded, b.encodedWithoutSequence, b.reservedBufferBytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
 	q.enqueue(b, now)
 	p.sendAndScheduleQueue(q, now)
 	return Ticket{batch: b}, nil
@@ -318,7 +319,7 @@ func (p *Producer) reserveBuffer(ctx context.Context, bytes int) error {
 		if len(p.inFlightBatches) == 0 {
 			// No batch is in flight, so no acknowledgment will free buffer space. Send the partly
 			// filled batches now, without waiting for ProducerConfig.Linger.
-			p.sendOpenBatchesNow(time.Now())
+			p.flushOpenBatches(time.Now())
 		}
 		space := p.bufferSpaceFreed
 		p.mu.Unlock()
@@ -370,7 +371,7 @@ func (p *Producer) addRecord(q *partitionQueue, r Record, bytes int, now time.Ti
 	if p.cfg.Linger == 0 {
 		p.sendAndScheduleQueue(q, now)
 	} else if t.recordIndex == 0 {
-		p.scheduleTick(q, now)
+		p.scheduleQueueCheck(q, now)
 	}
 	return t
 }
@@ -411,13 +412,13 @@ func (p *Producer) startFlush() []chan struct{} {
 			last = append(last, q.closedBatches[n-1].ackDelivered)
 		}
 	}
-	p.sendOpenBatchesNow(time.Now())
+	p.flushOpenBatches(time.Now())
 	return last
 }
 
-// sendOpenBatchesNow sends every partly filled batch as soon as possible, without waiting for
+// flushOpenBatches sends every partly filled batch as soon as possible, without waiting for
 // ProducerConfig.Linger.
-func (p *Producer) sendOpenBatchesNow(now time.Time) {
+func (p *Producer) flushOpenBatches(now time.Time) {
 	for _, q := range p.partitionQueues {
 		q.flushRequested = q.openBatch != nil
 		p.sendAndScheduleQueue(q, now)

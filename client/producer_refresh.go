@@ -37,7 +37,7 @@ func (r *metadataRefresher) run() {
 // refreshPartitionLeaders refreshes the topic's partition leaders and partition count. If the
 // lookup fails with a temporary error, the pending batches keep retrying.
 func (r *metadataRefresher) refreshPartitionLeaders() {
-	ctx, cancel := context.WithTimeout(r.producer.ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(r.producer.ctx, rpcAttemptTimeout)
 	defer cancel()
 	desc, err := r.producer.client.Describe(ctx, r.producer.topic, false)
 	r.producer.mu.Lock()
@@ -62,7 +62,7 @@ func (r *metadataRefresher) renewProducerIDs() {
 	if r.producer.transactionalID != "" || len(r.queuesNeedingProducerID()) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.producer.ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(r.producer.ctx, rpcAttemptTimeout)
 	defer cancel()
 	id, err := r.producer.client.rpcClient.newProducerID(ctx)
 	r.producer.mu.Lock()
@@ -94,7 +94,7 @@ func (r *metadataRefresher) failBatchesIfFatal(err error, now time.Time) {
 	refusal := *e
 	refusal.Op = "append"
 	for _, q := range r.producer.partitionQueues {
-		if !q.idle() {
+		if !q.isIdle() {
 			q.pausedAfterError, q.fatalErr = true, &refusal
 			r.producer.sendAndScheduleQueue(q, now)
 		}

@@ -10,7 +10,7 @@ import (
 
 const (
 	// How often runTimerLoop runs when no queue has an earlier deadline.
-	idleTickInterval = time.Second
+	idleQueueCheckInterval = time.Second
 	// Minimum time between runs of the metadataRefresher.
 	metadataRefreshIntervalMin = 100 * time.Millisecond
 	// How often to check whether the topic has more partitions.
@@ -28,13 +28,13 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 	if q.inFlightBatchCount == 0 && q.fatalErr != nil {
 		q.failAllBatches(q.fatalErr)
 	}
-	if q.inFlightBatchCount == 0 && q.needsProducerID && p.transactionalID != "" && !q.idle() {
+	if q.inFlightBatchCount == 0 && q.needsProducerID && p.transactionalID != "" && !q.isIdle() {
 		q.failAllBatches(cannotContinueTransactionError(q.partition))
 	}
 	// Remove the completed batches first, so that they do not count against the in-flight limit.
 	p.collectCompletedBatches(q, now)
-	if q.inFlightBatchCount == 0 && q.keepOffsetsErr != nil && !q.idle() {
-		q.failAllBatches(q.keepOffsetsErr)
+	if q.inFlightBatchCount == 0 && q.offsetPreservationErr != nil && !q.isIdle() {
+		q.failAllBatches(q.offsetPreservationErr)
 		p.collectCompletedBatches(q, now)
 	}
 	if q.shouldCloseOpenBatch(now, p.cfg.Linger, p.cfg.InFlight) {
@@ -44,7 +44,7 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 		p.compressor.enqueue(q)
 	}
 	for b := q.nextSendableBatch(now, p.cfg.InFlight); b != nil; b = q.nextSendableBatch(now, p.cfg.InFlight) {
-		if err := q.assignSequence(b, p.transactionalID != ""); err != nil {
+		if err := q.assignSequenceNumber(b, p.transactionalID != ""); err != nil {
 			b.complete(Receipt{}, err)
 			p.collectCompletedBatches(q, now)
 			continue
@@ -65,20 +65,20 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 // Only runTimerLoop may call sendReadyBatches directly. All other code must use this method.
 func (p *Producer) sendAndScheduleQueue(q *partitionQueue, now time.Time) {
 	p.sendReadyBatches(q, now)
-	p.scheduleTick(q, now)
-	if !q.idle() && (q.needsProducerID || q.leader == 0 && q.consecutiveFailures > 0) {
+	p.scheduleQueueCheck(q, now)
+	if !q.isIdle() && (q.needsProducerID || q.leaderNodeID == 0 && q.consecutiveFailures > 0) {
 		signalWithoutBlocking(p.metadataRefresher.wake)
 	}
 }
 
-// scheduleTick makes sure that runTimerLoop processes q when the linger time or the retry backoff
-// of q ends.
-func (p *Producer) scheduleTick(q *partitionQueue, now time.Time) {
-	if !q.inActiveQueues && !q.idle() {
-		q.inActiveQueues, p.activeQueues = true, append(p.activeQueues, q)
+// scheduleQueueCheck makes sure that runTimerLoop processes q when the linger time or the retry
+// backoff of q ends.
+func (p *Producer) scheduleQueueCheck(q *partitionQueue, now time.Time) {
+	if !q.isListedAsActive && !q.isIdle() {
+		q.isListedAsActive, p.activeQueues = true, append(p.activeQueues, q)
 	}
-	if at := q.nextDeadline(now, p.cfg.Linger, p.cfg.InFlight); at.Before(p.nextTickAt) {
-		p.nextTickAt = at
+	if at := q.nextDeadline(now, p.cfg.Linger, p.cfg.InFlight); at.Before(p.nextQueueCheckAt) {
+		p.nextQueueCheckAt = at
 		signalWithoutBlocking(p.wakeTimerLoop)
 	}
 }
@@ -88,7 +88,7 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 	p.inFlightBatches[p.lastRequestID] = b
 	q.markSent(b, sender, p.lastRequestID, now)
 	item := &multiraftv1.AppendItem{RequestId: p.lastRequestID, TopicId: p.topicID, Partition: q.partition, FirstSentMsAgo: b.millisSinceFirstSend(now),
-		KeepTimestamps: p.cfg.KeepTimestamps, KeepOffsets: p.cfg.KeepOffsets, TransactionalId: p.transactionalID, Content: &multiraftv1.AppendItem_Batch{Batch: b.bytesWithSequence}}
+		KeepTimestamps: p.cfg.KeepTimestamps, KeepOffsets: p.cfg.KeepOffsets, TransactionalId: p.transactionalID, Content: &multiraftv1.AppendItem_Batch{Batch: b.encodedWithSequence}}
 	if p.client.cfg.Tracer != nil {
 		p.traceBatch(b)
 		item.Traceparent = b.span.At().Traceparent()
@@ -106,14 +106,14 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 // senders could reorder its batches.
 func (p *Producer) senderFor(q *partitionQueue, now time.Time) appendSender {
 	addr := ""
-	if q.leader != 0 {
-		addr = p.client.addressBook.addrUnlessBackingOff(q.leader, now)
+	if q.leaderNodeID != 0 {
+		addr = p.client.addressBook.usableNodeAddr(q.leaderNodeID, now)
 	}
 	switch {
 	case addr == "" && q.inFlightSender != nil && p.sendersByAddr[q.inFlightSender.address()] == q.inFlightSender:
 		return q.inFlightSender
 	case addr == "":
-		addr = p.client.addressBook.addrsToTry(q.leader, now)[0]
+		addr = p.client.addressBook.addrsToTry(q.leaderNodeID, now)[0]
 	}
 	sender := p.sendersByAddr[addr]
 	if q.inFlightBatchCount > 0 && sender != q.inFlightSender {
@@ -150,8 +150,8 @@ func (p *Producer) collectCompletedBatches(q *partitionQueue, now time.Time) {
 		return
 	}
 	for _, b := range popped {
-		if p.cfg.KeepOffsets && b.ack.Err != nil && q.keepOffsetsErr == nil {
-			q.keepOffsetsErr = fmt.Errorf("append: an earlier batch for partition %d has failed, and ProducerConfig.KeepOffsets is set: %w", q.partition, b.ack.Err)
+		if p.cfg.KeepOffsets && b.ack.Err != nil && q.offsetPreservationErr == nil {
+			q.offsetPreservationErr = fmt.Errorf("append: an earlier batch for partition %d has failed, and ProducerConfig.KeepOffsets is set: %w", q.partition, b.ack.Err)
 		}
 	}
 	p.ackNotifier.undeliveredBatches = append(p.ackNotifier.undeliveredBatches, popped...)
@@ -159,9 +159,9 @@ func (p *Producer) collectCompletedBatches(q *partitionQueue, now time.Time) {
 	signalWithoutBlocking(p.ackNotifier.wake)
 }
 
-// handleResults processes a node's responses to appended batches. It implements
+// handleAppendResults processes a node's responses to appended batches. It implements
 // appendResultHandler.
-func (p *Producer) handleResults(sender appendSender, results []appendResult) {
+func (p *Producer) handleAppendResults(sender appendSender, results []appendResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -193,13 +193,13 @@ func (p *Producer) rerouteAfterError(q *partitionQueue, sender appendSender, e *
 	switch e.Reason {
 	case NotLeader:
 		node, addr := e.leaderHint()
-		p.client.addressBook.setAddr(node, addr)
-		q.leader = node
+		p.client.addressBook.setNodeAddr(node, addr)
+		q.leaderNodeID = node
 	case Stopping, WrongCluster, "":
 		p.client.addressBook.markFailed(sender.address(), now, e)
-		q.leader = 0
+		q.leaderNodeID = 0
 	case NoLeader, ReplicaFailed, OutcomeUnknown, UnknownTopic, UnknownPartition:
-		q.leader = 0
+		q.leaderNodeID = 0
 	default:
 		return // other errors do not mean that the batch went to the wrong node
 	}
@@ -234,7 +234,7 @@ func (p *Producer) handleSenderFailure(sender appendSender, e *Error) {
 		p.untrackInFlightBatches(q, sender)
 		q.handleSenderFailure(sender, e, now)
 		if q.inFlightSender == sender {
-			q.inFlightSender, q.leader = nil, 0
+			q.inFlightSender, q.leaderNodeID = nil, 0
 		}
 		p.sendAndScheduleQueue(q, now)
 	}
@@ -260,29 +260,29 @@ func (p *Producer) runTimerLoop() {
 func (p *Producer) processActiveQueues(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.nextTickAt = now.Add(idleTickInterval)
+	p.nextQueueCheckAt = now.Add(idleQueueCheckInterval)
 	needsRefresh := p.lastRequestID != p.requestIDAtLastRefresh && now.After(p.nextMetadataRefreshAt)
 	p.dropIdleQueues()
 	for _, q := range p.activeQueues {
 		p.enforceTimeouts(q, now)
 		p.sendReadyBatches(q, now)
-		needsRefresh = needsRefresh || q.leader == 0 || q.needsProducerID
-		if at := q.nextDeadline(now, p.cfg.Linger, p.cfg.InFlight); at.Before(p.nextTickAt) {
-			p.nextTickAt = at
+		needsRefresh = needsRefresh || q.leaderNodeID == 0 || q.needsProducerID
+		if at := q.nextDeadline(now, p.cfg.Linger, p.cfg.InFlight); at.Before(p.nextQueueCheckAt) {
+			p.nextQueueCheckAt = at
 		}
 	}
 	if needsRefresh {
 		signalWithoutBlocking(p.metadataRefresher.wake)
 	}
-	return max(p.nextTickAt.Sub(now), time.Millisecond)
+	return max(p.nextQueueCheckAt.Sub(now), time.Millisecond)
 }
 
 // dropIdleQueues removes idle queues from p.activeQueues. runTimerLoop scans that list up to once
 // per millisecond, so the list must not grow with the partition count.
 func (p *Producer) dropIdleQueues() {
 	p.activeQueues = slices.DeleteFunc(p.activeQueues, func(q *partitionQueue) bool {
-		q.inActiveQueues = !q.idle()
-		return !q.inActiveQueues
+		q.isListedAsActive = !q.isIdle()
+		return !q.isListedAsActive
 	})
 }
 

@@ -96,7 +96,7 @@ func TestProducerBatchesInOrder(t *testing.T) {
 	}
 }
 
-func TestProducerTickSkipsIdlePartitions(t *testing.T) {
+func TestProducerTimerSkipsIdlePartitions(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 100)
 	p := newTestProducer(t, c, "t", ProducerConfig{Linger: time.Hour})

@@ -29,8 +29,8 @@ const (
 	// the read.
 	consecutiveRedirectsMax = 2
 
-	probeInterval = time.Second     // time between health checks of a node that the Client reads from
-	probeTimeout  = 3 * time.Second // a node that takes longer to respond counts as unreachable
+	healthCheckInterval = time.Second     // time between health checks of a node that the Client reads from
+	healthCheckTimeout  = 3 * time.Second // a node that takes longer to respond counts as unreachable
 )
 
 // OpenInRack is like [Open], for a program that runs in the given rack or availability zone. It
@@ -63,7 +63,7 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 			racks = append(racks, n.GetRack())
 		}
 	}
-	if slices.Contains(racks, c.rack) || c.unknownRackLogged.Swap(true) {
+	if slices.Contains(racks, c.rack) || c.hasLoggedUnknownRack.Swap(true) {
 		return
 	}
 	if len(racks) == 0 {
@@ -74,21 +74,21 @@ func (c *Client) warnIfRackUnknown(nodes []*multiraftv1.NodeAddress) {
 	c.cfg.Logger.Warn("multiraftd: no node is in this rack; reading from the partition leaders", "rack", c.rack, "known", strings.Join(slices.Compact(racks), " "))
 }
 
-// redirectState tracks the redirects of one Reader. A redirect is a node's instruction to read from
-// another replica, normally one in the client's rack.
+// readRedirectState tracks the redirects of one Reader. A redirect is a node's instruction to read
+// from another replica, normally one in the client's rack.
 //
 // The nodes choose that replica, because only the leader knows which followers are up to date. Only
 // the client knows which replicas it can reach, so the Reader decides how soon it accepts the next
 // redirect.
-type redirectState struct {
+type readRedirectState struct {
 	// receivedRedirect is the replica to which the current node has redirected the Reader, or nil.
 	// The Reader follows the redirect once that node has ended the stream. The Reader does not
 	// cancel the stream itself, because nodes rate-limit the cancellations from each host.
 	receivedRedirect *multiraftv1.NodeAddress
-	// target is the replica to which the Reader has been redirected, and from which it reads or is
-	// about to read. It is nil if no redirect is in effect.
-	target               *multiraftv1.NodeAddress
-	followedAt           time.Time // when the Reader followed the redirect to target
+	// targetReplica is the replica to which the Reader has been redirected, and from which it reads
+	// or is about to read. It is nil if no redirect is in effect.
+	targetReplica        *multiraftv1.NodeAddress
+	redirectedAt         time.Time // when the Reader followed the redirect to target
 	consecutiveRedirects int       // number of redirects since the last response with records
 	redirectBackoff      time.Duration
 	backoffUntil         time.Time // the Reader accepts no redirect before this time
@@ -96,31 +96,31 @@ type redirectState struct {
 
 // followRedirect makes the Reader open its next stream on node, to which it has been redirected.
 // After too many redirects in a row, the Reader declines further ones for a while.
-func (s *redirectState) followRedirect(node *multiraftv1.NodeAddress, now time.Time) {
-	s.target, s.followedAt = node, now
+func (s *readRedirectState) followRedirect(node *multiraftv1.NodeAddress, now time.Time) {
+	s.targetReplica, s.redirectedAt = node, now
 	if s.consecutiveRedirects++; s.consecutiveRedirects > consecutiveRedirectsMax {
 		s.postponeRedirects(now)
 	}
 }
 
-// abandonTarget stops using the replica that the Reader was redirected to, after the stream from
-// that replica has failed. It also postpones further redirects.
-func (s *redirectState) abandonTarget(now time.Time) {
-	if now.Sub(s.followedAt) >= redirectDelayMax {
+// abandonTargetReplica stops using the replica that the Reader was redirected to, after the stream
+// from that replica has failed. It also postpones further redirects.
+func (s *readRedirectState) abandonTargetReplica(now time.Time) {
+	if now.Sub(s.redirectedAt) >= redirectDelayMax {
 		s.redirectBackoff = 0 // the replica served reads for a long time, so reset the backoff
 	}
-	s.target = nil
+	s.targetReplica = nil
 	s.postponeRedirects(now)
 }
 
-func (s *redirectState) postponeRedirects(now time.Time) {
+func (s *readRedirectState) postponeRedirects(now time.Time) {
 	s.redirectBackoff = min(max(2*s.redirectBackoff, redirectDelayMin), redirectDelayMax)
 	s.backoffUntil, s.consecutiveRedirects = now.Add(s.redirectBackoff), 0
 }
 
-// remainingDelayMillis returns for how many more milliseconds the Reader declines redirects to
+// remainingBackoffMillis returns for how many more milliseconds the Reader declines redirects to
 // another replica. The Reader sends the value to the node in ReadRequest.redirect_after_ms.
-func (s *redirectState) remainingDelayMillis(now time.Time) uint32 {
+func (s *readRedirectState) remainingBackoffMillis(now time.Time) uint32 {
 	return uint32(max(s.backoffUntil.Sub(now), 0).Milliseconds())
 }
 
@@ -135,15 +135,15 @@ func (s *redirectState) remainingDelayMillis(now time.Time) uint32 {
 func (r *Reader) handleRedirect(received *multiraftv1.NodeAddress, e *Error, now time.Time) bool {
 	switch s := &r.redirect; {
 	case received != nil:
-		if s.target != nil {
+		if s.targetReplica != nil {
 			// The node that sent this redirect was itself the target of a redirect. Make it the
 			// node to fall back to if the new target fails.
-			r.leader = s.target.GetNodeId()
+			r.leaderNodeID = s.targetReplica.GetNodeId()
 		}
-		r.client.addressBook.setAddr(received.GetNodeId(), received.GetClientAddr())
+		r.client.addressBook.setNodeAddr(received.GetNodeId(), received.GetClientAddr())
 		s.followRedirect(received, now)
-	case s.target != nil:
-		s.abandonTarget(now)
+	case s.targetReplica != nil:
+		s.abandonTargetReplica(now)
 		if e.Reason == "" {
 			r.client.addressBook.markFailed(r.addr, now, e)
 		}
@@ -172,8 +172,8 @@ type nodeProbe struct {
 	streamCount int
 }
 
-// watch calls cancelStream if the node at conn stops responding before streamCtx ends.
-func (p *nodeProber) watch(streamCtx context.Context, conn *grpc.ClientConn, cancelStream func()) {
+// watchStream calls cancelStream if the node at conn stops responding before streamCtx ends.
+func (p *nodeProber) watchStream(streamCtx context.Context, conn *grpc.ClientConn, cancelStream func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	probe := p.probes[conn]

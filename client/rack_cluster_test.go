@@ -48,23 +48,23 @@ func startRackCluster(t *testing.T, size int, options ...nodes.Option) *rackClus
 // rackReader reads the test partition from its start, through a Client that has a rack. It records
 // which node served the records.
 type rackReader struct {
-	cluster        *rackCluster
-	client         *client.Client
-	reader         *client.Reader
-	nextOffset     int64
-	lastSourceAddr string // address of the node that sent the latest batches
+	cluster             *rackCluster
+	client              *client.Client
+	reader              *client.Reader
+	nextOffset          int64
+	lastServingNodeAddr string // address of the node that sent the latest batches
 }
 
-type sourceTrackingStream struct {
+type nodeTrackingStream struct {
 	grpc.ClientStream
-	nodeAddr       string
-	lastSourceAddr *string
+	nodeAddr            string
+	lastServingNodeAddr *string
 }
 
-func (s sourceTrackingStream) RecvMsg(m any) error {
+func (s nodeTrackingStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err == nil && len(m.(*v1.ReadResponse).GetBatches()) > 0 {
-		*s.lastSourceAddr = s.nodeAddr
+		*s.lastServingNodeAddr = s.nodeAddr
 	}
 	return err
 }
@@ -74,7 +74,7 @@ func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 	r := &rackReader{cluster: c}
 	track := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		s, err := open(ctx, desc, conn, method, opts...)
-		return sourceTrackingStream{s, conn.Target(), &r.lastSourceAddr}, err
+		return nodeTrackingStream{s, conn.Target(), &r.lastServingNodeAddr}, err
 	}
 	cl, err := client.OpenInRack(client.Config{Addrs: []string{c.Configs[1].ClientAddr}, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(track)}}, rackOf(id))
 	testkit.Must(c.t, err)
@@ -112,7 +112,7 @@ func (r *rackReader) appendAndRead(id raftcore.NodeID) bool {
 			t.Fatalf("offset %d, %v, want %d", rec.Offset, err, r.nextOffset)
 		}
 	}
-	return strings.HasSuffix(r.lastSourceAddr, r.cluster.Configs[id].ClientAddr)
+	return strings.HasSuffix(r.lastServingNodeAddr, r.cluster.Configs[id].ClientAddr)
 }
 
 func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
@@ -125,7 +125,7 @@ func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
 //
 // Each attempt uses a new Reader. An election or a stall makes a Reader decline redirects to
 // followers for a while, and that delay doubles each time, up to a minute.
-func TestRackReadsFromRealFollower(t *testing.T) {
+func TestReaderUsesFollowerInRealCluster(t *testing.T) {
 	t.Parallel()
 	c := startRackCluster(t, 3)
 	for _, id := range []raftcore.NodeID{2, 3} {

@@ -32,9 +32,9 @@ type rackFixture struct {
 	client  *Client
 	log     strings.Builder
 
-	mu            sync.Mutex
-	requests      []*multiraftv1.ReadRequest
-	sourceNodeIDs []uint64 // the nodes that sent batches, in order and without consecutive duplicates
+	mu             sync.Mutex
+	requests       []*multiraftv1.ReadRequest
+	servingNodeIDs []uint64 // the nodes that sent batches, in order and without consecutive duplicates
 	// failAfterResponses, if positive, makes each stream from node 3 fail after that many responses
 	// that contain batches.
 	failAfterResponses int
@@ -61,7 +61,7 @@ func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rack
 		}
 	})
 	f.client = c
-	c.prober.timeout = time.Hour // so that health checks do not time out on a slow test machine
+	c.nodeProber.timeout = time.Hour // so that health checks do not time out on a slow test machine
 	return f
 }
 
@@ -102,16 +102,16 @@ func (s *observedReadStream) RecvMsg(m any) error {
 	if s.batchResponseCount++; s.node == 3 && f.failAfterResponses > 0 && s.batchResponseCount > f.failAfterResponses {
 		return status.Error(codes.Unavailable, "connection broken")
 	}
-	f.sourceNodeIDs = slices.Compact(append(f.sourceNodeIDs, s.node))
+	f.servingNodeIDs = slices.Compact(append(f.servingNodeIDs, s.node))
 	return nil
 }
 
-func (f *rackFixture) wantSourceNodes(t *testing.T, want ...uint64) {
+func (f *rackFixture) wantServingNodes(t *testing.T, want ...uint64) {
 	t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !slices.Equal(f.sourceNodeIDs, want) {
-		t.Errorf("batches came from the nodes %v, want %v", f.sourceNodeIDs, want)
+	if !slices.Equal(f.servingNodeIDs, want) {
+		t.Errorf("batches came from the nodes %v, want %v", f.servingNodeIDs, want)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 			f.cluster.SetPlainOnly(tt.older)
 			wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecordCount)
 			wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
-			f.wantSourceNodes(t, tt.wantSource)
+			f.wantServingNodes(t, tt.wantSource)
 			if log := f.log.String(); !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
 				t.Errorf("log %q, want the warning %q once", log, tt.wantWarning)
 			}
@@ -147,7 +147,7 @@ func TestRackMustBeUTF8(t *testing.T) {
 	}
 }
 
-func TestRackAppliesToConsumer(t *testing.T) {
+func TestConsumerReadsFromReplicaInRack(t *testing.T) {
 	f := newRackFixture(t, "c")
 	k, err := f.client.NewConsumer(testContext(t), "g", []string{"t"}, ConsumerConfig{ToEnd: true})
 	if err != nil {
@@ -164,13 +164,13 @@ func TestRackAppliesToConsumer(t *testing.T) {
 	if err := k.Close(); err != nil {
 		t.Error(err)
 	}
-	f.wantSourceNodes(t, 3)
+	f.wantServingNodes(t, 3)
 }
 
 // After any error from a follower, the Reader falls back to the leader. That includes errors that
 // would be fatal if the leader returned them. A follower's errors do not count against
 // RetryTimeout.
-func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
+func TestRackReaderUsesLeaderAfterFollowerError(t *testing.T) {
 	for _, fault := range []clienttest.Fault{clienttest.NoLeader, clienttest.Behind, clienttest.Denied, clienttest.BreakBefore} {
 		f := newRackFixture(t, "c")
 		var injected atomic.Bool
@@ -182,23 +182,23 @@ func TestRackFallsBackOnAnyFollowerError(t *testing.T) {
 			return fault
 		})
 		wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
-		f.wantSourceNodes(t, 1)
+		f.wantServingNodes(t, 1)
 		if !injected.Load() {
 			t.Errorf("fault %d was not injected", fault)
 		}
 	}
 }
 
-// refusingStream is a read stream that fails after its first response. It imitates a replica that
-// is not in sync with the leader. Such a replica ends the stream of a client that has set a rack,
-// instead of waiting.
-type refusingStream struct {
+// failingReadStream is a read stream that fails after its first response. It imitates a replica
+// that is not in sync with the leader. Such a replica ends the stream of a client that has set a
+// rack, instead of waiting.
+type failingReadStream struct {
 	grpc.ClientStream
 	err               error
 	sentFirstResponse bool
 }
 
-func (s *refusingStream) RecvMsg(m any) error {
+func (s *failingReadStream) RecvMsg(m any) error {
 	if s.sentFirstResponse {
 		return s.err
 	}
@@ -222,38 +222,38 @@ func TestRackReaderWaitsForLeader(t *testing.T) {
 				return s, err
 			}
 			refusalsLeft--
-			return &refusingStream{ClientStream: s, err: refusal.Err()}, nil
+			return &failingReadStream{ClientStream: s, err: refusal.Err()}, nil
 		}
 		f := newRackFixture(t, "a", grpc.WithChainStreamInterceptor(refuse))
 		wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
 	}
 }
 
-func TestRackResumesOnLeaderAtNextOffset(t *testing.T) {
+func TestRackReaderResumesOnLeader(t *testing.T) {
 	f := newRackFixture(t, "c")
 	f.failAfterResponses = 1
 	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
-	if len(f.sourceNodeIDs) < 2 || f.sourceNodeIDs[0] != 3 || f.sourceNodeIDs[1] != 1 {
-		t.Errorf("batches came from the nodes %v, want 3 and then 1", f.sourceNodeIDs)
+	if len(f.servingNodeIDs) < 2 || f.servingNodeIDs[0] != 3 || f.servingNodeIDs[1] != 1 {
+		t.Errorf("batches came from the nodes %v, want 3 and then 1", f.servingNodeIDs)
 	}
 }
 
-func TestRackReturnsToFollowerAfterDelay(t *testing.T) {
+func TestRackReaderRetriesFollowerAfterDelay(t *testing.T) {
 	f := newRackFixture(t, "c")
 	f.failAfterResponses, f.skipRedirectDelays = 1, true
 	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
-	f.wantSourceNodes(t, 3)
+	f.wantServingNodes(t, 3)
 	if want := 2 * f.cluster.Batches("t", 0); len(f.requests) != want {
 		t.Errorf("%d read requests, want %d: one redirect and one read per batch", len(f.requests), want)
 	}
 }
 
 func TestRedirectDelayBacksOff(t *testing.T) {
-	var s redirectState
+	var s readRedirectState
 	now, node := time.Unix(1000, 0), &multiraftv1.NodeAddress{NodeId: 3}
 	wantDelay := func(millis uint32) {
 		t.Helper()
-		if got := s.remainingDelayMillis(now); got != millis {
+		if got := s.remainingBackoffMillis(now); got != millis {
 			t.Errorf("delay %d ms, want %d", got, millis)
 		}
 		now = now.Add(time.Duration(millis+1) * time.Millisecond)
@@ -261,12 +261,12 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 	wantDelay(0)
 	for _, millis := range []uint32{5000, 10000, 20000, 40000, 60000, 60000} {
 		s.followRedirect(node, now)
-		s.abandonTarget(now)
+		s.abandonTargetReplica(now)
 		wantDelay(millis)
 	}
 	s.followRedirect(node, now)
 	now = now.Add(redirectDelayMax)
-	s.abandonTarget(now)
+	s.abandonTargetReplica(now)
 	wantDelay(5000)
 
 	// Simulate nodes that redirect the Reader to each other. After the third consecutive redirect,
@@ -277,15 +277,15 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 	}
 }
 
-// mutedConn discards the data that it receives while muted is set.
-type mutedConn struct {
+// dataDroppingConn discards the data that it receives while muted is set.
+type dataDroppingConn struct {
 	net.Conn
-	muted *atomic.Bool
+	isDropping *atomic.Bool
 }
 
-func (c mutedConn) Read(p []byte) (int, error) {
+func (c dataDroppingConn) Read(p []byte) (int, error) {
 	for {
-		if n, err := c.Conn.Read(p); err != nil || !c.muted.Load() {
+		if n, err := c.Conn.Read(p); err != nil || !c.isDropping.Load() {
 			return n, err
 		}
 	}
@@ -299,7 +299,7 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 		if err != nil || addr != f.cluster.Addrs()[2] {
 			return conn, err
 		}
-		return mutedConn{conn, &muted}, nil
+		return dataDroppingConn{conn, &muted}, nil
 	}
 	// Shorten the timeout only for health checks of the muted node, so that the checks of other
 	// nodes do not time out on a slow machine.
@@ -317,7 +317,7 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 		return err
 	}
 	f = newRackFixture(t, "c", grpc.WithContextDialer(dial), grpc.WithChainUnaryInterceptor(shortenProbe))
-	f.client.prober.interval = 10 * time.Millisecond
+	f.client.nodeProber.interval = 10 * time.Millisecond
 	producer := newTestProducer(t, f.client, "t", ProducerConfig{})
 	r := newTestReader(t, f.client, ReadConfig{Follow: true})
 	wantReadRange(t, r, 0, rackTestRecordCount)
@@ -327,7 +327,7 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 	if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecordCount {
 		t.Fatalf("offset %d, %v, want %d", rec.Offset, err, rackTestRecordCount)
 	}
-	f.wantSourceNodes(t, 3, 1)
+	f.wantServingNodes(t, 3, 1)
 	if !probeTimedOut.Load() {
 		t.Error("the Reader left the follower, but no health check timed out")
 	}

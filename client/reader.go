@@ -102,7 +102,7 @@ type Reader struct {
 	cfg              ReadConfig
 	topic            string
 	topicID          uint64
-	leader           uint64
+	leaderNodeID     uint64
 	startPosition    Position // where to start reading; ignored once startOffsetKnown is true
 	startOffset      int64    // the offset to which the node resolved startPosition
 	startOffsetKnown bool     // whether the node's first response has set nextOffset and endOffset
@@ -111,13 +111,13 @@ type Reader struct {
 	// the number yet.
 	disasterRecoveryNumber *uint64
 	hasReadRecords         bool // whether the Reader has decoded or returned any record
-	// reportsGaps makes forEachBatchUntil return errGapSkipped when it has skipped offsets that
-	// have no records.
-	reportsGaps bool
+	// reportsOffsetGaps makes forEachBatchUntil return errOffsetGapSkipped when it has skipped
+	// offsets that have no records.
+	reportsOffsetGaps bool
 
 	// endOffset is the offset at which the read stops, exclusive. It is -1 before the first
 	// response, and stays -1 with ReadConfig.Follow.
-	nextOffset, endOffset, logStart, highWatermark int64
+	nextOffset, endOffset, logStartOffset, highWatermark int64
 	// responseEndOffset is the end of the offset range that the latest read response covers. A
 	// response includes every record in its range, so the Reader can safely skip the offsets that
 	// it omits. Older nodes report no range. responseEndOffset is then 0, and an omitted offset is
@@ -130,7 +130,7 @@ type Reader struct {
 	addr   string
 	// redirect tracks the nodes' instructions to read from a replica in the Client's rack. It is
 	// unused if the Client has no rack.
-	redirect            redirectState
+	redirect            readRedirectState
 	streamOpenedAt      time.Time
 	consecutiveFailures int       // number of failures since the last successful response
 	failingSince        time.Time // when the current series of failures began
@@ -160,7 +160,7 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 	}
 	c.warnIfRackUnknown(desc.GetNodes())
 	return &Reader{client: c, cfg: cfg, topic: topic, topicID: desc.GetTopicId(), startPosition: cfg.From, endOffset: -1, disasterRecoveryNumber: cfg.Recovery,
-		leader: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
+		leaderNodeID: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
 }
 
 // TopicID returns the ID of the Reader's topic. A topic that is deleted and re-created with the
@@ -275,7 +275,7 @@ func (r *Reader) All(ctx context.Context) iter.Seq2[Record, error] {
 
 // Bounds returns the log start offset and the high watermark from the latest response. Both are 0
 // before the first response.
-func (r *Reader) Bounds() (logStart, highWatermark int64) { return r.logStart, r.highWatermark }
+func (r *Reader) Bounds() (logStart, highWatermark int64) { return r.logStartOffset, r.highWatermark }
 
 // Close closes the Reader's stream.
 func (r *Reader) Close() error {
@@ -316,8 +316,8 @@ func (r *Reader) forEachBatchUntil(ctx context.Context, take func(batch []byte) 
 			r.terminalErr = io.EOF
 			break
 		}
-		if r.reportsGaps && r.nextOffset > gapStart {
-			return errGapSkipped
+		if r.reportsOffsetGaps && r.nextOffset > gapStart {
+			return errOffsetGapSkipped
 		}
 		if err := r.receiveResponse(ctx); err != nil {
 			return err

@@ -47,14 +47,14 @@ func TestReaderDetectsGapBetweenResponses(t *testing.T) {
 	}
 }
 
-func TestConsumerCommitsPastTrailingGap(t *testing.T) {
+func TestConsumerCommitSkipsOffsetGapAtEnd(t *testing.T) {
 	// The map's key is whether the partition is revoked, and its value is the expected processed
 	// offset. The order of the cases does not matter.
 	for revoked, want := range map[bool]int64{false: 10, true: 3} {
-		s := &assignedPartition{offsetAfterLastProcessed: 3, revoked: revoked}
-		k := &Consumer{member: &groupMember{assignment: &assignment{}}}
+		s := &assignedPartition{nextOffsetToProcess: 3, isRevoked: revoked}
+		k := &Consumer{member: &consumerGroupMember{assignment: &consumerAssignment{}}}
 		k.currentBatch = new(fetcher).fetchNextBatch(t.Context(), s, newScriptedReader(&multiraftv1.ReadResponse{FromOffset: new(int64(0)), NextOffset: 12}))
-		if k.decodeCurrentBatch(); !s.readToEnd || s.offsetAfterLastProcessed != want {
+		if k.decodeCurrentBatch(); !s.isReadToEnd || s.nextOffsetToProcess != want {
 			t.Errorf("got %+v, want the processed offset %d", s, want)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // streamOpenTimeout limits the wait for the first response of a stream.
-const streamOpenTimeout = attemptTimeout
+const streamOpenTimeout = rpcAttemptTimeout
 
 // receiveResponse reads one response from the node, opening a stream if necessary. Call it in a
 // loop, because it also returns nil after a retriable failure, without having received anything. If
@@ -31,7 +31,7 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 		return nil
 	}
 	r.consecutiveFailures, r.redirect.consecutiveRedirects = 0, 0
-	r.undecodedBatches, r.logStart, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
+	r.undecodedBatches, r.logStartOffset, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
 	if resp.FromOffset == nil {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	if r.onRecordsSkipped != nil && r.skipToLogStart(e.logStartOffset()) {
 		return nil
 	}
-	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.isNonClientAddress()
+	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.addrLacksClientAPI()
 	retry := e.retriable() || othersMayKnow && r.consecutiveFailures < unknownTopicTriesMax || e.isAccessDenied() && r.consecutiveFailures < accessDeniedTriesMax
 	if !errors.Is(err, io.EOF) && !retry {
 		r.terminalErr = e
@@ -102,10 +102,10 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		r.client.addressBook.markFailed(r.addr, now, e)
 		r.client.rpcClient.logOutage(e.Op, now)
 	}
-	r.leader = 0 // forget the leader, so that the next stream can use any node
+	r.leaderNodeID = 0 // forget the leader, so that the next stream can use any node
 	if node, addr := e.leaderHint(); node != 0 {
-		r.client.addressBook.setAddr(node, addr)
-		r.leader = node
+		r.client.addressBook.setNodeAddr(node, addr)
+		r.leaderNodeID = node
 	}
 	r.consecutiveFailures++
 	return sleep(ctx, backoffDelay(r.consecutiveFailures-1, e.retryDelay(r.consecutiveFailures-1)))
@@ -129,8 +129,8 @@ func (r *Reader) skipToLogStart(logStart int64) bool {
 // openStream opens a Read stream at the next offset and receives its first response, which holds
 // the partition's offset range.
 func (r *Reader) openStream(ctx context.Context) error {
-	if r.addr = r.redirect.target.GetClientAddr(); r.addr == "" {
-		r.addr = r.client.addressBook.addrsToTry(r.leader, time.Now())[0]
+	if r.addr = r.redirect.targetReplica.GetClientAddr(); r.addr == "" {
+		r.addr = r.client.addressBook.addrsToTry(r.leaderNodeID, time.Now())[0]
 	}
 	conn, err := r.client.rpcClient.getOrCreateConn(r.addr)
 	if err != nil {
@@ -153,7 +153,7 @@ func (r *Reader) openStream(ctx context.Context) error {
 		return r.handleError(ctx, err)
 	}
 	if r.client.rack != "" {
-		r.client.prober.watch(rpc.Context(), conn, cancel)
+		r.client.nodeProber.watchStream(rpc.Context(), conn, cancel)
 	}
 	r.client.addressBook.markHealthy(r.addr)
 	r.client.rpcClient.logOutage("", time.Now())
@@ -189,7 +189,7 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 
 func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, TakesGaps: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber, Uncommitted: r.cfg.Uncommitted}
-	req.Rack, req.RedirectAfterMs = r.client.rack, r.redirect.remainingDelayMillis(time.Now())
+	req.Rack, req.RedirectAfterMs = r.client.rack, r.redirect.remainingBackoffMillis(time.Now())
 	switch r.startPosition.kind {
 	case positionOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.startPosition.value}
@@ -216,7 +216,7 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 // applyFirstResponse processes the first response of a stream. Only the first stream sets the start
 // and end offsets, so reconnecting does not extend the read to newer records.
 func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
-	r.logStart, r.highWatermark = first.GetLogStart(), first.GetHighWatermark()
+	r.logStartOffset, r.highWatermark = first.GetLogStart(), first.GetHighWatermark()
 	r.undecodedBatches = first.GetBatches()
 	if r.startOffsetKnown {
 		return

@@ -145,15 +145,15 @@ func TestReaderDetectsGapAndCorruption(t *testing.T) {
 	r := &Reader{topic: "t", nextOffset: 5, endOffset: -1}
 	records := newBatch(&partitionQueue{}, testStartTime)
 	records.addRecord(&Record{Value: []byte("x")}, 1)
-	if err := records.assignSequence(testProducerID); err != nil {
+	if err := records.assignSequenceNumber(testProducerID); err != nil {
 		t.Fatal(err)
 	}
-	setBaseOffset(records.bytesWithSequence, 6)
-	if err := r.decodeIntoRecordBuffer(records.bytesWithSequence); !errors.Is(err, ErrGap) {
+	setBaseOffset(records.encodedWithSequence, 6)
+	if err := r.decodeIntoRecordBuffer(records.encodedWithSequence); !errors.Is(err, ErrGap) {
 		t.Fatalf("error is %v", err)
 	}
-	records.bytesWithSequence[len(records.bytesWithSequence)-1] ^= 1
-	if err := r.decodeIntoRecordBuffer(records.bytesWithSequence); err == nil || errors.Is(err, ErrGap) {
+	records.encodedWithSequence[len(records.encodedWithSequence)-1] ^= 1
+	if err := r.decodeIntoRecordBuffer(records.encodedWithSequence); err == nil || errors.Is(err, ErrGap) {
 		t.Fatalf("a flipped bit: %v", err)
 	}
 }

@@ -72,10 +72,10 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 
 // unaryRequest describes a unary RPC and how to retry it.
 type unaryRequest struct {
-	operationName  string
-	preferredNode  uint64        // ID of the node to try first; 0 means any node
-	attemptTimeout time.Duration // limit for one attempt
-	atMostOnce     bool          // do not retry after an attempt that may have taken effect
+	operationName   string
+	preferredNodeID uint64        // ID of the node to try first; 0 means any node
+	attemptTimeout  time.Duration // limit for one attempt
+	atMostOnce      bool          // do not retry after an attempt that may have taken effect
 	// changesState marks a request that modifies the cluster. The Client learns the cluster ID
 	// before it sends such a request, so that retries cannot reach a second cluster.
 	changesState bool
@@ -109,7 +109,7 @@ func (c *rpcClient) callWithRetries(ctx context.Context, r unaryRequest) error {
 	}
 }
 
-type retryRoundResult struct {
+type tryAllNodesResult struct {
 	err              error
 	isFinal          bool // err is final; do not retry
 	anyNodeResponded bool // at least one node responded
@@ -124,28 +124,28 @@ type retryRoundResult struct {
 //   - WrongCluster. Another cluster may have taken over only some addresses. This error is final if
 //     no node of the Client's cluster responds.
 //   - The address does not serve the client API. This error is final if no address serves it.
-func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundResult {
-	var res retryRoundResult
+func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodesResult {
+	var res tryAllNodesResult
 	var missingErr, wrongClusterErr, wrongAddrErr error
-	for _, addr := range c.addressBook.addrsToTry(r.preferredNode, time.Now()) {
+	for _, addr := range c.addressBook.addrsToTry(r.preferredNodeID, time.Now()) {
 		err := c.attemptOnNode(ctx, addr, r)
 		if err == nil {
-			return retryRoundResult{isFinal: true}
+			return tryAllNodesResult{isFinal: true}
 		}
 		var e *Error
 		if !errors.As(err, &e) {
-			return retryRoundResult{err: err, isFinal: true}
+			return tryAllNodesResult{err: err, isFinal: true}
 		}
 		switch {
 		case e.Reason == WrongCluster:
 			wrongClusterErr = err
 			continue
-		case e.isNonClientAddress():
+		case e.addrLacksClientAPI():
 			wrongAddrErr = err
 			continue
 		}
-		if ctx.Err() != nil && !(r.atMostOnce && e.maybeStored()) {
-			return retryRoundResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)), isFinal: true}
+		if ctx.Err() != nil && !(r.atMostOnce && e.mayHaveBeenStored()) {
+			return tryAllNodesResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)), isFinal: true}
 		}
 		if !e.isUnreachable() || !res.anyNodeResponded {
 			// Remember this error, unless it is a connection failure and an earlier node has
@@ -153,22 +153,22 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundR
 			res.err, res.anyNodeResponded = err, !e.isUnreachable()
 		}
 		switch {
-		case r.atMostOnce && e.maybeStored():
-			return retryRoundResult{err: unknownOutcomeError(e), isFinal: true}
+		case r.atMostOnce && e.mayHaveBeenStored():
+			return tryAllNodesResult{err: unknownOutcomeError(e), isFinal: true}
 		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition || e.isAccessDenied():
 			missingErr = err
 		case !e.retriable():
-			return retryRoundResult{err: err, isFinal: true}
+			return tryAllNodesResult{err: err, isFinal: true}
 		}
 	}
 	if missingErr != nil {
-		return retryRoundResult{err: missingErr, isFinal: true}
+		return tryAllNodesResult{err: missingErr, isFinal: true}
 	}
 	if wrongClusterErr != nil && !res.anyNodeResponded {
-		return retryRoundResult{err: wrongClusterErr, isFinal: true}
+		return tryAllNodesResult{err: wrongClusterErr, isFinal: true}
 	}
 	if wrongAddrErr != nil && res.err == nil { // no address served the client API
-		return retryRoundResult{err: wrongAddrErr, isFinal: true}
+		return tryAllNodesResult{err: wrongAddrErr, isFinal: true}
 	}
 	if e, ok := res.err.(*Error); ok && !res.anyNodeResponded {
 		res.err = c.addressBook.withOutageDetails(e)
@@ -199,12 +199,12 @@ func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryReque
 	}
 	switch {
 	// The node is unreachable or too slow, or the address is not a client address of this cluster.
-	case e.Reason == "" && e.retriable(), e.Reason == WrongCluster, e.isNonClientAddress():
+	case e.Reason == "" && e.retriable(), e.Reason == WrongCluster, e.addrLacksClientAPI():
 		c.addressBook.markFailed(addr, time.Now(), e)
 	case e.Reason != "" && e.Reason != Stopping:
 		c.addressBook.markHealthy(addr) // the node is reachable, although it returned an error
 	}
-	if e.isNonClientAddress() {
+	if e.addrLacksClientAPI() {
 		node := "a node"
 		// A node that is too old to support consumer groups also returns "unknown service", so word
 		// the message to cover that case.
@@ -225,7 +225,7 @@ func backoffDelay(failures int, requested time.Duration) time.Duration {
 		d = retryDelayMin << shift
 	}
 	if requested > 0 {
-		d = min(requested, requestedRetryDelayMax)
+		d = min(requested, retryAfterMax)
 	}
 	return d + rand.N(d/4+1)
 }
@@ -245,7 +245,7 @@ func (e *Error) retryDelay(failures int) time.Duration {
 	if e.Reason != Overloaded {
 		return e.RetryAfter
 	}
-	return min(e.RetryAfter<<min(max(failures, 0), 10), max(e.RetryAfter, overloadDelayMax))
+	return min(e.RetryAfter<<min(max(failures, 0), 10), max(e.RetryAfter, overloadBackoffMax))
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

@@ -33,7 +33,7 @@ type appendResult struct {
 
 // appendResultHandler receives the results of an appendSender. Producer implements it.
 type appendResultHandler interface {
-	handleResults(sender appendSender, results []appendResult)
+	handleAppendResults(sender appendSender, results []appendResult)
 	// handleSenderFailure is called when sender has stopped. e is the error for every batch that
 	// the sender has not returned a result for.
 	handleSenderFailure(sender appendSender, e *Error)
@@ -129,7 +129,7 @@ func (s *streamSender) receiveResults(rpc grpc.BidiStreamingClient[multiraftv1.A
 			}
 			results = append(results, o)
 		}
-		s.handler.handleResults(s, results)
+		s.handler.handleAppendResults(s, results)
 	}
 }
 
@@ -174,7 +174,7 @@ func (c *unarySender) send(item *multiraftv1.AppendItem) {
 		ctx, cancel := context.WithTimeout(c.ctx, appendTimeout)
 		defer cancel()
 		receipt, e := callAppendOnceRPC(ctx, c.client, item)
-		c.handler.handleResults(c, []appendResult{{requestID: item.GetRequestId(), receipt: receipt, err: e}})
+		c.handler.handleAppendResults(c, []appendResult{{requestID: item.GetRequestId(), receipt: receipt, err: e}})
 	})
 }
 

@@ -75,13 +75,13 @@ func (c *Client) DropDeletedTopic(ctx context.Context, id uint64) error {
 func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64, permanently bool) (undeletePeriod time.Duration, err error) {
 	lost := false // whether a failed attempt may have deleted the topic
 	op := "delete topic " + name
-	err = c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	err = c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := multiraftv1.NewAdminServiceClient(conn).DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
 			Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}, Now: permanently})
 		undeletePeriod = time.Duration(resp.GetKeptMs()) * time.Millisecond
 		switch {
 		case err != nil:
-			lost = lost || errorFromStatus(op, err).maybeStored()
+			lost = lost || errorFromStatus(op, err).mayHaveBeenStored()
 		case resp.GetWasDeleted() && !lost:
 			// The topic was already deleted, and not by an earlier attempt of this call.
 			return &Error{Op: op, Code: codes.NotFound, Reason: UnknownTopic, Message: fmt.Sprintf("the topic with ID %d has already been deleted", id)}
@@ -96,7 +96,7 @@ func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64,
 // support has been finalized.
 func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	var resp *multiraftv1.ListDeletedTopicsResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list deleted topics", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list deleted topics", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 		return err
 	}})
@@ -148,7 +148,7 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 // KeepDeletedTopics sets how long deleted topics can be undeleted. The setting applies to the whole
 // cluster, including topics that are already deleted. A duration of 0 makes deletions permanent.
 func (c *Client) KeepDeletedTopics(ctx context.Context, keep time.Duration) error {
-	return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "set how long deleted topics are kept", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "set how long deleted topics are kept", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := multiraftv1.NewAdminServiceClient(conn).KeepDeletedTopics(ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
 		return err
 	}})

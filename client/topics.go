@@ -145,7 +145,7 @@ func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]by
 func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id uint64) error {
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: id}, Partitions: []uint32{0}}
 	var desc *multiraftv1.DescribeResponse
-	err := c.callWithRetries(ctx, unaryRequest{operationName: "check that the new topic " + name + " is compacted", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.callWithRetries(ctx, unaryRequest{operationName: "check that the new topic " + name + " is compacted", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		desc, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
 		return err
 	}})
@@ -232,7 +232,7 @@ func (c *Client) alterTopic(ctx context.Context, name string, change *TopicChang
 	}
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 			resp, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			return err
 		}})
@@ -250,7 +250,7 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 	req := &multiraftv1.AlterTopicRequest{Replicas: &replicas}
 	return c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			_, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			return err
 		}})

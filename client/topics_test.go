@@ -109,7 +109,7 @@ func TestAppendOnceFindsRecreatedTopic(t *testing.T) {
 	}
 }
 
-func TestReaderRestartsAfterRetention(t *testing.T) {
+func TestReaderSkipsToNewLogStartOffset(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	ctx := testContext(t)
 	cluster.CreateTopic("t", 1)

@@ -81,7 +81,7 @@ func (c *rpcClient) getTrace(ctx context.Context, addr, id string) (*multiraftv1
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpcAttemptTimeout)
 	defer cancel()
 	resp, err := multiraftv1.NewAdminServiceClient(conn).GetTrace(ctx, &multiraftv1.GetTraceRequest{TraceId: id})
 	if err != nil {

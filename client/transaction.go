@@ -27,8 +27,8 @@ type Tx struct {
 	firstErr  error                // the first error that Append has returned
 	// hasWrites is set once a write has been attempted. The transaction may then be open on the
 	// coordinator.
-	hasWrites         bool
-	isClosedToAppends bool // whether Append rejects further records
+	hasWrites      bool
+	rejectsAppends bool // whether Append rejects further records
 }
 
 // Append adds a record to the transaction. Like [Producer.Append], it only buffers the record, and
@@ -58,7 +58,7 @@ func (tx *Tx) TraceID() string { return tx.span.At().ID() }
 func (tx *Tx) beginAppend(ctx context.Context, topic string) (*Producer, error) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	if tx.isClosedToAppends {
+	if tx.rejectsAppends {
 		return nil, fmt.Errorf("append: the transaction has ended: %w", ErrClosed)
 	}
 	if tx.firstErr == nil && tx.producers[topic] == nil {
@@ -98,7 +98,7 @@ func (tx *Tx) addProducer(ctx context.Context, topic string) error {
 // also flushes the buffered records and adds the Consumers' offsets to the transaction.
 func (tx *Tx) finishWrites(ctx context.Context, cause error) error {
 	tx.mu.Lock()
-	tx.isClosedToAppends = true
+	tx.rejectsAppends = true
 	tx.mu.Unlock()
 	tx.appendsInProgress.Wait()
 	if err := cmp.Or(cause, tx.firstErr); err != nil {
@@ -122,7 +122,7 @@ func (tx *Tx) finishWrites(ctx context.Context, cause error) error {
 
 // commitOffsets commits a Consumer's offsets as part of the transaction. The offsets cover all
 // records that the Consumer has returned.
-func (tx *Tx) commitOffsets(ctx context.Context, m *groupMember) error {
+func (tx *Tx) commitOffsets(ctx context.Context, m *consumerGroupMember) error {
 	offsets, epoch, ok := m.assignment.offsetsForTransaction()
 	if !ok {
 		return &Error{Op: "commit offsets of consumer group " + m.groupName, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,

@@ -41,7 +41,7 @@ func (c *Client) DescribeTransaction(ctx context.Context, id string) (resp *mult
 func (c *Client) AbortTransaction(ctx context.Context, id string) error {
 	op := fmt.Sprintf("abort the transaction of %.80q", id)
 	var last *Error
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, atMostOnce: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, atMostOnce: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		var p peer.Peer // p.Addr stays nil if the request never got a connection
 		_, err := multiraftv1.NewTransactionAdminServiceClient(conn).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id}, grpc.Peer(&p))
 		if err == nil {
@@ -60,7 +60,7 @@ func (c *Client) AbortTransaction(ctx context.Context, id string) error {
 }
 
 func (c *rpcClient) callTransactionAdminService(ctx context.Context, op string, call func(context.Context, multiraftv1.TransactionAdminServiceClient) error) error {
-	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		return call(ctx, multiraftv1.NewTransactionAdminServiceClient(conn))
 	}})
 }

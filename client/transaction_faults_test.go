@@ -36,7 +36,7 @@ func TestTransactionFaults(t *testing.T) {
 		"start-offset": testConsumerCommitsStartOffset,
 		"lost-abort":   testAbortIsNotRepeated,
 		"lost-commit":  testTransactorEndsUnconfirmedCommit,
-		"withheld":     testRebalanceAwaitsWithheldPartition,
+		"withheld":     testRebalanceWaitsForOpenTransaction,
 		"old-reader":   testOldReaderFailsAtOpenTransaction,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -178,7 +178,7 @@ func (f *transactionFixture) topicID() uint64 {
 // This matters for a Consumer of an earlier release, which ignores awaits_stable_offsets in the
 // heartbeat response. With ConsumerConfig.ToEnd, it would see the stable state and exit without
 // reading the partition.
-func testRebalanceAwaitsWithheldPartition(f *transactionFixture) {
+func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 	// This first commit retries until the consumer group's coordinator is ready.
 	testkit.Must(f.t, f.client.CommitOffsets(f.ctx, f.name, &v1.OffsetToCommit{TopicId: f.topicID()}))
 	conn := f.dial()

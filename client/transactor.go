@@ -62,7 +62,7 @@ type Transactor struct {
 	// transaction. Ending a transaction can change the producer epoch, so producerIDAndEpoch may be
 	// out of date. initProducer must then run before the next transaction.
 	needsInitProducer bool
-	coordinatorNode   uint64               // the node to try first for coordinator requests
+	coordinatorNodeID uint64               // the node to try first for coordinator requests
 	producers         map[string]*Producer // by topic
 	consumers         []*Consumer
 	terminalErr       error // set once the Transactor is fenced or closed
@@ -84,7 +84,7 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 	setDefault(&cfg.Timeout, time.Minute)
 	t := &Transactor{client: c, id: id, cfg: cfg, semaphore: make(chan struct{}, 1), producers: map[string]*Producer{}}
 	err := t.initProducer(ctx)
-	if e, ok := errors.AsType[*Error](err); ok && e.isNonClientAddress() {
+	if e, ok := errors.AsType[*Error](err); ok && e.addrLacksClientAPI() {
 		return nil, &Error{Op: e.Op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
 			Message: "no node at the client's addresses supports transactions; upgrade all nodes, then run mrctl cluster finalize (" + e.Message + ")"}
 	}
@@ -149,7 +149,7 @@ func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) 
 	tx := t.newTx()
 	// If fn panics, err keeps this value, so the deferred call aborts the transaction.
 	err = errFunctionPanicked
-	defer func() { err = t.finish(ctx, tx, err) }()
+	defer func() { err = t.commitOrAbort(ctx, tx, err) }()
 	if t.needsInitProducer {
 		if err := t.initProducer(tx.withTrace(ctx)); err != nil {
 			t.stopIfFenced(err)
@@ -161,9 +161,9 @@ func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) 
 
 var errFunctionPanicked = errors.New("the transaction's function did not return")
 
-// finish ends tx and returns the error that Do must return. It aborts tx if cause is not nil or a
-// write fails, and commits tx otherwise.
-func (t *Transactor) finish(ctx context.Context, tx *Tx, cause error) (err error) {
+// commitOrAbort ends tx and returns the error that Do must return. It aborts tx if cause is not nil
+// or a write fails, and commits tx otherwise.
+func (t *Transactor) commitOrAbort(ctx context.Context, tx *Tx, cause error) (err error) {
 	ctx = tx.withTrace(ctx)
 	if cause = tx.finishWrites(ctx, cause); cause == nil && tx.hasWrites {
 		cause, err = t.commit(ctx)
@@ -239,10 +239,10 @@ func (t *Transactor) stopIfFenced(coordinatorErr error) {
 // ID, the request also ends any transaction that t has left open, and fails if t has been fenced.
 func (t *Transactor) initProducer(ctx context.Context) error {
 	req := &multiraftv1.InitTransactionsRequest{TransactionalId: t.id, TimeoutMs: int32(t.cfg.Timeout.Milliseconds()), Producer: t.producerIDAndEpoch}
-	return t.callTransactionService(ctx, "start transactional producer", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+	return t.callTransactionService(ctx, "start transactional producer", t.coordinatorNodeID, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
 		resp, err := s.InitTransactions(ctx, req)
 		if err == nil {
-			t.producerIDAndEpoch, t.coordinatorNode, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
+			t.producerIDAndEpoch, t.coordinatorNodeID, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
 		}
 		return err
 	})
@@ -253,12 +253,12 @@ func (t *Transactor) initProducer(ctx context.Context) error {
 func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEnded bool, err error) {
 	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch, Commit: commit}
 	t.needsInitProducer = true
-	err = t.callTransactionService(ctx, "end transaction of", t.coordinatorNode, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+	err = t.callTransactionService(ctx, "end transaction of", t.coordinatorNodeID, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
 		var p peer.Peer // p.Addr stays nil if the request never got a connection
 		resp, err := s.EndTransaction(ctx, req, grpc.Peer(&p))
 		if err == nil {
-			t.producerIDAndEpoch, t.coordinatorNode, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
-		} else if e := errorFromStatus("", err); e.maybeStored() && (p.Addr != nil || !e.isUnreachable()) {
+			t.producerIDAndEpoch, t.coordinatorNodeID, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
+		} else if e := errorFromStatus("", err); e.mayHaveBeenStored() && (p.Addr != nil || !e.isUnreachable()) {
 			mayHaveEnded = true
 		}
 		return err
@@ -269,7 +269,7 @@ func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEn
 // callTransactionService makes a TransactionService RPC with retries. All RPCs of that service are
 // safe to repeat.
 func (t *Transactor) callTransactionService(ctx context.Context, op string, preferredNode uint64, rpc func(context.Context, multiraftv1.TransactionServiceClient) error) error {
-	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("%s %q", op, t.id), preferredNode: preferredNode, attemptTimeout: attemptTimeout, changesState: true,
+	return t.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: fmt.Sprintf("%s %q", op, t.id), preferredNodeID: preferredNode, attemptTimeout: rpcAttemptTimeout, changesState: true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			return rpc(ctx, multiraftv1.NewTransactionServiceClient(conn))
 		}})

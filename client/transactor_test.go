@@ -26,7 +26,7 @@ func TestTransactorConfigValidate(t *testing.T) {
 	}
 }
 
-func TestAbortedErrorHidesOtherOutcomes(t *testing.T) {
+func TestAbortedErrorIsNeverFencedOrUnknown(t *testing.T) {
 	t.Parallel()
 	var err error = &abortedError{"id", errors.Join(unknownOutcomeError(nil), &Error{Reason: ProducerFenced}, fs.ErrExist)}
 	_, hasDetails := errors.AsType[*Error](err)

@@ -72,10 +72,10 @@ func scramKeys(t *testing.T, password string) (all []*multiraftv1.PasswordKeys) 
 	return append(all, &multiraftv1.PasswordKeys{Mechanism: string(scram.SHA256), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
 }
 
-var userAdaReadACL = []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}
+var testUserReadACL = []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}
 
-// describeTopicAsUserAda describes the topic on one node as user ada, with her initial password.
-func (g *authCluster) describeTopicAsUserAda(id raftcore.NodeID) codes.Code {
+// describeTopicAsTestUser describes the topic on one node as user ada, with her initial password.
+func (g *authCluster) describeTopicAsTestUser(id raftcore.NodeID) codes.Code {
 	ctx := metadata.AppendToOutgoingContext(g.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("ada:secret")))
 	_, err := multiraftv1.NewLogServiceClient(g.conns[id]).Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
 	return status.Code(err)
@@ -87,7 +87,7 @@ func (g *authCluster) awaitStatusCodeOnAllNodes(what string, want codes.Code) {
 	g.t.Helper()
 	began := time.Now()
 	for id := range g.Nodes { // map order does not matter
-		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, want, what), func() bool { return g.describeTopicAsUserAda(id) == want })
+		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, want, what), func() bool { return g.describeTopicAsTestUser(id) == want })
 	}
 	g.t.Logf("%s: in effect on all nodes after %v", what, time.Since(began).Round(time.Millisecond))
 }
@@ -96,7 +96,7 @@ func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	create := func() error {
-		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: userAdaReadACL})
+		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
 		return err
 	}
 	rules := func(add, remove []*multiraftv1.AccessRule) error {
@@ -114,17 +114,17 @@ func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 		then codes.Code
 	}{
 		{"a user is made", create, codes.OK},
-		{"a rule is removed", func() error { return rules(nil, userAdaReadACL) }, codes.PermissionDenied},
-		{"a rule is added", func() error { return rules(userAdaReadACL, nil) }, codes.OK},
+		{"a rule is removed", func() error { return rules(nil, testUserReadACL) }, codes.PermissionDenied},
+		{"a rule is added", func() error { return rules(testUserReadACL, nil) }, codes.OK},
 		{"the password is changed", func() error { return password("other") }, codes.Unauthenticated},
 		{"the password is as before", func() error { return password("secret") }, codes.OK},
 		{"a rule is removed, and the leader stops", func() error {
 			leader = g.replicaStatus(1, raftcore.MetadataGroup).Leader
 			defer g.Stop(leader)
-			return rules(nil, userAdaReadACL)
+			return rules(nil, testUserReadACL)
 		}, codes.PermissionDenied},
 		{"the leader of before starts", func() error { g.Start(leader); return nil }, codes.PermissionDenied},
-		{"a rule is added after that", func() error { return rules(userAdaReadACL, nil) }, codes.OK},
+		{"a rule is added after that", func() error { return rules(testUserReadACL, nil) }, codes.OK},
 		{"the user is deleted", func() error {
 			_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})
 			return err
@@ -185,7 +185,7 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
-	_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: userAdaReadACL})
+	_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
 	must(t, err)
 	g.awaitStatusCodeOnAllNodes("a user is made", codes.OK)
 	down := raftcore.NodeID(3)
@@ -193,13 +193,13 @@ func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 		down = 2
 	}
 	g.Stop(down)
-	_, err = g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: userAdaReadACL})
+	_, err = g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: testUserReadACL})
 	must(t, err)
 	ctx, cancel := context.WithCancel(g.ctx)
 	asked := make(chan error, 1)
 	go func() {
 		for ctx.Err() == nil {
-			if code := g.describeTopicAsUserAda(down); code == codes.OK {
+			if code := g.describeTopicAsTestUser(down); code == codes.OK {
 				asked <- fmt.Errorf("it is allowed on a node that has just started")
 				return
 			}

@@ -76,7 +76,7 @@ func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 
 func TestRequiredAuthenticationOverHTTP(t *testing.T) {
 	t.Parallel()
-	n := startAuthNode(t, newTestCA(t), func(*Config) {})
+	n := startNodeWithAuthorization(t, newTestCA(t), func(*Config) {})
 	var rules []*multiraftv1.AccessRule
 	for _, kind := range []string{"topic", "group", "cluster"} {
 		rules = append(rules, &multiraftv1.AccessRule{Principal: "User:*", Operation: "all", Kind: kind, Name: "*"})

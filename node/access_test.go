@@ -108,7 +108,7 @@ func TestEnableTLSAndAuthByRollingRestart(t *testing.T) {
 	if _, err := stranger.Describe(l.ctx, "t", false); !errors.Is(err, client.NotAllowed) {
 		t.Errorf("unauthorized client: got %v, want NotAllowed", err)
 	}
-	l.wantAppendedRecordsStored()
+	l.assertAppendedRecordsStored()
 }
 
 // enableAuthorization turns authorization on through the node at addr, using an admin's client
@@ -161,7 +161,7 @@ func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
 func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
 	t.Parallel()
 	o := newTestCA(t)
-	first := startAuthNode(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
+	first := startNodeWithAuthorization(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
 	own := o.nodeCert(0, "127.0.0.1")
 	cfg := Config{KV: store.NewMem(), ClientAddr: testkit.ReserveAddr(t), PeerAddr: testkit.ReserveAddr(t),
 		ClientTLS: own, PeerTLS: own, Admins: []string{"User:root"}, User: "root", Password: "secret", Join: []string{first.ClientAddr()}}

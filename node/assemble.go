@@ -86,7 +86,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 		Replica: actors.ReplicaConfig{
 			Node: self.NodeID, Start: self.Start, Log: p.KV, Clock: p.Clock, Snapshots: p.Snapshots, Space: p.Space, Tracing: p.Tracing,
 			ElectionTicks: ticksPerElectionTimeout, GoesQuiet: true, MinuteTicks: p.Controller.MinuteTicks, EntryBytesMax: cmp.Or(p.EntryBytesMax, entryBytesMax), CacheBytes: p.CacheBytes, Recent: p.Recent, ChunkBytes: p.ChunkBytes, RetentionTicks: p.RetentionTicks,
-			Counters: p.ActorCounters, Core: p.CoreCounters, Logger: p.Logger, Gate: actors.NewGate(self.Version(), p.Raise),
+			Counters: p.ActorCounters, Core: p.CoreCounters, Logger: p.Logger, Gate: actors.NewVersionGate(self.Version(), p.Raise),
 		},
 		Sender: p.Sender, Tables: dispatch.NewTables(), Counters: p.RouterCounters,
 		Writer: actors.LogWriterConfig{OnFailure: p.OnFailure, CommitBytesMax: p.CommitBytesMax, Counters: p.ActorCounters},

@@ -34,7 +34,7 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 	}
 }
 
-func TestAuditLogReservesSpaceForChanges(t *testing.T) {
+func TestAuditQueueReservesSpaceForAdminActions(t *testing.T) {
 	t.Parallel()
 	// Start with a half-full queue that nothing drains. The remaining half is reserved for
 	// administrative changes, so the Refused and Failed events must be dropped.

@@ -27,16 +27,16 @@ func TestBackupOfCompactedTopics(t *testing.T) {
 	t.Parallel()
 	c := openClient(t, client.Config{Addrs: clientAddrs(startCluster(t, 3))})
 	t.Run("deleted key stays deleted", func(t *testing.T) {
-		(&compactedBackupFixture{t, testkit.Context(t), c}).testDeletedKey()
+		(&compactedBackupFixture{t, testkit.Context(t), c}).testRestoreOmitsDeletedKey()
 	})
 	t.Run("backup of an earlier release", func(t *testing.T) {
-		(&compactedBackupFixture{t, testkit.Context(t), c}).testEarlierRelease()
+		(&compactedBackupFixture{t, testkit.Context(t), c}).testRestoreFromEarlierRelease()
 	})
 }
 
-// testDeletedKey deletes a key between two backups and lets its tombstone expire. The restored
-// topic must not contain the key.
-func (f *compactedBackupFixture) testDeletedKey() {
+// testRestoreOmitsDeletedKey deletes a key between two backups and lets its tombstone expire. The
+// restored topic must not contain the key.
+func (f *compactedBackupFixture) testRestoreOmitsDeletedKey() {
 	var id [client.RequestIDBytes]byte
 	_, err := rand.Read(id[:])
 	must(f, err)
@@ -75,9 +75,9 @@ func (f *compactedBackupFixture) testDeletedKey() {
 	}
 }
 
-// testEarlierRelease restores a backup that an earlier release (cluster version 7) made. The
-// backed-up topic has cleanup.policy=compact.
-func (f *compactedBackupFixture) testEarlierRelease() {
+// testRestoreFromEarlierRelease restores a backup that an earlier release (cluster version 7) made.
+// The backed-up topic has cleanup.policy=compact.
+func (f *compactedBackupFixture) testRestoreFromEarlierRelease() {
 	_, err := backup.Restore(f.ctx, f.client, backup.RestoreOptions{Dir: filepath.Join("testdata", "backup-version7")})
 	must(f, err)
 	f.wantTopic("changelog", false, "0:a=0", "1:a=1", "2:=keyless", "3:a=2")

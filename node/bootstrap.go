@@ -44,17 +44,17 @@ type bootstrapper struct {
 	peerAddrs    map[raftcore.NodeID]string // peer addresses of the other nodes in --bootstrap
 	probe        func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
 	newClusterID func() string
-	// lockOutOlderBuilds prevents older multiraftd builds from opening the node's data. It is
+	// preventDowngrade prevents older multiraftd builds from opening the node's data. It is
 	// called before a newer cluster version is written to disk, and may be nil.
-	lockOutOlderBuilds func(raftcore.Version) error
+	preventDowngrade func(raftcore.Version) error
 	// onStateSaved is called each time a new bootstrap state has been fsynced. Only then may the
 	// node show that state to its peers, in responses to their Probe RPCs.
 	onStateSaved func(store.Node)
 	log          *slog.Logger
-	// mayJoin lets a node without data join an existing cluster instead of bootstrapping. If such a
-	// node finds a peer that has completed bootstrap, the run method returns errClusterExists.
-	// Without mayJoin, it returns a *DataError.
-	mayJoin bool
+	// mayJoinExistingCluster lets a node without data join an existing cluster instead of
+	// bootstrapping. If such a node finds a peer that has completed bootstrap, the run method
+	// returns errClusterExists. Without mayJoinExistingCluster, it returns a *DataError.
+	mayJoinExistingCluster bool
 }
 
 var errClusterExists = errors.New("the cluster already exists")
@@ -70,7 +70,7 @@ const (
 // run probes the other nodes repeatedly until the bootstrap is complete (state FORMED).
 func (f *bootstrapper) run(ctx context.Context) error {
 	for round := 0; f.self.State != raftv1.StoreState_STORE_STATE_FORMED; round++ {
-		waitReason, err := f.probePeersAndAdvance(ctx)
+		waitReason, err := f.runProbeRound(ctx)
 		if err != nil {
 			return err
 		}
@@ -89,11 +89,11 @@ func (f *bootstrapper) run(ctx context.Context) error {
 	return nil
 }
 
-// probePeersAndAdvance probes every peer and advances the bootstrap by at most one state. If the
+// runProbeRound probes every peer and advances the bootstrap by at most one state. If the
 // bootstrap cannot advance yet, waitReason explains why.
-func (f *bootstrapper) probePeersAndAdvance(ctx context.Context) (waitReason string, err error) {
+func (f *bootstrapper) runProbeRound(ctx context.Context) (waitReason string, err error) {
 	responses := map[raftcore.NodeID]*raftv1.ProbeResponse{}
-	mayJoin := f.mayJoin && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY
+	mayJoin := f.mayJoinExistingCluster && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY
 	for _, id := range sortedIDs(f.peerAddrs) {
 		resp, err := f.probeNode(ctx, id)
 		switch {
@@ -193,9 +193,9 @@ func (f *bootstrapper) completeBootstrap(responses map[raftcore.NodeID]*raftv1.P
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(f.self.NodeID), Members: members})
 	// The new cluster starts with the highest cluster version (the version of the storage and
 	// replication formats) that all initial nodes support.
-	if version.Has(raftcore.FeatureVersionedState) {
-		if f.lockOutOlderBuilds != nil {
-			if err := f.lockOutOlderBuilds(version); err != nil {
+	if version.Has(raftcore.FeatureStoredClusterVersion) {
+		if f.preventDowngrade != nil {
+			if err := f.preventDowngrade(version); err != nil {
 				return "", err
 			}
 		}

@@ -72,7 +72,7 @@ func (f *bootstrapFixture) runProbeRound(id raftcore.NodeID) (waitReason string,
 	if f.isDown[id] || f.isBootstrapComplete(id) {
 		return "", nil
 	}
-	return f.nodes[id].probePeersAndAdvance(context.Background())
+	return f.nodes[id].runProbeRound(context.Background())
 }
 
 func (f *bootstrapFixture) isBootstrapComplete(id raftcore.NodeID) bool {
@@ -251,7 +251,7 @@ func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	waits := slog.New(slog.NewTextHandler(cancelOnLogWriter{"is unreachable", cancel}, nil))
+	waits := slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", cancel}, nil))
 	_, err := Start(ctx, Config{ID: 1, KV: kv, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Logger: waits})
 	if !errors.Is(err, context.Canceled) {
 		t.Fatalf("%v: it did not wait for the nodes that it founds the cluster with", err)
@@ -266,13 +266,13 @@ func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
 	}
 }
 
-// cancelOnLogWriter is a log writer that calls cancel when a line contains triggerText.
-type cancelOnLogWriter struct {
+// cancelingLogWriter is a log writer that calls cancel when a line contains triggerText.
+type cancelingLogWriter struct {
 	triggerText string
 	cancel      context.CancelFunc
 }
 
-func (c cancelOnLogWriter) Write(line []byte) (int, error) {
+func (c cancelingLogWriter) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte(c.triggerText)) {
 		c.cancel()
 	}
@@ -285,7 +285,7 @@ func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
 	f := newBootstrapFixture(t)
 	f.runToCompletion()
 	f.wipeStore(1)
-	f.nodes[1].mayJoin = true
+	f.nodes[1].mayJoinExistingCluster = true
 	f.isDown[2], f.isDown[3] = true, true
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
 		t.Errorf("without a reachable member: %q, %v", waitReason, err)
@@ -300,7 +300,7 @@ func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
 	}
 }
 
-func TestBootstrapOrJoinResolvesIdentity(t *testing.T) {
+func TestBootstrapOrJoinChoosesNodeID(t *testing.T) {
 	cfg := Config{BootstrapOrJoin: true, Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "b:1"}, AdvertisePeer: "b:1"}
 	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 2 || self.Bootstrap != "1=a:1,2=b:1" {
 		t.Errorf("listed node: %+v, %v", self, err)

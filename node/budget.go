@@ -2,9 +2,9 @@ package node
 
 import "github.com/multiraftd/multiraftd/raftcore/compaction"
 
-// defaultBuffersMemoryBytes is the amount of memory that a node needs for its default buffer and
+// memoryBytesForFullBuffers is the amount of memory that a node needs for its default buffer and
 // cache sizes. With less memory, the sizes shrink proportionally.
-const defaultBuffersMemoryBytes = 4 << 30
+const memoryBytesForFullBuffers = 4 << 30
 
 // memoryBudget holds the sizes of a node's buffers and caches, in bytes. Zero selects the
 // component's default.
@@ -33,21 +33,21 @@ type memoryBudget struct {
 	compactionKeyMapBytes int
 }
 
-// keyMapMemoryDivisor sizes the map of record keys that log compaction builds. The map gets the
+// compactionMemoryDivisor sizes the map of record keys that log compaction builds. The map gets the
 // node's memory divided by this number.
-const keyMapMemoryDivisor = 16
+const compactionMemoryDivisor = 16
 
 // memoryBudgetFor divides the given memory among the node's buffers and caches. An argument of 0
 // means that no memory limit is known, and selects the default sizes.
 func memoryBudgetFor(bytes int64) memoryBudget {
-	if bytes <= 0 || bytes >= defaultBuffersMemoryBytes {
+	if bytes <= 0 || bytes >= memoryBytesForFullBuffers {
 		return memoryBudget{}
 	}
-	part := func(full, floor int) int { return max(int(int64(full)*bytes/defaultBuffersMemoryBytes), floor) }
+	part := func(full, floor int) int { return max(int(int64(full)*bytes/memoryBytesForFullBuffers), floor) }
 	return memoryBudget{
 		nodeInFlightBytesMax: part(256<<20, 32<<20), partitionInFlightBytesMax: part(64<<20, 16<<20), receiveBufferBytesMax: part(128<<20, 40<<20), unreadResponseBytesMax: part(64<<20, 20<<20),
 		peerSendQueueBytes: part(64<<20, 16<<20), memtableBytes: part(64<<20, 8<<20), blockCacheBytes: part(64<<20, 4<<20), partitionEntryCacheBytes: part(16<<20, 1<<20), sharedEntryCacheBytes: part(128<<20, 16<<20),
-		compactionKeyMapBytes: int(min(max(bytes/keyMapMemoryDivisor, 1), compaction.KeyMapBytesMax)),
+		compactionKeyMapBytes: int(min(max(bytes/compactionMemoryDivisor, 1), compaction.KeyMapBytesDefault)),
 	}
 }
 

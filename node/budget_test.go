@@ -14,8 +14,8 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 	if got := memoryBudgetFor(0); got != (memoryBudget{}) {
 		t.Errorf("without a limit: %+v, want what each room has by default", got)
 	}
-	if got := memoryBudgetFor(defaultBuffersMemoryBytes); got != (memoryBudget{}) {
-		t.Errorf("with %d bytes: %+v, want what each room has by default", defaultBuffersMemoryBytes, got)
+	if got := memoryBudgetFor(memoryBytesForFullBuffers); got != (memoryBudget{}) {
+		t.Errorf("with %d bytes: %+v, want what each room has by default", memoryBytesForFullBuffers, got)
 	}
 	frame := new(transport.Config)
 	frame.EnvelopeBytesMax = 16 * mib

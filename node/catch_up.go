@@ -87,7 +87,7 @@ func (p *httpHandlers) checkNodeCaughtUp(ctx context.Context) error {
 	}
 	// Finish the check even if the HTTP client disconnects. The check remembers which replicas have
 	// caught up, which saves work for the next probe.
-	return p.replicaCatchUp.Check(context.WithoutCancel(ctx), p.clusterViewForRollingRestart())
+	return p.catchUpTracker.Check(context.WithoutCancel(ctx), p.clusterViewForRollingRestart())
 }
 
 // peerGoneAfterElectionTimeouts is how many election timeouts may pass without a message from a

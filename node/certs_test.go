@@ -75,7 +75,7 @@ func TestJoinWithTLSFallsBackToClientAddr(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			asked := ""
 			j := joiner{usesTLS: tc.secure, log: slog.New(slog.DiscardHandler),
-				probe: func(context.Context, string) (*raftv1.ProbeResponse, error) { return nil, failed },
+				probePeer: func(context.Context, string) (*raftv1.ProbeResponse, error) { return nil, failed },
 				callJoinNode: func(_ context.Context, addr string, _ *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 					asked = addr
 					return &multiraftv1.JoinNodeResponse{}, tc.joined

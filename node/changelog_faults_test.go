@@ -20,7 +20,7 @@ import (
 // A deleted key must not reappear on a node that missed the deletion. The node is down while the
 // key is deleted and its tombstone expires. It then catches up on one partition from the Raft log
 // and on another from a snapshot, and becomes the leader of both.
-func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
+func TestCompactedKeyStaysDeletedAfterOutage(t *testing.T) {
 	t.Parallel()
 	// Prevent elections, because one partition must catch up from the Raft log. Only the current
 	// leader retains the log entries that a lagging replica needs. A new leader would have to send
@@ -34,7 +34,7 @@ func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 	for down == byLog.leader() || down == bySnapshot.leader() {
 		down++
 	}
-	logGeneration, snapshotGeneration := byLog.mustLoadReplica(down).keyGeneration, bySnapshot.mustLoadReplica(down).keyGeneration
+	logGeneration, snapshotGeneration := byLog.mustLoadReplica(down).storageKeyVersion, bySnapshot.mustLoadReplica(down).storageKeyVersion
 	last := c.replicaStatus(down, bySnapshot.group).Last
 	c.stopNode(down)
 	forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted", "changed=2") })
@@ -48,19 +48,19 @@ func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
 
 	c.startNodes(down)
 	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
-	if byLog.mustLoadReplica(down).keyGeneration != logGeneration || bySnapshot.mustLoadReplica(down).keyGeneration == snapshotGeneration {
+	if byLog.mustLoadReplica(down).storageKeyVersion != logGeneration || bySnapshot.mustLoadReplica(down).storageKeyVersion == snapshotGeneration {
 		t.Errorf("want a snapshot only of the second partition, got %+v and %+v", byLog.mustLoadReplica(down), bySnapshot.mustLoadReplica(down))
 	}
 	forBoth(func(l *compactedTestTopic) { l.moveLeaderTo(down) })
 }
 
-func TestChangelogSurvivesDisasterRecovery(t *testing.T) {
+func TestCompactedTopicSurvivesDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	c := newProxiedCluster(t, nil)
 	l := newCompactedTestTopic(t, c, "t", 3)
 	l.appendKeyValues("deleted=1", "kept=1", "changed=1", "deleted", "changed=2")
 	l.awaitCompacted(3)
-	l.awaitLogTruncatedPastFirstPack(1)
+	l.awaitRaftLogTruncation(1)
 	c.stopNode(2)
 	c.stopNode(3)
 	c.recoverOnNode1(func(*recovery.Report) {})
@@ -69,18 +69,18 @@ func TestChangelogSurvivesDisasterRecovery(t *testing.T) {
 	l.awaitCompacted(1)
 }
 
-// awaitLogTruncatedPastFirstPack waits until a node has truncated its Raft log past the first pack
+// awaitRaftLogTruncation waits until a node has truncated its Raft log past the first pack
 // (a Raft entry of compacted records).
-func (l *compactedTestTopic) awaitLogTruncatedPastFirstPack(id raftcore.NodeID) {
+func (l *compactedTestTopic) awaitRaftLogTruncation(id raftcore.NodeID) {
 	l.t.Helper()
 	testkit.Eventually(l.t, "the Raft log starts after the pack", func() bool {
 		return l.cluster.replicaStatus(id, l.group).FirstIndex > l.mustLoadReplica(id).firstCompactedEntryIndex
 	})
 }
 
-// TestChangelog runs end-to-end scenarios on compacted topics. The subtests share a cluster, and
-// each has its own topic.
-func TestChangelog(t *testing.T) {
+// TestCompactedTopicEndToEnd runs end-to-end scenarios on compacted topics. The subtests share a
+// cluster, and each has its own topic.
+func TestCompactedTopicEndToEnd(t *testing.T) {
 	t.Parallel()
 	c := newProxiedCluster(t, func(c *proxiedCluster) {
 		c.configureNode = func(cfg *Config) {
@@ -89,9 +89,9 @@ func TestChangelog(t *testing.T) {
 		}
 	})
 	for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
-		"new replica": testChangelogNewReplica, "corrupt pack": testChangelogRepair, "undelete and recreate": testChangelogUndelete,
-		"largest batch": testChangelogLargestBatch, "idle": testChangelogQuiesces, "policy delete": testChangelogPolicyChange,
-		"reader": testChangelogReader, "consumer": testChangelogConsumer,
+		"new replica": testAddReplicaToCompactedTopic, "corrupt pack": testRepairOfCompactedRecords, "undelete and recreate": testUndeleteCompactedTopic,
+		"largest batch": testCompactionOfLargestBatch, "idle": testIdleTopicIsNotRecompacted, "policy delete": testDeletePolicyStopsCompaction,
+		"reader": testReaderOnCompactedTopic, "consumer": testConsumerOnCompactedTopic,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -100,7 +100,7 @@ func TestChangelog(t *testing.T) {
 	}
 }
 
-func testChangelogNewReplica(t *testing.T, c *proxiedCluster) {
+func testAddReplicaToCompactedTopic(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "new-replica", 1)
 	l.appendKeyValues("deleted=1", "kept=1", "deleted", "last=1")
 	l.awaitCompacted(1)
@@ -115,12 +115,12 @@ func testChangelogNewReplica(t *testing.T, c *proxiedCluster) {
 	l.moveLeaderTo(added)
 }
 
-func testChangelogRepair(t *testing.T, c *proxiedCluster) {
+func testRepairOfCompactedRecords(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "repair", 3)
 	l.appendKeyValues("kept=1", "kept=2")
 	l.awaitCompacted(3)
 	id := l.leader()
-	l.awaitLogTruncatedPastFirstPack(id)
+	l.awaitRaftLogTruncation(id)
 	before, disk := l.mustLoadReplica(id), c.Configs[id].KV.(*rot.KV)
 	if n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstCompactedEntryIndex)); n != 1 || err != nil {
 		t.Fatalf("corrupted %d entries: %v", n, err)
@@ -132,7 +132,7 @@ func testChangelogRepair(t *testing.T, c *proxiedCluster) {
 	}
 }
 
-func testChangelogUndelete(t *testing.T, c *proxiedCluster) {
+func testUndeleteCompactedTopic(t *testing.T, c *proxiedCluster) {
 	old := newCompactedTestTopic(t, c, "recreated", 3)
 	old.appendKeyValues("a=1", "b=1", "a=2")
 	old.awaitCompacted(3)
@@ -156,7 +156,7 @@ func testChangelogUndelete(t *testing.T, c *proxiedCluster) {
 
 // Compaction must handle a record batch of the maximum size. Compaction copies the batch into a new
 // Raft entry and adds its own header, so that entry is larger than any client append.
-func testChangelogLargestBatch(t *testing.T, c *proxiedCluster) {
+func testCompactionOfLargestBatch(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "largest", 3)
 	value := strings.Repeat("x", appendBytesMax/3)
 	changes := []string{"a=" + value, "b=" + value, "c=" + value}
@@ -184,7 +184,7 @@ func awaitTwoCompactions(t *testing.T, c *proxiedCluster, name string) {
 // An idle partition must not be compacted again and again when its last record is an expired
 // tombstone. Such a tombstone stays in the log, because compaction never removes a partition's last
 // record.
-func testChangelogQuiesces(t *testing.T, c *proxiedCluster) {
+func testIdleTopicIsNotRecompacted(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "idle", 3)
 	l.appendKeyValues("a=1", "a")
 	l.awaitCompacted(3)
@@ -198,7 +198,7 @@ func testChangelogQuiesces(t *testing.T, c *proxiedCluster) {
 	}
 }
 
-func testChangelogPolicyChange(t *testing.T, c *proxiedCluster) {
+func testDeletePolicyStopsCompaction(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "to-delete", 3)
 	l.appendKeyValues("a=1", "a=2")
 	l.awaitCompacted(3)

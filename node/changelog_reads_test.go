@@ -46,7 +46,7 @@ func (s *failAfterOneResponseStream) RecvMsg(m any) error {
 }
 
 // A Reader must not miss a key that is overwritten and compacted while the Reader reconnects.
-func testChangelogReader(t *testing.T, c *proxiedCluster) {
+func testReaderOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "reader", 3)
 	l.appendKeyValues("a=1", "b=1", "c=1", "d=1")
 	var between time.Time
@@ -87,7 +87,7 @@ func testChangelogReader(t *testing.T, c *proxiedCluster) {
 
 // A Consumer must get a key's latest value even if the key is overwritten and compacted between the
 // Consumer's joining its consumer group and its first read.
-func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
+func testConsumerOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "consumer", 3)
 	l.appendKeyValues("a=1", "b=1")
 	compacted, resume := context.WithCancel(t.Context())

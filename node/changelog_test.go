@@ -110,7 +110,7 @@ type storedReplica struct {
 	partition.CompactionState
 	records                  string
 	endOffset                int64
-	keyGeneration            uint64 // changes when the replica installs a snapshot
+	storageKeyVersion        uint64 // changes when the replica installs a snapshot
 	firstCompactedEntryIndex raftcore.Index
 }
 
@@ -120,12 +120,12 @@ func (l *compactedTestTopic) loadReplica(id raftcore.NodeID) (s storedReplica, e
 		return s, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	if s.keyGeneration, err = store.CurrentKeyGeneration(v, l.group); err != nil {
+	if s.storageKeyVersion, err = store.CurrentKeyGeneration(v, l.group); err != nil {
 		return s, err
 	}
-	prefix := store.StateMachineKeyPrefix(l.group, s.keyGeneration)
+	prefix := store.StateMachineKeyPrefix(l.group, s.storageKeyVersion)
 	pack, _, packErr := partition.FindPack(v, prefix, 0, nil)
-	chunk, err := partition.Read(v, prefix, partition.NewRaftEntrySource(v, l.group, s.keyGeneration), 0, partition.ReadOptions{MaxBytes: math.MaxInt})
+	chunk, err := partition.Read(v, prefix, partition.NewRaftEntrySource(v, l.group, s.storageKeyVersion), 0, partition.ReadOptions{MaxBytes: math.MaxInt})
 	var all []client.Record
 	for _, b := range chunk.Batches {
 		records, decodeErr := recordbatch.Decode(b)

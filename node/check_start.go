@@ -69,7 +69,7 @@ func (c *Config) checkAuditLogPath() error {
 		return err
 	}
 	const separator = string(filepath.Separator)
-	if c.KV == nil && (filepath.Dir(file) == dataDir && !isDataDirEntry(filepath.Base(file)) || strings.HasPrefix(dataDir+separator, file+separator)) {
+	if c.KV == nil && (filepath.Dir(file) == dataDir && !isAllowedInDataDir(filepath.Base(file)) || strings.HasPrefix(dataDir+separator, file+separator)) {
 		return fmt.Errorf("%s overlaps the data directory %s, which must contain only the node's data; put the audit log in another directory", c.AuditLog, c.DataDir)
 	}
 	return hostcheck.CheckFileWritable(c.AuditLog)

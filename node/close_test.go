@@ -63,13 +63,13 @@ func TestProposalsFailAfterClose(t *testing.T) {
 	}
 }
 
-type proposeResults chan actors.ProposeResult
+type proposalResultChan chan actors.ProposeResult
 
-// Proposed implements actors.ProposeReply.
-func (a proposeResults) Proposed(r actors.ProposeResult) { a <- r }
+// OnProposalResult implements actors.ProposeReply.
+func (a proposalResultChan) OnProposalResult(r actors.ProposeResult) { a <- r }
 
-func proposeToMetadataGroup(n *Node) proposeResults {
-	a := make(proposeResults, 1)
+func proposeToMetadataGroup(n *Node) proposalResultChan {
+	a := make(proposalResultChan, 1)
 	n.core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Propose{Payload: []byte("x"), Reply: a}})
 	return a
 }

@@ -30,18 +30,18 @@ import (
 // docs/invariants.md. In particular, recordBytesMaxDefault < appendBytesMax <= entryBytesMax.
 // Config.Validate checks the configurable limits.
 const (
-	recordBytesMaxDefault     = 4 << 20
-	recordBytesMaxUpperBound  = 7 << 20
-	appendBytesMax            = 8 << 20
-	entryBytesMax             = 8 << 20
-	electionTimeoutDefault    = time.Second
-	electionTimeoutMin        = 50 * time.Millisecond
-	electionTimeoutMax        = time.Minute
-	consumerSessionTimeoutMin = coordinator.SessionTimeoutMillisMin * time.Millisecond
-	consumerSessionTimeoutMax = coordinator.SessionTimeoutMillisMax * time.Millisecond
-	replaceAfterDefault       = 5 * time.Minute
-	rebalanceAfterDefault     = 5 * time.Minute
-	joinAddrsMax              = 16
+	recordBytesMaxDefault       = 4 << 20
+	configurableRecordBytesMax  = 7 << 20
+	appendBytesMax              = 8 << 20
+	entryBytesMax               = 8 << 20
+	electionTimeoutDefault      = time.Second
+	electionTimeoutMin          = 50 * time.Millisecond
+	electionTimeoutMax          = time.Minute
+	consumerSessionTimeoutMin   = coordinator.SessionTimeoutMillisMin * time.Millisecond
+	consumerSessionTimeoutMax   = coordinator.SessionTimeoutMillisMax * time.Millisecond
+	nodeReplacementDelayDefault = 5 * time.Minute
+	rebalanceDelayDefault       = 5 * time.Minute
+	joinAddrsMax                = 16
 	// Clock ticks per election timeout; a leader sends one heartbeat per tick.
 	ticksPerElectionTimeout = 10
 	// bootstrapNodesMax limits the nodes in --bootstrap. Each of them becomes a voter of the
@@ -204,10 +204,10 @@ type Config struct {
 	// metadataLogRetention lets tests limit how much of the metadata Raft log is retained. Zero
 	// selects the default.
 	metadataLogRetention actors.Keep
-	// raftGroupSeriesLimit lets tests lower the limit on metric series that are labeled by Raft
+	// raftGroupMetricSeriesMax lets tests lower the limit on metric series that are labeled by Raft
 	// group. Zero selects the default, raftGroupSeriesMax.
-	raftGroupSeriesLimit int
-	retentionCheckTicks  int // ticks between retention checks, for tests; 0 means the default
+	raftGroupMetricSeriesMax int
+	retentionCheckTicks      int // ticks between retention checks, for tests; 0 means the default
 }
 
 // UsageError reports an invalid [Config]. Faults has one message for each problem.
@@ -246,8 +246,8 @@ func (c *Config) Validate() error {
 	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionTimeoutMin || t > consumerSessionTimeoutMax) {
 		reportProblem("Config.ConsumerSessionTimeout %v is out of range: the timeout must be between %v and %v", t, consumerSessionTimeoutMin, consumerSessionTimeoutMax)
 	}
-	if n := c.RecordBytesMax; n < 0 || n > recordBytesMaxUpperBound {
-		reportProblem("--record-bytes-max %d is out of range: the maximum record size must be between 1 and %d bytes", n, recordBytesMaxUpperBound)
+	if n := c.RecordBytesMax; n < 0 || n > configurableRecordBytesMax {
+		reportProblem("--record-bytes-max %d is out of range: the maximum record size must be between 1 and %d bytes", n, configurableRecordBytesMax)
 	}
 	if c.SnapshotBytesPerSecond < 0 {
 		reportProblem("--snapshot-rate must not be negative, but is %d", c.SnapshotBytesPerSecond)
@@ -391,10 +391,10 @@ func (c Config) withDefaults() Config {
 		c.RecordBytesMax = recordBytesMaxDefault
 	}
 	if c.ReplaceAfter == 0 {
-		c.ReplaceAfter = replaceAfterDefault
+		c.ReplaceAfter = nodeReplacementDelayDefault
 	}
 	if c.RebalanceAfter <= 0 {
-		c.RebalanceAfter = rebalanceAfterDefault
+		c.RebalanceAfter = rebalanceDelayDefault
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -11,9 +11,9 @@ import (
 // descriptors, so that enough remains for the store. bytesPerConnection is the most memory that one
 // gRPC connection uses, with its buffers and goroutines.
 const (
-	bytesPerConnection         = 128 << 10
-	connectionMemoryDivisor    = 8 // connections may use an eighth of the memory
-	connectionFileLimitDivisor = 2
+	bytesPerConnection        = 128 << 10
+	memoryToConnBudgetRatio   = 8 // connections may use an eighth of the memory
+	fileLimitToConnLimitRatio = 2
 )
 
 // clientConnectionLimit returns the limit on client connections. A result of 0 makes the gRPC
@@ -34,14 +34,14 @@ func connectionLimitFor(memoryBytes, openFilesMax uint64) int {
 	if memoryBytes == 0 || openFilesMax == 0 {
 		return 0
 	}
-	return int(max(1, min(memoryBytes/connectionMemoryDivisor/bytesPerConnection, openFilesMax/connectionFileLimitDivisor)))
+	return int(max(1, min(memoryBytes/memoryToConnBudgetRatio/bytesPerConnection, openFilesMax/fileLimitToConnLimitRatio)))
 }
 
 // checkConnectionLimit rejects a connection limit that would leave the store too few file
 // descriptors.
 func (c *Config) checkConnectionLimit() error {
 	_, openFilesMax := memoryAndOpenFileLimits()
-	if most := openFilesMax / connectionFileLimitDivisor; openFilesMax > 0 && uint64(c.ClientConnectionsMax) > most {
+	if most := openFilesMax / fileLimitToConnLimitRatio; openFilesMax > 0 && uint64(c.ClientConnectionsMax) > most {
 		return &UsageError{[]string{fmt.Sprintf("--client-connections-max %d exceeds half of the open file limit of %d: lower the setting, or raise the limit (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, openFilesMax)}}
 	}
 	return nil

@@ -29,9 +29,9 @@ type corruptibleCluster struct {
 	mu                sync.Mutex
 	corruptibleStores map[raftcore.NodeID]*rot.KV
 
-	stopAppending      chan struct{}
-	backgroundProducer sync.WaitGroup
-	recordsAppended    int
+	stopAppending       chan struct{}
+	backgroundProducer  sync.WaitGroup
+	appendedRecordCount int
 }
 
 func newCorruptibleCluster(t *testing.T) *corruptibleCluster {
@@ -67,15 +67,15 @@ func (r *corruptibleCluster) appendInBackground(topic string) {
 				return
 			default:
 			}
-			ticket, err := p.Append(r.ctx, 0, client.Record{Value: recordValue(r.recordsAppended, 100)})
+			ticket, err := p.Append(r.ctx, 0, client.Record{Value: recordValue(r.appendedRecordCount, 100)})
 			if err == nil {
 				_, err = ticket.Wait(r.ctx)
 			}
 			if err != nil {
-				r.t.Errorf("record %d: %v", r.recordsAppended, err)
+				r.t.Errorf("record %d: %v", r.appendedRecordCount, err)
 				return
 			}
-			r.recordsAppended++
+			r.appendedRecordCount++
 		}
 	})
 }
@@ -89,15 +89,15 @@ func (r *corruptibleCluster) stopProducerAndVerify(topic string) {
 	reader, err := r.client.NewReader(r.ctx, topic, client.ReadConfig{})
 	must(r.t, err)
 	defer func() { must(r.t, reader.Close()) }()
-	for i := range r.recordsAppended {
+	for i := range r.appendedRecordCount {
 		rec, err := reader.Next(r.ctx)
 		must(r.t, err)
 		if rec.Offset != int64(i) || !slices.Equal(rec.Value, recordValue(i, 100)) {
 			r.t.Fatalf("record %d is another one, at offset %d", i, rec.Offset)
 		}
 	}
-	if _, high := reader.Bounds(); high != int64(r.recordsAppended) {
-		r.t.Errorf("%d records where %d were appended", high, r.recordsAppended)
+	if _, high := reader.Bounds(); high != int64(r.appendedRecordCount) {
+		r.t.Errorf("%d records where %d were appended", high, r.appendedRecordCount)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
 	if counted != 4 {
 		t.Errorf("%v damaged replicas were counted, want 4", counted)
 	}
-	t.Logf("%d records were appended meanwhile", r.recordsAppended)
+	t.Logf("%d records were appended meanwhile", r.appendedRecordCount)
 }
 
 // Corrupt log entries must be repaired in place, without replacing a replica, as long as some node
@@ -224,8 +224,8 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 // stopNode3AndAppend stops node 3 and appends five entries, so that only nodes 1 and 2 have them.
 func (r *corruptibleCluster) stopNode3AndAppend(g raftcore.GroupID) {
 	r.proxiedCluster.stopNode(3)
-	for ; r.recordsAppended < 5; r.recordsAppended++ {
-		r.appendRecords("t", r.recordsAppended, r.recordsAppended+1, 100)
+	for ; r.appendedRecordCount < 5; r.appendedRecordCount++ {
+		r.appendRecords("t", r.appendedRecordCount, r.appendedRecordCount+1, 100)
 	}
 	testkit.Eventually(r.t, "nodes 1 and 2 have applied the records", func() bool {
 		return r.replicaStatus(1, g).HighWatermark == 5 && r.replicaStatus(2, g).HighWatermark == 5
@@ -271,7 +271,7 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	must(t, err) // the other nodes keep working
 }
 
-func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
+func TestOnlyReplicaKeepsServingWhenCorrupt(t *testing.T) {
 	t.Parallel()
 	r := newCorruptibleCluster(t)
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)

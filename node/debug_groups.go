@@ -33,8 +33,8 @@ type httpHandlers struct {
 // get more details. Both endpoints return text. If the request has ?format=json or Accept:
 // application/json, they return multiraft.v1 protobuf messages as JSON instead.
 func (p *httpHandlers) registerRaftGroupEndpoints(mux *http.ServeMux) {
-	mux.HandleFunc("GET /debug/groups", p.requireNodeStarted(p.requirePermission(p.checkDescribeAllPermission, p.serveRaftGroupList)))
-	mux.HandleFunc("GET /debug/groups/{id}", p.requireNodeStarted(p.requirePermission(p.checkDescribeAllPermission, p.serveRaftGroupDetail)))
+	mux.HandleFunc("GET /debug/groups", p.requireNodeStarted(p.requirePermission(p.checkMayListAllResources, p.serveRaftGroupList)))
+	mux.HandleFunc("GET /debug/groups/{id}", p.requireNodeStarted(p.requirePermission(p.checkMayListAllResources, p.serveRaftGroupDetail)))
 }
 
 // requireNodeStarted responds with status 503 until the node has started its replicas.

@@ -47,7 +47,7 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	if !errors.As(n.Err(), &failed) || !errors.Is(n.Err(), syscall.ENOSPC) {
 		t.Errorf("the node ended with %v, want a storage failure for lack of space", n.Err())
 	}
-	if err := errors.Join(c.Close(), ignoreStoreInUse(n.Close())); err != nil {
+	if err := errors.Join(c.Close(), ignoreStoreInUseError(n.Close())); err != nil {
 		t.Error(err)
 	}
 	if acked < 32 {
@@ -123,9 +123,9 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 	return acked
 }
 
-// ignoreStoreInUse returns nil for ErrStoreInUse, and other errors unchanged. Node.Close may return
-// ErrStoreInUse after a storage failure.
-func ignoreStoreInUse(err error) error {
+// ignoreStoreInUseError returns nil for ErrStoreInUse, and other errors unchanged. Node.Close may
+// return ErrStoreInUse after a storage failure.
+func ignoreStoreInUseError(err error) error {
 	if errors.Is(err, ErrStoreInUse) {
 		return nil
 	}

@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// installSnapshotPathHPACK is the gRPC path /multiraft.raft.v1.RaftService/InstallSnapshot,
+// encodedSnapshotRPCPath is the gRPC path /multiraft.raft.v1.RaftService/InstallSnapshot,
 // Huffman-coded as in a connection's first HTTP/2 request (RFC 7541). The proxy uses it to
 // recognize snapshot connections.
-var installSnapshotPathHPACK = []byte("\x62\x9b\x68\x49\xac\x1c\xa9\x5e\xc1\xca\x95\xfb\x85\x7d\xa3\x95\x3b\x8b\x67\x73\x10\xac\x64\xa9\x09\x1d\x14\x6e\xa8\x75\xa2\x73\xa7")
+var encodedSnapshotRPCPath = []byte("\x62\x9b\x68\x49\xac\x1c\xa9\x5e\xc1\xca\x95\xfb\x85\x7d\xa3\x95\x3b\x8b\x67\x73\x10\xac\x64\xa9\x09\x1d\x14\x6e\xa8\x75\xa2\x73\xa7")
 
 // faultProxy is a TCP proxy that injects faults into snapshot traffic. Every few hundred KiB it
 // flips a bit or cuts all connections, until bitFlipsToInject and disconnectsToInject reach 0.
@@ -25,14 +25,14 @@ type faultProxy struct {
 	disconnectsToInject atomic.Int32
 	bitFlipsToInject    atomic.Int32
 	dropNewConns        atomic.Bool // accept new connections but do not forward them
-	// holdSnapshotsUntilClosed optionally points to a channel. The proxy forwards no snapshot
+	// unblockSnapshots optionally points to a channel. The proxy forwards no snapshot
 	// traffic until that channel is closed.
-	holdSnapshotsUntilClosed atomic.Pointer[chan struct{}]
-	goroutines               sync.WaitGroup
-	mu                       sync.Mutex
-	openConns                map[net.Conn]bool
-	random                   *rand.Rand
-	bytesUntilFault          int
+	unblockSnapshots atomic.Pointer[chan struct{}]
+	goroutines       sync.WaitGroup
+	mu               sync.Mutex
+	openConns        map[net.Conn]bool
+	random           *rand.Rand
+	bytesUntilFault  int
 }
 
 func newFaultProxy(t *testing.T, to string) *faultProxy {
@@ -80,8 +80,8 @@ func (w *faultProxy) forward(to, from net.Conn, injectFaults bool) {
 	buf, snapshot := make([]byte, 64<<10), false
 	for {
 		n, err := from.Read(buf)
-		snapshot = snapshot || injectFaults && bytes.Contains(buf[:n], installSnapshotPathHPACK)
-		if held := w.holdSnapshotsUntilClosed.Load(); snapshot && held != nil {
+		snapshot = snapshot || injectFaults && bytes.Contains(buf[:n], encodedSnapshotRPCPath)
+		if held := w.unblockSnapshots.Load(); snapshot && held != nil {
 			<-*held
 		}
 		if snapshot && !w.injectFaultIfDue(buf[:n]) {

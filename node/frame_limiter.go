@@ -24,15 +24,15 @@ const (
 	peerQueuedBytesMax           = 1 << 20
 	unknownPeersQueuedBytesMax   = 64 << 10
 	unknownPeersBytesPerSecond   = 32 << 20
-	messagesPerFramePieceMax     = 256
+	messagesPerSubframeMax       = 256
 	estimatedHeartbeatBytes      = 192
 	estimatedEnvelopeBytes       = 384
 	estimatedEntryBytes          = 128
 	estimatedControlMessageBytes = 96
-	// unknownPeersKey replaces the node ID as a map key for all peers that are not registered in
-	// the cluster metadata. These peers therefore share one limit on queued bytes.
-	unknownPeersKey    = 0
-	frameOverheadBytes = 512
+	// sharedKeyForUnknownPeers replaces the node ID as a map key for all peers that are not
+	// registered in the cluster metadata. These peers therefore share one limit on queued bytes.
+	sharedKeyForUnknownPeers = 0
+	frameOverheadBytes       = 512
 )
 
 // inboundFrameLimiter applies backpressure to peers. It passes their frames (batches of Raft
@@ -72,11 +72,11 @@ func newInboundFrameLimiter(ctx context.Context, c *dispatch.Core, isKnown func(
 func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 	peerKey := from
 	if !i.isRegisteredNode(from) {
-		peerKey = unknownPeersKey
+		peerKey = sharedKeyForUnknownPeers
 	}
 	for _, piece := range splitFrame(f) {
 		size := estimateFrameBytes(piece)
-		if peerKey == unknownPeersKey && i.unknownPeerRateLimiter.Wait(i.ctx, int(size)) != nil || !i.reserveQueueBytes(peerKey, size) {
+		if peerKey == sharedKeyForUnknownPeers && i.unknownPeerRateLimiter.Wait(i.ctx, int(size)) != nil || !i.reserveQueueBytes(peerKey, size) {
 			return // the node is stopping
 		}
 		i.deliverFrame(from, piece, func() { i.releaseQueueBytes(peerKey, size) })
@@ -84,24 +84,24 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 }
 
 // splitFrame splits a frame (a batch of messages from one peer) into pieces of at most
-// messagesPerFramePieceMax messages, so that each piece is processed quickly.
+// messagesPerSubframeMax messages, so that each piece is processed quickly.
 //
 //   - The pieces hold the heartbeats first, then the Raft messages, then the control messages.
 //   - The last piece carries the sender's node status report.
 //   - A trace context goes in the first piece that has a message for its Raft group.
 func splitFrame(f *raftv1.Frame) (all []*raftv1.Frame) {
-	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= messagesPerFramePieceMax {
+	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= messagesPerSubframeMax {
 		return []*raftv1.Frame{f}
 	}
-	for part := range slices.Chunk(f.GetHeartbeats(), messagesPerFramePieceMax) {
+	for part := range slices.Chunk(f.GetHeartbeats(), messagesPerSubframeMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Heartbeats: part})
 	}
 	first := len(all)
-	for part := range slices.Chunk(f.GetEnvelopes(), messagesPerFramePieceMax) {
+	for part := range slices.Chunk(f.GetEnvelopes(), messagesPerSubframeMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Envelopes: part})
 	}
 	distributeTraceContexts(f.GetTraces(), all[first:])
-	for part := range slices.Chunk(f.GetControls(), messagesPerFramePieceMax) {
+	for part := range slices.Chunk(f.GetControls(), messagesPerSubframeMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Controls: part})
 	}
 	all[len(all)-1].Report = f.GetReport()
@@ -126,7 +126,7 @@ func distributeTraceContexts(traces []*raftv1.TraceContext, pieces []*raftv1.Fra
 }
 
 // reserveQueueBytes blocks until size more bytes fit within a peer's queue limit. peerKey is the
-// peer's node ID, or unknownPeersKey. reserveQueueBytes returns false if the node stops.
+// peer's node ID, or sharedKeyForUnknownPeers. reserveQueueBytes returns false if the node stops.
 func (i *inboundFrameLimiter) reserveQueueBytes(peerKey uint64, size int64) bool {
 	for {
 		freed, ok := i.tryReserveQueueBytes(peerKey, size)
@@ -145,7 +145,7 @@ func (i *inboundFrameLimiter) tryReserveQueueBytes(peerKey uint64, size int64) (
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	limit := int64(peerQueuedBytesMax)
-	if peerKey == unknownPeersKey {
+	if peerKey == sharedKeyForUnknownPeers {
 		limit = unknownPeersQueuedBytesMax
 	}
 	if held := i.queuedBytesByPeer[peerKey]; held > 0 && held+size > limit {

@@ -12,10 +12,10 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// newStalledLimiter returns a limiter whose delivered frames stay queued until the test
+// newLimiterWithManualRelease returns a limiter whose delivered frames stay queued until the test
 // releases them. done maps each peer to one callback per delivered frame. Calling a callback marks
 // that frame as processed.
-func newStalledLimiter(ctx context.Context) (i *inboundFrameLimiter, done map[uint64][]func()) {
+func newLimiterWithManualRelease(ctx context.Context) (i *inboundFrameLimiter, done map[uint64][]func()) {
 	var mu sync.Mutex // guards the done map; tests read it only while nothing is delivered
 	done = map[uint64][]func(){}
 	i = newInboundFrameLimiter(ctx, nil, func(node uint64) bool { return node < 10 })
@@ -34,7 +34,7 @@ func frameWithEntryBytes(n int) *raftv1.Frame {
 
 func TestFrameLimiterIsolatesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		i, done := newStalledLimiter(t.Context())
+		i, done := newLimiterWithManualRelease(t.Context())
 		// A peer with nothing queued may send a frame of any size. This frame uses up peer 1's
 		// limit.
 		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax))
@@ -78,7 +78,7 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 func TestFrameLimiterUnblocksOnStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		i, done := newStalledLimiter(ctx)
+		i, done := newLimiterWithManualRelease(ctx)
 		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax))
 		go i.Frame(1, frameWithEntryBytes(1))
 		synctest.Wait()
@@ -91,12 +91,12 @@ func TestFrameLimiterUnblocksOnStop(t *testing.T) {
 }
 
 func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
-	i, done := newStalledLimiter(t.Context())
+	i, done := newLimiterWithManualRelease(t.Context())
 	var got raftv1.Frame
 	var reports []*raftv1.NodeReport
 	hand := i.deliverFrame
 	i.deliverFrame = func(from uint64, f *raftv1.Frame, then func()) {
-		if n := len(f.GetHeartbeats()) + len(f.GetEnvelopes()) + len(f.GetControls()); n > messagesPerFramePieceMax {
+		if n := len(f.GetHeartbeats()) + len(f.GetEnvelopes()) + len(f.GetControls()); n > messagesPerSubframeMax {
 			t.Errorf("a piece of %d messages", n)
 		}
 		if len(got.GetEnvelopes()) > 0 && len(f.GetHeartbeats()) > 0 || len(got.GetControls()) > 0 && len(f.GetEnvelopes()) > 0 {
@@ -140,7 +140,7 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 
 func TestFrameLimiterThrottlesUnknownPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		i, _ := newStalledLimiter(t.Context())
+		i, _ := newLimiterWithManualRelease(t.Context())
 		i.deliverFrame = func(_ uint64, _ *raftv1.Frame, done func()) { done() }
 		began := time.Now()
 		for range 100 {

@@ -47,7 +47,7 @@ func (n *Node) Handover(ctx context.Context) error {
 	begin, moved := time.Now(), 0
 	var lastErr error
 	for {
-		led := n.groupsWithTransferableLeadership()
+		led := n.raftGroupsToHandOver()
 		if len(led) == 0 {
 			n.cfg.Logger.Info("leadership handed over", "node", n.ID(), "groups", moved, "took", time.Since(begin).Round(time.Millisecond))
 			return nil
@@ -63,7 +63,7 @@ func (n *Node) Handover(ctx context.Context) error {
 		// Before retrying, wait one heartbeat interval so that lagging followers can catch up.
 		select {
 		case <-ctx.Done():
-			return &HandoverError{n.groupsWithTransferableLeadership(), errors.Join(lastErr, ctx.Err())}
+			return &HandoverError{n.raftGroupsToHandOver(), errors.Join(lastErr, ctx.Err())}
 		case <-n.done:
 			return n.Err()
 		case <-time.After(n.cfg.ElectionTimeout / ticksPerElectionTimeout):
@@ -92,7 +92,7 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 		if reason == nil {
 			return nil
 		}
-		if round%safeToStopChecksPerLogLine == 0 {
+		if round%stopChecksBetweenLogLines == 0 {
 			n.cfg.Logger.Info("delaying the shutdown", "node", n.ID(), "waiting", reason)
 		}
 		select {
@@ -105,12 +105,12 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) error {
 	}
 }
 
-// safeToStopChecksPerLogLine is the number of checks between two log lines of WaitUntilSafeToStop.
-const safeToStopChecksPerLogLine = 10
+// stopChecksBetweenLogLines is the number of checks between two log lines of WaitUntilSafeToStop.
+const stopChecksBetweenLogLines = 10
 
-// groupsWithTransferableLeadership returns the Raft groups whose leadership this node can transfer.
+// raftGroupsToHandOver returns the Raft groups whose leadership this node can transfer.
 // The node must be the leader, and another voter must be alive and not shutting down.
-func (n *Node) groupsWithTransferableLeadership() (led []raftcore.GroupID) {
+func (n *Node) raftGroupsToHandOver() (led []raftcore.GroupID) {
 	t, live, self := n.core.Table(), n.core.Liveness(), n.ID()
 	stays := func(id raftcore.NodeID) bool { return id != self && live.Alive(id) && !live.Leaving(id) }
 	for _, g := range t.Groups() {
@@ -148,5 +148,5 @@ func (n *Node) transferLeaderships(ctx context.Context, groups []raftcore.GroupI
 // slot per transfer.
 type leaderTransferResults chan error
 
-// Transferred implements actors.TransferReply.
-func (e leaderTransferResults) Transferred(_ raftcore.NodeID, err error) { e <- err }
+// OnTransferResult implements actors.TransferReply.
+func (e leaderTransferResults) OnTransferResult(_ raftcore.NodeID, err error) { e <- err }

@@ -240,8 +240,8 @@ func sliceOfOnes(n int) []uint64 {
 func (s *hostileClient) invalidRegisterNodeCases() (all []invalidInputCase) {
 	add := func(input string, mutate func(*multiraftv1.RegisterNodeRequest)) {
 		all = append(all, invalidInputCase{"AdminService.RegisterNode", input, s.followerID, func() error {
-			req := &multiraftv1.RegisterNodeRequest{NodeId: uint64(s.otherFollower), StoreId: s.storeIDOf(s.otherFollower), StartNumber: s.peerIdentityHeader(s.otherFollower).GetStartNumber(), BootId: s.peerIdentityHeader(s.otherFollower).GetBootId(),
-				ClientAddr: s.clientAddr(s.otherFollower), PeerAddr: s.peerAddr(s.otherFollower)}
+			req := &multiraftv1.RegisterNodeRequest{NodeId: uint64(s.secondFollower), StoreId: s.storeIDOf(s.secondFollower), StartNumber: s.peerIdentityHeader(s.secondFollower).GetStartNumber(), BootId: s.peerIdentityHeader(s.secondFollower).GetBootId(),
+				ClientAddr: s.clientAddr(s.secondFollower), PeerAddr: s.peerAddr(s.secondFollower)}
 			mutate(req)
 			_, err := s.adminClient().RegisterNode(s.ctx, req)
 			return err

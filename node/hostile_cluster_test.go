@@ -44,8 +44,8 @@ type inProcessCluster struct {
 	partitionRaftGroup raftcore.GroupID
 	slowReaderTopicID  uint64 // ID of the topic that createSlowReaderTopic creates
 
-	floodSourceIP   string // source IP address of the connections in the current flood test
-	recordsAppended int    // number of records that the client has appended
+	floodSourceIP       string // source IP address of the connections in the current flood test
+	appendedRecordCount int    // number of records that the client has appended
 }
 
 func startInProcessCluster(t *testing.T, options ...func(*Config)) *inProcessCluster {
@@ -89,16 +89,16 @@ func (l *inProcessCluster) must(err error) {
 // appendRecord appends one record with the well-behaved client.
 func (l *inProcessCluster) appendRecord() {
 	l.t.Helper()
-	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.recordsAppended)})
-	if l.must(err); receipt.Offset != int64(l.recordsAppended) {
-		l.t.Fatalf("record %d is at offset %d", l.recordsAppended, receipt.Offset)
+	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.appendedRecordCount)})
+	if l.must(err); receipt.Offset != int64(l.appendedRecordCount) {
+		l.t.Fatalf("record %d is at offset %d", l.appendedRecordCount, receipt.Offset)
 	}
-	l.recordsAppended++
+	l.appendedRecordCount++
 }
 
-// wantAppendedRecordsStored checks that the partition holds exactly the records that appendRecord
+// assertAppendedRecordsStored checks that the partition holds exactly the records that appendRecord
 // has stored.
-func (l *inProcessCluster) wantAppendedRecordsStored() {
+func (l *inProcessCluster) assertAppendedRecordsStored() {
 	l.t.Helper()
 	r, err := l.client.NewReader(l.ctx, "t", client.ReadConfig{})
 	l.must(err)
@@ -106,8 +106,8 @@ func (l *inProcessCluster) wantAppendedRecordsStored() {
 	for i := 0; ; i++ {
 		rec, err := r.Next(l.ctx)
 		if errors.Is(err, io.EOF) {
-			if i != l.recordsAppended {
-				l.t.Fatalf("%d records, want %d", i, l.recordsAppended)
+			if i != l.appendedRecordCount {
+				l.t.Fatalf("%d records, want %d", i, l.appendedRecordCount)
 			}
 			return
 		}
@@ -138,9 +138,9 @@ func (l *inProcessCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID)
 // status includes the applied index and the hash of the applied entries.
 type raftGroupStatuses map[raftcore.GroupID]actors.Status
 
-// awaitReplicasAgree waits until, in each Raft group, all replicas report the same status and have
+// awaitReplicasInSync waits until, in each Raft group, all replicas report the same status and have
 // applied their whole log.
-func (l *inProcessCluster) awaitReplicasAgree() raftGroupStatuses {
+func (l *inProcessCluster) awaitReplicasInSync() raftGroupStatuses {
 	l.t.Helper()
 	s := raftGroupStatuses{}
 	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, l.partitionRaftGroup} {
@@ -163,14 +163,14 @@ func (l *inProcessCluster) awaitReplicasAgree() raftGroupStatuses {
 	return s
 }
 
-// wantNoEntriesApplied checks that no Raft group has applied an entry since the statuses in the
+// assertNoEntriesApplied checks that no Raft group has applied an entry since the statuses in the
 // before parameter were taken. It allows the empty entry that a newly elected leader appends.
-func (l *inProcessCluster) wantNoEntriesApplied(before, after raftGroupStatuses) {
+func (l *inProcessCluster) assertNoEntriesApplied(before, after raftGroupStatuses) {
 	l.t.Helper()
 	for g, b := range before {
 		hash := b.Hash
 		for i := b.Applied + 1; i <= after[g].Applied; i++ {
-			hash = raftcore.ExtendEntriesHash(hash, l.entryPosition(g, i), 0, nil)
+			hash = raftcore.AddEntryToLogHash(hash, l.entryPosition(g, i), 0, nil)
 		}
 		if after[g].Applied < b.Applied || hash != after[g].Hash {
 			l.t.Fatalf("group %d has changed: from %+v to %+v", g, b, after[g])
@@ -197,7 +197,7 @@ func (l *inProcessCluster) entryPosition(g raftcore.GroupID, i raftcore.Index) (
 // leaderAndFollower returns the partition's leader and one running follower.
 func (l *inProcessCluster) leaderAndFollower() (leader, follower raftcore.NodeID) {
 	l.t.Helper()
-	leader = l.awaitReplicasAgree()[l.partitionRaftGroup].Leader
+	leader = l.awaitReplicasInSync()[l.partitionRaftGroup].Leader
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		if id != leader && l.Nodes[id] != nil {
 			return leader, id

@@ -64,7 +64,7 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 	}
 	shake := func(input string, mutate func(*raftv1.Handshake)) {
 		add(input, func() error {
-			h := s.validHandshake(s.otherFollower, s.follower)
+			h := s.validHandshake(s.secondFollower, s.follower)
 			mutate(h)
 			return s.sendHandshake(s.follower, h)
 		})
@@ -92,7 +92,7 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 			if err != nil {
 				return err
 			}
-			h := s.validHandshake(s.otherFollower, s.follower)
+			h := s.validHandshake(s.secondFollower, s.follower)
 			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 100+id, math.MaxUint64, "another"
 			if err := stream.Send(handshakeRequest(h)); err != nil {
 				return err
@@ -105,7 +105,7 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 	})
 	after := func(input string, ms ...*raftv1.ExchangeRequest) {
 		add(input, func() error {
-			h := s.validHandshake(s.otherFollower, s.follower)
+			h := s.validHandshake(s.secondFollower, s.follower)
 			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 99, 5, "another"
 			return s.sendOnExchangeStream(s.follower, append([]*raftv1.ExchangeRequest{handshakeRequest(h)}, ms...)...)
 		})
@@ -178,8 +178,8 @@ func (f frameCaseBuilder) addCaseFromFollower(input string, mutate func(*raftv1.
 	f.addEnvelopeCase(input, f.followerID, f.leaderID, mutate)
 }
 
-func (f frameCaseBuilder) addCaseFromOtherFollower(input string, mutate func(*raftv1.Envelope)) {
-	f.addEnvelopeCase(input, func() raftcore.NodeID { return f.otherFollower }, f.followerID, mutate)
+func (f frameCaseBuilder) addCaseFromSecondFollower(input string, mutate func(*raftv1.Envelope)) {
+	f.addEnvelopeCase(input, func() raftcore.NodeID { return f.secondFollower }, f.followerID, mutate)
 }
 
 func (f frameCaseBuilder) addEnvelopeCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope)) {

@@ -243,7 +243,7 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 				if seen.Closed {
 					l.t.Errorf("%s connection %d was closed", what, i)
 				}
-				return seen.Closed || seen.PingAcks == 1
+				return seen.Closed || seen.PingAckCount == 1
 			}))
 		}
 	}
@@ -310,7 +310,9 @@ func (l *inProcessCluster) sendIncompleteRequests(c *guardtest.Client, path stri
 		if err == nil {
 			// Wait for the server to enlarge the flow control window, which gRPC does once it knows
 			// the message size.
-			err = c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.Closed || seen.WindowUpdates[id] >= size-8<<20 })
+			err = c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+				return seen.Closed || seen.WindowIncrementByStream[id] >= size-8<<20
+			})
 		}
 		if err != nil || c.Send(id, content, false) != nil {
 			return // the node closed the connection to free memory
@@ -318,7 +320,7 @@ func (l *inProcessCluster) sendIncompleteRequests(c *guardtest.Client, path stri
 	}
 }
 
-func floodEmptyAppendItems(l *inProcessCluster, atPeak func()) {
+func floodWithEmptyAppends(l *inProcessCluster, atPeak func()) {
 	empty := make([]byte, chooseFloodSize(14<<20, 2<<20))
 	for i := range empty {
 		empty[i] = []byte{0x0a, 0}[i%2] // each byte pair encodes one empty AppendItem
@@ -411,7 +413,7 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 	}
 }
 
-func floodUnreadAppendResults(l *inProcessCluster, atPeak func()) {
+func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 	req := &multiraftv1.AppendRequest{}
 	for i := range uint64(1000) { // each item fails immediately, because the topic is unknown
 		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 99})
@@ -473,7 +475,7 @@ func floodPings(l *inProcessCluster, atPeak func()) {
 		defer end()
 		stop := repeatInBackground(l.ctx, func(context.Context) { _ = cs[0].Ping() })
 		l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
-			return seen.Closed && seen.GoAway == "ENHANCE_YOUR_CALM too_many_pings"
+			return seen.Closed && seen.GoAwayReason == "ENHANCE_YOUR_CALM too_many_pings"
 		}))
 		stop()
 	}

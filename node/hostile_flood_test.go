@@ -32,17 +32,17 @@ func chooseFloodSize[T any](fullSize, reduced T) T {
 	return reduced
 }
 
-// heapGrowthAfterFloodMax is how many bytes of heap growth may remain after a flood of requests has
+// retainedHeapBytesMax is how many bytes of heap growth may remain after a flood of requests has
 // ended. It allows for pooled buffers, and for the records that a normal client appends during the
 // test.
-const heapGrowthAfterFloodMax = 24 << 20
+const retainedHeapBytesMax = 24 << 20
 
 // floodCase is one way to exhaust a node's resources. Its run function starts the flood, calls
 // atPeak when the load is highest, and then stops the flood.
 type floodCase struct {
-	name       string
-	heapMiBMax int64 // limit on the peak heap growth of the test process during the flood
-	run        func(l *inProcessCluster, atPeak func())
+	name             string
+	heapGrowthMiBMax int64 // limit on the peak heap growth of the test process during the flood
+	run              func(l *inProcessCluster, atPeak func())
 }
 
 func floodCases() []floodCase {
@@ -55,10 +55,10 @@ func floodCases() []floodCase {
 		{"connections", 128, floodConnections},
 		{"streams that are opened and reset", 64, floodStreamResets},
 		{"requests that never end, on both addresses", 384, floodIncompleteRequests},
-		{"requests of empty elements", 256, floodEmptyAppendItems},
+		{"requests of empty elements", 256, floodWithEmptyAppends},
 		{"small requests that inflate", 256, floodCompressionBombs},
 		{"readers that take nothing", 128, floodSlowReaders},
-		{"append streams whose results are never read", chooseFloodSize[int64](320, 128), floodUnreadAppendResults},
+		{"append streams whose results are never read", chooseFloodSize[int64](320, 128), floodAppendsWithoutReading},
 		{"headers", 64, floodOversizedHeaders},
 		{"pings", 64, floodPings},
 	}
@@ -70,7 +70,7 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 	// because the floods take most of the CPU.
 	l := startInProcessCluster(t, withOnDiskStore(t), func(cfg *Config) { cfg.ElectionTimeout = 2 * time.Second })
 	l.createSlowReaderTopic()
-	l.runWellBehavedClient(func() {})
+	l.runNormalClient(func() {})
 	before := liveHeapBytes()
 	for i, f := range floodCases() {
 		// Use a new source address for each flood, because the node's limits are per host.
@@ -79,32 +79,32 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 			outer := l.t
 			l.t = t
 			defer func() { l.t = outer }()
-			testkit.Eventually(l.t, "what the one before cost is given back", func() bool { return liveHeapBytes()-before < heapGrowthAfterFloodMax })
+			testkit.Eventually(l.t, "what the one before cost is given back", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
 			began := time.Now()
 			var cost int64
 			held := false
 			f.run(l, func() {
 				cost = (liveHeapBytes() - before) >> 20
-				l.runWellBehavedClient(func() { cost, held = max(cost, (liveHeapBytes()-before)>>20), true })
+				l.runNormalClient(func() { cost, held = max(cost, (liveHeapBytes()-before)>>20), true })
 			})
 			if !held {
 				t.Fatal("the flood was never at its worst")
 			}
-			if cost > f.heapMiBMax {
-				t.Errorf("it cost %d MiB, at most %d are allowed", cost, f.heapMiBMax)
+			if cost > f.heapGrowthMiBMax {
+				t.Errorf("it cost %d MiB, at most %d are allowed", cost, f.heapGrowthMiBMax)
 			}
 			t.Logf("%v; at its worst %d MiB; others went on", time.Since(began).Round(time.Millisecond), cost)
 		})
 	}
-	testkit.Eventually(l.t, "what they cost is given back", func() bool { return liveHeapBytes()-before < heapGrowthAfterFloodMax })
+	testkit.Eventually(l.t, "what they cost is given back", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
 	t.Logf("%d MiB before the floods, %d after them", before>>20, liveHeapBytes()>>20)
-	l.awaitReplicasAgree()
-	l.wantAppendedRecordsStored()
+	l.awaitReplicasInSync()
+	l.assertAppendedRecordsStored()
 }
 
-// wantWellBehavedClientServed checks that the flooded node does not reject a client that stays
+// assertNormalClientIsServed checks that the flooded node does not reject a client that stays
 // within its limits.
-func (l *inProcessCluster) wantWellBehavedClientServed() {
+func (l *inProcessCluster) assertNormalClientIsServed() {
 	l.t.Helper()
 	log := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1)))
 	for range 10 {
@@ -115,9 +115,9 @@ func (l *inProcessCluster) wantWellBehavedClientServed() {
 	}
 }
 
-// runWellBehavedClient opens a new client and appends records one by one. It then calls measure,
+// runNormalClient opens a new client and appends records one by one. It then calls measure,
 // and reads the records back.
-func (l *inProcessCluster) runWellBehavedClient(measure func()) {
+func (l *inProcessCluster) runNormalClient(measure func()) {
 	l.t.Helper()
 	const appends = 20
 	cl, err := client.Open(client.Config{Addrs: []string{l.clientAddr(1), l.clientAddr(2), l.clientAddr(3)}})
@@ -130,8 +130,8 @@ func (l *inProcessCluster) runWellBehavedClient(measure func()) {
 		l.appendRecord()
 	}
 	measure()
-	l.wantWellBehavedClientServed()
-	l.wantAppendedRecordsStored()
+	l.assertNormalClientIsServed()
+	l.assertAppendedRecordsStored()
 }
 
 // createSlowReaderTopic creates the topic "big" with 20 MiB of records, for floodSlowReaders to

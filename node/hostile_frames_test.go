@@ -31,9 +31,9 @@ func (s *hostileClient) convertToAppendEntries(e *raftv1.Envelope, es ...*raftv1
 	e.Type, e.Index, e.LogTerm, e.Entries = kindAppend, uint64(b.Last), b.Term, es
 }
 
-// unsafeRaftMessageCases returns invalid Raft messages that etcd/raft would act on if the node did
+// harmfulRaftMessageCases returns invalid Raft messages that etcd/raft would act on if the node did
 // not validate them first.
-func (s *hostileClient) unsafeRaftMessageCases() (all []invalidInputCase) {
+func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
 	f.addHeartbeatCase("a heartbeat of a replica that nobody knows, commit 1000", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
 		h.FromReplica, h.Commit = 99, 1000
@@ -75,8 +75,8 @@ func (s *hostileClient) unsafeRaftMessageCases() (all []invalidInputCase) {
 // casesThatWouldPanicRaft returns Raft messages that would make etcd/raft panic if the node did not
 // validate them first, and a few similar messages.
 //
-// One such message is tested separately, in TestHeartbeatBeyondLogFailsOneReplica: a heartbeat with
-// a commit index beyond the log. That message stops the replica.
+// One such message is tested separately, in TestInvalidCommitIndexStopsOnlyOneReplica: a heartbeat
+// with a commit index beyond the log. That message stops the replica.
 func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
 	f.addCaseFromLeader("a vote of term 0", func(e *raftv1.Envelope) { e.Type, e.Term, e.Index, e.LogTerm = kindVote, 0, 9, 9 })
@@ -102,7 +102,7 @@ func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 // node must reject (invariants 16 and 17 in docs/invariants.md).
 func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
-	f.addCaseFromOtherFollower("a member's message from another node", func(e *raftv1.Envelope) {
+	f.addCaseFromSecondFollower("a member's message from another node", func(e *raftv1.Envelope) {
 		e.Type, e.FromReplica = kindAppend, s.replicaMessageHeader(s.leader, s.follower).GetFromReplica()
 	})
 	f.addCaseFromLeader("a response of a replica that is no member", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindVoteResponse, 9 })
@@ -133,8 +133,8 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 // replica's log or term, name unknown Raft groups, or report a false replica state.
 func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
-	f.addCaseFromOtherFollower("an append of a second leader of the term", func(e *raftv1.Envelope) { s.convertToAppendEntries(e) })
-	f.addCaseFromOtherFollower("an order to campaign that is not the leader's", func(e *raftv1.Envelope) { e.Type = kindTimeoutNow })
+	f.addCaseFromSecondFollower("an append of a second leader of the term", func(e *raftv1.Envelope) { s.convertToAppendEntries(e) })
+	f.addCaseFromSecondFollower("an order to campaign that is not the leader's", func(e *raftv1.Envelope) { e.Type = kindTimeoutNow })
 	f.addCaseFromLeader("an order to campaign in a later term", func(e *raftv1.Envelope) { e.Type, e.Term = kindTimeoutNow, e.GetTerm()+1 })
 	f.addCaseFromLeader("an append that contradicts what is applied", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e)

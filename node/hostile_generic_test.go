@@ -27,9 +27,9 @@ import (
 // attacker could obtain: IDs, Raft terms and the nodes' start numbers (restart counters).
 type hostileClient struct {
 	*inProcessCluster
-	leader, follower, otherFollower raftcore.NodeID
-	conns                           map[string]*grpc.ClientConn
-	// stoppedNodeHeader is the message header of otherFollower, saved before that node is stopped.
+	leader, follower, secondFollower raftcore.NodeID
+	conns                            map[string]*grpc.ClientConn
+	// stoppedNodeHeader is the message header of secondFollower, saved before that node is stopped.
 	stoppedNodeHeader *raftv1.Header
 	stoppedReplicaID  uint64
 }
@@ -37,17 +37,17 @@ type hostileClient struct {
 func newHostileClient(l *inProcessCluster) *hostileClient {
 	s := &hostileClient{inProcessCluster: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leaderAndFollower()
-	s.otherFollower = 6 - s.leader - s.follower
-	// Restart otherFollower once, which increments its start number (restart counter). Test cases
+	s.secondFollower = 6 - s.leader - s.follower
+	// Restart secondFollower once, which increments its start number (restart counter). Test cases
 	// can then send the earlier number as an outdated one.
-	l.Stop(s.otherFollower)
-	l.Start(s.otherFollower)
+	l.Stop(s.secondFollower)
+	l.Start(s.secondFollower)
 	return s
 }
 
-func (s *hostileClient) stopOtherFollower() {
-	s.stoppedNodeHeader, s.stoppedReplicaID = s.peerIdentityHeader(s.otherFollower), uint64(s.replicaStatus(s.otherFollower, s.partitionRaftGroup).Replica)
-	s.Stop(s.otherFollower)
+func (s *hostileClient) stopSecondFollower() {
+	s.stoppedNodeHeader, s.stoppedReplicaID = s.peerIdentityHeader(s.secondFollower), uint64(s.replicaStatus(s.secondFollower, s.partitionRaftGroup).Replica)
+	s.Stop(s.secondFollower)
 }
 
 // partitionTerm returns the Raft term of the test partition, as the follower reports it.
@@ -59,7 +59,7 @@ func (s *hostileClient) partitionTerm() uint64 {
 // cases assume. If another node leads, it transfers the leadership back.
 func (s *hostileClient) awaitOriginalLeader() (now raftGroupStatuses) {
 	testkit.Eventually(s.t, "the same node leads again", func() bool {
-		now = s.awaitReplicasAgree()
+		now = s.awaitReplicasInSync()
 		if now[s.partitionRaftGroup].Leader == s.leader {
 			return true
 		}
@@ -98,7 +98,7 @@ func (s *hostileClient) allCases() (all []invalidInputCase) {
 	all = append(all, s.invalidRequestVoteCases()...)
 	all = append(all, s.invalidInstallSnapshotCases()...)
 	all = append(all, s.invalidHandshakeCases()...)
-	all = append(all, s.unsafeRaftMessageCases()...)
+	all = append(all, s.harmfulRaftMessageCases()...)
 	all = append(all, s.casesThatWouldPanicRaft()...)
 	all = append(all, s.malformedFrameCases()...)
 	all = append(all, s.inconsistentRaftMessageCases()...)
@@ -111,10 +111,10 @@ func (s *hostileClient) allCases() (all []invalidInputCase) {
 
 // Names of the inputs in testdata/hostile.md that apply to any RPC.
 const (
-	inputMalformed           = "bytes that are no message"
-	inputTooLarge            = "a message above the limit"
-	inputCompressionBomb     = "a small message that inflates above the limit"
-	inputSentToWrongListener = "on the other address"
+	malformedInputName       = "bytes that are no message"
+	oversizedInputName       = "a message above the limit"
+	compressionBombInputName = "a small message that inflates above the limit"
+	wrongListenerInputName   = "on the other address"
 )
 
 // rawCodec is a gRPC codec that sends arbitrary bytes.
@@ -212,11 +212,11 @@ func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 			add := func(input string, send func() error) {
 				all = append(all, invalidInputCase{rpc, input, s.followerID, send})
 			}
-			add(inputMalformed, func() error { return s.callWithRawBytes(addr(s.follower), path, []byte{0xff, 0xff}) })
-			add(inputTooLarge, func() error { return s.callWithRawBytes(addr(s.follower), path, make([]byte, 20<<20)) })
-			add(inputCompressionBomb, func() error { return s.sendCompressionBomb(addr(s.follower), path) })
+			add(malformedInputName, func() error { return s.callWithRawBytes(addr(s.follower), path, []byte{0xff, 0xff}) })
+			add(oversizedInputName, func() error { return s.callWithRawBytes(addr(s.follower), path, make([]byte, 20<<20)) })
+			add(compressionBombInputName, func() error { return s.sendCompressionBomb(addr(s.follower), path) })
 			if i == 0 {
-				add(inputSentToWrongListener, func() error { return s.callWithRawBytes(elsewhere(s.follower), path, nil) })
+				add(wrongListenerInputName, func() error { return s.callWithRawBytes(elsewhere(s.follower), path, nil) })
 			}
 		}
 	}

@@ -41,31 +41,31 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 	}
 }
 
-// bombCompressor is a gRPC compressor that decompresses any input to an endless stream of zeros. It
-// stands in for a compressor that a program which embeds a node might register globally.
-type bombCompressor struct{ decompressedBytes atomic.Int64 }
+// endlessZerosCompressor is a gRPC compressor that decompresses any input to an endless stream of
+// zeros. It stands in for a compressor that a program which embeds a node might register globally.
+type endlessZerosCompressor struct{ decompressedBytes atomic.Int64 }
 
-func (*bombCompressor) Name() string { return "bomb" }
-func (*bombCompressor) Compress(w io.Writer) (io.WriteCloser, error) {
+func (*endlessZerosCompressor) Name() string { return "bomb" }
+func (*endlessZerosCompressor) Compress(w io.Writer) (io.WriteCloser, error) {
 	return nil, fmt.Errorf("a bomb does not shrink")
 }
-func (b *bombCompressor) Decompress(io.Reader) (io.Reader, error) { return b, nil }
-func (b *bombCompressor) Read(p []byte) (int, error) {
+func (b *endlessZerosCompressor) Decompress(io.Reader) (io.Reader, error) { return b, nil }
+func (b *endlessZerosCompressor) Read(p []byte) (int, error) {
 	clear(p)
 	b.decompressedBytes.Add(int64(len(p)))
 	return len(p), nil
 }
 
-var registeredBombCompressor = new(bombCompressor)
+var registeredZerosCompressor = new(endlessZerosCompressor)
 
 // gRPC's compressor registry is global, and must be set up before any server starts.
-func init() { encoding.RegisterCompressor(registeredBombCompressor) }
+func init() { encoding.RegisterCompressor(registeredZerosCompressor) }
 
 func TestDecompressionStopsAtLimit(t *testing.T) {
 	t.Parallel()
 	l := startInProcessCluster(t)
 	for addr, path := range map[string]string{l.clientAddr(1): appendPath, l.peerAddr(1): "/multiraft.raft.v1.RaftService/Exchange"} {
-		before := registeredBombCompressor.decompressedBytes.Load()
+		before := registeredZerosCompressor.decompressedBytes.Load()
 		c := l.dialRawHTTP2(addr)
 		id, err := c.OpenStream(path, hpack.HeaderField{Name: "grpc-encoding", Value: "bomb"})
 		l.must(err)
@@ -77,19 +77,19 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 			}
 			return end != ""
 		}))
-		if n := registeredBombCompressor.decompressedBytes.Load() - before; n < 16<<20 || n > 32<<20 {
+		if n := registeredZerosCompressor.decompressedBytes.Load() - before; n < 16<<20 || n > 32<<20 {
 			t.Errorf("%s: %d MiB were inflated", path, n>>20)
 		}
 	}
 	l.appendRecord()
 }
 
-func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
+func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 	t.Parallel()
 	l := startInProcessCluster(t)
 	s := &hostileClient{inProcessCluster: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leaderAndFollower()
-	before := l.awaitReplicasAgree()
+	before := l.awaitReplicasInSync()
 	victim, group := l.Nodes[s.follower], l.partitionRaftGroup
 	shown := func(g raftcore.GroupID) *actors.Status {
 		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
@@ -102,7 +102,7 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 	// Resend the forged heartbeat until the node has stopped (quarantined) the replica. A heartbeat
 	// can be lost, because the real leader reconnects and its stream replaces the forged one.
 	for l.counterValue(s.follower, "raft_quarantines_total", "") == 0 {
-		s.sendHeartbeatWithCommitBeyondLog(victim)
+		s.sendTooHighCommitIndex(victim)
 	}
 	if shown(raftcore.MetadataGroup).Failure != "" {
 		t.Error("the metadata group's replica has failed too")
@@ -114,16 +114,16 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 		now := shown(group)
 		return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
 	})
-	after := l.awaitReplicasAgree()
+	after := l.awaitReplicasInSync()
 	if after[group].Applied < before[group].Applied+20 {
 		t.Errorf("from %+v to %+v", before[group], after[group])
 	}
-	l.wantAppendedRecordsStored()
+	l.assertAppendedRecordsStored()
 }
 
-// sendHeartbeatWithCommitBeyondLog impersonates the leader and sends a heartbeat to the victim
+// sendTooHighCommitIndex impersonates the leader and sends a heartbeat to the victim
 // node. The heartbeat's commit index is beyond the end of the victim's log.
-func (s *hostileClient) sendHeartbeatWithCommitBeyondLog(victim *Node) {
+func (s *hostileClient) sendTooHighCommitIndex(victim *Node) {
 	s.t.Helper()
 	h, _ := victim.core.Table().Hosted(s.partitionRaftGroup)
 	b := h.Board.Load()

@@ -38,13 +38,13 @@ func (s *hostileClient) invalidHeaderMutations() []struct {
 		{"from the node itself", func(h *raftv1.Header) { h.FromNode = uint64(s.follower) }},
 		{"from a node that nobody knows", func(h *raftv1.Header) { h.FromNode, h.FromReplica = 9, 9 }},
 		{"from another node than its replica's", func(h *raftv1.Header) {
-			o := s.peerIdentityHeader(s.otherFollower)
+			o := s.peerIdentityHeader(s.secondFollower)
 			h.FromNode, h.StartNumber, h.BootId = o.GetFromNode(), o.GetStartNumber(), o.GetBootId()
 		}},
 		{"start number 0", func(h *raftv1.Header) { h.StartNumber = 0 }},
-		{"a lower start number", func(h *raftv1.Header) { h.FromNode, h.StartNumber = uint64(s.otherFollower), 1 }},
+		{"a lower start number", func(h *raftv1.Header) { h.FromNode, h.StartNumber = uint64(s.secondFollower), 1 }},
 		{"the same start number with another boot id", func(h *raftv1.Header) {
-			h.FromNode, h.StartNumber, h.BootId = uint64(s.otherFollower), s.peerIdentityHeader(s.otherFollower).GetStartNumber(), make([]byte, 16)
+			h.FromNode, h.StartNumber, h.BootId = uint64(s.secondFollower), s.peerIdentityHeader(s.secondFollower).GetStartNumber(), make([]byte, 16)
 		}},
 		{"start number 2^64-1 while the node is connected", func(h *raftv1.Header) { h.StartNumber = math.MaxUint64 }},
 		{"a boot id of 3 bytes", func(h *raftv1.Header) { h.BootId = []byte("abc") }},
@@ -94,7 +94,7 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 	add("commit 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) {
 		r.PrevLogIndex, r.LeaderCommit = r.GetPrevLogIndex()+10, math.MaxUint64
 	})
-	add("another leader of this term", func() raftcore.NodeID { return s.otherFollower }, func(*raftv1.AppendEntriesRequest) {})
+	add("another leader of this term", func() raftcore.NodeID { return s.secondFollower }, func(*raftv1.AppendEntriesRequest) {})
 	entries := func(input string, es func(next, term uint64) []*raftv1.LogEntry) {
 		add(input, s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Entries = es(r.GetPrevLogIndex()+1, r.GetTerm()) })
 	}
@@ -176,7 +176,7 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 	s.convertToAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
 	e.Entries[0].Index = e.GetIndex() + 1
 	all = append(all, invalidInputCase{"RaftService.Exchange", "entries above the limit", s.followerID, func() error {
-		return s.sendFrame(s.otherFollower, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
+		return s.sendFrame(s.secondFollower, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
 	for _, row := range []struct {
 		input  string
@@ -204,7 +204,7 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 				return s.sendSnapshot(&raftv1.InstallSnapshotRequest{Header: header(), Term: 5})
 			}},
 			invalidInputCase{"RaftService.Exchange", row.input, s.followerID, func() error {
-				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: withoutReplicaFields(header()), StoreId: s.storeIDOf(s.otherFollower), ToNode: uint64(s.follower), Version: uint32(raftcore.LatestSupportedVersion)})
+				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: withoutReplicaFields(header()), StoreId: s.storeIDOf(s.secondFollower), ToNode: uint64(s.follower), Version: uint32(raftcore.LatestSupportedVersion)})
 			}})
 	}
 	return all

@@ -55,7 +55,7 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 	one("a chunk, and then the end", func(r *raftv1.InstallSnapshotRequest) { setSnapshotChunk(r, nil) })
 	one("offset 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Offset = math.MaxUint64 })
 	add("chunks of two nodes on one stream", func(r *raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest {
-		return []*raftv1.InstallSnapshotRequest{setSnapshotChunk(r, nil), {Header: s.peerIdentityHeader(s.otherFollower), Term: r.GetTerm()}}
+		return []*raftv1.InstallSnapshotRequest{setSnapshotChunk(r, nil), {Header: s.peerIdentityHeader(s.secondFollower), Term: r.GetTerm()}}
 	})
 	return all
 }
@@ -108,7 +108,7 @@ func (s *hostileClient) invalidNodeAdminCases() (all []invalidInputCase) {
 		})
 	}
 	add("RemoveNode", "a node that has replicas", func() error {
-		_, err := s.adminClient().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: uint64(s.otherFollower)})
+		_, err := s.adminClient().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: uint64(s.secondFollower)})
 		return err
 	})
 	join := func(input string, mutate func(*multiraftv1.JoinNodeRequest)) {
@@ -123,7 +123,7 @@ func (s *hostileClient) invalidNodeAdminCases() (all []invalidInputCase) {
 	join("no addresses", func(r *multiraftv1.JoinNodeRequest) { r.PeerAddr = "" })
 	join("a store id of 5 MiB", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = strings.Repeat("s", 5<<20) })
 	join("a rack of 5 MiB", func(r *multiraftv1.JoinNodeRequest) { r.Rack = strings.Repeat("r", 5<<20) })
-	join("another node's store", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = s.storeIDOf(s.otherFollower) })
+	join("another node's store", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = s.storeIDOf(s.secondFollower) })
 	return append(all, s.invalidPartitionAdminCases()...)
 }
 

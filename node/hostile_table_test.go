@@ -24,7 +24,7 @@ import (
 type expectedRejection struct {
 	code, reason              string // expected gRPC status; an empty code means no response
 	counterName, counterLabel string // the metric counter that must increase, if any
-	entersRaftLog             bool   // the input is committed to a Raft log and rejected when applied
+	isRejectedAfterCommit     bool   // the input is committed to a Raft log and rejected when applied
 }
 
 // invalidInputCase sends one invalid input that is listed in testdata/hostile.md.
@@ -38,7 +38,7 @@ func (c invalidInputCase) name() string { return c.rpc + ": " + c.inputDescripti
 
 var (
 	rejectionTableRowPattern = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+)` \\| (.+) \\| (.+) \\| (.+) \\|$")
-	codeSpanPattern          = regexp.MustCompile("`([^`]+)`")
+	backtickedTextPattern    = regexp.MustCompile("`([^`]+)`")
 )
 
 // loadExpectedRejections parses testdata/hostile.md. The map key is the RPC name and the input's
@@ -60,7 +60,7 @@ func loadExpectedRejections(t *testing.T) map[string]expectedRejection {
 			t.Errorf("testdata/hostile.md has two rows for %s", name)
 		}
 		answer, counted, _ := strings.Cut(cells[3], "counted as")
-		row := expectedRejection{entersRaftLog: cells[4] != "-"}
+		row := expectedRejection{isRejectedAfterCommit: cells[4] != "-"}
 		row.code, row.reason = firstTwoBacktickedWords(answer)
 		row.counterName, row.counterLabel = firstTwoBacktickedWords(counted)
 		rows[name] = row
@@ -69,7 +69,7 @@ func loadExpectedRejections(t *testing.T) map[string]expectedRejection {
 }
 
 func firstTwoBacktickedWords(s string) (first, second string) {
-	found := codeSpanPattern.FindAllStringSubmatch(s, 2)
+	found := backtickedTextPattern.FindAllStringSubmatch(s, 2)
 	if len(found) > 0 {
 		first = found[0][1]
 	}
@@ -146,8 +146,8 @@ func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows
 			defer func() { s.t = outer }()
 			before, after := s.runCaseRetryingOnElection(c, row)
 			refused++
-			if !row.entersRaftLog {
-				s.wantNoEntriesApplied(before, after)
+			if !row.isRejectedAfterCommit {
+				s.assertNoEntriesApplied(before, after)
 				unchanged++
 			}
 			s.appendRecord()
@@ -163,7 +163,7 @@ func (s *hostileClient) runCaseRetryingOnElection(c invalidInputCase, row expect
 	for {
 		before = s.awaitOriginalLeader()
 		err := s.runCase(c, row)
-		after = s.awaitReplicasAgree()
+		after = s.awaitReplicasInSync()
 		if err == nil {
 			return before, after
 		}
@@ -212,7 +212,7 @@ var grpcServices = []struct {
 	{"AccessService", multiraftv1.AccessService_ServiceDesc, false},
 }
 
-func TestInvalidInputTableCoversEveryRPC(t *testing.T) {
+func TestEveryRPCHasInvalidInputCases(t *testing.T) {
 	rows := loadExpectedRejections(t)
 	for _, s := range grpcServices {
 		var methods []string
@@ -223,7 +223,7 @@ func TestInvalidInputTableCoversEveryRPC(t *testing.T) {
 			methods = append(methods, m.StreamName)
 		}
 		for _, m := range methods {
-			for _, input := range []string{inputMalformed, inputTooLarge, inputCompressionBomb} {
+			for _, input := range []string{malformedInputName, oversizedInputName, compressionBombInputName} {
 				if _, ok := rows[fmt.Sprintf("%s.%s: %s", s.name, m, input)]; !ok {
 					t.Errorf("testdata/hostile.md has no row for %s.%s: %s", s.name, m, input)
 				}
@@ -241,13 +241,13 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 	refused, unchanged := s.runAllCases(t, s.allCases(), rows)
 	// The remaining cases impersonate a node, which must be stopped first. A running node would
 	// reconnect, and its new stream would replace the forged one.
-	s.stopOtherFollower()
+	s.stopSecondFollower()
 	more, moreUnchanged := s.runAllCases(t, s.casesImpersonatingStoppedNode(), rows)
-	l.Start(s.otherFollower)
+	l.Start(s.secondFollower)
 	for name := range rows {
 		t.Errorf("nothing tests the row %q of testdata/hostile.md", name)
 	}
-	l.wantAppendedRecordsStored()
+	l.assertAppendedRecordsStored()
 	for id := range l.Nodes {
 		if n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", ""); n != 0 {
 			t.Errorf("node %d: %d replicas have failed", id, n)

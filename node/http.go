@@ -39,7 +39,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		metrics.ServeHTTP(w, r)
 	}
 	if !p.cfg.MetricsOpen {
-		serveMetrics = p.requirePermission(p.checkDescribeAllPermission, serveMetrics)
+		serveMetrics = p.requirePermission(p.checkMayListAllResources, serveMetrics)
 	}
 	mux.HandleFunc("GET /metrics", serveMetrics)
 	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.httpAPIHandler().ServeHTTP(w, r) })))
@@ -59,7 +59,7 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		}
 		mux.ServeHTTP(w, r)
 	})
-	conns := &httpConnLimiter{idleOrderByConn: map[net.Conn]uint64{}}
+	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
 	return &http.Server{Handler: handler, ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, ConnState: conns.onStateChange, ConnContext: contextWithConn}, nil
 }
 

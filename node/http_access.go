@@ -236,9 +236,9 @@ func writeAuthError(w http.ResponseWriter, caller access.Caller, err error) {
 	http.Error(w, err.Error(), code)
 }
 
-// checkDescribeAllPermission is the permission check for endpoints that list all topics and
+// checkMayListAllResources is the permission check for endpoints that list all topics and
 // consumer groups.
-func (p *httpHandlers) checkDescribeAllPermission(ctx context.Context) error {
+func (p *httpHandlers) checkMayListAllResources(ctx context.Context) error {
 	return p.grpcServices.MayOverview(ctx)
 }
 

@@ -29,8 +29,9 @@ func awaitFirstUser(t *testing.T, n *Node) {
 	testkit.Eventually(t, "the first user exists", func() bool { return n.core.Table().Meta.Access().Revision() > 0 })
 }
 
-// startAuthNode starts a single-node cluster with TLS and authorization, whose first user is root.
-func startAuthNode(t *testing.T, o *testCA, change func(*Config)) *Node {
+// startNodeWithAuthorization starts a single-node cluster with TLS and authorization, whose first
+// user is root.
+func startNodeWithAuthorization(t *testing.T, o *testCA, change func(*Config)) *Node {
 	t.Helper()
 	n := startNode(t, withAuthorization, func(cfg *Config) { cfg.ClientTLS = o.nodeCert(1, "127.0.0.1") }, change)
 	awaitFirstUser(t, n)
@@ -57,7 +58,7 @@ func httpGetStatus(t *testing.T, tlsConfig *tls.Config, url, login string) int {
 func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 	t.Parallel()
 	o := newTestCA(t)
-	n := startAuthNode(t, o, func(*Config) {})
+	n := startNodeWithAuthorization(t, o, func(*Config) {})
 	_, err := n.grpcServices.ChangeRules(access.ContextWithoutCaller(t.Context()), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{
 		{Principal: "User:ada", Operation: "describe", Kind: "cluster"}, {Principal: "User:ada", Operation: "describe", Kind: "topic", Name: "*"},
 		{Principal: "User:ada", Operation: "describe", Kind: "group", Name: "*"},
@@ -92,9 +93,9 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 	}
 }
 
-func TestMetricsOpenSkipsAuthentication(t *testing.T) {
+func TestMetricsOpenFlagSkipsAuthentication(t *testing.T) {
 	t.Parallel()
-	n := startAuthNode(t, newTestCA(t), func(c *Config) { c.MetricsOpen = true })
+	n := startNodeWithAuthorization(t, newTestCA(t), func(c *Config) { c.MetricsOpen = true })
 	// Map order does not matter.
 	for path, want := range map[string]int{"/metrics": 200, "/debug/groups": 401} {
 		if got := httpGetStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
@@ -124,7 +125,7 @@ func awaitAuditLines(t *testing.T, file string, count int) (lines []auditLine) {
 func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 	t.Parallel()
 	o, file := newTestCA(t), filepath.Join(t.TempDir(), "audit.log")
-	n := startAuthNode(t, o, func(c *Config) { c.AuditLog = file })
+	n := startNodeWithAuthorization(t, o, func(c *Config) { c.AuditLog = file })
 	nobody := o.clientTLS("nobody").Clone()
 	nobody.Certificates = nil
 	if first := awaitAuditLines(t, file, 2); first[0].Principal != "node 1" || first[0].Action != "put user root" {

@@ -20,11 +20,11 @@ const (
 // connection that has been idle longest, so that idle connections cannot lock out health probes.
 type httpConnLimiter struct {
 	mu sync.Mutex
-	// idleOrderByConn holds a sequence number for each open connection, or 0 while the connection
-	// is active. Numbers are assigned in increasing order as connections become idle. The
-	// connection with the lowest nonzero number has therefore been idle longest.
-	idleOrderByConn map[net.Conn]uint64
-	lastIdleOrder   uint64
+	// idleSequenceByConn holds a sequence number for each open connection, or 0 while the
+	// connection is active. Numbers are assigned in increasing order as connections become idle.
+	// The connection with the lowest nonzero number has therefore been idle longest.
+	idleSequenceByConn map[net.Conn]uint64
+	lastIdleSequence   uint64
 }
 
 // onStateChange tracks a connection's state and enforces the connection limit. It is the
@@ -34,24 +34,24 @@ func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 	defer h.mu.Unlock()
 	switch s {
 	case http.StateNew, http.StateIdle:
-		h.lastIdleOrder++
-		h.idleOrderByConn[c] = h.lastIdleOrder
+		h.lastIdleSequence++
+		h.idleSequenceByConn[c] = h.lastIdleSequence
 	case http.StateActive:
-		h.idleOrderByConn[c] = 0
+		h.idleSequenceByConn[c] = 0
 	default:
-		delete(h.idleOrderByConn, c)
+		delete(h.idleSequenceByConn, c)
 	}
-	if len(h.idleOrderByConn) <= httpConnectionsMax {
+	if len(h.idleSequenceByConn) <= httpConnectionsMax {
 		return
 	}
 	var oldest net.Conn
-	for c, since := range h.idleOrderByConn {
-		if since > 0 && (oldest == nil || since < h.idleOrderByConn[oldest]) {
+	for c, since := range h.idleSequenceByConn {
+		if since > 0 && (oldest == nil || since < h.idleSequenceByConn[oldest]) {
 			oldest = c
 		}
 	}
 	if oldest != nil {
-		delete(h.idleOrderByConn, oldest)
+		delete(h.idleSequenceByConn, oldest)
 		closeImmediately(oldest)
 	}
 }

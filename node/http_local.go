@@ -25,7 +25,7 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 	if !isLoopback(caller.Host) {
 		return errors.New("the HTTP API serves only local clients while authorization is disabled: " + remedy)
 	}
-	if sign := describeProxyEvidence(r); sign != "" {
+	if sign := detectProxyForwarding(r); sign != "" {
 		return fmt.Errorf("the HTTP API serves only local clients while authorization is disabled, and the request appears to come through a proxy (%s): connect directly, %s", sign, remedy)
 	}
 	if host := hostName(r.Host); !isLoopback(host) && host != hostName(p.cfg.HTTPAddr) {
@@ -37,10 +37,10 @@ func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Call
 // proxyHeaders are the request headers that proxies add, in canonical form.
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Forwarded-Server", "X-Real-Ip"}
 
-// describeProxyEvidence returns the sign that a proxy forwarded the request, such as "header Via",
+// detectProxyForwarding returns the sign that a proxy forwarded the request, such as "header Via",
 // or "" if there is none. A forwarded request may come from a remote client, even if the proxy
 // connects from the node's own host.
-func describeProxyEvidence(r *http.Request) string {
+func detectProxyForwarding(r *http.Request) string {
 	for _, name := range proxyHeaders {
 		// Count the header's lines instead of using Header.Get, which returns only the first. A
 		// client could hide the proxy by sending an empty line of the same header, because HAProxy

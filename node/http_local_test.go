@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// rawHTTPStatus sends a GET request with the given protocol version and header lines, and returns
-// the status code.
-func rawHTTPStatus(t *testing.T, n *Node, path, version string, headers ...string) int {
+// statusOfRawHTTPRequest sends a GET request with the given protocol version and header lines, and
+// returns the status code.
+func statusOfRawHTTPRequest(t *testing.T, n *Node, path, version string, headers ...string) int {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.HTTPAddr())
 	must(t, err)
@@ -52,7 +52,7 @@ func TestHTTPAdmitsOnlyLocalClients(t *testing.T) {
 	} {
 		// Map order does not matter.
 		for path, want := range map[string]int{"/v1/topics": tc.api, "/debug/groups": tc.debug, "/%64ebug/pprof/cmdline": tc.debug, "/livez": 200} {
-			if got := rawHTTPStatus(t, n, path, tc.version, tc.headers...); got != want {
+			if got := statusOfRawHTTPRequest(t, n, path, tc.version, tc.headers...); got != want {
 				t.Errorf("%s gets %d for %s, want %d", tc.client, got, path, want)
 			}
 		}
@@ -95,10 +95,10 @@ func TestDebugEndpointsAcceptNodeHostNames(t *testing.T) {
 // proxy forwards in plaintext.
 func TestHTTPAcceptsPasswordFromLocalProxy(t *testing.T) {
 	t.Parallel()
-	n := startAuthNode(t, newTestCA(t), func(*Config) {})
+	n := startNodeWithAuthorization(t, newTestCA(t), func(*Config) {})
 	login := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte("root:secret"))
 	for _, path := range []string{"/v1/topics", "/debug/groups"} {
-		if got := rawHTTPStatus(t, n, path, "1.0", "Host: www.example", "Connection: close", "X-Forwarded-For: 192.0.2.1", login); got != 200 {
+		if got := statusOfRawHTTPRequest(t, n, path, "1.0", "Host: www.example", "Connection: close", "X-Forwarded-For: 192.0.2.1", login); got != 200 {
 			t.Errorf("%s: got status %d", path, got)
 		}
 	}

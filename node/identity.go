@@ -106,16 +106,17 @@ func checkDataDir(dir string) error {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
 	for _, n := range names {
-		if !isDataDirEntry(n.Name()) {
+		if !isAllowedInDataDir(n.Name()) {
 			return &DataError{fmt.Sprintf("%s is not a data directory of multiraftd: it contains the unexpected file %q; use an empty or new directory", dir, n.Name())}
 		}
 	}
 	return checkVersionFile(dir)
 }
 
-// isDataDirEntry reports whether a data directory may contain a file or directory with this name.
-func isDataDirEntry(name string) bool {
-	return slices.Contains([]string{storeDir, journalDir, reserveFileName, clusterVersionFileName, excludedByRecoveryFile}, name) || strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
+// isAllowedInDataDir reports whether a data directory may contain a file or directory with this
+// name.
+func isAllowedInDataDir(name string) bool {
+	return slices.Contains([]string{storeDir, journalDir, reserveFileName, clusterVersionFileName, exclusionMarkerFileName}, name) || strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
 }
 
 // loadIdentity reads the node's identity from the store and checks it against cfg. For an empty

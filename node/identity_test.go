@@ -23,7 +23,7 @@ func singleNodeConfig(t *testing.T, dir string) Config {
 	return Config{ID: 1, DataDir: dir, ClientAddr: testkit.ReserveAddr(t), PeerAddr: "127.0.0.1:0", Bootstrap: map[raftcore.NodeID]string{1: "127.0.0.1:0"}}
 }
 
-func TestStartRejectsNewerFormat(t *testing.T) {
+func TestStartRejectsNewerStoreFormat(t *testing.T) {
 	dir := t.TempDir()
 	open := func() store.KV {
 		kv, err := store.OpenPebble(store.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
@@ -123,7 +123,7 @@ func TestAdvertisedAddrUsesBoundPort(t *testing.T) {
 	}
 }
 
-func TestValidateRejectsWildcardAdvertise(t *testing.T) {
+func TestValidateRejectsAdvertisedWildcardAddr(t *testing.T) {
 	for _, addr := range []string{":7070", "0.0.0.0:7070", "[::]:7070", "[::0]:0"} {
 		cfg := Config{DataDir: "d", ClientAddr: addr, PeerAddr: addr, Insecure: true, Join: []string{"a:1"}}
 		err := cfg.Validate()
@@ -200,7 +200,7 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 	cfg.HTTPAddr, cfg.PeerAddr, cfg.ClientAddr = testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)
 	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: testkit.ReserveAddr(t)}
 	ctx, cancel := context.WithCancel(t.Context())
-	cfg.Logger = slog.New(slog.NewTextHandler(cancelOnLogWriter{"is unreachable", func() {
+	cfg.Logger = slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", func() {
 		for path, want := range map[string]int{"/livez": 200, "/readyz": 503, "/metrics": 200} {
 			resp, err := http.Get("http://" + cfg.HTTPAddr + path)
 			if err != nil {
@@ -223,7 +223,7 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 	}
 }
 
-func TestRaiseOfflineNeverLowersVersion(t *testing.T) {
+func TestDataDirVersionIsNeverLowered(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range [][2]raftcore.Version{{raftcore.Version6, raftcore.Version6}, {raftcore.Version7, raftcore.Version7}, {raftcore.Version6, raftcore.Version7}} {
 		must(t, RaiseOffline(dir, step[0]))

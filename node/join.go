@@ -39,7 +39,7 @@ type joiner struct {
 	// differ. With TLS, the joiner therefore tries JoinNode even after Probe has failed.
 	usesTLS         bool
 	joinRequest     *multiraftv1.JoinNodeRequest
-	probe           func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
+	probePeer       func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
 	callJoinNode    func(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error)
 	onIdentitySaved func(store.Node)
 	log             *slog.Logger
@@ -88,7 +88,7 @@ func (j *joiner) run(ctx context.Context) error {
 // client address.
 func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNodeResponse, error) {
 	probing, cancel := context.WithTimeout(ctx, probeTimeout)
-	probed, err := j.probe(probing, addr)
+	probed, err := j.probePeer(probing, addr)
 	cancel()
 	switch {
 	case err == nil && probed.GetState() != raftv1.StoreState_STORE_STATE_FORMED:

@@ -70,14 +70,14 @@ func (l *maxRecordSizeFixture) appendMaxSizeBatchAndRecord() {
 	batch, values := l.maxSizeBatch(0)
 	ticket, err := l.producer.AppendBatch(l.ctx, 0, batch)
 	must(l.t, err)
-	l.wantAckAtNextOffset(ticket, values...)
+	l.assertAckAtNextOffset(ticket, values...)
 	v := l.maxSizeRecord(0)
 	ticket, err = l.producer.Append(l.ctx, 0, client.Record{Value: v})
 	must(l.t, err)
-	l.wantAckAtNextOffset(ticket, v)
+	l.assertAckAtNextOffset(ticket, v)
 }
 
-func (l *maxRecordSizeFixture) wantAckAtNextOffset(ticket client.Ticket, values ...[]byte) {
+func (l *maxRecordSizeFixture) assertAckAtNextOffset(ticket client.Ticket, values ...[]byte) {
 	l.t.Helper()
 	at, err := ticket.Wait(l.ctx)
 	if err != nil || at != int64(len(l.valueHashes)) {
@@ -88,7 +88,7 @@ func (l *maxRecordSizeFixture) wantAckAtNextOffset(ticket client.Ticket, values 
 	}
 }
 
-func (l *maxRecordSizeFixture) wantOversizeRejected() {
+func (l *maxRecordSizeFixture) assertOversizedAppendsFail() {
 	l.t.Helper()
 	p := l.newProducer()
 	if _, err := p.Append(l.ctx, 0, client.Record{Value: l.maxSizeRecord(1)}); !errors.Is(err, client.RecordTooLarge) {
@@ -102,9 +102,9 @@ func (l *maxRecordSizeFixture) wantOversizeRejected() {
 	}
 }
 
-// wantRecordsReadable checks that a topic holds the appended records, and returns its log start
+// assertRecordsReadable checks that a topic holds the appended records, and returns its log start
 // offset. For a restored topic, offsetShift is the original offset minus the restored offset.
-func (l *maxRecordSizeFixture) wantRecordsReadable(topic string, offsetShift int64) int64 {
+func (l *maxRecordSizeFixture) assertRecordsReadable(topic string, offsetShift int64) int64 {
 	l.t.Helper()
 	r, err := l.client.NewReader(l.ctx, topic, client.ReadConfig{})
 	must(l.t, err)
@@ -154,7 +154,7 @@ func (l *maxRecordSizeFixture) forceSnapshotCatchUp(g raftcore.GroupID) {
 // partition permanently.
 func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 	testkit.SkipUnlessLong(t, "replicates hundreds of MiB")
-	for name, most := range map[string]int{"by default": 0, "as large as can be configured": recordBytesMaxUpperBound} {
+	for name, most := range map[string]int{"by default": 0, "as large as can be configured": configurableRecordBytesMax} {
 		t.Run(name, func(t *testing.T) {
 			l := &maxRecordSizeFixture{recordBytesMax: cmp.Or(most, recordBytesMaxDefault)}
 			l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(c *Config) { c.RecordBytesMax = most } })
@@ -166,7 +166,7 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 			l.producer = l.newProducer()
 			l.appendMaxSizeBatchAndRecord()
 			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.isNode3CaughtUp(g) })
-			l.wantOversizeRejected()
+			l.assertOversizedAppendsFail()
 			l.forceSnapshotCatchUp(g)
 			must(t, l.producer.Close(l.ctx))
 			for id := range l.Configs {
@@ -174,8 +174,8 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 				l.startNodes(id)
 				must(t, l.Nodes[id].Ready(l.ctx))
 			}
-			l.wantRecordsReadable("t", 0)
-			l.wantRecordsReadable("again", l.backupAndRestore(l.ctx, "t", "again"))
+			l.assertRecordsReadable("t", 0)
+			l.assertRecordsReadable("again", l.backupAndRestore(l.ctx, "t", "again"))
 		})
 	}
 }

@@ -21,7 +21,7 @@ import (
 const raftGroupSeriesMax = 256
 
 func (f *nodeMetrics) raftGroupSeriesLimit() int {
-	return cmp.Or(f.cfg.raftGroupSeriesLimit, raftGroupSeriesMax)
+	return cmp.Or(f.cfg.raftGroupMetricSeriesMax, raftGroupSeriesMax)
 }
 
 // gaugeDefinition defines a gauge. On each scrape, collect emits one value per series.
@@ -38,19 +38,19 @@ type scrapeSnapshot struct {
 	liveness     *dispatch.Liveness
 	replicas     []scrapedReplica
 
-	leaderReplicas, leaderlessReplicas, failedReplicas, corruptReplicas, quiescedReplicas, underReplicatedRaftGroups int
-	maxReplicationLag, maxApplyLag                                                                                   raftcore.Index
-	queuedMailboxMessages                                                                                            int
-	consumerGroups, consumerGroupMembers                                                                             int
+	leaderReplicaCount, leaderlessReplicaCount, failedReplicaCount, corruptReplicaCount, quiescedReplicaCount, underReplicatedCount int
+	maxReplicationLag, maxApplyLag                                                                                                  raftcore.Index
+	mailboxMessageCount                                                                                                             int
+	consumerGroupCount, consumerGroupMemberCount                                                                                    int
 
-	transactionalIDs, openTransactions int
+	transactionalIDCount, openTransactionCount int
 	// oldestTransactionAge is the age of the oldest open transaction in any partition that this
 	// node leads.
 	oldestTransactionAge time.Duration
 
-	racks                        metadata.RackLayout
-	raftGroupsDependentOnOneRack int
-	rebalancing                  rebalance.Status // zero unless this node leads the metadata Raft group
+	racks                       metadata.RackLayout
+	rackDependentRaftGroupCount int
+	rebalanceStatus             rebalance.Status // zero unless this node leads the metadata Raft group
 }
 
 // scrapedReplica is the state of one local replica during a scrape.
@@ -68,7 +68,7 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
 	s.racks = metadata.NewRackLayout(s.routingTable.Meta.Nodes())
 	if status := f.core.RebalanceStatus(); status != nil {
-		s.rebalancing = *status
+		s.rebalanceStatus = *status
 	}
 	for _, g := range s.routingTable.Groups() {
 		h, _ := s.routingTable.Hosted(g)
@@ -80,46 +80,46 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 
 // addReplicaToTotals adds one replica to the node-wide totals.
 func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
-	s.queuedMailboxMessages += g.mailboxLen
+	s.mailboxMessageCount += g.mailboxLen
 	st := g.status
 	if st != nil && st.Damage != "" {
-		s.corruptReplicas++
+		s.corruptReplicaCount++
 	}
 	switch {
 	case st == nil:
-		s.leaderlessReplicas++
+		s.leaderlessReplicaCount++
 		return
 	case st.Failure != "":
-		s.failedReplicas++
+		s.failedReplicaCount++
 		return
 	case !hasLiveLeader(st, s.liveness):
-		s.leaderlessReplicas++
+		s.leaderlessReplicaCount++
 	case st.Role == raftcore.Leader:
-		s.leaderReplicas++
+		s.leaderReplicaCount++
 		s.maxReplicationLag = max(s.maxReplicationLag, st.Lag())
 		if t := st.OldestTransaction; t != nil {
 			s.oldestTransactionAge = max(s.oldestTransactionAge, time.Since(time.UnixMilli(t.GetTimeMs())))
 		}
-		if st.UnderReplicated() && !onlyRebalanceLearnerLags(st, s.routingTable.Meta) {
-			s.underReplicatedRaftGroups++
+		if st.UnderReplicated() && !isLagCausedByRebalancing(st, s.routingTable.Meta) {
+			s.underReplicatedCount++
 		}
-		if s.racks.CanRelieveCriticalRack(st.Voters) {
-			s.raftGroupsDependentOnOneRack++
+		if s.racks.CanImproveRackTolerance(st.Voters) {
+			s.rackDependentRaftGroupCount++
 		}
 	}
 	if st.Quiet {
-		s.quiescedReplicas++
+		s.quiescedReplicaCount++
 	}
-	s.consumerGroups, s.consumerGroupMembers = s.consumerGroups+st.ConsumerGroups, s.consumerGroupMembers+st.Consumers
-	s.transactionalIDs, s.openTransactions = s.transactionalIDs+st.TransactionalIDs, s.openTransactions+st.OpenTransactions
+	s.consumerGroupCount, s.consumerGroupMemberCount = s.consumerGroupCount+st.ConsumerGroups, s.consumerGroupMemberCount+st.Consumers
+	s.transactionalIDCount, s.openTransactionCount = s.transactionalIDCount+st.TransactionalIDs, s.openTransactionCount+st.OpenTransactions
 	s.maxApplyLag = max(s.maxApplyLag, st.Commit-st.Applied)
 }
 
-// onlyRebalanceLearnerLags reports whether automatic rebalancing is moving a replica of the Raft
+// isLagCausedByRebalancing reports whether automatic rebalancing is moving a replica of the Raft
 // group while all voters are caught up. st is the leader's status. The only replica that can lag
 // then is the learner that the move has added. The learner is an extra replica, so its lag does not
 // make the Raft group under-replicated.
-func onlyRebalanceLearnerLags(st *actors.Status, meta *metadata.State) bool {
+func isLagCausedByRebalancing(st *actors.Status, meta *metadata.State) bool {
 	g, _ := meta.Group(st.Group)
 	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.CaughtUp(st.Commit) })
 }
@@ -135,8 +135,8 @@ func rebalanceGauge(weight func(rebalance.Move) float64) func(*scrapeSnapshot, e
 		return sum
 	}
 	return func(s *scrapeSnapshot, f emitSeriesFunc) {
-		f(total(s.rebalancing.Planned), "planned")
-		f(total(s.rebalancing.Running), "running")
+		f(total(s.rebalanceStatus.Planned), "planned")
+		f(total(s.rebalanceStatus.Running), "running")
 	}
 }
 
@@ -214,13 +214,13 @@ var gaugeDefinitions = []gaugeDefinition{
 	{"topics", "Topics in the cluster, according to this node's copy of the metadata.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.routingTable.Meta.Topics())) })},
 
 	{"replicas", "Number of replicas on this node.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.replicas)) })},
-	{"replicas_leading", "Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.leaderReplicas) })},
-	{"replicas_without_leader", "Replicas on this node that have no known leader or no recent contact with their leader.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.leaderlessReplicas) })},
-	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.failedReplicas) })},
-	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.corruptReplicas) })},
-	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.quiescedReplicas) })},
-	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries. The new replica of an automatic move does not count.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedRaftGroups) })},
-	{"groups_rack_dependent", "Raft groups led by this node that would stop if one rack failed, although moving a replica would spread them better.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.raftGroupsDependentOnOneRack) })},
+	{"replicas_leading", "Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.leaderReplicaCount) })},
+	{"replicas_without_leader", "Replicas on this node that have no known leader or no recent contact with their leader.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.leaderlessReplicaCount) })},
+	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.failedReplicaCount) })},
+	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.corruptReplicaCount) })},
+	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.quiescedReplicaCount) })},
+	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries. The new replica of an automatic move does not count.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.underReplicatedCount) })},
+	{"groups_rack_dependent", "Raft groups led by this node that would stop if one rack failed, although moving a replica would spread them better.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.rackDependentRaftGroupCount) })},
 	{"rebalance_moves", "Automatic replica moves that are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(rebalance.Move) float64 { return 1 })},
 	{"rebalance_bytes", "Size of the replicas whose automatic moves are planned or running. Only the metadata leader reports more than 0.", []string{"state"}, rebalanceGauge(func(m rebalance.Move) float64 { return float64(m.Bytes) })},
 	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* metrics. A node exports those metrics for at most 256 Raft groups.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
@@ -232,7 +232,7 @@ var gaugeDefinitions = []gaugeDefinition{
 	{"admitted_appends", "Write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(inFlightAppends(s.nodeMetrics)) })},
 	{"admitted_bytes", "Size of the write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(inFlightAppendBytes(s.nodeMetrics)) })},
 	{"held_for_clients_bytes", "Bytes of records and responses that this node holds in memory while they wait to be sent to clients.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.grpcServices.HeldBytes()) })},
-	{"mailbox_messages", "Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.queuedMailboxMessages) })},
+	{"mailbox_messages", "Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.mailboxMessageCount) })},
 	{"log_queue_writes", "Raft log writes on this node that are queued or being written to disk.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.actors.QueueWrites.Load()) })},
 	{"log_queue_bytes", "Size of the Raft log writes on this node that are queued or being written to disk.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.actors.QueueBytes.Load()) })},
 	{"log_recent_bytes", "Size of the recent log entries that this node caches in memory for lagging followers.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.entryCache.Bytes()) })},
@@ -246,15 +246,15 @@ var gaugeDefinitions = []gaugeDefinition{
 		return float64(s.nodeMetrics.counters.actors.Compaction.DelaySeconds.Load())
 	})},
 
-	{"transactional_ids", "Transactional IDs that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.transactionalIDs) })},
-	{"transactions_open", "Open transactions that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.openTransactions) })},
+	{"transactional_ids", "Transactional IDs that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.transactionalIDCount) })},
+	{"transactions_open", "Open transactions that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.openTransactionCount) })},
 	{"transaction_oldest_open_seconds", "Age of the oldest open transaction that has records in a partition led by this node; 0 if there is none. read_committed consumers of that partition wait for it.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
 		return s.oldestTransactionAge.Seconds()
 	})},
 
 	{"kafka_connections", "Open Kafka client connections.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.kafka.OpenConnections.Load()) })},
-	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroups) })},
-	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupMembers) })},
+	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupCount) })},
+	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupMemberCount) })},
 
 	{"quota_owed_seconds", "Seconds until a user who exceeded a quota is no longer throttled, assuming that the user sends no more requests. Reported for the 100 most throttled users.", throttledUserLabels, collectThrottledUsers},
 	{"consumer_lag_records", "Highest lag of the consumer group on any partition of the topic, in records. Reported by the consumer group's coordinator.", consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.Records) })},

@@ -32,11 +32,11 @@ var metricsTestedElsewhere = map[string]string{
 	"tls_reloads_total":                     "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
 	"tls_reload_failures_total":             "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
 	"stderr_lines_lost_total":               "../cmd/multiraftd/stderr_linux_test.go TestUnreadStderrDoesNotBlockNode",
-	"log_rack_read_bytes_total":             "../client/rack_cluster_test.go TestRackReadsFromRealFollower",
+	"log_rack_read_bytes_total":             "../client/rack_cluster_test.go TestReaderUsesFollowerInRealCluster",
 	"audit_lines_lost_total":                "http_access_test.go TestAuditLogCountsLostLines",
 	"router_replicas_damaged_total":         "corruption_test.go TestCorruptReplicaReplacedWithoutLoss",
 	"replica_entries_repaired_total":        "corruption_test.go TestRepairTwoCorruptReplicas",
-	"replicas_damaged":                      "corruption_test.go TestCorruptSoleReplicaKeepsServing",
+	"replicas_damaged":                      "corruption_test.go TestOnlyReplicaKeepsServingWhenCorrupt",
 	"transactional_ids":                     "../router/kafka/transactions_admin_test.go TestTransactionAdmin",
 	"transactions_open":                     "../router/kafka/transactions_admin_test.go TestTransactionAdmin",
 	"transaction_oldest_open_seconds":       "../router/kafka/transactions_admin_test.go TestTransactionAdmin",
@@ -75,17 +75,17 @@ type metricsFixture struct {
 // faultInjectingKV wraps a store to block commits or inject errors.
 type faultInjectingKV struct {
 	store.KV
-	// holdCommitsUntilClosed optionally points to a channel. Commit blocks until that channel is
+	// unblockCommits optionally points to a channel. Commit blocks until that channel is
 	// closed.
-	holdCommitsUntilClosed atomic.Pointer[chan struct{}]
-	failReadViews          atomic.Bool
-	failCommits            atomic.Bool
+	unblockCommits atomic.Pointer[chan struct{}]
+	failReads      atomic.Bool
+	failCommits    atomic.Bool
 }
 
 var errInjected = errors.New("injected error")
 
 func (k *faultInjectingKV) Commit(b *store.Batch, sync bool) error {
-	if held := k.holdCommitsUntilClosed.Load(); held != nil {
+	if held := k.unblockCommits.Load(); held != nil {
 		<-*held
 	}
 	if k.failCommits.Load() {
@@ -95,7 +95,7 @@ func (k *faultInjectingKV) Commit(b *store.Batch, sync bool) error {
 }
 
 func (k *faultInjectingKV) View() (store.View, error) {
-	if k.failReadViews.Load() {
+	if k.failReads.Load() {
 		return nil, errInjected
 	}
 	return k.KV.View()
@@ -108,9 +108,9 @@ func (k *faultInjectingKV) DiskBytes() uint64 {
 // blockCommits makes the store's Commit calls block until the returned function is called.
 func (k *faultInjectingKV) blockCommits() (release func()) {
 	gate := make(chan struct{})
-	k.holdCommitsUntilClosed.Store(&gate)
+	k.unblockCommits.Store(&gate)
 	return sync.OnceFunc(func() {
-		k.holdCommitsUntilClosed.Store(nil)
+		k.unblockCommits.Store(nil)
 		close(gate)
 	})
 }
@@ -132,7 +132,7 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 		a.storeOptions = store.PebbleOptions{Counters: &m.storeCounters}
 		a.configureNode = func(cfg *Config) {
 			id := cfg.ID
-			cfg.raftGroupSeriesLimit, cfg.ClientConnectionsMax, cfg.metadataLogRetention = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
+			cfg.raftGroupMetricSeriesMax, cfg.ClientConnectionsMax, cfg.metadataLogRetention = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
 			cfg.CompactionBytesPerSecond = slowCompactionBytesPerSecond
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -182,7 +182,7 @@ func (m *metricsFixture) recordChangedMetrics(source string, all []*metric) {
 	}
 }
 
-func (m *metricsFixture) haveMetricsChangedFunc(names ...string) func() bool {
+func (m *metricsFixture) metricsChangedCondition(names ...string) func() bool {
 	return func() bool {
 		m.scrape()
 		return !slices.ContainsFunc(names, func(n string) bool { return !m.changedMetrics[n] })
@@ -197,7 +197,7 @@ func (m *metricsFixture) runScenario(what string, scenario func(), names ...stri
 	scenario()
 	m.t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
 	testkit.Eventually(m.t, what+" has moved its metrics", func() error {
-		if m.haveMetricsChangedFunc(names...)() {
+		if m.metricsChangedCondition(names...)() {
 			return nil
 		}
 		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changedMetrics[n] }))
@@ -223,23 +223,23 @@ func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 		"transport_controls_dropped_total")
 	m.runScenario("a follower's slow disk", m.stallFollowerDisk, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
 	m.runScenario("a leader's slow disk", m.stallLeaderDisk, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
-	m.runScenario("compaction", m.compactSlowly, "compaction_passes_total", "compaction_failures_total", "compaction_read_bytes_total", "compaction_written_bytes_total",
+	m.runScenario("compaction", m.runThrottledCompaction, "compaction_passes_total", "compaction_failures_total", "compaction_read_bytes_total", "compaction_written_bytes_total",
 		"compaction_removed_records_total", "compaction_partitions_due", "compaction_delay_seconds")
 	m.runScenario("a node that comes and goes", m.joinAndDrainNode, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
 	m.runScenario("a lost leader of the metadata group", m.loseMetadataLeader, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
-	m.runScenario("a replica that does not open", m.failReplicaOpen, "router_replicas_failed_total", "replicas_failed")
+	m.runScenario("a replica that does not open", m.makeReplicaFailToOpen, "router_replicas_failed_total", "replicas_failed")
 	m.runScenario("a crowd", m.exceedConnectionLimit, "transport_shed_total", "router_shed_total")
 	m.runScenario("a reader that does not read", m.stallReader, "held_for_clients_bytes")
 	m.runScenario("an impostor", m.impersonateNode, "raft_messages_refused_total", "raft_quarantines_total", "replica_entries_undecodable_total", "router_peer_replica_failed_total",
 		"transport_rpcs_total", "replica_snapshots_dropped_total", "replica_snapshot_chunks_refused_total")
 	m.runScenario("a node that is stopped with a stalled disk", m.closeWithStalledDisk, "router_proposals_abandoned_total")
 	m.runScenario("a disk that fails", m.failStoreCommit, "log_write_failures_total")
-	m.wantAllMetricsChanged(t)
+	m.assertAllMetricsChanged(t)
 }
 
-// wantAllMetricsChanged fails for every metric that is undocumented or that no scenario has
+// assertAllMetricsChanged fails for every metric that is undocumented or that no scenario has
 // changed.
-func (m *metricsFixture) wantAllMetricsChanged(t *testing.T) {
+func (m *metricsFixture) assertAllMetricsChanged(t *testing.T) {
 	m.scrape()
 	page, err := os.ReadFile(metricsDocPath)
 	must(t, err)
@@ -257,16 +257,16 @@ func (m *metricsFixture) wantAllMetricsChanged(t *testing.T) {
 		where, elsewhere := metricsTestedElsewhere[name]
 		switch {
 		case elsewhere:
-			wantMetricTestExists(t, name, where)
+			assertMetricTestExists(t, name, where)
 		case !m.changedMetrics[name] && !slices.Contains(constantMetrics, name):
 			t.Errorf("%s has never moved", name)
 		}
 	}
 }
 
-// wantMetricTestExists checks one entry of metricsTestedElsewhere, whose value has the form "FILE
+// assertMetricTestExists checks one entry of metricsTestedElsewhere, whose value has the form "FILE
 // TEST". The file must define that test and mention the metric.
-func wantMetricTestExists(t *testing.T, name, where string) {
+func assertMetricTestExists(t *testing.T, name, where string) {
 	file, test, _ := strings.Cut(where, " ")
 	data, err := os.ReadFile(file)
 	if err != nil || !strings.Contains(string(data), "func "+test+"(") || !strings.Contains(string(data), name) {
@@ -284,12 +284,12 @@ func (m *metricsFixture) clientFor(id raftcore.NodeID) *client.Client {
 }
 
 // slowCompactionBytesPerSecond is a log compaction rate limit that is low enough for the
-// compactSlowly scenario to take several seconds.
+// runThrottledCompaction scenario to take several seconds.
 const slowCompactionBytesPerSecond = 1 << 10
 
-// compactSlowly first makes a log compaction fail for lack of disk space. It then frees the space
-// and runs a compaction that is slowed down by the rate limit.
-func (m *metricsFixture) compactSlowly() {
+// runThrottledCompaction first makes a log compaction fail for lack of disk space. It then frees
+// the space and runs a compaction that is slowed down by the rate limit.
+func (m *metricsFixture) runThrottledCompaction() {
 	_, _, err := m.client.CreateTopicOf(m.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "compacted", Partitions: 1, Replicas: 3,
 		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}, Compacting: new(false)})
 	must(m.t, err)
@@ -306,11 +306,11 @@ func (m *metricsFixture) compactSlowly() {
 			testkit.Eventually(m.t, "the node has measured its disk", func() bool { return m.Nodes[id].diskSpace.Level() == want })
 		}
 	}
-	setFreeSpace(fakeDiskBytes/8, actors.SpaceLow)
+	setFreeSpace(fakeDiskBytes/8, actors.DiskSpaceLow)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
-	testkit.Eventually(m.t, "a pass has failed", m.haveMetricsChangedFunc("compaction_failures_total"))
+	testkit.Eventually(m.t, "a pass has failed", m.metricsChangedCondition("compaction_failures_total"))
 	// Turn compaction off and on, so that the failed compaction is retried without a delay.
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
-	setFreeSpace(fakeDiskBytes, actors.SpaceEnough)
+	setFreeSpace(fakeDiskBytes, actors.DiskSpaceEnough)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
 }

@@ -98,7 +98,7 @@ func (m *metricsFixture) exceedQuota() {
 		_, err := m.client.AppendOnce(m.ctx, "orders", 0, client.Record{Value: recordValue(i, 600)})
 		must(m.t, err)
 	}
-	testkit.Eventually(m.t, "it shows who is over its quota", m.haveMetricsChangedFunc("quota_owed_seconds"))
+	testkit.Eventually(m.t, "it shows who is over its quota", m.metricsChangedCondition("quota_owed_seconds"))
 	must(m.t, m.client.SetQuota(m.ctx, "", &multiraftv1.UserQuota{}))
 }
 
@@ -148,13 +148,13 @@ func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 		testkit.Eventually(m.t, "node 1 has discarded the beginning", func() bool { return m.replicaStatus(1, g).LogStart > 0 && m.replicaStatus(1, g).FirstIndex > 5 })
 	}
 	gate := make(chan struct{})
-	m.proxy.holdSnapshotsUntilClosed.Store(&gate)
+	m.proxy.unblockSnapshots.Store(&gate)
 	m.startNodes(3)
-	testkit.Eventually(m.t, "a snapshot is refused", m.haveMetricsChangedFunc("transport_snapshots_refused_total"))
+	testkit.Eventually(m.t, "a snapshot is refused", m.metricsChangedCondition("transport_snapshots_refused_total"))
 	one := m.Nodes[1]
 	m.stopNode(1)
 	m.recordChangedMetrics("1", one.collectMetrics())
-	m.proxy.holdSnapshotsUntilClosed.Store(nil)
+	m.proxy.unblockSnapshots.Store(nil)
 	close(gate)
 	m.startNodes(1)
 	for _, g := range groups {
@@ -167,7 +167,7 @@ func (m *metricsFixture) fillDisks() {
 	g := m.createTopic("full", 1, client.Retention{})
 	m.moveLeader("full", 1)
 	m.freeDiskBytes[1].Store(fakeDiskBytes/8 + 1)
-	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() != actors.SpaceEnough })
+	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() != actors.DiskSpaceEnough })
 	m.appendRecords("full", 0, 1, 100)
 	if m.awaitLeader(g) == 1 {
 		m.t.Error("an append to a full disk went through")
@@ -175,15 +175,15 @@ func (m *metricsFixture) fillDisks() {
 	// Stop node 3, so that node 1 has to drop the "disk full" control messages that it sends to
 	// node 3.
 	m.stopNode(3)
-	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.haveMetricsChangedFunc("transport_controls_dropped_total"))
+	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.metricsChangedCondition("transport_controls_dropped_total"))
 	m.startNodes(3)
 	m.freeDiskBytes[1].Store(fakeDiskBytes)
-	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() == actors.SpaceEnough })
+	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() == actors.DiskSpaceEnough })
 	m.freeDiskBytes[3].Store(1)
-	testkit.Eventually(m.t, "node 3 takes none", func() bool { return m.Nodes[3].diskSpace.Level() == actors.SpaceShort })
+	testkit.Eventually(m.t, "node 3 takes none", func() bool { return m.Nodes[3].diskSpace.Level() == actors.DiskSpaceCritical })
 	testkit.Eventually(m.t, "it has not taken one", func() bool {
 		m.appendRecords("full", 0, 1, 8<<10)
-		return m.haveMetricsChangedFunc("replica_appends_short_of_space_total")()
+		return m.metricsChangedCondition("replica_appends_short_of_space_total")()
 	})
 	m.freeDiskBytes[3].Store(fakeDiskBytes)
 	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.isNode3CaughtUp(g) })
@@ -204,7 +204,7 @@ func (m *metricsFixture) stallFollowerDisk() {
 	cancel()
 	testkit.Eventually(m.t, "node 3 knows that more is committed than it can apply", func() bool {
 		m.appendRecords("slowly", 0, 1, 100)
-		return m.haveMetricsChangedFunc("apply_lag_entries", "group_apply_lag_entries")()
+		return m.metricsChangedCondition("apply_lag_entries", "group_apply_lag_entries")()
 	})
 	release()
 	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.isNode3CaughtUp(g) })
@@ -229,7 +229,7 @@ func (m *metricsFixture) stallLeaderDisk() {
 			m.t.Error(err)
 		}
 	})
-	testkit.Eventually(m.t, "the leader steps aside", m.haveMetricsChangedFunc("replica_leader_messages_held_total", "replica_stall_handovers_total"))
+	testkit.Eventually(m.t, "the leader steps aside", m.metricsChangedCondition("replica_leader_messages_held_total", "replica_stall_handovers_total"))
 	release()
 	appending.Wait()
 }
@@ -282,12 +282,12 @@ func (m *metricsFixture) loseMetadataLeader() {
 	m.moveMetadataLeader(3)
 	m.proxy.dropNewConns.Store(true)
 	m.proxy.closeAllConns()
-	testkit.Eventually(m.t, "reports wait for node 3", m.haveMetricsChangedFunc("transport_reports_folded_total"))
+	testkit.Eventually(m.t, "reports wait for node 3", m.metricsChangedCondition("transport_reports_folded_total"))
 	m.proxy.dropNewConns.Store(false)
 	m.proxy.closeAllConns()
 	m.moveMetadataLeader(3)
 	m.stopNode(3)
-	testkit.Eventually(m.t, "reports to the stopped leader are dropped", m.haveMetricsChangedFunc("transport_reports_dropped_total", "replica_leaders_gone_total"))
+	testkit.Eventually(m.t, "reports to the stopped leader are dropped", m.metricsChangedCondition("transport_reports_dropped_total", "replica_leaders_gone_total"))
 	m.startNodes(3)
 	must(m.t, m.Nodes[3].Ready(m.ctx))
 }
@@ -302,13 +302,13 @@ func (m *metricsFixture) moveMetadataLeader(id raftcore.NodeID) {
 	})
 }
 
-// failReplicaOpen makes store reads fail on node 2 while it opens a new replica.
-func (m *metricsFixture) failReplicaOpen() {
-	m.faultInjectingStores[2].failReadViews.Store(true)
-	defer m.faultInjectingStores[2].failReadViews.Store(false)
+// makeReplicaFailToOpen makes store reads fail on node 2 while it opens a new replica.
+func (m *metricsFixture) makeReplicaFailToOpen() {
+	m.faultInjectingStores[2].failReads.Store(true)
+	defer m.faultInjectingStores[2].failReads.Store(false)
 	_, _, err := m.client.CreateTopic(m.ctx, "broken", 1, 3)
 	must(m.t, err)
-	testkit.Eventually(m.t, "the replica on node 2 has failed", m.haveMetricsChangedFunc("router_replicas_failed_total"))
+	testkit.Eventually(m.t, "the replica on node 2 has failed", m.metricsChangedCondition("router_replicas_failed_total"))
 }
 
 // exceedConnectionLimit opens more connections to a node's addresses than one host may have.
@@ -338,7 +338,7 @@ func (m *metricsFixture) stallReader() {
 	must(m.t, err)
 	_, err = r.Next(m.ctx)
 	must(m.t, err)
-	testkit.Eventually(m.t, "the rest is held for it", m.haveMetricsChangedFunc("held_for_clients_bytes"))
+	testkit.Eventually(m.t, "the rest is held for it", m.metricsChangedCondition("held_for_clients_bytes"))
 	must(m.t, r.Close())
 }
 
@@ -350,7 +350,7 @@ func (m *metricsFixture) impersonateNode() {
 	testkit.Eventually(m.t, "node 2 has it", func() bool { return m.replicaStatus(2, g).Applied == m.replicaStatus(1, g).Applied })
 	self := m.Nodes[3].self
 	m.stopNode(3)
-	identity := transport.Identity{ClusterID: self.Cluster, StoreID: self.StoreID, Node: 3, BootHistory: self.LatestStart().Next(make([]byte, lineage.IDBytes)), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion)}
+	identity := transport.Identity{ClusterID: self.Cluster, DataDirID: self.StoreID, NodeID: 3, BootHistory: self.LatestStart().Next(make([]byte, lineage.IDBytes)), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion)}
 	l, err := net.Listen("tcp", m.Configs[3].PeerAddr)
 	must(m.t, err)
 	tr, err := transport.Listen(transport.Config{Listener: l, Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{} }})
@@ -361,12 +361,12 @@ func (m *metricsFixture) impersonateNode() {
 	two := m.replicaStatus(2, g)
 	tr.Send(1, &raftv1.Envelope{GroupId: uint64(g), FromReplica: 3, ToReplica: 1, Term: 1})
 	tr.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: uint64(g), ReplicaId: 3})
-	testkit.Eventually(m.t, "node 1 does not listen", m.haveMetricsChangedFunc("raft_messages_refused_total", "router_peer_replica_failed_total"))
+	testkit.Eventually(m.t, "node 1 does not listen", m.metricsChangedCondition("raft_messages_refused_total", "router_peer_replica_failed_total"))
 	m.sendInvalidRPCs(identity, g, two)
 	st := m.replicaStatus(2, g)
 	tr.Send(2, &raftv1.Envelope{GroupId: uint64(g), FromReplica: voterIDOnNode(3, st), ToReplica: uint64(st.Replica), Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
 		Term: st.Term + 5, Commit: uint64(st.Last) + 1000})
-	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.haveMetricsChangedFunc("raft_quarantines_total"))
+	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.metricsChangedCondition("raft_quarantines_total"))
 	must(m.t, tr.Close())
 	// Check that the real node 3 can still start. Each start of a node has a sequence number, and
 	// the impersonator has already used the number of node 3's next start.
@@ -399,7 +399,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 		must(m.t, err)
 		return resp.GetSuccess()
 	})
-	testkit.Eventually(m.t, "the entry is refused", m.haveMetricsChangedFunc("replica_entries_undecodable_total"))
+	testkit.Eventually(m.t, "the entry is refused", m.metricsChangedCondition("replica_entries_undecodable_total"))
 	stream, err := rpc.InstallSnapshot(m.ctx)
 	must(m.t, err)
 	now, data := m.replicaStatus(2, g), []byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
@@ -434,7 +434,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 			m.t.Error(err)
 		}
 	})
-	testkit.Eventually(m.t, "it is given up", m.haveMetricsChangedFunc("router_proposals_abandoned_total"))
+	testkit.Eventually(m.t, "it is given up", m.metricsChangedCondition("router_proposals_abandoned_total"))
 	for _, release := range releases {
 		release()
 	}

@@ -20,8 +20,8 @@ const scrapeBytesMax = 512 << 10
 // group coordinators and the metadata Raft group.
 const expectedRaftGroupCount = 1000 + 16 + 1
 
-// startThousandPartitions starts a node that hosts 1,000 partitions.
-func startThousandPartitions(t testing.TB) *Node {
+// startNodeWith1000Partitions starts a node that hosts 1,000 partitions.
+func startNodeWith1000Partitions(t testing.TB) *Node {
 	t.Helper()
 	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
@@ -35,9 +35,9 @@ func startThousandPartitions(t testing.TB) *Node {
 	return n
 }
 
-func TestScrapeIsBoundedAndPassesLint(t *testing.T) {
+func TestMetricsOutputSizeAndLint(t *testing.T) {
 	t.Parallel()
-	n := startThousandPartitions(t)
+	n := startNodeWith1000Partitions(t)
 	began := time.Now()
 	_, text := httpGetFromNode(t, n, "/metrics")
 	t.Logf("%d groups: %d bytes, %d samples, in %v", len(n.core.Table().Groups()), len(text), strings.Count(text, "\n")-strings.Count(text, "\n#"), time.Since(began))
@@ -69,7 +69,7 @@ func TestScrapeIsBoundedAndPassesLint(t *testing.T) {
 }
 
 func BenchmarkScrape(b *testing.B) {
-	n := startThousandPartitions(b)
+	n := startNodeWith1000Partitions(b)
 	b.ReportAllocs()
 	for b.Loop() {
 		_, text := httpGetFromNode(b, n, "/metrics")

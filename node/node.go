@@ -100,7 +100,7 @@ type sharedNodeState struct {
 	grpcServices     *api.Services
 	httpAPIOnce      sync.Once
 	httpAPI          *httpapi.Handler
-	replicaCatchUp   rollout.CatchUpTracker
+	catchUpTracker   rollout.CatchUpTracker
 	meterProvider    *sdkmetric.MeterProvider
 	ready            chan struct{}
 	failOnce         sync.Once
@@ -215,7 +215,7 @@ func (n *Node) openStore(context.Context) (err error) {
 		if err := cmp.Or(checkDataDir(n.cfg.DataDir), checkNotExcludedByRecovery(n.cfg.DataDir)); err != nil {
 			return err
 		}
-		defer n.startStoreOpenProgressLog()()
+		defer n.logWhileStoreOpens()()
 	}
 	n.startDiskMonitor()
 	if n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store); err != nil {
@@ -230,9 +230,9 @@ func (n *Node) openStore(context.Context) (err error) {
 // storeOpeningLogInterval is the time between progress messages while the store opens.
 const storeOpeningLogInterval = 5 * time.Second
 
-// startStoreOpenProgressLog logs progress until the returned function is called. After a crash the
+// logWhileStoreOpens logs progress until the returned function is called. After a crash the
 // store replays its write-ahead log, which can mean writing hundreds of megabytes to a busy disk.
-func (n *Node) startStoreOpenProgressLog() (opened func()) {
+func (n *Node) logWhileStoreOpens() (opened func()) {
 	n.cfg.Logger.Info("opening the store", "data", n.cfg.DataDir)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.backgroundLoops.Go(func() {
@@ -276,7 +276,7 @@ func (n *Node) startDiskMonitor() {
 // the nodes wait for each other's Probe responses.
 func (n *Node) startPeerTransport(context.Context) (err error) {
 	n.peerTransport, err = transport.Listen(transport.Config{
-		Listener: n.peerListener, Probe: n.buildProbeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupRegisteredPeer, OnExcludedByRecovery: n.failAsExcludedByRecovery, TLS: n.certs.peer,
+		Listener: n.peerListener, Probe: n.buildProbeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupRegisteredPeer, OnExcludedByRecovery: n.markExcludedAndStopNode, TLS: n.certs.peer,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.memoryBudget.peerSendQueueBytes, PartialMessageBytesMax: n.memoryBudget.receiveBufferBytesMax,
 	})
 	if err != nil {
@@ -325,7 +325,7 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 	delete(peers, o.advertisedIdentity.NodeID)
 	f := bootstrapper{
 		self: o.advertisedIdentity, kv: o.kv, peerAddrs: peers, probe: o.probePeer, newClusterID: uuid.NewString,
-		lockOutOlderBuilds: o.registration.raiseClusterVersion, onStateSaved: o.setIdentity, log: o.cfg.Logger, mayJoin: o.cfg.BootstrapOrJoin,
+		preventDowngrade: o.registration.raiseClusterVersion, onStateSaved: o.setIdentity, log: o.cfg.Logger, mayJoinExistingCluster: o.cfg.BootstrapOrJoin,
 	}
 	return func(ctx context.Context) error {
 		if err := f.run(ctx); !errors.Is(err, errClusterExists) {
@@ -343,7 +343,7 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 
 func (o *clusterSetup) newJoinStep() func(context.Context) error {
 	j := joiner{
-		self: o.advertisedIdentity, kv: o.kv, memberAddrs: o.cfg.joinAddrs(), usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, callJoinNode: o.callJoinNode, onIdentitySaved: o.setIdentity, log: o.cfg.Logger,
+		self: o.advertisedIdentity, kv: o.kv, memberAddrs: o.cfg.joinAddrs(), usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probePeer: o.probePeer, callJoinNode: o.callJoinNode, onIdentitySaved: o.setIdentity, log: o.cfg.Logger,
 		joinRequest: &multiraftv1.JoinNodeRequest{StoreId: o.advertisedIdentity.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.LatestSupportedVersion)},
 	}
 	return j.run
@@ -368,7 +368,7 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 	n.actorsStarted.Store(true)
 	n.updateTransportPeers()
 	return n.peerTransport.Start(transport.Identity{
-		ClusterID: n.self.Cluster, StoreID: n.self.StoreID, Node: uint64(n.self.NodeID), BootHistory: n.self.LatestStart(), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion),
+		ClusterID: n.self.Cluster, DataDirID: n.self.StoreID, NodeID: uint64(n.self.NodeID), BootHistory: n.self.LatestStart(), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion),
 		DisasterRecoveryCount: n.self.Recovery,
 	}, n.peerFrameLimiter, n.grpcServices.Peers())
 }

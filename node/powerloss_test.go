@@ -165,11 +165,11 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 		high = <-acked
 	}
 	t.Logf("%d records acknowledged in %d rounds", high, rounds)
-	wantRecordCount(ctx, t, cl, high)
+	assertRecordCount(ctx, t, cl, high)
 	c.stop()
 }
 
-func wantRecordCount(ctx context.Context, t *testing.T, cl *client.Client, n int64) {
+func assertRecordCount(ctx context.Context, t *testing.T, cl *client.Client, n int64) {
 	t.Helper()
 	r, err := cl.NewReader(ctx, "t", client.ReadConfig{})
 	if err != nil {

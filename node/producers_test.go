@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// producerFirstBatch returns a producer's first batch, with one record.
-func producerFirstBatch(t *testing.T, topic uint64, producer int64) *multiraftv1.AppendItem {
+// firstBatchOfProducer returns a producer's first batch, with one record.
+func firstBatchOfProducer(t *testing.T, topic uint64, producer int64) *multiraftv1.AppendItem {
 	t.Helper()
 	b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: producer}, []recordbatch.Record{{Value: []byte("once")}})
 	if err != nil {
@@ -23,7 +23,7 @@ func producerFirstBatch(t *testing.T, topic uint64, producer int64) *multiraftv1
 	return &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
 }
 
-func TestRetryDeduplicatedAfterManyProducers(t *testing.T) {
+func TestDeduplicationSurvivesManyNewProducers(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -42,7 +42,7 @@ func TestRetryDeduplicatedAfterManyProducers(t *testing.T) {
 	defer conn.Close()
 	log := multiraftv1.NewLogServiceClient(conn)
 	once := func() *multiraftv1.Receipt {
-		r, err := log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: producerFirstBatch(t, topic, 1)})
+		r, err := log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: firstBatchOfProducer(t, topic, 1)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func appendFromNewProducers(ctx context.Context, t *testing.T, log multiraftv1.L
 	for sent := 0; sent < count; sent += together {
 		req := &multiraftv1.AppendRequest{}
 		for i := range together {
-			req.Items = append(req.Items, producerFirstBatch(t, topic, int64(2+sent+i)))
+			req.Items = append(req.Items, firstBatchOfProducer(t, topic, int64(2+sent+i)))
 		}
 		if err := stream.Send(req); err != nil {
 			t.Fatal(err)

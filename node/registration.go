@@ -148,7 +148,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 		if r.hasMetadataLeader() {
 			leaderSeenAt = time.Now()
 		}
-		leaderless := time.Since(leaderSeenAt) > leaderlessElectionTimeoutsMax*r.cfg.ElectionTimeout
+		leaderless := time.Since(leaderSeenAt) > timeoutsWithoutLeaderMax*r.cfg.ElectionTimeout
 		if leaderless || !r.isRegistered(seen) {
 			r.registerSelf(ctx)
 		} else if !ready && r.notReadyReason() == nil {
@@ -163,9 +163,9 @@ func (r *registration) registrationLoop(ctx context.Context) {
 	}
 }
 
-// leaderlessElectionTimeoutsMax is how many election timeouts a node waits without a metadata
+// timeoutsWithoutLeaderMax is how many election timeouts a node waits without a metadata
 // leader before it checks that it is still a cluster member.
-const leaderlessElectionTimeoutsMax = 10
+const timeoutsWithoutLeaderMax = 10
 
 func (r *registration) hasMetadataLeader() bool {
 	h, ok := r.core.Table().Hosted(raftcore.MetadataGroup)
@@ -265,7 +265,7 @@ func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
 // once they are several election timeouts old. By then the nodes whose addresses changed have
 // registered them in the cluster metadata.
 func (r *registration) expirePeerAddrChanges() {
-	if len(r.peerAddrChanges) > 0 && time.Since(r.lastAddrDiscoveryAt) > leaderlessElectionTimeoutsMax*r.cfg.ElectionTimeout {
+	if len(r.peerAddrChanges) > 0 && time.Since(r.lastAddrDiscoveryAt) > timeoutsWithoutLeaderMax*r.cfg.ElectionTimeout {
 		r.peerAddrChanges = nil
 		r.updateTransportPeers()
 	}
@@ -305,7 +305,7 @@ func (r *registration) registerThroughPeer(ctx context.Context, addr string, req
 	// excluded before registering. The peer would reject the registration, which stops this node
 	// without marking the directory.
 	if resp.GetClusterId() == r.self.Cluster && resp.GetRecovery() > r.self.Recovery {
-		r.failAsExcludedByRecovery(resp.GetNodeId())
+		r.markExcludedAndStopNode(resp.GetNodeId())
 		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
 	}
 	if resp.GetClusterId() != r.self.Cluster || resp.GetClientAddr() == "" {
@@ -369,10 +369,10 @@ func (r *registration) lookupRegisteredPeer(id uint64) (store transport.Register
 	}
 	meta := r.core.Table().Meta
 	if _, removed := meta.Removed(raftcore.NodeID(id)); removed {
-		return transport.RegisteredNode{StoreID: removedNodeStoreID}, true
+		return transport.RegisteredNode{DataDirID: removedNodeStoreID}, true
 	}
 	rec, ok := meta.Node(raftcore.NodeID(id))
-	return transport.RegisteredNode{BootHistory: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()}, StoreID: rec.GetStoreId()}, ok
+	return transport.RegisteredNode{BootHistory: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()}, DataDirID: rec.GetStoreId()}, ok
 }
 
 // removedNodeStoreID is the store ID (data directory UUID) that lookupRegisteredPeer returns for a

@@ -50,7 +50,7 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	n := c.Nodes[2]
 	testkit.Eventually(t, "node 2 has coordinator replicas, and all have a leader", func() bool {
 		s := n.takeScrapeSnapshot()
-		return len(s.replicas) > 1 && s.leaderlessReplicas == 0
+		return len(s.replicas) > 1 && s.leaderlessReplicaCount == 0
 	})
 	metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
 	if st := metadata.Board.Load(); slices.Contains(st.VoterIDs, st.Replica) {
@@ -62,8 +62,8 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 		if err := n.notReadyReason(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
 			return fmt.Errorf("its readiness error is %v", err)
 		}
-		if s := n.takeScrapeSnapshot(); s.leaderlessReplicas != len(s.replicas)-s.leaderReplicas {
-			return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderlessReplicas, len(s.replicas), s.leaderReplicas)
+		if s := n.takeScrapeSnapshot(); s.leaderlessReplicaCount != len(s.replicas)-s.leaderReplicaCount {
+			return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderlessReplicaCount, len(s.replicas), s.leaderReplicaCount)
 		}
 		return nil
 	})
@@ -98,7 +98,7 @@ func TestRegisterErrorSuggestsReplacingNode(t *testing.T) {
 	}
 }
 
-func TestRegisterSkipsNodeOfOtherCluster(t *testing.T) {
+func TestRegistrationIgnoresForeignCluster(t *testing.T) {
 	t.Parallel()
 	ctx, other := testkit.Context(t), startNode(t)
 	n := startNode(t, func(cfg *Config) { cfg.AdvertiseClient = other.ClientAddr() })

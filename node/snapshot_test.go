@@ -236,7 +236,7 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	}
 }
 
-func TestSnapshotDoesNotBlockOtherGroups(t *testing.T) {
+func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 	testkit.SkipUnlessLong(t, "needs spare CPU during a rate-limited snapshot")
 	a := newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
 	_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)

@@ -31,15 +31,15 @@ const (
 	lowSpaceThresholdBytesMax      = 512 << 20
 	criticalSpaceThresholdBytesMax = 128 << 20
 	reserveFileBytesMax            = 128 << 20
-	lowSpaceThresholdDivisor       = 4 // the low threshold is at most a quarter of the disk
+	diskSizeToLowSpaceRatio        = 4 // the low threshold is at most a quarter of the disk
 	diskPollInterval               = 100 * time.Millisecond
 	reserveFileName                = "reserve"
-	// reserveWriteBytesPerPoll applies if the file system has no fallocate. The node then writes
+	// reserveFileChunkBytes applies if the file system has no fallocate. The node then writes
 	// its reserve file in chunks of this size, one chunk per disk space poll.
-	reserveWriteBytesPerPoll = 4 << 20
-	// pollsBetweenReserveRetries is how many disk space polls the node waits before it retries a
+	reserveFileChunkBytes = 4 << 20
+	// reserveFileRetryPollCount is how many disk space polls the node waits before it retries a
 	// failed creation of the reserve file.
-	pollsBetweenReserveRetries = 600
+	reserveFileRetryPollCount = 600
 )
 
 // diskThresholds holds the free space thresholds of one disk, and the size of its reserve file (a
@@ -48,8 +48,8 @@ type diskThresholds struct{ lowFreeBytes, criticalFreeBytes, reserveFileBytes ui
 
 func diskThresholdsFor(total uint64) diskThresholds {
 	return diskThresholds{
-		lowFreeBytes: min(lowSpaceThresholdBytesMax, total/lowSpaceThresholdDivisor), criticalFreeBytes: min(criticalSpaceThresholdBytesMax, total/(4*lowSpaceThresholdDivisor)),
-		reserveFileBytes: min(reserveFileBytesMax, total/(4*lowSpaceThresholdDivisor)),
+		lowFreeBytes: min(lowSpaceThresholdBytesMax, total/diskSizeToLowSpaceRatio), criticalFreeBytes: min(criticalSpaceThresholdBytesMax, total/(4*diskSizeToLowSpaceRatio)),
+		reserveFileBytes: min(reserveFileBytesMax, total/(4*diskSizeToLowSpaceRatio)),
 	}
 }
 
@@ -57,18 +57,18 @@ func diskThresholdsFor(total uint64) diskThresholds {
 // better level requires more free space than the threshold, so that the level does not flap.
 func (m diskThresholds) nextSpaceLevel(level actors.SpaceLevel, free uint64) actors.SpaceLevel {
 	switch {
-	case free < m.criticalFreeBytes, level == actors.SpaceShort && free < 2*m.criticalFreeBytes:
-		return actors.SpaceShort
-	case free < m.lowFreeBytes, level != actors.SpaceEnough && free < m.lowSpaceExitThreshold():
-		return actors.SpaceLow
+	case free < m.criticalFreeBytes, level == actors.DiskSpaceCritical && free < 2*m.criticalFreeBytes:
+		return actors.DiskSpaceCritical
+	case free < m.lowFreeBytes, level != actors.DiskSpaceEnough && free < m.freeBytesToResumeAppends():
+		return actors.DiskSpaceLow
 	default:
-		return actors.SpaceEnough
+		return actors.DiskSpaceEnough
 	}
 }
 
-// lowSpaceExitThreshold returns the free bytes that a disk needs before it no longer counts as low
-// on space.
-func (m diskThresholds) lowSpaceExitThreshold() uint64 { return m.lowFreeBytes + m.lowFreeBytes/4 }
+// freeBytesToResumeAppends returns the free bytes that a disk needs before it no longer counts as
+// low on space.
+func (m diskThresholds) freeBytesToResumeAppends() uint64 { return m.lowFreeBytes + m.lowFreeBytes/4 }
 
 // diskMonitor polls the free disk space and publishes it to the actors. It also manages the reserve
 // file, which holds disk space for emergencies. The monitor deletes that file when the disk is
@@ -83,10 +83,10 @@ type diskMonitor struct {
 	// fallocateUnsupported is true if the file system has no fallocate. The reserve file is then
 	// written in chunks.
 	//
-	// pollsUntilReserveRetry counts down the polls until a failed creation of the reserve file is
-	// retried.
-	fallocateUnsupported   bool
-	pollsUntilReserveRetry int
+	// pollsUntilReserveFileRetry counts down the polls until a failed creation of the reserve file
+	// is retried.
+	fallocateUnsupported       bool
+	pollsUntilReserveFileRetry int
 }
 
 // pollFreeSpace checks the disk once, and logs an error unless it repeats the previous one.
@@ -110,17 +110,17 @@ func (w *diskMonitor) updateSpaceLevel() error {
 		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.lowFreeBytes, "short_mark", thresholds.criticalFreeBytes)
 	}
 	switch {
-	case level == actors.SpaceShort:
+	case level == actors.DiskSpaceCritical:
 		err = os.Remove(w.reserveFilePath())
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", thresholds.reserveFileBytes)
-	case w.pollsUntilReserveRetry > 0:
-		w.pollsUntilReserveRetry--
-	case level == actors.SpaceEnough && free >= thresholds.lowSpaceExitThreshold()+thresholds.reserveFileBytes:
+	case w.pollsUntilReserveFileRetry > 0:
+		w.pollsUntilReserveFileRetry--
+	case level == actors.DiskSpaceEnough && free >= thresholds.freeBytesToResumeAppends()+thresholds.reserveFileBytes:
 		if err = w.createReserveFile(int64(thresholds.reserveFileBytes)); err != nil {
-			w.pollsUntilReserveRetry = pollsBetweenReserveRetries
+			w.pollsUntilReserveFileRetry = reserveFileRetryPollCount
 			if left := os.Remove(w.reserveFilePath()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)
 			}
@@ -173,7 +173,7 @@ func extendReserveFile(f *os.File, bytes int64) error {
 	if err != nil {
 		return err
 	}
-	piece := make([]byte, min(reserveWriteBytesPerPoll, bytes-info.Size()))
+	piece := make([]byte, min(reserveFileChunkBytes, bytes-info.Size()))
 	if _, err := rand.Read(piece); err != nil {
 		return err
 	}

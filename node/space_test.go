@@ -24,14 +24,14 @@ func TestDiskSpaceLevelHasHysteresis(t *testing.T) {
 	if small := diskThresholdsFor(1 << 30); small != (diskThresholds{256 * mib, 64 * mib, 64 * mib}) {
 		t.Fatalf("%+v", small)
 	}
-	level := actors.SpaceEnough
+	level := actors.DiskSpaceEnough
 	for _, step := range []struct {
 		free uint64
 		want actors.SpaceLevel
 	}{
-		{512, actors.SpaceEnough}, {511, actors.SpaceLow}, {512, actors.SpaceLow}, {639, actors.SpaceLow}, {640, actors.SpaceEnough},
-		{128, actors.SpaceLow}, {127, actors.SpaceShort}, {255, actors.SpaceShort}, {256, actors.SpaceLow}, {0, actors.SpaceShort},
-		{640, actors.SpaceEnough}, {127, actors.SpaceShort}, {639, actors.SpaceLow},
+		{512, actors.DiskSpaceEnough}, {511, actors.DiskSpaceLow}, {512, actors.DiskSpaceLow}, {639, actors.DiskSpaceLow}, {640, actors.DiskSpaceEnough},
+		{128, actors.DiskSpaceLow}, {127, actors.DiskSpaceCritical}, {255, actors.DiskSpaceCritical}, {256, actors.DiskSpaceLow}, {0, actors.DiskSpaceCritical},
+		{640, actors.DiskSpaceEnough}, {127, actors.DiskSpaceCritical}, {639, actors.DiskSpaceLow},
 	} {
 		if level = m.nextSpaceLevel(level, step.free*mib); level != step.want {
 			t.Fatalf("with %d MiB free: %v, want %v", step.free, level, step.want)
@@ -62,13 +62,13 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		reserve int64
 	}{
 		// With 383 MiB free, creating the reserve file would leave too little free space.
-		{383, actors.SpaceEnough, 0},
-		{384, actors.SpaceEnough, 64 * mib},
-		{100, actors.SpaceLow, 64 * mib},
-		{63, actors.SpaceShort, 0},
-		{300, actors.SpaceLow, 0},
-		{320, actors.SpaceEnough, 0},
-		{900, actors.SpaceEnough, 64 * mib},
+		{383, actors.DiskSpaceEnough, 0},
+		{384, actors.DiskSpaceEnough, 64 * mib},
+		{100, actors.DiskSpaceLow, 64 * mib},
+		{63, actors.DiskSpaceCritical, 0},
+		{300, actors.DiskSpaceLow, 0},
+		{320, actors.DiskSpaceEnough, 0},
+		{900, actors.DiskSpaceEnough, 64 * mib},
 	} {
 		free = step.free * mib
 		w.pollFreeSpace()
@@ -87,7 +87,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 	for range 3 {
 		w.pollFreeSpace()
 	}
-	if w.sharedDiskStatus.Level() != actors.SpaceEnough || strings.Count(said.String(), "planted") != 1 {
+	if w.sharedDiskStatus.Level() != actors.DiskSpaceEnough || strings.Count(said.String(), "planted") != 1 {
 		t.Fatalf("got level %v and log %q, want SpaceEnough and the error logged once", w.sharedDiskStatus.Level(), said.String())
 	}
 }
@@ -102,7 +102,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
 		preallocate:    func(*os.File, int64) error { asked++; return refusal }}
 	want := int64(diskThresholdsFor(total).reserveFileBytes)
-	for range want / reserveWriteBytesPerPoll {
+	for range want / reserveFileChunkBytes {
 		w.pollFreeSpace()
 	}
 	var st syscall.Stat_t
@@ -113,7 +113,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.fallocateUnsupported, refusal, asked = false, syscall.EDQUOT, 0
-	for range pollsBetweenReserveRetries + 2 {
+	for range reserveFileRetryPollCount + 2 {
 		w.pollFreeSpace()
 	}
 	if asked != 2 {
@@ -140,7 +140,7 @@ func TestReserveFileIsNotSparse(t *testing.T) {
 		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
 		preallocate:    func(f *os.File, bytes int64) error { return f.Truncate(bytes) }}
 	want := int64(diskThresholdsFor(total).reserveFileBytes)
-	for range want / reserveWriteBytesPerPoll {
+	for range want / reserveFileChunkBytes {
 		w.pollFreeSpace()
 	}
 	var st syscall.Stat_t

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestLastStartInfoNeedsClusterVersion8(t *testing.T) {
+func TestStartSettingsSavedFromClusterVersion8(t *testing.T) {
 	n := newNode()
 	n.cfg = Config{DataDir: t.TempDir(), StartSettings: "settings"}.withDefaults()
 	if err := os.Mkdir(filepath.Join(n.cfg.DataDir, storeDir), 0o700); err != nil {

@@ -151,9 +151,9 @@ func spanAttribute(s sdktrace.ReadOnlySpan, key string) string {
 	return ""
 }
 
-// appendSpanCounts is the expected number of spans, by name, in the trace of one append. It assumes
-// that the client sends the append to the leader of a partition with three replicas.
-var appendSpanCounts = map[string]int{
+// expectedSpansPerAppend is the expected number of spans, by name, in the trace of one append. It
+// assumes that the client sends the append to the leader of a partition with three replicas.
+var expectedSpansPerAppend = map[string]int{
 	trace.SpanClientAppend: 1, trace.SpanAppend: 1, trace.SpanDispatch: 1, trace.SpanPropose: 1, trace.SpanMailbox: 3, trace.SpanReplicate: 2,
 	trace.SpanSend: 2, trace.SpanReceive: 2, trace.SpanWrite: 3, trace.SpanFsync: 3, trace.SpanAnswer: 2, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReply: 1,
 }
@@ -206,8 +206,8 @@ func (tree *spanTree) checkAppendTraceStructure(t *testing.T) {
 	}
 }
 
-// wantSpansStartInOrder checks that the spans start in the given order.
-func wantSpansStartInOrder(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
+// assertSpansStartInOrder checks that the spans start in the given order.
+func assertSpansStartInOrder(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 	t.Helper()
 	for i, s := range spans[1:] {
 		if s.StartTime().Before(spans[i].StartTime()) {
@@ -216,7 +216,7 @@ func wantSpansStartInOrder(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 	}
 }
 
-func TestTraceAppendCoversAllReplicas(t *testing.T) {
+func TestAppendTraceCoversAllReplicas(t *testing.T) {
 	t.Parallel()
 	c := startTracedCluster(t, 0)
 	p, err := c.client.NewProducer(c.ctx, "traced", client.ProducerConfig{OnAck: func(a client.Ack) {}})
@@ -226,11 +226,11 @@ func TestTraceAppendCoversAllReplicas(t *testing.T) {
 	_, err = ticket.Wait(c.ctx)
 	must(t, err)
 	must(t, p.Close(c.ctx))
-	tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], appendSpanCounts)
+	tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], expectedSpansPerAppend)
 	tree.checkAppendTraceStructure(t)
 	one := func(name string) sdktrace.ReadOnlySpan { return tree.spansNamed(name)[0] }
-	wantSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
-	wantSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
+	assertSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
+	assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
 	leader, seen := spanNodeID(one(trace.SpanAppend)), map[int64]bool{}
 	for _, w := range tree.spansNamed(trace.SpanWrite) {
 		seen[spanNodeID(w)] = true
@@ -253,12 +253,12 @@ func spanLinksTo(from, to sdktrace.ReadOnlySpan) bool {
 	return slices.ContainsFunc(from.Links(), func(l sdktrace.Link) bool { return l.SpanContext.SpanID() == to.SpanContext().SpanID() })
 }
 
-func TestTraceMergedAppendsLinkSharedFsync(t *testing.T) {
+func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 	t.Parallel()
 	c := startTracedCluster(t, 0)
 	const together = 16
 	once := map[string]int{}
-	for name, n := range appendSpanCounts {
+	for name, n := range expectedSpansPerAppend {
 		once[name] = n
 	}
 	delete(once, trace.SpanReply) // a unary append has no separate reply span
@@ -311,7 +311,7 @@ func (c *tracedCluster) awaitTraceIDs(name string, n int) []string {
 	return slices.Sorted(maps.Keys(ids))
 }
 
-func TestTraceElectionCoversVoters(t *testing.T) {
+func TestElectionTraceCoversVoters(t *testing.T) {
 	t.Parallel()
 	c := startTracedCluster(t, 0)
 	part := c.createTopic("elects")
@@ -358,7 +358,7 @@ func (tree *spanTree) hasSpanWithMissingParent() bool {
 	})
 }
 
-func TestTraceSnapshotCoversBothNodes(t *testing.T) {
+func TestSnapshotTraceCoversBothNodes(t *testing.T) {
 	t.Parallel()
 	exporter := &spanRetainingExporter{tracetest.NewInMemoryExporter()}
 	a := newProxiedCluster(t, func(a *proxiedCluster) {
@@ -379,7 +379,7 @@ func TestTraceSnapshotCoversBothNodes(t *testing.T) {
 		return false
 	})
 	out, in, install := tree.spansNamed(trace.SpanSnapshot)[0], tree.spansNamed(trace.SpanSnapshotIn)[0], tree.spansNamed(trace.SpanInstall)[0]
-	wantSpansStartInOrder(t, out, in, install)
+	assertSpansStartInOrder(t, out, in, install)
 	if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
 		t.Errorf("the trace is\n%s", tree)
 	}

@@ -46,7 +46,7 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 // after a restart.
 func (r *registration) enforceStoredClusterVersion() error {
 	v := r.advertisedIdentity.Version()
-	if !v.Has(raftcore.FeatureVersionedState) {
+	if !v.Has(raftcore.FeatureStoredClusterVersion) {
 		return nil
 	}
 	r.peerTransport.RequireClusterVersion(uint32(v))

@@ -72,7 +72,7 @@ type transportSender struct{ t *transport.Transport }
 // receiver to apply a metadata change.
 func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 && env.GetGroupId() != uint64(raftcore.MetadataGroup) {
-		s.t.SendLater(uint64(to), env)
+		s.t.SendDelayed(uint64(to), env)
 		return
 	}
 	s.t.Send(uint64(to), env)
@@ -95,7 +95,7 @@ func (s transportSender) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 
 // SendReport implements dispatch.Sender.
 func (s transportSender) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
-	s.t.SendReport(uint64(to), r)
+	s.t.SendNodeReport(uint64(to), r)
 }
 
 func (h *sharedNodeState) identity() store.Node {

@@ -23,7 +23,7 @@ const (
 
 // Limits and special values that are used to validate Raft messages from peers (see validate.go).
 const (
-	termJumpMax = 1 << 32 // how far a message's term may exceed the local term
+	termIncreaseMax = 1 << 32 // how far a message's term may exceed the local term
 	// indexMax is the highest log index accepted from a peer. It prevents arithmetic overflow.
 	indexMax = 1 << 62
 	// termMax is the highest term accepted from a peer. Without it, a peer could raise the term
@@ -42,8 +42,8 @@ const (
 	replicasMax             = 2048
 	campaignTransferContext = "CampaignTransfer"
 	noReplica               = ReplicaID(raft.None)
-	localAppendID           = ReplicaID(raft.LocalAppendThread)
-	localApplyID            = ReplicaID(raft.LocalApplyThread)
+	localAppendThreadID     = ReplicaID(raft.LocalAppendThread)
+	localApplyThreadID      = ReplicaID(raft.LocalApplyThread)
 )
 
 // Config configures one replica. A limit of zero selects its default.
@@ -72,10 +72,10 @@ type Config struct {
 	// as a leader that joined while this replica was down. If IsReplicaInMetadata is nil, those
 	// requests are rejected.
 	IsReplicaInMetadata func(r ReplicaID, n NodeID) bool
-	// IsSnapshotStaged reports whether the data of the snapshot at position p has been received and
-	// is ready to be installed. The Core rejects the snapshot message if IsSnapshotStaged is nil or
-	// returns false (invariant 14 in docs/invariants.md).
-	IsSnapshotStaged func(p Position) bool
+	// IsSnapshotReceived reports whether the data of the snapshot at position p has been received
+	// and is ready to be installed. The Core rejects the snapshot message if IsSnapshotReceived is
+	// nil or returns false (invariant 14 in docs/invariants.md).
+	IsSnapshotReceived func(p Position) bool
 	// Counters collects message validation metrics. It is optional, and any number of Cores may
 	// share it.
 	Counters *Counters
@@ -171,7 +171,9 @@ func (c *Config) raftConfig() *raft.Config {
 }
 
 // isReservedID reports whether r is zero or the ID of one of etcd/raft's local storage threads.
-func isReservedID(r ReplicaID) bool { return r == noReplica || r == localAppendID || r == localApplyID }
+func isReservedID(r ReplicaID) bool {
+	return r == noReplica || r == localAppendThreadID || r == localApplyThreadID
+}
 
 // discardLogger drops etcd/raft's log output. Its Fatal and Panic methods still panic, and the code
 // that runs the Core must recover from that.

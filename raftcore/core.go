@@ -48,13 +48,13 @@ type coreState struct {
 	cfg       Config
 	members   map[ReplicaID]NodeID
 	confState *raftpb.ConfState
-	// lastIndexAsOfEffects and commitIndexAsOfEffects are the last log index and the commit index
+	// cachedLastIndex and cachedCommitIndex are the last log index and the commit index
 	// as of the latest call to Effects. Entries that arrived after that call are not in Storage
 	// yet. The Core tracks the last index itself, because etcd/raft does not expose it.
-	lastIndexAsOfEffects, commitIndexAsOfEffects Index
+	cachedLastIndex, cachedCommitIndex Index
 	// lastIndexLowerBound is an index that etcd/raft's log is certain to reach. Message validation
 	// needs it, because the exact last index is known only at each call to Effects. That call
-	// resets the bound to lastIndexAsOfEffects. Until the next call, Step lowers the bound for each
+	// resets the bound to cachedLastIndex. Until the next call, Step lowers the bound for each
 	// MsgApp or MsgSnap that may truncate the log. FuzzStep checks the bound.
 	lastIndexLowerBound Index
 	// lastApplied is the position of the last entry returned in Effects.StorageApply. That entry is
@@ -64,10 +64,10 @@ type coreState struct {
 	// vote request since the last call to Effects (see votes.go).
 	//
 	// A replica adopts such a commit index only if that commits a membership change.
-	// confChangeScanIndex avoids repeated searches for one: the uncommitted entries up to this
+	// noConfChangeUpToIndex avoids repeated searches for one: the uncommitted entries up to this
 	// index are known to contain none.
 	commitPositionByCandidate map[ReplicaID]Position
-	confChangeScanIndex       Index
+	noConfChangeUpToIndex     Index
 	// lastReadIndexSeq is the highest ReadIndex sequence number that this leader has sent in a
 	// heartbeat in its current term. A heartbeat response with a higher number is invalid.
 	lastReadIndexSeq uint64
@@ -86,7 +86,7 @@ type coreState struct {
 func (c *Core) linkEmbeddedComponents() {
 	b := &c.coreState
 	c.messageValidator.coreState = b
-	c.messageValidator.commitIndexPiggyback = &c.commitIndexPiggybacker
+	c.messageValidator.commitPiggybacker = &c.commitIndexPiggybacker
 	c.messageValidator.rpcAdapter = &c.raftPaperRPCAdapter
 	c.raftPaperRPCAdapter.coreState = b
 	c.raftPaperRPCAdapter.validator = &c.messageValidator
@@ -94,7 +94,7 @@ func (c *Core) linkEmbeddedComponents() {
 	c.membershipChanger.coreState = b
 	c.membershipChanger.observer = &c.statusObserver
 	c.statusObserver.coreState = b
-	c.statusObserver.commitIndexPiggyback = &c.commitIndexPiggybacker
+	c.statusObserver.commitPiggybacker = &c.commitIndexPiggybacker
 	c.statusObserver.membership = &c.membershipChanger
 }
 
@@ -172,7 +172,7 @@ func (c *Core) loadFromStorage() (err error) {
 		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrInconsistentState, c.cfg.AppliedIndex, err)
 	}
 	c.confState = raftpb.EnsureConfState(conf)
-	c.lastIndexAsOfEffects, c.lastIndexLowerBound, c.commitIndexAsOfEffects = Index(last), Index(last), Index(hard.GetCommit())
+	c.cachedLastIndex, c.lastIndexLowerBound, c.cachedCommitIndex = Index(last), Index(last), Index(hard.GetCommit())
 	// Leave syncedTermAndVote zero, so that the stored term and vote count as not yet fsynced.
 	// Before the restart, the node may have written them without an fsync.
 	c.emittedTermAndVote = termAndVote{hard.GetTerm(), hard.GetVote()}
@@ -191,7 +191,7 @@ func (r *coreState) Propose(entries [][]byte) error {
 	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(uint64(r.cfg.SelfID)), Entries: make([]*raftpb.Entry, len(entries))}
 	for i, data := range entries {
 		if len(data) > r.cfg.EntryBytesMax {
-			return fmt.Errorf("%w: the Raft entry has %d bytes, but the limit is %d", ErrTooLarge, len(data), r.cfg.EntryBytesMax)
+			return fmt.Errorf("%w: the Raft entry has %d bytes, but the limit is %d", ErrEntryTooLarge, len(data), r.cfg.EntryBytesMax)
 		}
 		m.Entries[i] = &raftpb.Entry{Data: data}
 	}
@@ -253,7 +253,7 @@ func (c *Core) StepLocal(m *raftpb.Message) error {
 		return ErrReplicaQuarantined
 	}
 	from := ReplicaID(m.GetFrom())
-	if m.GetTo() != uint64(c.cfg.SelfID) || from != c.cfg.SelfID && from != localAppendID && from != localApplyID {
+	if m.GetTo() != uint64(c.cfg.SelfID) || from != c.cfg.SelfID && from != localAppendThreadID && from != localApplyThreadID {
 		return ErrNotLocalStorageMessage
 	}
 	err := c.rawNode.Step(m)
@@ -301,7 +301,7 @@ func (c *Core) CanTransferLeaderTo(r ReplicaID) bool {
 		return false
 	}
 	now := c.leaderView()
-	return now.bestLeaderTransferTarget(singletonIfVoter(c.confState, r)) == r
+	return now.bestLeaderTransferTarget(idListIfVoter(c.confState, r)) == r
 }
 
 // AbortLeaderTransfer aborts a pending leadership transfer, so that proposals are accepted again.
@@ -428,39 +428,39 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 	// If e has no log write, create an empty one to carry the vote requests. Log writes complete in
 	// order, so the requests are still sent after the earlier write that stored the term.
 	if e.StorageAppend == nil {
-		e.StorageAppend = &raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), To: new(uint64(localAppendID)), From: new(uint64(c.cfg.SelfID))}
+		e.StorageAppend = &raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), To: new(uint64(localAppendThreadID)), From: new(uint64(c.cfg.SelfID))}
 	}
 	e.StorageAppend.Responses = append(requests, e.StorageAppend.Responses...)
 	return peers
 }
 
 // updateCachedLogPositions updates the log indexes that the Core caches, such as
-// lastIndexAsOfEffects. It sets them to the values that Storage will have once the caller has
+// cachedLastIndex. It sets them to the values that Storage will have once the caller has
 // handled e. The last entry in e.StorageAppend is the end of the log, because etcd/raft returns all
 // new entries together.
 func (c *Core) updateCachedLogPositions(e *Effects) {
 	if s := e.StorageAppend.GetSnapshot(); s != nil {
 		at := Position{Index(s.GetMetadata().GetIndex()), s.GetMetadata().GetTerm()}
-		c.lastIndexAsOfEffects, c.lastApplied = at.Index, at
+		c.cachedLastIndex, c.lastApplied = at.Index, at
 		c.confState = s.GetMetadata().GetConfState()
 	}
 	if n := len(e.StorageAppend.GetEntries()); n > 0 {
-		c.lastIndexAsOfEffects = Index(e.StorageAppend.GetEntries()[n-1].GetIndex())
-		c.confChangeScanIndex = min(c.confChangeScanIndex, Index(e.StorageAppend.GetEntries()[0].GetIndex())-1)
+		c.cachedLastIndex = Index(e.StorageAppend.GetEntries()[n-1].GetIndex())
+		c.noConfChangeUpToIndex = min(c.noConfChangeUpToIndex, Index(e.StorageAppend.GetEntries()[0].GetIndex())-1)
 	}
 	if e.LeaderChanged {
-		c.confChangeScanIndex = 0
+		c.noConfChangeUpToIndex = 0
 	}
 	if n := len(e.StorageApply.GetEntries()); n > 0 {
 		last := e.StorageApply.GetEntries()[n-1]
 		c.lastApplied = Position{Index(last.GetIndex()), last.GetTerm()}
 	}
-	c.lastIndexLowerBound = c.lastIndexAsOfEffects
+	c.lastIndexLowerBound = c.cachedLastIndex
 	if e.LeaderChanged && c.lastReportedLeadership.role == raft.StateLeader {
-		c.termStartIndex = c.lastIndexAsOfEffects
+		c.termStartIndex = c.cachedLastIndex
 	}
 	c.updateConfChangeState(e.LeaderChanged)
-	c.commitIndexAsOfEffects = Index(c.rawNode.BasicStatus().GetCommit())
+	c.cachedCommitIndex = Index(c.rawNode.BasicStatus().GetCommit())
 }
 
 // lowerLastIndexBound keeps c.lastIndexLowerBound valid when the log is about to be truncated. If m

@@ -60,9 +60,9 @@ func TestProposeRequiresLeader(t *testing.T) {
 func TestProposeAppendsNothingOnError(t *testing.T) {
 	n := newTestNetwork(t, 3)
 	n.adjustConfig = func(c *Config) { c.EntryBytesMax, c.UncommittedBytesMax = 100, 400 }
-	n.elect(1)
+	n.startAndElectLeader(1)
 	c, part := n.core(1), make([]byte, 100)
-	if err := c.Propose([][]byte{{1}, make([]byte, 101)}); !errors.Is(err, ErrTooLarge) {
+	if err := c.Propose([][]byte{{1}, make([]byte, 101)}); !errors.Is(err, ErrEntryTooLarge) {
 		t.Fatalf("got %v", err)
 	}
 	for range 4 {
@@ -118,7 +118,7 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	}
 }
 
-func TestEffectsSeparateMessagesFromLogWrites(t *testing.T) {
+func TestEffectsSplitsPeerMessagesAndLogWrites(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	c := n.core(1)
 	if err := c.Propose([][]byte{[]byte("a"), []byte("b")}); err != nil {
@@ -142,7 +142,7 @@ func TestEffectsSeparateMessagesFromLogWrites(t *testing.T) {
 	}
 }
 
-func TestEffectsSyncOnlyWhenRequired(t *testing.T) {
+func TestFsyncRequestedOnlyWhenRequired(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	to := func(m raftMessageFields, entries ...*raftpb.Entry) (e Effects) {
 		t.Helper()

@@ -100,7 +100,7 @@
 // it can pass that on only until it is deleted. A TargetMembership therefore counts as complete
 // only when the leader has committed an entry proposed after the change. Every replica that stores
 // that entry knows of the change, and these replicas form a majority
-// (Core.IsChangeKnownToMajority).
+// (Core.MajorityKnowsConfChangeCommitted).
 //
 // A malicious peer can use this mechanism to make a replica commit uncommitted entries of its own
 // log and abandon a campaign, once per membership change in the log's tail. It could already do

@@ -43,9 +43,9 @@ type Entry struct {
 	Payloads [][]byte
 }
 
-// ErrUndecodable means that the data is not an encoded Entry. All replicas reject such an entry in
-// the same way.
-var ErrUndecodable = errors.New("cannot decode the Raft log entry")
+// ErrUndecodableEntry means that the data is not an encoded Entry. All replicas reject such an
+// entry in the same way.
+var ErrUndecodableEntry = errors.New("cannot decode the Raft log entry")
 
 // AppendTo appends the encoding of e to dst. The encoding consists of:
 //
@@ -54,7 +54,7 @@ var ErrUndecodable = errors.New("cannot decode the Raft log entry")
 //     Time and the number of payloads.
 //  3. The payloads, each prefixed with its length.
 func (e *Entry) AppendTo(dst []byte) []byte {
-	if !e.Version.Has(FeatureVersionedState) {
+	if !e.Version.Has(FeatureStoredClusterVersion) {
 		dst = append(dst, entryEncodingLegacy)
 	} else {
 		dst = binary.AppendUvarint(append(dst, entryEncodingVersioned), uint64(e.Version))
@@ -93,18 +93,18 @@ func EntryClusterVersion(data []byte) Version {
 }
 
 // cutVersionPrefix strips the encoding byte and the cluster version from an entry. If this build
-// does not support that version, the error is a *NewerVersionError and not ErrUndecodable, because
-// the caller must not skip the entry.
+// does not support that version, the error is a *NewerVersionError and not ErrUndecodableEntry,
+// because the caller must not skip the entry.
 func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 	switch {
 	case len(data) > 0 && data[0] == entryEncodingLegacy:
 		return 0, data[1:], nil
 	case len(data) == 0 || data[0] != entryEncodingVersioned:
-		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format", ErrUndecodable)
+		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format", ErrUndecodableEntry)
 	}
 	number, n := decodeCanonicalUvarint(data[1:])
-	if n <= 0 || number < uint64(FeatureVersionedState.Version()) || number > math.MaxUint32 {
-		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodable)
+	if n <= 0 || number < uint64(FeatureStoredClusterVersion.Version()) || number > math.MaxUint32 {
+		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodableEntry)
 	}
 	if Version(number) > LatestSupportedVersion {
 		return 0, nil, &NewerVersionError{"decoding this Raft log entry", Version(number)}
@@ -113,7 +113,7 @@ func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 }
 
 // DecodeEntry decodes an Entry whose payloads alias data. Its allocations are proportional to
-// len(data). Any error wraps ErrUndecodable or is a *NewerVersionError.
+// len(data). Any error wraps ErrUndecodableEntry or is a *NewerVersionError.
 func DecodeEntry(data []byte) (Entry, error) {
 	version, rest, err := cutVersionPrefix(data)
 	if err != nil {
@@ -123,23 +123,23 @@ func DecodeEntry(data []byte) (Entry, error) {
 	for i := range head {
 		v, n := decodeCanonicalUvarint(rest)
 		if n <= 0 {
-			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed", ErrUndecodable, i)
+			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed", ErrUndecodableEntry, i)
 		}
 		head[i], rest = v, rest[n:]
 	}
 	if head[4] > uint64(len(rest)) {
-		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow", ErrUndecodable, head[4], len(rest))
+		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow", ErrUndecodableEntry, head[4], len(rest))
 	}
 	e := Entry{Origin: Origin{ReplicaID(head[0]), head[1]}, FirstSeq: head[2], Time: int64(head[3]), Version: version, Payloads: make([][]byte, head[4])}
 	for i := range e.Payloads {
 		size, n := decodeCanonicalUvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
-			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length", ErrUndecodable, i)
+			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length", ErrUndecodableEntry, i)
 		}
 		e.Payloads[i], rest = rest[n:n+int(size):n+int(size)], rest[n+int(size):]
 	}
 	if len(rest) != 0 {
-		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload", ErrUndecodable, len(rest))
+		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload", ErrUndecodableEntry, len(rest))
 	}
 	return e, nil
 }
@@ -153,10 +153,10 @@ func decodeCanonicalUvarint(data []byte) (v uint64, n int) {
 	return v, n
 }
 
-// ExtendEntriesHash adds one applied entry of any type to a replica's running hash of its Raft log.
+// AddEntryToLogHash adds one applied entry of any type to a replica's running hash of its Raft log.
 // Replicas with equal hashes at the same applied index have applied the same entries. The hash is a
 // 64-bit xxhash, which detects faults but not tampering.
-func ExtendEntriesHash(hash uint64, at Position, kind int32, data []byte) uint64 {
+func AddEntryToLogHash(hash uint64, at Position, kind int32, data []byte) uint64 {
 	var head [28]byte
 	binary.BigEndian.PutUint64(head[0:], hash)
 	binary.BigEndian.PutUint64(head[8:], uint64(at.Index))
@@ -188,9 +188,9 @@ const (
 	Refused  // a command's precondition failed; Outcome.Value holds the error
 )
 
-var applyVerdictNames = [...]string{"accepted", "duplicate", "sequence gap", "unknown producer", "fenced", "too large", "invalid", "refused"}
+var applyStatusNames = [...]string{"accepted", "duplicate", "sequence gap", "unknown producer", "fenced", "too large", "invalid", "refused"}
 
-func (v Verdict) String() string { return applyVerdictNames[v] }
+func (v Verdict) String() string { return applyStatusNames[v] }
 
 // Outcome is the result of applying one payload to a state machine.
 type Outcome struct {

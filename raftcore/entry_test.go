@@ -34,7 +34,7 @@ func TestEntryRoundTrip(t *testing.T) {
 	}
 }
 
-func TestDecodeEntryClipsPayloadSlices(t *testing.T) {
+func TestDecodeEntryLimitsPayloadCapacity(t *testing.T) {
 	e := sampleEntries()[0]
 	got, err := DecodeEntry(e.AppendTo(nil))
 	if err != nil {
@@ -50,7 +50,7 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 	e := sampleEntries()[0]
 	whole := e.AppendTo(nil)
 	for n := range whole {
-		if _, err := DecodeEntry(whole[:n]); !errors.Is(err, ErrUndecodable) {
+		if _, err := DecodeEntry(whole[:n]); !errors.Is(err, ErrUndecodableEntry) {
 			t.Errorf("cut to %d bytes: got %v", n, err)
 		}
 	}
@@ -65,7 +65,7 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 		"a number in two bytes": append([]byte{entryEncodingLegacy, 0x83, 0}, whole[2:]...),
 		"an endless number":     bytes.Repeat([]byte{entryEncodingLegacy, 0xff}, 20),
 	} {
-		if _, err := DecodeEntry(data); !errors.Is(err, ErrUndecodable) {
+		if _, err := DecodeEntry(data); !errors.Is(err, ErrUndecodableEntry) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -76,7 +76,7 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	later := bytes.Clone(whole)
 	later[1] = byte(LatestSupportedVersion) + 1
 	var newer *NewerVersionError
-	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 || errors.Is(err, ErrUndecodable) {
+	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 || errors.Is(err, ErrUndecodableEntry) {
 		t.Errorf("got %v", err)
 	}
 	if v := EntryClusterVersion(later); v != Version2 {
@@ -87,17 +87,17 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	}
 }
 
-func TestEntriesHashDependsOnAllInputs(t *testing.T) {
+func TestLogHashDependsOnAllInputs(t *testing.T) {
 	at := Position{5, 2}
 	seen := map[uint64]string{}
 	for name, hash := range map[string]uint64{
-		"base":          ExtendEntriesHash(1, at, 0, []byte("x")),
-		"other hash":    ExtendEntriesHash(2, at, 0, []byte("x")),
-		"other index":   ExtendEntriesHash(1, Position{6, 2}, 0, []byte("x")),
-		"other term":    ExtendEntriesHash(1, Position{5, 3}, 0, []byte("x")),
-		"other kind":    ExtendEntriesHash(1, at, 2, []byte("x")),
-		"other content": ExtendEntriesHash(1, at, 0, []byte("y")),
-		"no content":    ExtendEntriesHash(1, at, 0, nil),
+		"base":          AddEntryToLogHash(1, at, 0, []byte("x")),
+		"other hash":    AddEntryToLogHash(2, at, 0, []byte("x")),
+		"other index":   AddEntryToLogHash(1, Position{6, 2}, 0, []byte("x")),
+		"other term":    AddEntryToLogHash(1, Position{5, 3}, 0, []byte("x")),
+		"other kind":    AddEntryToLogHash(1, at, 2, []byte("x")),
+		"other content": AddEntryToLogHash(1, at, 0, []byte("y")),
+		"no content":    AddEntryToLogHash(1, at, 0, nil),
 	} {
 		if other, twice := seen[hash]; twice {
 			t.Errorf("%s and %s have the same hash", name, other)
@@ -105,12 +105,12 @@ func TestEntriesHashDependsOnAllInputs(t *testing.T) {
 		seen[hash] = name
 	}
 	// The hash is persisted, so changing this value changes the storage format.
-	if got := ExtendEntriesHash(1, at, 0, []byte("x")); got != 0x202142337fd45c9e {
+	if got := AddEntryToLogHash(1, at, 0, []byte("x")); got != 0x202142337fd45c9e {
 		t.Errorf("got %#x", got)
 	}
 }
 
-func TestVerdictStringIsNeverEmpty(t *testing.T) {
+func TestApplyStatusStringIsNeverEmpty(t *testing.T) {
 	for v := Accepted; v <= Refused; v++ {
 		if v.String() == "" {
 			t.Errorf("verdict %d has none", v)

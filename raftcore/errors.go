@@ -18,8 +18,8 @@ var (
 	// uncommitted bytes, is transferring leadership, or has been removed from the Raft group. A
 	// retry may succeed.
 	ErrProposalDropped = errors.New("raftcore: proposal dropped")
-	// ErrTooLarge means that an entry exceeds EntryBytesMax. A retry never succeeds.
-	ErrTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")
+	// ErrEntryTooLarge means that an entry exceeds EntryBytesMax. A retry never succeeds.
+	ErrEntryTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")
 	// ErrInvalidTransferTarget means that the target of a leadership transfer is unknown, not a
 	// voter, not recently active or not caught up.
 	ErrInvalidTransferTarget = errors.New("raftcore: the target replica is not a reachable voter and cannot become leader")

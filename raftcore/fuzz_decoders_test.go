@@ -103,7 +103,7 @@ func FuzzDecodeEntry(f *testing.F) {
 			e, err := DecodeEntry(data)
 			if err != nil {
 				var newer *NewerVersionError
-				if !errors.Is(err, ErrUndecodable) && !errors.As(err, &newer) {
+				if !errors.Is(err, ErrUndecodableEntry) && !errors.As(err, &newer) {
 					t.Error(err)
 				}
 				return

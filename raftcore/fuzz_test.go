@@ -55,7 +55,7 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 		for r := range reasonCount {
 			refused[r] += h.rejectionCounts[r]
 		}
-		if h.core().Status().Quarantined {
+		if h.core().Status().QuarantinedForLogLoss {
 			quarantined++
 		}
 	}

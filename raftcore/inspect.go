@@ -25,7 +25,7 @@ type Member struct {
 	Progress
 	State                MemberState
 	NextIndex            Index // index of the next entry to send to the member
-	Paused               bool  // sending is paused until the member responds
+	SendingPaused        bool  // sending is paused until the member responds
 	InflightAppends      int   // unacknowledged append messages
 	PendingSnapshotIndex Index // index of the snapshot being sent, or 0
 }
@@ -33,8 +33,8 @@ type Member struct {
 // statusObserver provides read-only views of the replica's status and of its members' progress.
 type statusObserver struct {
 	*coreState
-	commitIndexPiggyback *commitIndexPiggybacker
-	membership           *membershipChanger
+	commitPiggybacker *commitIndexPiggybacker
+	membership        *membershipChanger
 
 	// lastContactTick holds the tick at which this leader last received a message from each member.
 	lastContactTick map[ReplicaID]int
@@ -64,7 +64,7 @@ func (o *statusObserver) describeMember(id uint64, progress map[uint64]tracker.P
 	m := Member{Progress: Progress{Replica: r, Node: o.members[r], Voter: !slices.Contains(o.confState.GetLearners(), id)}}
 	if p, ok := progress[id]; ok {
 		m.Match, m.Active = Index(p.Match), p.RecentActive
-		m.State, m.NextIndex, m.Paused = memberStateByTrackerState[p.State], Index(p.Next), p.IsPaused()
+		m.State, m.NextIndex, m.SendingPaused = memberStateByTrackerState[p.State], Index(p.Next), p.IsPaused()
 		m.InflightAppends, m.PendingSnapshotIndex = p.Inflights.Count(), Index(p.PendingSnapshot)
 	}
 	return m

@@ -78,7 +78,7 @@ func (m *membershipChanger) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState,
 	if err != nil {
 		return m.confState, maps.Clone(m.members), err
 	}
-	m.confChange.membershipTargetID, m.confChange.appliedSinceLastEffects = max(m.confChange.membershipTargetID, target), true
+	m.confChange.membershipTargetID, m.confChange.changeJustApplied = max(m.confChange.membershipTargetID, target), true
 	m.confState, m.members = m.rawNode.ApplyConfChange(change), members
 	return m.confState, maps.Clone(members), nil
 }

@@ -123,7 +123,7 @@ func TestSnapshotAllowsThousandMembers(t *testing.T) {
 
 // isConfStateValid uses a faster variant of etcd/raft's confchange.Restore. The two must agree on
 // every membership that can be built from replicas 1 and 2, including invalid memberships.
-func TestConfStateValidMatchesEtcdRaft(t *testing.T) {
+func TestConfStateValidationMatchesEtcdRaft(t *testing.T) {
 	sets, valid := [][]uint64{nil, {1}, {2}, {1, 2}, {1, 1}}, 0
 	for i := range 2 * 5 * 5 * 5 * 5 {
 		conf := &raftpb.ConfState{

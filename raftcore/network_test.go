@@ -411,8 +411,8 @@ func (n *testNetwork) runUntilIdle() {
 
 func (n *testNetwork) core(id ReplicaID) *Core { return n.nodes[id].core }
 
-// elect starts all replicas and makes the given one the leader.
-func (n *testNetwork) elect(leader ReplicaID) {
+// startAndElectLeader starts all replicas and makes the given one the leader.
+func (n *testNetwork) startAndElectLeader(leader ReplicaID) {
 	for _, id := range n.replicaIDs() {
 		n.startReplica(id)
 	}
@@ -427,6 +427,6 @@ func (n *testNetwork) elect(leader ReplicaID) {
 
 func newNetworkWithLeader(t rapid.TB, size int, leader ReplicaID) *testNetwork {
 	n := newTestNetwork(t, size)
-	n.elect(leader)
+	n.startAndElectLeader(leader)
 	return n
 }

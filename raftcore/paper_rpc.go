@@ -69,7 +69,7 @@ func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest
 // m. If m conflicts with a committed entry, trimCommittedEntries instead returns a different
 // MsgApp, built so that etcd/raft rejects it.
 func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.BasicStatus) (*raftpb.Message, error) {
-	commit := uint64(c.commitIndexAsOfEffects)
+	commit := uint64(c.cachedCommitIndex)
 	commitTerm, err := c.cfg.Storage.Term(commit)
 	if err != nil {
 		return nil, rejectionErrorFor(ReasonLogWritePending)
@@ -194,7 +194,7 @@ func (c *raftPaperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesR
 // etcd/raft's own hint is designed for a different search algorithm. With that hint, a leader that
 // follows the paper would back up only one entry per request.
 func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
-	last := uint64(c.lastIndexAsOfEffects)
+	last := uint64(c.cachedLastIndex)
 	if prev > last {
 		return last + 1, 0
 	}

@@ -148,7 +148,7 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 // A replica must reject an AppendEntries request that overlaps a committed entry which is not in
 // Storage yet, because it cannot compare the two. An entry can be in that state until the next call
 // to Effects.
-func TestAppendEntriesRejectedUntilCommitStored(t *testing.T) {
+func TestAppendRejectedWhileCommittedEntryUnstored(t *testing.T) {
 	n := startFollower(t, 4, 3, 2, 2, 3)
 	app := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
 		withPosition(4, 3)(m)

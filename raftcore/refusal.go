@@ -24,7 +24,7 @@ const (
 	ReasonInvalidEntryType              // an unknown entry type or an undecodable membership change
 	ReasonEntriesTooLarge               // too many entries, or too many bytes
 	ReasonConflictsWithCommitted        // conflicts with locally committed entries
-	ReasonSecondLeader                  // this term already has a different leader
+	ReasonTwoLeadersInTerm              // this term already has a different leader
 	ReasonSenderNotLeader               // TimeoutNow from a replica that is not the current leader
 	ReasonAckBeyondLog                  // a response to entries that this leader never sent
 	ReasonUnknownReadIndex              // a heartbeat response to a ReadIndex request that was never sent

@@ -25,13 +25,13 @@ func (r Role) String() string { return roleNames[r] }
 
 // Status is a point-in-time view of a replica's Raft state.
 type Status struct {
-	Term, Vote  uint64
-	Leader      ReplicaID // 0 if unknown
-	Role        Role
-	Commit      Index
-	Applied     Index // last index that the caller has reported as applied, by calling StepLocal
-	LastIndex   Index // last log index as of the latest Effects
-	Quarantined bool
+	Term, Vote            uint64
+	Leader                ReplicaID // 0 if unknown
+	Role                  Role
+	Commit                Index
+	Applied               Index // last index that the caller has reported as applied, by calling StepLocal
+	LastIndex             Index // last log index as of the latest Effects
+	QuarantinedForLogLoss bool
 }
 
 // Status returns the replica's current status. It does not allocate.
@@ -39,7 +39,7 @@ func (o *statusObserver) Status() Status {
 	st := o.rawNode.BasicStatus()
 	return Status{
 		Term: st.GetTerm(), Vote: st.GetVote(), Leader: ReplicaID(st.Lead), Role: roleOf(st.RaftState),
-		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), LastIndex: o.lastIndexAsOfEffects, Quarantined: o.quarantinedForLogLoss,
+		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), LastIndex: o.cachedLastIndex, QuarantinedForLogLoss: o.quarantinedForLogLoss,
 	}
 }
 
@@ -139,9 +139,9 @@ func (o *statusObserver) BestTransferTarget(leaving func(NodeID) bool) ReplicaID
 	return now.bestLeaderTransferTarget(voters)
 }
 
-// singletonIfVoter returns a slice holding just r if r is a voter in conf, and nil otherwise. In a
+// idListIfVoter returns a slice holding just r if r is a voter in conf, and nil otherwise. In a
 // joint configuration, only the new (incoming) voters count.
-func singletonIfVoter(conf *raftpb.ConfState, r ReplicaID) []uint64 {
+func idListIfVoter(conf *raftpb.ConfState, r ReplicaID) []uint64 {
 	if !slices.Contains(conf.GetVoters(), uint64(r)) {
 		return nil
 	}

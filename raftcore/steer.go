@@ -16,20 +16,20 @@ type confChangeState struct {
 	// change is proposed. If a change is proposed sooner, etcd/raft silently turns it into an empty
 	// entry.
 	//
-	// proposedSinceLastEffects is true if a change was proposed after the last call to
+	// changeJustProposed is true if a change was proposed after the last call to
 	// Core.Effects. pendingConfChangeIndex does not cover that change until the next call.
-	pendingConfChangeIndex   Index
-	proposedSinceLastEffects bool
-	leaderTransferAttempts   int // leadership transfers attempted in this term
+	pendingConfChangeIndex Index
+	changeJustProposed     bool
+	leaderTransferAttempts int // leadership transfers attempted in this term
 	// lastIndexAtConfChange is the last log index at the time when this replica last applied a
 	// membership change or became leader. The leader sends every later entry with a commit index
 	// that covers the change. So once a later entry commits, a majority knows of the commit (see
-	// IsChangeKnownToMajority).
+	// MajorityKnowsConfChangeCommitted).
 	//
-	// appliedSinceLastEffects is true if a change was applied after the last call to Core.Effects.
+	// changeJustApplied is true if a change was applied after the last call to Core.Effects.
 	// lastIndexAtConfChange is then stale until the next call.
-	lastIndexAtConfChange   Index
-	appliedSinceLastEffects bool
+	lastIndexAtConfChange Index
+	changeJustApplied     bool
 }
 
 // StepTowardTargetMembership takes at most one step towards the desired membership t. A step
@@ -40,7 +40,7 @@ func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (Memb
 	if err := m.requireLeader(); err != nil {
 		return MembershipStep{}, err
 	}
-	if m.confChange.proposedSinceLastEffects || m.currentLeadership() != m.lastReportedLeadership || m.observer.Status().Applied < m.confChange.pendingConfChangeIndex {
+	if m.confChange.changeJustProposed || m.currentLeadership() != m.lastReportedLeadership || m.observer.Status().Applied < m.confChange.pendingConfChangeIndex {
 		return MembershipStep{WaitReason: WaitForApply}, nil
 	}
 	now := m.leaderView()
@@ -49,30 +49,30 @@ func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (Memb
 		m.confChange.leaderTransferAttempts++
 	}
 	if step.Change == nil {
-		if step == (MembershipStep{}) && len(t.Voters) > 0 && !m.IsChangeKnownToMajority() {
+		if step == (MembershipStep{}) && len(t.Voters) > 0 && !m.MajorityKnowsConfChangeCommitted() {
 			return MembershipStep{WaitReason: WaitForCommitPropagation}, m.proposeEmptyEntryAfterChange()
 		}
 		return step, nil
 	}
-	return step, m.proposeChange(step.Change)
+	return step, m.proposeConfChange(step.Change)
 }
 
-// IsChangeKnownToMajority reports whether a majority of the current members durably knows that the
-// latest membership change is committed. A member knows this once it has stored any entry that the
-// leader proposed after applying the change.
+// MajorityKnowsConfChangeCommitted reports whether a majority of the current members durably knows
+// that the latest membership change is committed. A member knows this once it has stored any entry
+// that the leader proposed after applying the change.
 //
 // The caller must not delete removed replicas until this method returns true. Until then, the
 // removed replicas may be the only followers that know of the commit. If the leader fails, they
 // must pass that knowledge on in their vote messages (see votes.go).
-func (m *membershipChanger) IsChangeKnownToMajority() bool {
-	return m.requireLeader() == nil && !m.confChange.appliedSinceLastEffects && m.lastReportedLeadership.role == raft.StateLeader && m.observer.Status().Commit > m.confChange.lastIndexAtConfChange
+func (m *membershipChanger) MajorityKnowsConfChangeCommitted() bool {
+	return m.requireLeader() == nil && !m.confChange.changeJustApplied && m.lastReportedLeadership.role == raft.StateLeader && m.observer.Status().Commit > m.confChange.lastIndexAtConfChange
 }
 
 // proposeEmptyEntryAfterChange proposes an empty entry. Replicating that entry informs the
 // followers that the latest membership change is committed. The method does nothing if another
 // entry has been appended since the change was applied, because that entry has the same effect.
 func (m *membershipChanger) proposeEmptyEntryAfterChange() error {
-	if !m.confChange.appliedSinceLastEffects && m.lastIndexAsOfEffects > m.confChange.lastIndexAtConfChange {
+	if !m.confChange.changeJustApplied && m.cachedLastIndex > m.confChange.lastIndexAtConfChange {
 		return nil
 	}
 	return m.Propose([][]byte{nil})
@@ -85,8 +85,8 @@ func (m *membershipChanger) leaderView() LeaderView {
 	}
 }
 
-// proposeChange proposes change after checking that it applies to the current membership.
-func (m *membershipChanger) proposeChange(change *raftpb.ConfChangeV2) error {
+// proposeConfChange proposes change after checking that it applies to the current membership.
+func (m *membershipChanger) proposeConfChange(change *raftpb.ConfChangeV2) error {
 	next, err := dryRunConfChange(m.confState, change)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (m *membershipChanger) proposeChange(change *raftpb.ConfChangeV2) error {
 	if errors.Is(err, raft.ErrProposalDropped) {
 		return ErrProposalDropped
 	}
-	m.confChange.proposedSinceLastEffects = err == nil
+	m.confChange.changeJustProposed = err == nil
 	return err
 }
 
@@ -112,13 +112,13 @@ func (m *membershipChanger) updateConfChangeState(leaderChanged bool) {
 	if leaderChanged {
 		m.confChange.leaderTransferAttempts = 0
 	}
-	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.proposedSinceLastEffects {
-		m.confChange.pendingConfChangeIndex = m.lastIndexAsOfEffects
+	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.changeJustProposed {
+		m.confChange.pendingConfChangeIndex = m.cachedLastIndex
 	}
-	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.appliedSinceLastEffects {
-		m.confChange.lastIndexAtConfChange = m.lastIndexAsOfEffects
+	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.changeJustApplied {
+		m.confChange.lastIndexAtConfChange = m.cachedLastIndex
 	}
-	m.confChange.proposedSinceLastEffects, m.confChange.appliedSinceLastEffects = false, false
+	m.confChange.changeJustProposed, m.confChange.changeJustApplied = false, false
 }
 
 // MembershipTargetID identifies the newest desired membership that the Raft group has acted on. It

@@ -38,12 +38,12 @@ func newReconfigSim(t rapid.TB) *reconfigSim {
 		lastReplicaID: 3, leaderByTerm: map[uint64]ReplicaID{}, appliedEntries: map[Index]string{}, nodesWithStaleMetadata: map[ReplicaID]bool{}, lastVerifiedAppliedIndex: map[ReplicaID]Index{},
 	}
 	m.adjustConfig = func(c *Config) {
-		c.IsSnapshotStaged = func(Position) bool { return true }
+		c.IsSnapshotReceived = func(Position) bool { return true }
 		c.IsReplicaInMetadata = func(r ReplicaID, n NodeID) bool {
 			return !m.deletedReplicas[r] && NodeID(r) == n && r <= m.lastReplicaID
 		}
 	}
-	m.elect(1)
+	m.startAndElectLeader(1)
 	m.targetMembership = TargetMembership{ID: 1, Voters: membersWithIDs([]uint64{1, 2, 3})}
 	return m
 }
@@ -127,7 +127,7 @@ func (m *reconfigSim) checkPromotedLearnersCaughtUp(c *Core, members []Progress,
 func (m *reconfigSim) finishReconfigIfDone() {
 	for _, id := range m.replicaIDs() {
 		c := m.core(id)
-		if c == nil || c.Status().Role != Leader || c.MembershipTargetID() != m.targetMembership.ID || !m.targetMembership.MatchesConfState(c.ConfState()) || !c.IsChangeKnownToMajority() {
+		if c == nil || c.Status().Role != Leader || c.MembershipTargetID() != m.targetMembership.ID || !m.targetMembership.MatchesConfState(c.ConfState()) || !c.MajorityKnowsConfChangeCommitted() {
 			continue
 		}
 		m.membersAfterLastReconfig = m.targetMembership.replicaIDs()
@@ -235,7 +235,7 @@ func (m *reconfigSim) propagateTargetMembership(draw func() int) {
 	}
 }
 
-func (m *reconfigSim) stateMachineActions() map[string]func(*rapid.T) {
+func (m *reconfigSim) propertyTestActions() map[string]func(*rapid.T) {
 	anyReplica := func(t *rapid.T) ReplicaID { return rapid.SampledFrom(m.replicaIDs()).Draw(t, "who") }
 	return map[string]func(*rapid.T){
 		"retarget": m.pickRandomTargetMembership,
@@ -290,9 +290,9 @@ func (m *reconfigSim) stateMachineActions() map[string]func(*rapid.T) {
 	}
 }
 
-// healAndConverge ends all injected faults. It fails the test if the Raft group does not then reach
-// the newest desired membership within ticksMax ticks.
-func (m *reconfigSim) healAndConverge() {
+// endFaultsAndAwaitMembership ends all injected faults. It fails the test if the Raft group does
+// not then reach the newest desired membership within ticksMax ticks.
+func (m *reconfigSim) endFaultsAndAwaitMembership() {
 	const ticksMax = 600
 	clear(m.isolatedReplicas)
 	clear(m.nodesWithStaleMetadata)
@@ -322,8 +322,8 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 		seed[0] = rapid.Byte().Draw(t, "elections")
 		rand.Reader = mathrand.NewChaCha8(seed)
 		m := newReconfigSim(t)
-		t.Repeat(m.stateMachineActions())
-		m.healAndConverge()
+		t.Repeat(m.propertyTestActions())
+		m.endFaultsAndAwaitMembership()
 		m.checkInvariants()
 		moves, changes = moves+m.reconfigsCompleted, changes+len(m.membershipHistory)-1
 	})
@@ -341,7 +341,7 @@ func (m *reconfigSim) changeMembershipTo(t *testing.T, want TargetMembership) {
 		}
 	}
 	m.targetMembership = want
-	m.healAndConverge()
+	m.endFaultsAndAwaitMembership()
 }
 
 func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {

@@ -101,7 +101,7 @@ func (h *stepFuzzer) fillRandomPayload(m *raftpb.Message, st Status) {
 func (h *stepFuzzer) randomIndexOrTerm(st Status) uint64 {
 	last := uint64(st.LastIndex)
 	near := [...]uint64{0, 1, last, last, last - 1, last + 1, last + 2, uint64(st.Commit), uint64(st.Commit) + 1, uint64(st.Applied), st.Term}
-	far := [...]uint64{maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termJumpMax, st.Term + termJumpMax + 1}
+	far := [...]uint64{maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termIncreaseMax, st.Term + termIncreaseMax + 1}
 	switch pick := int(h.nextByte()); {
 	case pick < 160:
 		return near[pick%len(near)]
@@ -143,7 +143,7 @@ func (h *stepFuzzer) addRandomEntries(m *raftpb.Message) {
 
 // randomReplicaID returns the ID of a member or a potential member, or a reserved ID.
 func (h *stepFuzzer) randomReplicaID() uint64 {
-	ids := [...]uint64{1, 2, 3, 4, 5, 6, 0, uint64(localAppendID), uint64(localApplyID)}
+	ids := [...]uint64{1, 2, 3, 4, 5, 6, 0, uint64(localAppendThreadID), uint64(localApplyThreadID)}
 	return ids[int(h.nextByte()%64)%len(ids)]
 }
 

@@ -39,11 +39,11 @@ type appliedCheckpoint struct {
 	conf         *raftpb.ConfState
 }
 
-// initialLogs and initialConfs list the states in which the fuzzed replica can start. An element of
-// initialLogs holds the position at which the log was truncated, and the current term. An element
-// of initialConfs is a membership.
+// initialLogStates and initialConfStates list the states in which the fuzzed replica can start. An
+// element of initialLogStates holds the position at which the log was truncated, and the current
+// term. An element of initialConfStates is a membership.
 var (
-	initialLogs = []struct {
+	initialLogStates = []struct {
 		cut  Position
 		term uint64
 	}{
@@ -51,7 +51,7 @@ var (
 		{Position{1 << 40, 1 << 33}, 1 << 33}, {Position{5, termMax - 3}, termMax - 2}, {Position{indexMax - 9, 3}, 4},
 		{Position{indexMax, termMax}, termMax},
 	}
-	initialConfs = []*raftpb.ConfState{
+	initialConfStates = []*raftpb.ConfState{
 		{Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}}, {Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, {Voters: []uint64{1}},
 		{Voters: []uint64{2, 3}, Learners: []uint64{1}}, {Voters: []uint64{1, 2, 4}, VotersOutgoing: []uint64{1, 2, 3}, LearnersNext: []uint64{3}},
 	}
@@ -59,7 +59,7 @@ var (
 
 func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
 	h := &stepFuzzer{t: t, net: newTestNetwork(t, 3), fuzzInput: input, votesByTerm: map[uint64]uint64{}}
-	birth, conf := initialLogs[int(h.nextByte())%len(initialLogs)], initialConfs[int(h.nextByte())%len(initialConfs)]
+	birth, conf := initialLogStates[int(h.nextByte())%len(initialLogStates)], initialConfStates[int(h.nextByte())%len(initialConfStates)]
 	node := h.net.nodes[1]
 	node.durableLog.lastCompacted, node.appliedIndex = birth.cut, birth.cut.Index
 	node.durableLog.hardState = &raftpb.HardState{Term: new(birth.term), Vote: new(uint64(0)), Commit: new(uint64(birth.cut.Index))}
@@ -68,7 +68,7 @@ func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
 	h.net.adjustConfig = func(c *Config) {
 		c.Members = membersOf(node.durableLog.conf)
 		c.EntryBytesMax = 1 << 10
-		c.IsSnapshotStaged = func(p Position) bool { return p.Index%8 != 5 }
+		c.IsSnapshotReceived = func(p Position) bool { return p.Index%8 != 5 }
 		c.IsReplicaInMetadata = func(r ReplicaID, n NodeID) bool { return r == 4 && n == 4 }
 	}
 	h.net.startReplica(1)
@@ -104,7 +104,7 @@ func (h *stepFuzzer) nextByte() byte {
 func (h *stepFuzzer) shouldInjectRareFault() bool { return h.nextByte() == 1 }
 
 func (h *stepFuzzer) run() {
-	for len(h.fuzzInput) > 0 && !h.core().Status().Quarantined {
+	for len(h.fuzzInput) > 0 && !h.core().Status().QuarantinedForLogLoss {
 		before, conf, restarted := h.core().Status(), h.core().ConfState(), h.restartCount
 		h.runRandomAction()
 		if h.core().ConfState() != conf {
@@ -132,7 +132,7 @@ func (h *stepFuzzer) runRandomAction() {
 	case 3:
 		h.must(c.Campaign())
 	case 4:
-		h.failOnUnexpectedError(c.Propose([][]byte{make([]byte, int(h.nextByte())*5), {}}), ErrNotLeader, ErrProposalDropped, ErrTooLarge)
+		h.failOnUnexpectedError(c.Propose([][]byte{make([]byte, int(h.nextByte())*5), {}}), ErrNotLeader, ErrProposalDropped, ErrEntryTooLarge)
 	case 5:
 		h.failOnUnexpectedError(c.ReadIndex(uint64(h.nextByte())), ErrNotLeader)
 	case 6:
@@ -270,7 +270,7 @@ type capturedReplicaState struct {
 func (h *stepFuzzer) captureState() capturedReplicaState {
 	c := h.core()
 	s := capturedReplicaState{
-		status: c.Status(), hasReady: c.rawNode.HasReady(), lastIndexLowerBound: c.lastIndexLowerBound, lastIndex: c.lastIndexAsOfEffects, commitIndex: c.commitIndexAsOfEffects, lastApplied: c.lastApplied,
+		status: c.Status(), hasReady: c.rawNode.HasReady(), lastIndexLowerBound: c.lastIndexLowerBound, lastIndex: c.cachedLastIndex, commitIndex: c.cachedCommitIndex, lastApplied: c.lastApplied,
 		readIndexSeq: c.lastReadIndexSeq, conf: c.confState, memberCount: len(c.members), checkpointCount: len(h.appliedStateCheckpoints), pendingWriteCount: len(h.net.nodes[1].queuedLogWrites),
 	}
 	c.rawNode.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {

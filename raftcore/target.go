@@ -41,8 +41,9 @@ const (
 	WaitForApply
 	// WaitForLearnerCatchUp means that a learner that is to be promoted is lagging or inactive.
 	WaitForLearnerCatchUp
-	// WaitForNewQuorum means that too few voters of the next membership are active and caught up.
-	WaitForNewQuorum
+	// WaitForQuorumOfNewVoters means that too few voters of the next membership are active and
+	// caught up.
+	WaitForQuorumOfNewVoters
 	// WaitForNewerMetadata means that the leader's cluster metadata is stale. The Raft group has
 	// already acted on a newer desired membership.
 	WaitForNewerMetadata
@@ -162,7 +163,7 @@ func (s *LeaderView) leaveJointConfigStep() MembershipStep {
 			// None of the remaining voters has caught up, so none can take over as leader. The
 			// leader cannot leave the joint configuration itself either, because that change needs
 			// those voters to commit.
-			return MembershipStep{WaitReason: WaitForNewQuorum}
+			return MembershipStep{WaitReason: WaitForQuorumOfNewVoters}
 		}
 		return MembershipStep{TransferLeaderTo: to}
 	}
@@ -189,7 +190,7 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 			return MembershipStep{WaitReason: WaitForLearnerCatchUp, LaggingLearner: r}
 		}
 	}
-	next = s.keepVotersAwaitingReplacement(t, next, len(waiting))
+	next = s.keepVotersUntilReplaced(t, next, len(waiting))
 	changes := s.voterChanges(t, next)
 	if len(changes) == 0 {
 		if len(waiting) > 0 {
@@ -204,7 +205,7 @@ func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 		}
 	}
 	if 2*fit <= len(next) {
-		return MembershipStep{WaitReason: WaitForNewQuorum}
+		return MembershipStep{WaitReason: WaitForQuorumOfNewVoters}
 	}
 	if !slices.Contains(next, uint64(s.SelfID)) && s.LeaderTransferAttempts < leaderTransferAttemptsMax {
 		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool { return !slices.Contains(s.ConfState.GetVoters(), id) })
@@ -241,14 +242,14 @@ func (s *LeaderView) splitVotersByReadiness(t TargetMembership) (next []uint64, 
 	return next, waiting
 }
 
-// keepVotersAwaitingReplacement keeps old voters in the Raft group while their replacements are
+// keepVotersUntilReplaced keeps old voters in the Raft group while their replacements are
 // still catching up. The argument next is the planned voter set, and missing is the number of
 // replacements that are not ready.
 //
 // It returns next with at most one old voter added per missing replacement. It prefers the leader,
 // and then caught-up voters. The number of voters thus stays at or above the smaller of the current
 // and the desired number.
-func (s *LeaderView) keepVotersAwaitingReplacement(t TargetMembership, next []uint64, missing int) []uint64 {
+func (s *LeaderView) keepVotersUntilReplaced(t TargetMembership, next []uint64, missing int) []uint64 {
 	missing = min(missing, min(len(s.ConfState.GetVoters()), len(t.Voters))-len(next))
 	if missing <= 0 {
 		return next

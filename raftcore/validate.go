@@ -11,8 +11,8 @@ import (
 // messageValidator checks each message from the network before etcd/raft sees it.
 type messageValidator struct {
 	*coreState
-	commitIndexPiggyback *commitIndexPiggybacker
-	rpcAdapter           *raftPaperRPCAdapter
+	commitPiggybacker *commitIndexPiggybacker
+	rpcAdapter        *raftPaperRPCAdapter
 }
 
 // validate returns the reason to reject the peer message m, or reasonNone (invariants 16 to 18 in
@@ -73,7 +73,7 @@ func (a *messageValidator) validateSender(from NodeID, m *raftpb.Message) Reason
 
 // validateFields runs the checks that need no local state other than the current term.
 func validateFields(m *raftpb.Message, term uint64) Reason {
-	if m.GetTerm() == 0 || m.GetTerm() > termMax || m.GetTerm() > term && m.GetTerm()-term > termJumpMax {
+	if m.GetTerm() == 0 || m.GetTerm() > termMax || m.GetTerm() > term && m.GetTerm()-term > termIncreaseMax {
 		return ReasonInvalidTerm
 	}
 	if m.Vote != nil || len(m.Responses) > 0 {
@@ -179,7 +179,7 @@ func (a *messageValidator) validateSnapshot(m *raftpb.Message) Reason {
 		return r
 	}
 	meta := m.GetSnapshot().GetMetadata()
-	if a.cfg.IsSnapshotStaged == nil || !a.cfg.IsSnapshotStaged(Position{Index(meta.GetIndex()), meta.GetTerm()}) {
+	if a.cfg.IsSnapshotReceived == nil || !a.cfg.IsSnapshotReceived(Position{Index(meta.GetIndex()), meta.GetTerm()}) {
 		return ReasonSnapshotNotReceived
 	}
 	return reasonNone
@@ -203,7 +203,7 @@ func validateSnapshotMeta(m *raftpb.Message) Reason {
 // lets a message from an older term pass, because etcd/raft rejects or drops such a message anyway.
 // Only a message from the current term has its sender compared with the known leader.
 func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus) Reason {
-	if at := piggybackedCommitPosition(m); isVoteMessage(m.GetType()) && at.Index > 0 && a.commitIndexPiggyback.conflictsWithApplied(at) {
+	if at := piggybackedCommitPosition(m); isVoteMessage(m.GetType()) && at.Index > 0 && a.commitPiggybacker.conflictsWithAppliedEntries(at) {
 		return ReasonConflictsWithCommitted
 	}
 	if m.GetTerm() < st.GetTerm() {
@@ -213,7 +213,7 @@ func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.Basic
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		if current && st.Lead != raft.None && st.Lead != m.GetFrom() {
-			return ReasonSecondLeader
+			return ReasonTwoLeadersInTerm
 		}
 		return a.validateMessageFromLeader(m)
 	case raftpb.MsgTimeoutNow:
@@ -238,7 +238,7 @@ func (a *messageValidator) validateMessageFromLeader(m *raftpb.Message) Reason {
 		// fsynced and acknowledged. So if the local log ends before that index, the disk has lost
 		// data. Quarantine (permanently disable) the replica. Merely lowering the commit index to
 		// the end of the log would hide the loss.
-		if Index(m.GetCommit()) > a.lastIndexAsOfEffects {
+		if Index(m.GetCommit()) > a.cachedLastIndex {
 			return ReasonReplicaQuarantined
 		}
 		if Index(m.GetCommit()) > a.lastIndexLowerBound {

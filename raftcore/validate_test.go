@@ -69,7 +69,7 @@ func withEntries(index, term uint64, es ...*raftpb.Entry) func(*raftpb.Message) 
 }
 
 func invalidMessageCases() []invalidMessageCase {
-	return slices.Concat(messagesUnsafeForEtcdRaft(), malformedMessageCases(), invalidFieldCases(), messagesConflictingWithState())
+	return slices.Concat(messagesUnsafeForEtcdRaft(), malformedMessageCases(), invalidMessageFieldCases(), messagesConflictingWithState())
 }
 
 // messagesUnsafeForEtcdRaft returns invalid messages that etcd/raft would mishandle, for example by
@@ -83,7 +83,7 @@ func messagesUnsafeForEtcdRaft() []invalidMessageCase {
 			m.From, m.Term, m.LogTerm, m.Index, m.Context = new(uint64(99)), new(uint64(maxUint64)), new(uint64(maxUint64)), new(uint64(maxUint64)), []byte(campaignTransferContext)
 		})},
 		{name: "a member's vote in the last term", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
-		{name: "a vote just too far ahead", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termJumpMax + 1)) })},
+		{name: "a vote just too far ahead", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termIncreaseMax + 1)) })},
 		{name: "an append with a gap", want: ReasonInvalidEntryIndex, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(7, 2), entryAt(9, 2)))},
 		{name: "an append at the end of all indexes", want: ReasonInvalidIndex, m: newTestMessage(raftpb.MsgApp, withEntries(maxUint64-1, 1, entryAt(5, 2)))},
 		{name: "a snapshot without content", want: ReasonInvalidSnapshot, m: newTestMessage(raftpb.MsgSnap, nil)},
@@ -118,8 +118,8 @@ func malformedMessageCases() []invalidMessageCase {
 	}
 }
 
-// invalidFieldCases returns messages with an invalid sender, type, field or entry.
-func invalidFieldCases() []invalidMessageCase {
+// invalidMessageFieldCases returns messages with an invalid sender, type, field or entry.
+func invalidMessageFieldCases() []invalidMessageCase {
 	return []invalidMessageCase{
 		{name: "nothing", want: ReasonNilMessageOrEntry, m: nil},
 		{name: "a member's message from another node", from: 3, want: ReasonWrongSenderNode, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
@@ -154,8 +154,8 @@ func invalidFieldCases() []invalidMessageCase {
 // invalid snapshots.
 func messagesConflictingWithState() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "an append from a second leader of this term", from: 3, want: ReasonSecondLeader, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
-		{name: "a heartbeat for the leader of this term", role: Leader, want: ReasonSecondLeader, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
+		{name: "an append from a second leader of this term", from: 3, want: ReasonTwoLeadersInTerm, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
+		{name: "a heartbeat for the leader of this term", role: Leader, want: ReasonTwoLeadersInTerm, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
 		{name: "an order to campaign from another than the leader", from: 3, want: ReasonSenderNotLeader,
 			m: newTestMessage(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
 		{name: "an order to campaign in a later term", want: ReasonSenderNotLeader, m: newTestMessage(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.Term = new(uint64(3)) })},
@@ -264,7 +264,7 @@ func TestEveryRejectionReasonIsTested(t *testing.T) {
 }
 
 // Terms above termMax are rejected. Otherwise a peer could overflow the term within hours, by
-// repeatedly raising it by the largest allowed step (termJumpMax).
+// repeatedly raising it by the largest allowed step (termIncreaseMax).
 func TestStepRejectsTermAboveMax(t *testing.T) {
 	n := newTestNetwork(t, 3)
 	n.nodes[1].durableLog.hardState.Term = new(uint64(termMax - 1))
@@ -294,7 +294,7 @@ func TestCommitBeyondLogQuarantinesReplica(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	after := c.Status()
-	if before.Quarantined = true; after != before {
+	if before.QuarantinedForLogLoss = true; after != before {
 		t.Errorf("was %+v, is %+v", before, after)
 	}
 	c.Tick()
@@ -370,7 +370,7 @@ func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 func TestHeartbeatRejectedUntilSnapshotStored(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)
-	c.cfg.IsSnapshotStaged = func(Position) bool { return true }
+	c.cfg.IsSnapshotReceived = func(Position) bool { return true }
 	tail := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
 		withPosition(2, 2)(m)
 		m.Entries = []*raftpb.Entry{entryAt(3, 2), entryAt(4, 2), entryAt(5, 2)}
@@ -438,10 +438,10 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 	}
 }
 
-func TestStepInstallsStagedSnapshot(t *testing.T) {
+func TestStepInstallsReceivedSnapshot(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)
-	c.cfg.IsSnapshotStaged = func(p Position) bool { return p == Position{50, 2} }
+	c.cfg.IsSnapshotReceived = func(p Position) bool { return p == Position{50, 2} }
 	m := newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 		m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 			Index: new(uint64(50)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{4}, AutoLeave: new(false)}}}

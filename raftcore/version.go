@@ -33,9 +33,9 @@ type Feature Version
 // The features, by cluster version. Assign a new feature to the newest cluster version that is not
 // yet released.
 const (
-	// FeatureVersionedState stores the cluster version in log entries, state machines and the data
-	// directory.
-	FeatureVersionedState = Feature(Version3)
+	// FeatureStoredClusterVersion stores the cluster version in log entries, state machines and the
+	// data directory.
+	FeatureStoredClusterVersion = Feature(Version3)
 	// FeatureProducerExpiry lets the partition leader decide when producer state expires.
 	FeatureProducerExpiry = Feature(Version3)
 	// FeatureAlterReplicationFactor allows changing the replication factor of a topic.
@@ -76,23 +76,24 @@ const (
 	// FeatureMinorityRecovery allows recovering a cluster from a minority of its nodes.
 	FeatureMinorityRecovery = Feature(Version6)
 
-	// FeatureColdJournalValues changes the layout of a write to the journal (the node's append-only
-	// log files). Entries that the node stores as a follower are rarely read ("cold"). Their data
-	// moves to the end of the write, instead of being sorted by storage key with the other data.
-	FeatureColdJournalValues = Feature(Version7)
+	// FeatureJournalFollowerDataLast changes the layout of a write to the journal (the node's
+	// append-only log files). Entries that the node stores as a follower are rarely read ("cold").
+	// Their data moves to the end of the write, instead of being sorted by storage key with the
+	// other data.
+	FeatureJournalFollowerDataLast = Feature(Version7)
 
-	// FeatureClusterProducerIDs derives the first producer ID from the cluster's random ID, so that
-	// different clusters use different ranges of producer IDs.
-	FeatureClusterProducerIDs = Feature(Version8)
+	// FeaturePerClusterProducerIDs derives the first producer ID from the cluster's random ID, so
+	// that different clusters use different ranges of producer IDs.
+	FeaturePerClusterProducerIDs = Feature(Version8)
 	// FeatureColonInPrincipal allows ACLs and quotas for user names that contain a colon.
 	FeatureColonInPrincipal = Feature(Version8)
 	// FeatureAutoCreateBlocklist lets the cluster metadata list topic names that must not be
 	// auto-created.
 	FeatureAutoCreateBlocklist = Feature(Version8)
-	// FeatureResumeProducer lets a partition that has no state for a producer accept a first batch
-	// with a sequence number other than 0. The batch must be marked as the producer's oldest
+	// FeatureNonzeroFirstSequence lets a partition that has no state for a producer accept a first
+	// batch with a sequence number other than 0. The batch must be marked as the producer's oldest
 	// unacknowledged batch (see partition.MarkAsOldestUnacked).
-	FeatureResumeProducer = Feature(Version8)
+	FeatureNonzeroFirstSequence = Feature(Version8)
 	// FeatureEntryRepair lets a node send log entries to replicas whose own copies are corrupt. The
 	// feature changes no stored format, so a node that supports it sends the entries even before
 	// the cluster version is raised.
@@ -100,9 +101,9 @@ const (
 	// FeatureSavedStartupSettings lets a node save its most recent startup settings in its data
 	// directory.
 	FeatureSavedStartupSettings = Feature(Version8)
-	// FeatureAllTopicSettings allows the Kafka topic settings and values that an earlier build would
-	// reject or ignore, such as compression.type and the timestamp settings.
-	FeatureAllTopicSettings = Feature(Version8)
+	// FeatureExtendedTopicSettings allows the Kafka topic settings and values that an earlier build
+	// would reject or ignore, such as compression.type and the timestamp settings.
+	FeatureExtendedTopicSettings = Feature(Version8)
 	// FeatureLogAppendTime lets a partition store batches of the timestamp type LogAppendTime. An
 	// earlier build would reject such batches.
 	FeatureLogAppendTime = Feature(Version8)

@@ -55,9 +55,9 @@ type commitIndexPiggybacker struct {
 	*coreState
 }
 
-// conflictsWithApplied reports whether the given position contradicts the entries that this replica
-// has applied. The position is one that a peer claims is committed.
-func (b *commitIndexPiggybacker) conflictsWithApplied(at Position) bool {
+// conflictsWithAppliedEntries reports whether the given position contradicts the entries that this
+// replica has applied. The position is one that a peer claims is committed.
+func (b *commitIndexPiggybacker) conflictsWithAppliedEntries(at Position) bool {
 	if at.Index > b.lastApplied.Index {
 		return at.Term < b.lastApplied.Term
 	}
@@ -160,7 +160,7 @@ func (b *commitIndexPiggybacker) advanceCommitFromPeer(at Position) {
 
 // hasConfChangeBetween reports whether the entries in (after, last] include a membership change.
 func (b *commitIndexPiggybacker) hasConfChangeBetween(after, last Index) bool {
-	for after = max(after, b.confChangeScanIndex); after < last; after = b.confChangeScanIndex {
+	for after = max(after, b.noConfChangeUpToIndex); after < last; after = b.noConfChangeUpToIndex {
 		entries, err := b.cfg.Storage.Entries(uint64(after)+1, uint64(last)+1, b.cfg.AppendBytesMax)
 		if err != nil || len(entries) == 0 {
 			return false // the entries cannot be read now; a later vote message repeats the scan
@@ -170,7 +170,7 @@ func (b *commitIndexPiggybacker) hasConfChangeBetween(after, last Index) bool {
 				return true
 			}
 		}
-		b.confChangeScanIndex = after + Index(len(entries))
+		b.noConfChangeUpToIndex = after + Index(len(entries))
 	}
 	return false
 }

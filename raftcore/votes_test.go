@@ -160,22 +160,22 @@ func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 	if st := c.Status(); st.Role != PreCandidate || st.Commit != 2 {
 		t.Errorf("status %+v", st)
 	}
-	if c.confChangeScanIndex != 4 {
-		t.Errorf("read to %d: the next refusal reads the log again", c.confChangeScanIndex)
+	if c.noConfChangeUpToIndex != 4 {
+		t.Errorf("read to %d: the next refusal reads the log again", c.noConfChangeUpToIndex)
 	}
 }
 
-func TestTruncationResetsConfChangeScanIndex(t *testing.T) {
+func TestTruncationRestartsConfChangeSearch(t *testing.T) {
 	n := newNetworkWithUncommittedChange(t, PreCandidate)
 	c := n.core(1)
-	c.confChangeScanIndex = 4
+	c.noConfChangeUpToIndex = 4
 	app := newTestMessage(raftpb.MsgApp, withEntries(2, 2, newConfChangeEntry(t, parseConfChange(t, "v4", nil))))
 	app.Term = new(uint64(5))
 	if err := c.Step(2, app); err != nil {
 		t.Fatal(err)
 	}
 	n.runUntilIdle()
-	if c.confChangeScanIndex > 2 {
-		t.Errorf("the log up to %d is known, but is another one", c.confChangeScanIndex)
+	if c.noConfChangeUpToIndex > 2 {
+		t.Errorf("the log up to %d is known, but is another one", c.noConfChangeUpToIndex)
 	}
 }

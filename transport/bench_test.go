@@ -17,15 +17,16 @@ func (c envelopeCounter) Lost(uint64, []uint64) {}
 
 func (c envelopeCounter) Gone(uint64) {}
 
-// connectedPair returns two transports that are connected over loopback, one for each receiver.
-func connectedPair(b *testing.B, receivers [2]Receiver) (pair [2]*Transport) {
+// newConnectedTransports returns two transports that are connected over loopback, one for each
+// receiver.
+func newConnectedTransports(b *testing.B, receivers [2]Receiver) (pair [2]*Transport) {
 	b.Helper()
 	for i := range pair {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			b.Fatal(err)
 		}
-		t, err := Listen(Config{Listener: l, Probe: emptyStoreProbeResponse})
+		t, err := Listen(Config{Listener: l, Probe: emptyDataDirProbeResponse})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -67,7 +68,7 @@ func BenchmarkStreamOf64KiB(b *testing.B) { benchmarkStream(b, 64, 64<<10) }
 
 func benchmarkStream(b *testing.B, window, size int) {
 	sink := make(envelopeCounter, window)
-	nodes := connectedPair(b, [2]Receiver{sink, sink})
+	nodes := newConnectedTransports(b, [2]Receiver{sink, sink})
 	data := make([]byte, size)
 	b.SetBytes(int64(len(data)))
 	b.ReportAllocs()
@@ -102,7 +103,7 @@ func (r *echoReceiver) Gone(uint64) {}
 // BenchmarkRoundTrip measures the time to send one envelope and receive one in response.
 func BenchmarkRoundTrip(b *testing.B) {
 	sink, mirror := make(envelopeCounter, 1), &echoReceiver{reply: newEnvelope(typeAppendResponse, 1, 1, 0)}
-	nodes := connectedPair(b, [2]Receiver{sink, mirror})
+	nodes := newConnectedTransports(b, [2]Receiver{sink, mirror})
 	mirror.transport = nodes[1]
 	e := newEnvelope(typeAppend, 1, 1, 128)
 	b.ReportAllocs()

@@ -18,10 +18,10 @@ import (
 type Identity struct {
 	// ClusterID is the cluster's UUID, as text.
 	ClusterID string
-	// StoreID is the UUID of this node's store (its data directory).
-	StoreID string
-	// Node is the node ID.
-	Node uint64
+	// DataDirID is the UUID of this node's store (its data directory).
+	DataDirID string
+	// NodeID is the node ID.
+	NodeID uint64
 	// BootHistory identifies this run of the node's process. It holds the number of times that the
 	// node has started, and the random ID (boot ID) generated for this start.
 	BootHistory lineage.Start
@@ -74,7 +74,7 @@ type RPCHandler interface {
 //   - StoreID identifies the node's data directory. It is empty if unknown.
 type RegisteredNode struct {
 	BootHistory lineage.Start
-	StoreID     string
+	DataDirID   string
 }
 
 // NodeLookupFunc looks up a node in the cluster metadata. It must not block.
@@ -158,10 +158,10 @@ func (c *Config) Validate() error {
 		errs = append(errs, fmt.Errorf("field QueueBytesMax is %d, but must be at least EnvelopeBytesMax (%d)", c.QueueBytesMax, c.EnvelopeBytesMax))
 	}
 	if c.PartialMessageBytesMax < c.FrameBytesMax() {
-		errs = append(errs, fmt.Errorf("field PartialBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialMessageBytesMax, c.FrameBytesMax()))
+		errs = append(errs, fmt.Errorf("field PartialMessageBytesMax is %d, but must be at least the maximum frame size (%d bytes)", c.PartialMessageBytesMax, c.FrameBytesMax()))
 	}
 	if c.ConcurrentSnapshotsMax <= 0 || c.SnapshotBytesPerSecond <= 0 || c.SnapshotStallTimeout <= 0 {
-		errs = append(errs, fmt.Errorf("fields SnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.ConcurrentSnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
+		errs = append(errs, fmt.Errorf("fields ConcurrentSnapshotsMax (%d), SnapshotBytesPerSecond (%d) and SnapshotStallTimeout (%v) must all be positive", c.ConcurrentSnapshotsMax, c.SnapshotBytesPerSecond, c.SnapshotStallTimeout))
 	}
 	if c.HandshakeTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
@@ -169,7 +169,7 @@ func (c *Config) Validate() error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", ErrConfig, errors.Join(errs...))
+	return fmt.Errorf("%w: %w", ErrInvalidConfig, errors.Join(errs...))
 }
 
 func (c *Config) outboxLimits() OutboxLimits {
@@ -177,17 +177,17 @@ func (c *Config) outboxLimits() OutboxLimits {
 }
 
 func (id *Identity) header() *raftv1.Header {
-	return &raftv1.Header{ClusterId: id.ClusterID, FromNode: id.Node, StartNumber: id.BootHistory.Number, BootId: id.BootHistory.ID, Recovery: id.DisasterRecoveryCount}
+	return &raftv1.Header{ClusterId: id.ClusterID, FromNode: id.NodeID, StartNumber: id.BootHistory.Number, BootId: id.BootHistory.ID, Recovery: id.DisasterRecoveryCount}
 }
 
 func (id *Identity) handshake(to uint64) *raftv1.Handshake {
-	return &raftv1.Handshake{Header: id.header(), StoreId: id.StoreID, ToNode: to, EarlierBootIds: id.BootHistory.Earlier, Version: id.SupportedClusterVersion}
+	return &raftv1.Handshake{Header: id.header(), StoreId: id.DataDirID, ToNode: to, EarlierBootIds: id.BootHistory.Earlier, Version: id.SupportedClusterVersion}
 }
 
 // validate returns an error if a required field is missing or malformed.
 func (id *Identity) validate() error {
-	if id.ClusterID == "" || id.StoreID == "" || id.Node == 0 || id.BootHistory.Number == 0 || len(id.BootHistory.ID) != bootIDBytes || !id.BootHistory.Valid() {
-		return fmt.Errorf("%w: the Identity fields Cluster, StoreID, Node and Start are required; Start must be valid and have an ID of %d bytes", ErrConfig, bootIDBytes)
+	if id.ClusterID == "" || id.DataDirID == "" || id.NodeID == 0 || id.BootHistory.Number == 0 || len(id.BootHistory.ID) != bootIDBytes || !id.BootHistory.Valid() {
+		return fmt.Errorf("%w: the Identity fields ClusterID, DataDirID, NodeID and BootHistory are required; BootHistory must be valid and have an ID of %d bytes", ErrInvalidConfig, bootIDBytes)
 	}
 	return nil
 }

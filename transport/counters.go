@@ -18,7 +18,7 @@ type Counters struct {
 	ControlMessagesSent, ControlMessagesReceived  atomic.Uint64
 	HeartbeatsCoalesced, ControlMessagesCoalesced atomic.Uint64
 	NodeReportsSent, NodeReportsCoalesced         atomic.Uint64
-	AppendLossesReported                          atomic.Uint64
+	LostAppendReports                             atomic.Uint64
 	BytesSent, BytesReceived                      atomic.Uint64
 	ConnectionsOpened, ConnectionsLost            atomic.Uint64
 	ConnectFailures                               atomic.Uint64
@@ -31,7 +31,7 @@ type Counters struct {
 	SnapshotChunksCorrupted, SnapshotChunksLost           atomic.Uint64
 	// These count the frames that an InprocNetwork deliberately dropped, duplicated,
 	// lost to a link cut, reordered or delayed.
-	FramesLost, FramesDuplicated, FramesLostToLinkCut, FramesReordered, FramesDelayed atomic.Uint64
+	FramesLost, FramesDuplicated, FramesLostOnDisconnect, FramesReordered, FramesDelayed atomic.Uint64
 
 	EnvelopesPerFrame measure.Counts
 	// ListenerRejections counts the connections and calls that the listener rejected or closed to
@@ -39,7 +39,7 @@ type Counters struct {
 	ListenerRejections guard.Counters
 
 	envelopesDropped, controlMessagesDropped, nodeReportsDropped [queueOutcomeCount]atomic.Uint64
-	rejectionsByReason                                           [len(rejectionMappings)]atomic.Uint64
+	rejectionsByReason                                           [len(errorStatusMappings)]atomic.Uint64
 }
 
 type namedCounter struct {
@@ -61,7 +61,7 @@ func (c *Counters) unlabeledCounters() []namedCounter {
 		{"transport_controls_folded_total", "Control messages (non-Raft messages between nodes) that this node skipped because a newer version was ready to send.", &c.ControlMessagesCoalesced},
 		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.", &c.NodeReportsSent},
 		{"transport_reports_folded_total", "Periodic node status reports to the metadata leader that this node skipped because a newer report was ready to send.", &c.NodeReportsCoalesced},
-		{"transport_losses_reported_total", "Times the network layer warned a Raft leader on this node that an AppendEntries message may not have reached a follower.", &c.AppendLossesReported},
+		{"transport_losses_reported_total", "Times the network layer warned a Raft leader on this node that an AppendEntries message may not have reached a follower.", &c.LostAppendReports},
 		{"transport_bytes_sent_total", "Bytes written to peer connections.", &c.BytesSent},
 		{"transport_bytes_received_total", "Bytes read from peer connections.", &c.BytesReceived},
 		{"transport_connects_total", "Connections that this node opened to peers, counted after a successful handshake.", &c.ConnectionsOpened},
@@ -87,7 +87,7 @@ func (c *Counters) inprocFaultCounters() []namedCounter {
 		{"transport_inproc_frames_doubled_total", "Message batches that the in-process test network deliberately delivered twice.", &c.FramesDuplicated},
 		{"transport_inproc_frames_late_total", "Message batches that the in-process test network deliberately delayed.", &c.FramesDelayed},
 		{"transport_inproc_frames_overtaken_total", "Message batches that the in-process test network delivered out of order.", &c.FramesReordered},
-		{"transport_inproc_frames_cut_total", "Message batches that were in flight when the in-process test network cut a connection.", &c.FramesLostToLinkCut},
+		{"transport_inproc_frames_cut_total", "Message batches that were in flight when the in-process test network cut a connection.", &c.FramesLostOnDisconnect},
 	}
 }
 
@@ -112,8 +112,8 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	for outcome := NotConnected; outcome < queueOutcomeCount; outcome++ {
 		f("transport_reports_dropped_total", "reason", outcome.String(), "Periodic node status reports to the metadata leader that this node dropped instead of sending.", c.nodeReportsDropped[outcome].Load())
 	}
-	for i := range rejectionMappings {
-		f("transport_refused_total", "reason", rejectionMappings[i].reason, "Handshakes, message batches and RPCs from other nodes that this node rejected.", c.rejectionsByReason[i].Load())
+	for i := range errorStatusMappings {
+		f("transport_refused_total", "reason", errorStatusMappings[i].reason, "Handshakes, message batches and RPCs from other nodes that this node rejected.", c.rejectionsByReason[i].Load())
 	}
 	c.ListenerRejections.Each("transport", f)
 }
@@ -129,14 +129,14 @@ func (c *Counters) EnvelopesDropped(f QueueOutcome) uint64 { return c.envelopesD
 
 // RejectionCount returns the number of handshakes, frames and unary calls rejected with err.
 func (c *Counters) RejectionCount(err error) uint64 {
-	if i := rejectionMappingIndex(err); i >= 0 {
+	if i := errorStatusMappingIndex(err); i >= 0 {
 		return c.rejectionsByReason[i].Load()
 	}
 	return 0
 }
 
 func (c *Counters) countPeerRejection(err error) {
-	if i := rejectionMappingIndex(err); i >= 0 {
+	if i := errorStatusMappingIndex(err); i >= 0 {
 		c.rejectionsByReason[i].Add(1)
 	}
 }

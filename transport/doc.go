@@ -20,12 +20,12 @@
 // dials.
 //
 //	Send -> queue (Outbox) -> peer.run: connect, handshake, send frames; back off on failure
-//	Exchange -> inboundStream.serve: handshake -> inboundStream.readFrames -> Receiver.Frame
+//	Exchange -> inboundStream.handleExchange: handshake -> inboundStream.readFrames -> Receiver.Frame
 //
 // The first envelope in an empty queue wakes the sender goroutine, which yields once so that other
 // runnable goroutines can add their envelopes. Envelopes that arrive while the sender marshals and
 // writes go into the next frame. An envelope costs one lock acquisition, no goroutine and no timer.
-// Only SendLater delays a message, by at most commitIndexUpdateDelay. It is used for commit index
+// Only SendDelayed delays a message, by at most commitIndexUpdateDelay. It is used for commit index
 // updates, because the Raft group's next append carries the commit index anyway.
 //
 // # Queueing
@@ -39,7 +39,7 @@
 // # Goroutines
 //
 //	Started by           Goroutine                            Runs until
-//	Listen               Transport.serve, and gRPC's own      Close
+//	Listen               Transport.serveGRPC, and gRPC's own      Close
 //	SetPeers, Start      peer.run, one per peer               SetPeers removes the peer, or Close
 //	outbound Exchange    peer.readResponses                   the stream ends
 //	inbound Exchange     handshake reader, then frame reader  the stream ends
@@ -50,7 +50,7 @@
 //
 // # Identity
 //
-// An incarnation is one run of a node's process. incarnationTracker enforces invariant 19 on both
+// An incarnation is one run of a node's process. peerIdentityTracker enforces invariant 19 on both
 // sides of a stream. It rejects a handshake that has:
 //
 //   - a different cluster ID or the wrong node ID;

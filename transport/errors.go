@@ -11,18 +11,18 @@ import (
 // Most of them report a wrong cluster, node ID or data directory (invariants 19 and 20 in
 // docs/invariants.md).
 var (
-	ErrMalformed            = errors.New("malformed header or handshake from a peer")
-	ErrWrongCluster         = errors.New("peer belongs to a different cluster")
-	ErrWrongNode            = errors.New("node ID mismatch")
-	ErrWrongDataDir         = errors.New("node was restarted with a different data directory under the same node ID")
-	ErrOutdatedDataDir      = errors.New("node was started from an outdated copy of its data directory")
-	ErrCopiedDataDir        = errors.New("node was started from a copy of its data directory")
-	ErrWrongCert            = errors.New("TLS certificate is not valid for this node ID")
-	ErrDuplicateNodeProcess = errors.New("another process with the same node ID is already connected")
-	ErrTooManyNodes         = errors.New("this node has reached its limit on distinct peer node IDs")
-	ErrOldBuild             = errors.New("a later build is needed")
-	ErrPeerMissedRecovery   = errors.New("the cluster was recovered without the node's disk")
-	ErrSelfMissedRecovery   = errors.New("this node's data directory was left out of a disaster recovery of the cluster")
+	ErrMalformedPeerMessage    = errors.New("malformed header or handshake from a peer")
+	ErrWrongCluster            = errors.New("peer belongs to a different cluster")
+	ErrWrongNode               = errors.New("node ID mismatch")
+	ErrWrongDataDir            = errors.New("node was restarted with a different data directory under the same node ID")
+	ErrOutdatedDataDir         = errors.New("node was started from an outdated copy of its data directory")
+	ErrCopiedDataDir           = errors.New("node was started from a copy of its data directory")
+	ErrWrongCert               = errors.New("TLS certificate is not valid for this node ID")
+	ErrDuplicateNodeProcess    = errors.New("another process with the same node ID is already connected")
+	ErrTooManyNodes            = errors.New("this node has reached its limit on distinct peer node IDs")
+	ErrPeerVersionTooOld       = errors.New("a later build is needed")
+	ErrPeerMissedRecovery      = errors.New("the cluster was recovered without the node's disk")
+	ErrLocalNodeMissedRecovery = errors.New("this node's data directory was left out of a disaster recovery of the cluster")
 )
 
 // Errors that end an Exchange stream.
@@ -47,20 +47,20 @@ var (
 	ErrClosed     = errors.New("transport is closed")
 )
 
-// ErrConfig is wrapped by the error for an invalid Config, which lists every invalid field.
-var ErrConfig = errors.New("invalid transport configuration")
+// ErrInvalidConfig is wrapped by the error for an invalid Config, which lists every invalid field.
+var ErrInvalidConfig = errors.New("invalid transport configuration")
 
-// rejectionMapping maps an error to its gRPC status code and its metric label.
-type rejectionMapping struct {
+// errorStatusMapping maps an error to its gRPC status code and its metric label.
+type errorStatusMapping struct {
 	err    error
 	code   codes.Code
 	reason string
 }
 
-// rejectionMappings is the only mapping from this package's errors to gRPC codes. The first match
+// errorStatusMappings is the only mapping from this package's errors to gRPC codes. The first match
 // wins.
-var rejectionMappings = [...]rejectionMapping{
-	{ErrMalformed, codes.InvalidArgument, "malformed"},
+var errorStatusMappings = [...]errorStatusMapping{
+	{ErrMalformedPeerMessage, codes.InvalidArgument, "malformed"},
 	{ErrWrongCluster, codes.FailedPrecondition, "wrong_cluster"},
 	{ErrWrongNode, codes.FailedPrecondition, "wrong_node"},
 	{ErrWrongDataDir, codes.FailedPrecondition, "wrong_store"},
@@ -69,9 +69,9 @@ var rejectionMappings = [...]rejectionMapping{
 	{ErrWrongCert, codes.PermissionDenied, "wrong_certificate"},
 	{ErrDuplicateNodeProcess, codes.Aborted, "other_exchange"},
 	{ErrTooManyNodes, codes.ResourceExhausted, "too_many_nodes"},
-	{ErrOldBuild, codes.FailedPrecondition, "old_build"},
+	{ErrPeerVersionTooOld, codes.FailedPrecondition, "old_build"},
 	{ErrPeerMissedRecovery, codes.FailedPrecondition, "old_disk"},
-	{ErrSelfMissedRecovery, codes.FailedPrecondition, "later_recovery"},
+	{ErrLocalNodeMissedRecovery, codes.FailedPrecondition, "later_recovery"},
 	{ErrStreamSuperseded, codes.Aborted, "superseded"},
 	{ErrHandshakeTimeout, codes.DeadlineExceeded, "handshake_timeout"},
 	{ErrFrameSenderMismatch, codes.FailedPrecondition, "foreign_frame"},
@@ -81,24 +81,24 @@ var rejectionMappings = [...]rejectionMapping{
 	{ErrClosed, codes.Unavailable, "closed"},
 }
 
-// rejectionMappingIndex returns the index of err in rejectionMappings, or -1.
-func rejectionMappingIndex(err error) int {
-	for i := range rejectionMappings {
-		if errors.Is(err, rejectionMappings[i].err) {
+// errorStatusMappingIndex returns the index of err in errorStatusMappings, or -1.
+func errorStatusMappingIndex(err error) int {
+	for i := range errorStatusMappings {
+		if errors.Is(err, errorStatusMappings[i].err) {
 			return i
 		}
 	}
 	return -1
 }
 
-// toGRPCStatus converts an error listed in rejectionMappings to a gRPC status. It returns other
+// toGRPCStatus converts an error listed in errorStatusMappings to a gRPC status. It returns other
 // errors unchanged.
 func toGRPCStatus(err error) error {
 	if err == nil {
 		return nil
 	}
-	if i := rejectionMappingIndex(err); i >= 0 {
-		return status.Error(rejectionMappings[i].code, err.Error())
+	if i := errorStatusMappingIndex(err); i >= 0 {
+		return status.Error(errorStatusMappings[i].code, err.Error())
 	}
 	return err
 }

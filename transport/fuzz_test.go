@@ -52,7 +52,7 @@ func FuzzExchange(f *testing.F) {
 		f.Add(mustMarshal(f, handshakeRequest(c.h)), []byte{})
 	}
 	f.Fuzz(func(t *testing.T, first, next []byte) {
-		s := newIncarnationTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
+		s := newPeerIdentityTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
 		if err := s.admitHandshake(good); err != nil {
 			t.Fatal(err)
 		}
@@ -63,29 +63,29 @@ func FuzzExchange(f *testing.F) {
 			}
 			h, frame := opened.GetHandshake(), followed.GetFrame()
 			x := &inboundStream{header: h.GetHeader()}
-			wantNilOrKnownRejection(t, x.checkFrame(frame))
+			checkRejectionError(t, x.checkFrame(frame))
 			new(Counters).countReceivedFrame(frame)
-			wantNilOrKnownRejection(t, s.checkUnaryCallHeader(frame.GetHeader()))
+			checkRejectionError(t, s.checkUnaryCallHeader(frame.GetHeader()))
 			err := s.admitHandshake(h)
-			if wantNilOrKnownRejection(t, err); err != nil {
+			if checkRejectionError(t, err); err != nil {
 				return
 			}
-			if seen := s.lastIncarnations[h.GetHeader().GetFromNode()]; !seen.matchesHeader(h.GetHeader()) || seen.storeID != h.GetStoreId() {
+			if seen := s.lastIdentityByNode[h.GetHeader().GetFromNode()]; !seen.matchesHeader(h.GetHeader()) || seen.dataDirID != h.GetStoreId() {
 				t.Errorf("%v is remembered as %+v", h, seen)
 			}
 			if err := s.admitHandshake(h); err != nil {
 				t.Errorf("the same again: %v", err)
 			}
-			wantNilOrKnownRejection(t, s.checkUnaryCallHeader(frame.GetHeader()))
+			checkRejectionError(t, s.checkUnaryCallHeader(frame.GetHeader()))
 		})
 	})
 }
 
 const rejectionErrorBytesMax = 512
 
-func wantNilOrKnownRejection(t *testing.T, err error) {
+func checkRejectionError(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && (rejectionMappingIndex(err) < 0 || len(err.Error()) > rejectionErrorBytesMax) {
+	if err != nil && (errorStatusMappingIndex(err) < 0 || len(err.Error()) > rejectionErrorBytesMax) {
 		t.Errorf("refused with %d bytes: %.100v", len(err.Error()), err)
 	}
 }
@@ -105,7 +105,7 @@ func FuzzOutbox(f *testing.F) {
 		o := connectedOutbox(OutboxLimits{EnvelopeBytesMax: 8 << 10, QueueBytesMax: 16 << 10})
 		byGroup := map[uint64][]*raftv1.Envelope{}
 		for _, e := range sent.GetEnvelopes() {
-			if got, most := encodedEnvelopeSize(e), envelopeSize(e); got > most {
+			if got, most := encodedEnvelopeSize(e), estimateEnvelopeBytes(e); got > most {
 				t.Errorf("%d bytes in a frame, at most %d were expected: %v", got, most, e)
 			}
 			if outcome := o.Add(e); outcome == Queued && e.GetType() != typeHeartbeat && e.GetType() != typeHeartbeatResp {
@@ -117,7 +117,7 @@ func FuzzOutbox(f *testing.F) {
 				t.Errorf("a control was dropped: %v", outcome)
 			}
 		}
-		for o.HasFrame() {
+		for o.HasFrameToSend() {
 			before := o.queuedBytes
 			frame := o.TakeFrame(int(fill))
 			if got := proto.Size(frame); got > before-o.queuedBytes {

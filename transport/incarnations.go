@@ -11,8 +11,8 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// incarnationTracker records the latest incarnation (process run) of each node that has completed a
-// handshake. It validates new handshakes against that record and the cluster metadata. See
+// peerIdentityTracker records the latest incarnation (process run) of each node that has completed
+// a handshake. It validates new handshakes against that record and the cluster metadata. See
 // invariant 19 in docs/invariants.md.
 //
 // The sender of a unary call is validated but not recorded. Otherwise a test client that claims to
@@ -21,27 +21,27 @@ import (
 // An unknown peer is a node that is not in the metadata and has no known address, such as a node
 // that is joining. Unknown peers are recorded only while they are connected, and their number is
 // limited, so they cannot lock out other nodes.
-type incarnationTracker struct {
+type peerIdentityTracker struct {
 	self       Identity
 	lookupNode NodeLookupFunc
 	// hasAddress reports whether this node has been given the address of node. If so, node counts
 	// as a known peer even if it is not in the cluster metadata yet.
 	hasAddress func(node uint64) bool
 
-	mu               sync.Mutex
-	lastIncarnations map[uint64]incarnation
+	mu                 sync.Mutex
+	lastIdentityByNode map[uint64]processIdentity
 }
 
-type incarnation struct {
+type processIdentity struct {
 	bootHistory lineage.Start
-	storeID     string
+	dataDirID   string
 }
 
-func newIncarnationTracker(self Identity, lookupNode NodeLookupFunc, hasAddress func(uint64) bool) *incarnationTracker {
-	return &incarnationTracker{self: self, lookupNode: lookupNode, hasAddress: hasAddress, lastIncarnations: make(map[uint64]incarnation)}
+func newPeerIdentityTracker(self Identity, lookupNode NodeLookupFunc, hasAddress func(uint64) bool) *peerIdentityTracker {
+	return &peerIdentityTracker{self: self, lookupNode: lookupNode, hasAddress: hasAddress, lastIdentityByNode: make(map[uint64]processIdentity)}
 }
 
-func (s *incarnationTracker) isUnknownPeer(node uint64) bool {
+func (s *peerIdentityTracker) isUnknownPeer(node uint64) bool {
 	_, registered := s.lookupNode(node)
 	return !registered && !s.hasAddress(node)
 }
@@ -49,22 +49,22 @@ func (s *incarnationTracker) isUnknownPeer(node uint64) bool {
 // untrackIfUnknownPeer discards what the tracker has recorded about node, unless the node has a
 // known address or is in the cluster metadata. Known nodes stay recorded, so that the tracker can
 // detect when one restarts from an outdated data directory.
-func (s *incarnationTracker) untrackIfUnknownPeer(node uint64) {
+func (s *peerIdentityTracker) untrackIfUnknownPeer(node uint64) {
 	if !s.isUnknownPeer(node) {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.lastIncarnations, node)
+	delete(s.lastIdentityByNode, node)
 }
 
 // admitHandshake validates a handshake, and records it as coming from the node's latest process
 // run.
-func (s *incarnationTracker) admitHandshake(h *raftv1.Handshake) error {
+func (s *peerIdentityTracker) admitHandshake(h *raftv1.Handshake) error {
 	if err := s.checkHandshake(h); err != nil {
 		return err
 	}
-	node, claim := h.GetHeader().GetFromNode(), claimedIncarnation(h.GetHeader(), h.GetStoreId())
+	node, claim := h.GetHeader().GetFromNode(), identityFromHeader(h.GetHeader(), h.GetStoreId())
 	claim.bootHistory.Earlier = h.GetEarlierBootIds()
 	registered, err := s.checkAgainstMetadata(node, claim)
 	if err != nil {
@@ -72,76 +72,76 @@ func (s *incarnationTracker) admitHandshake(h *raftv1.Handshake) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seen, ok := s.lastIncarnations[node]
-	if !ok && len(s.lastIncarnations) >= trackedNodesMax && s.isUnknownPeer(node) {
+	seen, ok := s.lastIdentityByNode[node]
+	if !ok && len(s.lastIdentityByNode) >= trackedNodesMax && s.isUnknownPeer(node) {
 		return fmt.Errorf("%w: the limit is %d nodes", ErrTooManyNodes, trackedNodesMax)
 	}
 	// Check that the handshake is consistent with the node's previous one. Skip the check if the
 	// cluster metadata confirms the new handshake, because the previous one may have come from an
 	// impostor.
-	if ok && registered != matchesDataDirAndBootID && !(registered == matchesDataDirOnly && seen.storeID != claim.storeID) {
-		if err := checkAgainstLastHandshake(node, seen, claim); err != nil {
+	if ok && registered != matchesDataDirAndBootID && !(registered == matchesDataDirOnly && seen.dataDirID != claim.dataDirID) {
+		if err := checkAgainstPreviousHandshake(node, seen, claim); err != nil {
 			return err
 		}
 	}
 	// Do not store the IDs of the peer's earlier process starts. Only the checks above need them.
 	claim.bootHistory.Earlier = nil
-	s.lastIncarnations[node] = claim
+	s.lastIdentityByNode[node] = claim
 	return nil
 }
 
 // checkUnaryCallHeader validates the header of a unary call.
-func (s *incarnationTracker) checkUnaryCallHeader(h *raftv1.Header) error {
+func (s *peerIdentityTracker) checkUnaryCallHeader(h *raftv1.Header) error {
 	if err := s.checkSenderIDs(h); err != nil {
 		return err
 	}
-	node, claim := h.GetFromNode(), claimedIncarnation(h, "")
+	node, claim := h.GetFromNode(), identityFromHeader(h, "")
 	registered, err := s.checkAgainstMetadata(node, claim)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
-	seen, ok := s.lastIncarnations[node]
+	seen, ok := s.lastIdentityByNode[node]
 	s.mu.Unlock()
 	if !ok || registered == matchesDataDirAndBootID {
 		return nil
 	}
-	return checkAgainstLastHandshake(node, seen, claim)
+	return checkAgainstPreviousHandshake(node, seen, claim)
 }
 
-func (s *incarnationTracker) checkHandshake(h *raftv1.Handshake) error {
+func (s *peerIdentityTracker) checkHandshake(h *raftv1.Handshake) error {
 	if err := s.checkSenderIDs(h.GetHeader()); err != nil {
 		return err
 	}
 	if h.GetStoreId() == "" {
-		return fmt.Errorf("%w: the peer's handshake has no data directory ID (store_id)", ErrMalformed)
+		return fmt.Errorf("%w: the peer's handshake has no data directory ID (store_id)", ErrMalformedPeerMessage)
 	}
 	if n := proto.Size(h); n > handshakeBytesMax {
-		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d", ErrMalformed, n, handshakeBytesMax)
+		return fmt.Errorf("%w: the handshake has %d bytes, but the limit is %d", ErrMalformedPeerMessage, n, handshakeBytesMax)
 	}
 	if !(lineage.Start{Earlier: h.GetEarlierBootIds()}).Valid() {
-		return fmt.Errorf("%w: the peer's restart history (earlier_boot_ids) is invalid: expected at most %d IDs of %d bytes each", ErrMalformed, lineage.EarlierMax, bootIDBytes)
+		return fmt.Errorf("%w: the peer's restart history (earlier_boot_ids) is invalid: expected at most %d IDs of %d bytes each", ErrMalformedPeerMessage, lineage.EarlierMax, bootIDBytes)
 	}
-	if h.GetToNode() != s.self.Node {
-		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d", ErrWrongNode, h.GetToNode(), s.self.Node)
+	if h.GetToNode() != s.self.NodeID {
+		return fmt.Errorf("%w: the handshake is addressed to node %d (to_node), but this is node %d", ErrWrongNode, h.GetToNode(), s.self.NodeID)
 	}
 	return nil
 }
 
-func (s *incarnationTracker) checkSenderIDs(h *raftv1.Header) error {
+func (s *peerIdentityTracker) checkSenderIDs(h *raftv1.Header) error {
 	switch {
 	case h == nil:
-		return fmt.Errorf("%w: the header that identifies the sending node is missing", ErrMalformed)
+		return fmt.Errorf("%w: the header that identifies the sending node is missing", ErrMalformedPeerMessage)
 	case h.GetClusterId() != s.self.ClusterID:
 		return fmt.Errorf("%w: the peer is in cluster %.40q (header.cluster_id), but this node is in cluster %q", ErrWrongCluster, h.GetClusterId(), s.self.ClusterID)
 	case h.GetFromNode() == 0:
-		return fmt.Errorf("%w: the sender's node ID (header.from_node) must not be 0", ErrMalformed)
+		return fmt.Errorf("%w: the sender's node ID (header.from_node) must not be 0", ErrMalformedPeerMessage)
 	case h.GetStartNumber() == 0:
-		return fmt.Errorf("%w: the number of times the peer has started (header.start_number) must not be 0", ErrMalformed)
+		return fmt.Errorf("%w: the number of times the peer has started (header.start_number) must not be 0", ErrMalformedPeerMessage)
 	case len(h.GetBootId()) != bootIDBytes:
-		return fmt.Errorf("%w: the ID that the peer generated at startup (header.boot_id) has %d bytes, but must have %d", ErrMalformed, len(h.GetBootId()), bootIDBytes)
-	case h.GetFromNode() == s.self.Node:
-		return fmt.Errorf("%w: the peer claims node ID %d (header.from_node), which is this node's own ID", ErrWrongNode, s.self.Node)
+		return fmt.Errorf("%w: the ID that the peer generated at startup (header.boot_id) has %d bytes, but must have %d", ErrMalformedPeerMessage, len(h.GetBootId()), bootIDBytes)
+	case h.GetFromNode() == s.self.NodeID:
+		return fmt.Errorf("%w: the peer claims node ID %d (header.from_node), which is this node's own ID", ErrWrongNode, s.self.NodeID)
 	}
 	return s.self.checkRecoveryCount(h.GetFromNode(), h.GetRecovery())
 }
@@ -154,7 +154,7 @@ func (id *Identity) checkRecoveryCount(node, recovery uint64) error {
 	case recovery < id.DisasterRecoveryCount:
 		return fmt.Errorf("%w: node %d uses a data directory from before the cluster's disaster recovery", ErrPeerMissedRecovery, node)
 	case recovery > id.DisasterRecoveryCount:
-		return fmt.Errorf("%w: peer node %d has data from after the disaster recovery, but this node has data from before it", ErrSelfMissedRecovery, node)
+		return fmt.Errorf("%w: peer node %d has data from after the disaster recovery, but this node has data from before it", ErrLocalNodeMissedRecovery, node)
 	}
 	return nil
 }
@@ -176,18 +176,18 @@ const (
 
 // checkAgainstMetadata validates the identity that a peer claims against the cluster metadata, and
 // returns how much of it matches.
-func (s *incarnationTracker) checkAgainstMetadata(node uint64, claim incarnation) (identityMatchLevel, error) {
+func (s *peerIdentityTracker) checkAgainstMetadata(node uint64, claim processIdentity) (identityMatchLevel, error) {
 	r, ok := s.lookupNode(node)
 	switch {
 	case !ok:
 		return matchesNothing, nil
-	case r.StoreID != "" && claim.storeID != "" && claim.storeID != r.StoreID:
-		return matchesNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongDataDir, node, r.StoreID, claim.storeID)
+	case r.DataDirID != "" && claim.dataDirID != "" && claim.dataDirID != r.DataDirID:
+		return matchesNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongDataDir, node, r.DataDirID, claim.dataDirID)
 	case claim.bootHistory.Number < r.BootHistory.Number:
 		return matchesNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOutdatedDataDir, node, r.BootHistory.Number, claim.bootHistory.Number)
-	case claim.storeID != "" && !claim.bootHistory.Follows(r.BootHistory), claim.bootHistory.ForkedFrom(r.BootHistory):
+	case claim.dataDirID != "" && !claim.bootHistory.Follows(r.BootHistory), claim.bootHistory.ForkedFrom(r.BootHistory):
 		return matchesNothing, copiedDataDirError(node, r.BootHistory, claim.bootHistory)
-	case r.StoreID == "":
+	case r.DataDirID == "":
 		return matchesNothing, nil
 	// The peer has been started as many times as the metadata records, so this is the registered
 	// process. A different boot ID would have been rejected above as a copied data directory.
@@ -201,10 +201,10 @@ func copiedDataDirError(node uint64, known, claim lineage.Start) error {
 	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrCopiedDataDir, node, known.Number, claim.Number)
 }
 
-func checkAgainstLastHandshake(node uint64, seen, claim incarnation) error {
+func checkAgainstPreviousHandshake(node uint64, seen, claim processIdentity) error {
 	switch {
-	case claim.storeID != "" && claim.storeID != seen.storeID:
-		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongDataDir, node, seen.storeID, claim.storeID)
+	case claim.dataDirID != "" && claim.dataDirID != seen.dataDirID:
+		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongDataDir, node, seen.dataDirID, claim.dataDirID)
 	case claim.bootHistory.Number < seen.bootHistory.Number:
 		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOutdatedDataDir, node, seen.bootHistory.Number, claim.bootHistory.Number)
 	case claim.bootHistory.ForkedFrom(seen.bootHistory):
@@ -213,11 +213,11 @@ func checkAgainstLastHandshake(node uint64, seen, claim incarnation) error {
 	return nil
 }
 
-func claimedIncarnation(h *raftv1.Header, store string) incarnation {
-	return incarnation{lineage.Start{Number: h.GetStartNumber(), ID: h.GetBootId()}, store}
+func identityFromHeader(h *raftv1.Header, store string) processIdentity {
+	return processIdentity{lineage.Start{Number: h.GetStartNumber(), ID: h.GetBootId()}, store}
 }
 
-func (i incarnation) matchesHeader(h *raftv1.Header) bool {
+func (i processIdentity) matchesHeader(h *raftv1.Header) bool {
 	return i.bootHistory.Number == h.GetStartNumber() && bytes.Equal(i.bootHistory.ID, h.GetBootId())
 }
 

@@ -32,29 +32,29 @@ var refusedHandshakes = []struct {
 	h    *raftv1.Handshake
 	want error
 }{
-	{"no handshake", nil, ErrMalformed},
-	{"no header", &raftv1.Handshake{StoreId: "s", ToNode: 1}, ErrMalformed},
+	{"no handshake", nil, ErrMalformedPeerMessage},
+	{"no header", &raftv1.Handshake{StoreId: "s", ToNode: 1}, ErrMalformedPeerMessage},
 	{"another cluster", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.ClusterId = "cluster-b" }), ErrWrongCluster},
-	{"a later recovery", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }), ErrSelfMissedRecovery},
-	{"no node", handshakeFrom(testIdentity(0, 5, "b"), nil), ErrMalformed},
+	{"a later recovery", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }), ErrLocalNodeMissedRecovery},
+	{"no node", handshakeFrom(testIdentity(0, 5, "b"), nil), ErrMalformedPeerMessage},
 	{"this very node", handshakeFrom(testIdentity(1, 5, "b"), nil), ErrWrongNode},
 	{"meant for another node", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.ToNode = 4 }), ErrWrongNode},
-	{"no start number", handshakeFrom(testIdentity(2, 0, "b"), nil), ErrMalformed},
-	{"short boot id", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }), ErrMalformed},
-	{"no store", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformed},
-	{"a store id of many bytes", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", handshakeBytesMax) }), ErrMalformed},
+	{"no start number", handshakeFrom(testIdentity(2, 0, "b"), nil), ErrMalformedPeerMessage},
+	{"short boot id", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }), ErrMalformedPeerMessage},
+	{"no store", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformedPeerMessage},
+	{"a store id of many bytes", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", handshakeBytesMax) }), ErrMalformedPeerMessage},
 	{"many bytes of unknown fields", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) {
 		h.Header.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 99, protowire.BytesType), make([]byte, handshakeBytesMax)))
-	}), ErrMalformed},
+	}), ErrMalformedPeerMessage},
 	{"another store than seen", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
 	{"lower start than seen", handshakeFrom(testIdentity(2, 4, "a"), nil), ErrOutdatedDataDir},
 	{"equal start with another boot id", handshakeFrom(testIdentity(2, 5, "c"), nil), ErrCopiedDataDir},
 	{"a later start that does not come from the one seen", withEarlierBootIDs(handshakeFrom(testIdentity(2, 6, "c"), nil), "x"), ErrCopiedDataDir},
 	{"two starts later", withEarlierBootIDs(handshakeFrom(testIdentity(2, 7, "d"), nil), "c", "x"), ErrCopiedDataDir},
-	{"an earlier boot id that is short", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformed},
+	{"an earlier boot id that is short", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformedPeerMessage},
 	{"many earlier boot ids", handshakeFrom(testIdentity(2, 99, "c"), func(h *raftv1.Handshake) {
 		h.EarlierBootIds = slices.Repeat([][]byte{h.GetHeader().GetBootId()}, lineage.EarlierMax+1)
-	}), ErrMalformed},
+	}), ErrMalformedPeerMessage},
 	{"the start registered with another boot id", handshakeFrom(testIdentity(3, 8, "c"), nil), ErrCopiedDataDir},
 	{"a later start that does not come from the one registered", withEarlierBootIDs(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "x"), ErrCopiedDataDir},
 	{"another store than registered", handshakeFrom(testIdentity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongDataDir},
@@ -77,7 +77,7 @@ func withEarlierBootIDs(h *raftv1.Handshake, boots ...string) *raftv1.Handshake 
 func onlyNode2HasAddress(node uint64) bool { return node == 2 }
 
 func TestHandshakeValidation(t *testing.T) {
-	s := newIncarnationTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
+	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); err != nil {
 		t.Fatal(err)
 	}
@@ -104,10 +104,10 @@ func TestHandshakeValidation(t *testing.T) {
 	}
 }
 
-func TestMetadataBootIDOverridesLastHandshake(t *testing.T) {
+func TestHandshakePrefersRegisteredBootID(t *testing.T) {
 	real := withEarlierBootIDs(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
 	known := RegisteredNode{testIdentity(2, 5, "b").BootHistory, "store-2"}
-	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true }, onlyNode2HasAddress)
+	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true }, onlyNode2HasAddress)
 	// An impostor of node 2 connects before the real node. The tracker accepts it, because its
 	// handshake correctly lists the random boot IDs ("c", "b") of the real node's earlier process
 	// starts.
@@ -125,7 +125,7 @@ func TestMetadataBootIDOverridesLastHandshake(t *testing.T) {
 		t.Errorf("when it is registered: %v", err)
 	}
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedDataDir) {
-		t.Errorf("a start whose history lacks the registered start: got %v, want ErrCopiedStore", err)
+		t.Errorf("a start whose history lacks the registered start: got %v, want ErrCopiedDataDir", err)
 	}
 }
 
@@ -134,9 +134,9 @@ func identityHeader(node, start uint64, boot string) *raftv1.Header {
 	return id.header()
 }
 
-func TestMetadataStoreIDOverridesLastHandshake(t *testing.T) {
+func TestHandshakePrefersRegisteredDataDir(t *testing.T) {
 	registered := false
-	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) {
+	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) {
 		return RegisteredNode{lineage.Start{Number: 1}, "store-2"}, registered
 	}, onlyNode2HasAddress)
 	impostor := handshakeFrom(testIdentity(2, 99, "x"), func(h *raftv1.Handshake) { h.StoreId = "elsewhere" })
@@ -157,7 +157,7 @@ func TestMetadataStoreIDOverridesLastHandshake(t *testing.T) {
 }
 
 func TestUnaryCallChecksSenderWithoutRecordingIt(t *testing.T) {
-	s := newIncarnationTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
+	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
 	header := identityHeader
 	if err := s.checkUnaryCallHeader(header(2, 50, "x")); err != nil {
 		t.Fatal(err)
@@ -169,7 +169,7 @@ func TestUnaryCallChecksSenderWithoutRecordingIt(t *testing.T) {
 		h    *raftv1.Header
 		want error
 	}{
-		{nil, ErrMalformed},
+		{nil, ErrMalformedPeerMessage},
 		{header(2, 5, "b"), nil},
 		{header(2, 5, "c"), ErrCopiedDataDir},
 		{header(2, 4, "b"), ErrOutdatedDataDir},
@@ -183,7 +183,7 @@ func TestUnaryCallChecksSenderWithoutRecordingIt(t *testing.T) {
 }
 
 func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
-	s := newIncarnationTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
+	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), lookupOnlyNode3, onlyNode2HasAddress)
 	for node := uint64(100); node < 100+trackedNodesMax; node++ {
 		if err := s.admitHandshake(handshakeFrom(testIdentity(node, 1, "b"), nil)); err != nil {
 			t.Fatal(err)
@@ -207,7 +207,7 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 		// Node 100 has reported 2 process starts, so a count of 1 would normally be rejected. It is
 		// accepted because untrackIfUnknownPeer has discarded the record of node 100.
 		handshakeFrom(testIdentity(100, 1, "b"), nil): nil,
-		handshakeFrom(testIdentity(2, 0, "b"), nil):   ErrMalformed,
+		handshakeFrom(testIdentity(2, 0, "b"), nil):   ErrMalformedPeerMessage,
 		handshakeFrom(testIdentity(2, 1, "x"), nil):   ErrCopiedDataDir,
 		handshakeFrom(testIdentity(3, 8, "x"), nil):   ErrCopiedDataDir,
 	} {
@@ -220,8 +220,8 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 func TestHandshakeRejectsMissedDisasterRecovery(t *testing.T) {
 	after := testIdentity(1, 1, "a")
 	after.DisasterRecoveryCount = 7
-	s := newIncarnationTracker(after, lookupOnlyNode3, onlyNode2HasAddress)
-	for recovery, want := range map[uint64]error{0: ErrPeerMissedRecovery, 6: ErrPeerMissedRecovery, 7: nil, 8: ErrSelfMissedRecovery} {
+	s := newPeerIdentityTracker(after, lookupOnlyNode3, onlyNode2HasAddress)
+	for recovery, want := range map[uint64]error{0: ErrPeerMissedRecovery, 6: ErrPeerMissedRecovery, 7: nil, 8: ErrLocalNodeMissedRecovery} {
 		h := handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = recovery })
 		if err := s.admitHandshake(h); !errors.Is(err, want) {
 			t.Errorf("a handshake after recovery %d: %v", recovery, err)

@@ -26,16 +26,16 @@ type NetworkFaults struct {
 	// LongDelayPerMille is the chance in 1000 that a frame is delayed by up to LongDelayMax instead
 	// of up to DelayMax.
 	LongDelayPerMille uint64
-	// LateDuplicatePerMille is the chance in 1000 that the second copy of a duplicated frame
+	// DelayedDuplicatePerMille is the chance in 1000 that the second copy of a duplicated frame
 	// is delayed by up to LongDelayMax.
-	LateDuplicatePerMille uint64
-	LongDelayMax          time.Duration
+	DelayedDuplicatePerMille uint64
+	LongDelayMax             time.Duration
 	// FlushDelay is the delay between queueing a message and flushing the queue. It simulates a
 	// busy link, on which messages accumulate into larger frames.
 	FlushDelay time.Duration
-	// Reorder lets a frame with a shorter delay overtake earlier frames. Otherwise the frames from
-	// one node to another arrive in order.
-	Reorder bool
+	// AllowReordering lets a frame with a shorter delay overtake earlier frames. Otherwise the
+	// frames from one node to another arrive in order.
+	AllowReordering bool
 }
 
 // InprocNetwork is an in-process network with fault injection. It starts no goroutine and reads no
@@ -146,8 +146,8 @@ func (n *InprocNetwork) Counters() *Counters { return &n.counters }
 func (n *InprocNetwork) Attach(id Identity, r Receiver) *InprocEndpoint {
 	l := &InprocEndpoint{net: n, identity: id, receiver: r}
 	n.mu.Lock()
-	n.endpointsByNode[id.Node] = l
-	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool { return p.nodes.from == id.Node || p.nodes.to == id.Node })
+	n.endpointsByNode[id.NodeID] = l
+	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool { return p.nodes.from == id.NodeID || p.nodes.to == id.NodeID })
 	streams := n.disconnectSnapshotStreams()
 	n.mu.Unlock()
 	n.scheduleFlushes(broken)
@@ -185,8 +185,8 @@ func (l *InprocEndpoint) SendControl(to uint64, c *raftv1.Control) {
 	l.net.counters.countControlMessageOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.AddControlMessage(c) }))
 }
 
-// SendReport queues the node status report r for the given node, like Transport.SendReport.
-func (l *InprocEndpoint) SendReport(to uint64, r *raftv1.NodeReport) {
+// SendNodeReport queues the node status report r for the given node, like Transport.SendNodeReport.
+func (l *InprocEndpoint) SendNodeReport(to uint64, r *raftv1.NodeReport) {
 	l.net.counters.countNodeReportOutcome(l.net.enqueueMessage(l, to, func(o *Outbox) QueueOutcome { return o.SetNodeReport(r) }))
 }
 
@@ -203,8 +203,8 @@ func (l *InprocEndpoint) Connected(node uint64) bool {
 func (l *InprocEndpoint) Detach() {
 	n := l.net
 	n.mu.Lock()
-	if n.endpointsByNode[l.identity.Node] == l {
-		delete(n.endpointsByNode, l.identity.Node)
+	if n.endpointsByNode[l.identity.NodeID] == l {
+		delete(n.endpointsByNode, l.identity.NodeID)
 	}
 	broken := n.disconnectQueues(func(p *inprocOutboundQueue) bool { return p.conn != nil && p.conn.to == l })
 	// The iteration order does not matter: the loop only drops queued messages and counts them.
@@ -221,13 +221,13 @@ func (l *InprocEndpoint) Detach() {
 
 func (n *InprocNetwork) enqueueMessage(l *InprocEndpoint, to uint64, add func(*Outbox) QueueOutcome) QueueOutcome {
 	n.mu.Lock()
-	if n.endpointsByNode[l.identity.Node] != l {
+	if n.endpointsByNode[l.identity.NodeID] != l {
 		n.mu.Unlock()
 		return NotConnected
 	}
 	p := n.outboundQueueTo(l, to)
 	outcome := add(p.outbox)
-	flush, pause := !p.flushScheduled && (p.outbox.HasFrame() || p.outbox.HasLostAppends()), n.faults.FlushDelay
+	flush, pause := !p.flushScheduled && (p.outbox.HasFrameToSend() || p.outbox.HasLostAppends()), n.faults.FlushDelay
 	p.flushScheduled = p.flushScheduled || flush
 	n.mu.Unlock()
 	if flush {
@@ -239,7 +239,7 @@ func (n *InprocNetwork) enqueueMessage(l *InprocEndpoint, to uint64, add func(*O
 // outboundQueueTo returns l's queue of messages for the given node. It opens the simulated
 // connection if there is none and the node is reachable. n.mu must be held.
 func (n *InprocNetwork) outboundQueueTo(l *InprocEndpoint, to uint64) *inprocOutboundQueue {
-	at := nodePair{l.identity.Node, to}
+	at := nodePair{l.identity.NodeID, to}
 	p := n.outboundQueues[at]
 	if p == nil || p.from != l {
 		p = &inprocOutboundQueue{nodes: at, from: l, outbox: NewOutbox(n.outboxLimits)}
@@ -256,7 +256,7 @@ func (n *InprocNetwork) outboundQueueTo(l *InprocEndpoint, to uint64) *inprocOut
 
 func (n *InprocNetwork) reachable(l *InprocEndpoint, to uint64) bool {
 	other := n.endpointsByNode[to]
-	return n.endpointsByNode[l.identity.Node] == l && other != nil && other != l && !n.blockedNodePairs[nodePair{l.identity.Node, to}] &&
+	return n.endpointsByNode[l.identity.NodeID] == l && other != nil && other != l && !n.blockedNodePairs[nodePair{l.identity.NodeID, to}] &&
 		l.identity.checkRecoveryCount(to, other.identity.DisasterRecoveryCount) == nil
 }
 
@@ -270,7 +270,7 @@ func (n *InprocNetwork) disconnectQueues(match func(*inprocOutboundQueue) bool) 
 			continue
 		}
 		p.conn.closed = true
-		n.counters.FramesLostToLinkCut.Add(uint64(p.conn.inFlightFrameCount))
+		n.counters.FramesLostOnDisconnect.Add(uint64(p.conn.inFlightFrameCount))
 		n.counters.ConnectionsLost.Add(1)
 		n.counters.countDroppedOnDisconnect(p.outbox.MarkDisconnected())
 		p.conn = nil
@@ -311,7 +311,7 @@ func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 		n.schedule(a.delay, func() { n.handleFrameArrival(a) })
 	}
 	if len(lost) > 0 {
-		n.counters.AppendLossesReported.Add(uint64(len(lost)))
+		n.counters.LostAppendReports.Add(uint64(len(lost)))
 		p.from.receiver.Lost(p.nodes.to, lost)
 	}
 }
@@ -344,13 +344,13 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 	for i := range copies {
 		late := n.faults.LongDelayPerMille
 		if i > 0 {
-			late = max(late, n.faults.LateDuplicatePerMille)
+			late = max(late, n.faults.DelayedDuplicatePerMille)
 		}
 		a := frameDelivery{from: f.GetHeader().GetFromNode(), conn: c, seq: c.lastSentSeq, delay: n.randomDelay(late)}
-		if delayMax := n.extraDelay[nodePair{a.from, c.to.identity.Node}]; delayMax > 0 {
+		if delayMax := n.extraDelay[nodePair{a.from, c.to.identity.NodeID}]; delayMax > 0 {
 			a.delay += time.Duration(n.rand(uint64(delayMax)))
 		}
-		if n.faults.Reorder {
+		if n.faults.AllowReordering {
 			a.frame = bytes
 		} else {
 			c.inFlightFrameQueue.push(bytes)

@@ -12,10 +12,10 @@ import (
 )
 
 // SnapshotChunkReceiver is the non-blocking form of RPCHandler.InstallSnapshot, used by
-// InprocNetwork. SnapshotChunk must call reply once, from any goroutine. Calling reply(nil, nil)
+// InprocNetwork. OnSnapshotChunk must call reply once, from any goroutine. Calling reply(nil, nil)
 // asks for the next chunk.
 type SnapshotChunkReceiver interface {
-	SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error))
+	OnSnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error))
 }
 
 // inprocSnapshotRetryDelay is the delay before a snapshot transfer resumes on a new stream.
@@ -24,14 +24,14 @@ const inprocSnapshotRetryDelay = 50 * time.Millisecond
 // inprocSnapshotTransfer is a snapshot transfer in an InprocNetwork. It sends one request at a time
 // and waits for the reply, so only one event is ever pending for it.
 //
-// streamAttempt is incremented for each new stream, so that late events from a broken stream can be
-// ignored.
+// streamAttemptNumber is incremented for each new stream, so that late events from a broken stream
+// can be ignored.
 type inprocSnapshotTransfer struct {
 	net                   *InprocNetwork
 	from                  *InprocEndpoint
 	to                    uint64
 	streamDestination     *InprocEndpoint // destination of the current stream; nil between streams
-	streamAttempt         int
+	streamAttemptNumber   int
 	deliveredRequestCount int
 	idle                  bool // no request was delivered within the idle timeout
 	ended                 bool
@@ -40,9 +40,9 @@ type inprocSnapshotTransfer struct {
 	transfer *snapshotTransfer
 }
 
-// ServeSnapshots sets the receiver of the snapshots sent to this node. Without a receiver,
+// SetSnapshotReceiver sets the receiver of the snapshots sent to this node. Without a receiver,
 // snapshots are rejected.
-func (l *InprocEndpoint) ServeSnapshots(r SnapshotChunkReceiver) {
+func (l *InprocEndpoint) SetSnapshotReceiver(r SnapshotChunkReceiver) {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
 	l.chunkReceiver = r
@@ -64,7 +64,7 @@ func (l *InprocEndpoint) SendSnapshot(to uint64, s SnapshotSource) {
 	if busy >= n.concurrentSnapshotsMax {
 		evicted = n.pickSnapshotToEvict(l, to)
 	}
-	refused := busy >= n.concurrentSnapshotsMax && evicted == nil || n.endpointsByNode[l.identity.Node] != l
+	refused := busy >= n.concurrentSnapshotsMax && evicted == nil || n.endpointsByNode[l.identity.NodeID] != l
 	if !refused {
 		n.snapshotTransfers = append(n.snapshotTransfers, o)
 	}
@@ -119,7 +119,7 @@ func (o *inprocSnapshotTransfer) sendNextRequest() {
 		n.mu.Unlock()
 		return
 	}
-	if n.endpointsByNode[o.from.identity.Node] != o.from {
+	if n.endpointsByNode[o.from.identity.NodeID] != o.from {
 		n.mu.Unlock()
 		o.endTransfer(nil, ErrClosed)
 		return
@@ -143,7 +143,7 @@ func (o *inprocSnapshotTransfer) sendNextRequest() {
 	n.counters.SnapshotChunksSent.Add(1)
 	n.mu.Lock()
 	b := n.marshalChunkWithFaults(req)
-	lost, delay, attempt := n.shouldInjectFault(n.faults.ChunkLossPerMille), n.randomDelay(n.faults.LongDelayPerMille), o.streamAttempt
+	lost, delay, attempt := n.shouldInjectFault(n.faults.ChunkLossPerMille), n.randomDelay(n.faults.LongDelayPerMille), o.streamAttemptNumber
 	n.mu.Unlock()
 	n.schedule(delay, func() { o.deliverRequest(b, lost, attempt) })
 }
@@ -183,7 +183,7 @@ func (o *inprocSnapshotTransfer) deliverRequest(b []byte, lost bool, attempt int
 	}
 	o.net.counters.SnapshotChunksReceived.Add(1)
 	o.watchForStall(attempt)
-	to.chunkReceiver.SnapshotChunk(o.from.identity.Node, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
+	to.chunkReceiver.OnSnapshotChunk(o.from.identity.NodeID, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		o.net.mu.Lock()
 		lost, delay := o.net.shouldInjectFault(o.net.faults.ChunkLossPerMille), o.net.randomDelay(o.net.faults.LongDelayPerMille)
 		o.net.mu.Unlock()
@@ -201,7 +201,7 @@ func (o *inprocSnapshotTransfer) watchForStall(attempt int) {
 	o.scheduleIdleCheck(delivered)
 	o.net.schedule(snapshotStallTimeout, func() {
 		o.net.mu.Lock()
-		stalled := o.streamDestination != nil && o.streamAttempt == attempt && o.deliveredRequestCount == delivered && !o.ended
+		stalled := o.streamDestination != nil && o.streamAttemptNumber == attempt && o.deliveredRequestCount == delivered && !o.ended
 		o.net.mu.Unlock()
 		if stalled {
 			o.handleStreamError(ErrSnapshotStalled)
@@ -214,7 +214,7 @@ func (o *inprocSnapshotTransfer) watchForStall(attempt int) {
 func (o *inprocSnapshotTransfer) currentStreamDestination(attempt int) *InprocEndpoint {
 	o.net.mu.Lock()
 	defer o.net.mu.Unlock()
-	if o.ended || o.streamAttempt != attempt {
+	if o.ended || o.streamAttemptNumber != attempt {
 		return nil
 	}
 	return o.streamDestination
@@ -254,7 +254,7 @@ func (o *inprocSnapshotTransfer) finishOrResume(finished bool, resp *raftv1.Inst
 	o.net.counters.SnapshotStreamsResumed.Add(1)
 	o.net.mu.Lock()
 	o.streamDestination = nil
-	o.streamAttempt++
+	o.streamAttemptNumber++
 	o.net.mu.Unlock()
 	o.net.schedule(inprocSnapshotRetryDelay, o.sendNextRequest)
 }
@@ -283,7 +283,7 @@ func (n *InprocNetwork) disconnectSnapshotStreams() []*inprocSnapshotTransfer {
 	for _, o := range n.snapshotTransfers {
 		if o.streamDestination != nil && (n.endpointsByNode[o.to] != o.streamDestination || !n.reachable(o.from, o.to)) {
 			o.streamDestination = nil
-			o.streamAttempt++
+			o.streamAttemptNumber++
 			broken = append(broken, o)
 		}
 	}

@@ -13,12 +13,12 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 	for range 2 {
 		w := newSimNetwork(11, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkCorruptPerMille: 40})
 		a, c := &snapshotAssembler{}, newFakeSource(13, 300, 100)
-		w.node2.ServeSnapshots(a)
+		w.node2.SetSnapshotReceiver(a)
 		w.node1.SendSnapshot(2, c)
 		w.schedule(200*time.Millisecond, func() { w.net.CutLink(1, 2) })
 		w.schedule(300*time.Millisecond, func() { w.net.RestoreLink(1, 2) })
 		w.run()
-		if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
+		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 			t.Fatalf("%v, %v", resp, c.err)
 		}
 		a.wantComplete(t, c)
@@ -34,24 +34,24 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 	}
 }
 
-func TestInprocSnapshotAlwaysEnds(t *testing.T) {
+func TestInprocSnapshotEndsOnFailure(t *testing.T) {
 	for name, does := range map[string]func(w *simNetwork, a *snapshotAssembler){
-		"nobody serves":     func(w *simNetwork, _ *snapshotAssembler) { w.node2.ServeSnapshots(nil) },
+		"nobody serves":     func(w *simNetwork, _ *snapshotAssembler) { w.node2.SetSnapshotReceiver(nil) },
 		"the receiver goes": func(w *simNetwork, _ *snapshotAssembler) { w.schedule(20*time.Millisecond, w.node2.Detach) },
 		"the sender goes":   func(w *simNetwork, _ *snapshotAssembler) { w.schedule(20*time.Millisecond, w.node1.Detach) },
 		"the way is cut": func(w *simNetwork, _ *snapshotAssembler) {
 			w.schedule(20*time.Millisecond, func() { w.net.CutLink(1, 2) })
 		},
-		"the receiver does not respond": func(w *simNetwork, _ *snapshotAssembler) { w.node2.ServeSnapshots(unresponsiveReceiver{}) },
+		"the receiver does not respond": func(w *simNetwork, _ *snapshotAssembler) { w.node2.SetSnapshotReceiver(unresponsiveReceiver{}) },
 	} {
 		w := newSimNetwork(5, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 		a, c := &snapshotAssembler{}, newFakeSource(1, 100, 10)
-		w.node2.ServeSnapshots(a)
+		w.node2.SetSnapshotReceiver(a)
 		does(w, a)
 		w.node1.SendSnapshot(2, c)
 		w.run()
 		select {
-		case <-c.ended:
+		case <-c.finalResponse:
 			if c.err == nil {
 				t.Errorf("%s: it ended without a reason", name)
 			}
@@ -63,5 +63,5 @@ func TestInprocSnapshotAlwaysEnds(t *testing.T) {
 
 type unresponsiveReceiver struct{}
 
-func (unresponsiveReceiver) SnapshotChunk(uint64, *raftv1.InstallSnapshotRequest, func(*raftv1.InstallSnapshotResponse, error)) {
+func (unresponsiveReceiver) OnSnapshotChunk(uint64, *raftv1.InstallSnapshotRequest, func(*raftv1.InstallSnapshotResponse, error)) {
 }

@@ -101,7 +101,7 @@ func TestInprocReordersOnlyIfEnabled(t *testing.T) {
 	if got := send(delays); !slices.IsSorted(got) || len(got) != 100 {
 		t.Errorf("order is %v", got)
 	}
-	delays.Reorder = true
+	delays.AllowReordering = true
 	if got := send(delays); slices.IsSorted(got) || len(got) != 100 {
 		t.Errorf("nothing was reordered: %v", got)
 	}
@@ -163,8 +163,8 @@ func TestInprocCutLinkIsOneWay(t *testing.T) {
 		t.Errorf("node 1 got %v, node 2 %v", got, w.receivedLogIndexes(2))
 	}
 	c := w.net.Counters()
-	if c.FramesLostToLinkCut.Load() != 1 || c.EnvelopesDropped(ConnectionLost) != 1 || c.EnvelopesDropped(NotConnected) != 2 || c.AppendLossesReported.Load() != 3 {
-		t.Errorf("cut %d, lost %d, not connected %d, reported %d", c.FramesLostToLinkCut.Load(), c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.AppendLossesReported.Load())
+	if c.FramesLostOnDisconnect.Load() != 1 || c.EnvelopesDropped(ConnectionLost) != 1 || c.EnvelopesDropped(NotConnected) != 2 || c.LostAppendReports.Load() != 3 {
+		t.Errorf("cut %d, lost %d, not connected %d, reported %d", c.FramesLostOnDisconnect.Load(), c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.LostAppendReports.Load())
 	}
 	w.net.RestoreLink(1, 2)
 	w.node1.Send(2, newEnvelope(typeAppend, 4, 6, 0))
@@ -213,7 +213,7 @@ func TestInprocDropsFramesSentBeforeRestart(t *testing.T) {
 	}
 }
 
-func TestInprocKeepsOrderWithGoroutines(t *testing.T) {
+func TestInprocKeepsOrderUnderConcurrency(t *testing.T) {
 	var running sync.WaitGroup
 	net := NewInprocNetwork(func(_ time.Duration, f func()) { running.Go(f) }, func(n uint64) uint64 { return n / 2 })
 	var got recordingReceiver
@@ -240,7 +240,7 @@ func TestInprocKeepsOrderWithGoroutines(t *testing.T) {
 
 func TestInprocIsDeterministic(t *testing.T) {
 	trace := func(seed uint64) uint64 {
-		w := newSimNetwork(seed, NetworkFaults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, Reorder: true})
+		w := newSimNetwork(seed, NetworkFaults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, AllowReordering: true})
 		for i := range uint64(500) {
 			w.schedule(time.Duration(w.random.Uint64N(100))*time.Millisecond, func() {
 				w.node1.Send(2, newEnvelope(typeAppend, i%9, i, 0))

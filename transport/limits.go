@@ -6,10 +6,10 @@ import (
 	"github.com/multiraftd/multiraftd/proto/lineage"
 )
 
-// commitIndexUpdateDelay is the longest time that SendLater holds back a message that only updates
-// a follower's commit index. The delay is longer than an append takes, so the next append usually
-// comes first and carries the commit index instead. That halves the number of messages when a
-// producer sends one record at a time.
+// commitIndexUpdateDelay is the longest time that SendDelayed holds back a message that only
+// updates a follower's commit index. The delay is longer than an append takes, so the next append
+// usually comes first and carries the commit index instead. That halves the number of messages when
+// a producer sends one record at a time.
 const commitIndexUpdateDelay = 3 * time.Millisecond
 
 // Size limits, in bytes. If a limit is also a Config field, the value here is that field's default.
@@ -51,7 +51,7 @@ const (
 	trackedNodesMax             = 1024 // peers whose last handshake is kept for validation
 	connectionsMax              = 512  // connections accepted by the listener for peer traffic
 	connectionsPerHostMax       = 128  // accepted connections from one host
-	reservedNodeConnections     = 64   // extra connections reserved for the hosts of known nodes
+	connectionsReservedForNodes = 64   // extra connections reserved for the hosts of known nodes
 	connectionsPerSecond        = 50   // sustained rate of new connections from one host
 	streamResetBurst            = 128  // calls that one host may cancel in a burst
 	streamResetsPerSecond       = 50
@@ -81,11 +81,11 @@ const (
 	connectTimeout             = 3 * time.Second
 	// livenessProbeTimeout limits the dial that checks whether a disconnected peer still listens.
 	livenessProbeTimeout = time.Second
-	backoffMin           = 50 * time.Millisecond
-	backoffMax           = time.Second
-	// unreachedPeerDialInterval limits how often this node dials peers that it has never reached:
+	retryBackoffMin      = 50 * time.Millisecond
+	retryBackoffMax      = time.Second
+	// neverConnectedDialInterval limits how often this node dials peers that it has never reached:
 	// about one dial per interval, shared among all such peers.
-	unreachedPeerDialInterval = 50 * time.Millisecond
+	neverConnectedDialInterval = 50 * time.Millisecond
 	// Timeout of a unary AppendEntries or RequestVote call.
 	unaryRPCTimeout = 10 * time.Second
 	// clientPingInterval is the gRPC client's keepalive interval. It must exceed
@@ -102,5 +102,5 @@ const (
 	connectionIdleTimeout = 15 * time.Minute
 	writeTimeout          = 20 * time.Second // how long a write to a peer may stay blocked
 	// Minimum time between warnings about rejected handshakes.
-	warnInterval = time.Second
+	handshakeWarningInterval = time.Second
 )

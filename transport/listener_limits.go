@@ -25,7 +25,7 @@ func (t *Transport) listenerLimitsConfig() guard.Config {
 			PartialMessageBytesMax: int64(t.cfg.PartialMessageBytesMax), MessageBytesMax: t.cfg.FrameBytesMax(), DecompressedBytesMax: min(decompressedBytesMax, t.cfg.PartialMessageBytesMax), WriteTimeout: writeTimeout,
 		},
 		Overflow: guard.OverflowConfig{
-			ExtraConnsForNodes: reservedNodeConnections, IsNodeHost: t.IsPeerHost, RejectErr: errTooManyConnections,
+			ExtraConnsForNodes: connectionsReservedForNodes, IsNodeHost: t.IsPeerHost, RejectErr: errTooManyConnections,
 			AllowsCall: func(_ *tap.Info, fromNodeHost bool) bool { return fromNodeHost },
 		},
 		TooManyCallsErr: errTooManyCalls, NoMemoryErr: errTooManyCompressedRequests, Counters: &t.counters.ListenerRejections, Logger: t.cfg.Logger,

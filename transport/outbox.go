@@ -54,7 +54,7 @@ const (
 	AppendQueueFull              // an append would exceed QueueBytesMax
 	QueueFull                    // the queue has no space for a message that is not an append
 	EnvelopeTooBig               // the Raft message is larger than EnvelopeBytesMax
-	Malformed                    // the message is nil
+	NilMessage                   // the message is nil
 	ConnectionLost               // the message was still queued when the connection ended
 	queueOutcomeCount
 )
@@ -111,7 +111,7 @@ type linkState uint8
 
 const (
 	linkDown linkState = iota
-	linkOpening
+	linkDialing
 	linkUp
 )
 
@@ -142,7 +142,7 @@ func NewOutbox(l OutboxLimits) *Outbox {
 // instead of dropping them.
 func (o *Outbox) MarkDialing() {
 	if o.state == linkDown {
-		o.state = linkOpening
+		o.state = linkDialing
 	}
 }
 
@@ -194,7 +194,7 @@ func (o *Outbox) AddWithTraces(e *raftv1.Envelope, traces []trace.Carried) Queue
 
 func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	if e == nil {
-		return Malformed
+		return NilMessage
 	}
 	if o.state == linkDown {
 		return o.drop(e, NotConnected)
@@ -202,7 +202,7 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	if t := e.GetType(); t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT || t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE {
 		return o.addHeartbeat(e)
 	}
-	size := envelopeSize(e)
+	size := estimateEnvelopeBytes(e)
 	switch {
 	case size > o.limits.EnvelopeBytesMax:
 		return o.drop(e, EnvelopeTooBig)
@@ -223,7 +223,7 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 // from then on.
 func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 	if c == nil {
-		return Malformed
+		return NilMessage
 	}
 	if o.state == linkDown {
 		return NotConnected
@@ -244,7 +244,7 @@ func (o *Outbox) AddControlMessage(c *raftv1.Control) QueueOutcome {
 func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	switch size := proto.Size(r); {
 	case r == nil:
-		return Malformed
+		return NilMessage
 	case o.state == linkDown:
 		return NotConnected
 	case size > nodeReportBytesMax:
@@ -261,8 +261,8 @@ func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	}
 }
 
-// HasFrame reports whether TakeFrame would return a frame.
-func (o *Outbox) HasFrame() bool {
+// HasFrameToSend reports whether TakeFrame would return a frame.
+func (o *Outbox) HasFrameToSend() bool {
 	return o.state == linkUp && (o.nodeReport != nil || o.heartbeats.len()+o.controlMessages.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len() > 0)
 }
 
@@ -272,14 +272,14 @@ func (o *Outbox) HasFrame() bool {
 // The frame can exceed maxBytes, because it always takes the first message that is ready in each of
 // the Outbox's internal queues. Config.FrameBytesMax allows for that excess.
 func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
-	if !o.HasFrame() {
+	if !o.HasFrameToSend() {
 		return nil
 	}
 	f, left := &raftv1.Frame{}, maxBytes
 	for o.heartbeats.len() > 0 && (left > 0 || f.Heartbeats == nil) {
 		h := o.heartbeats.pop()
 		f.Heartbeats = append(f.Heartbeats, h)
-		left -= o.subtractQueuedBytes(heartbeatSize(h))
+		left -= o.subtractQueuedBytes(estimateHeartbeatBytes(h))
 	}
 	for o.controlMessages.len() > 0 && (left > 0 || f.Controls == nil) {
 		f.Controls = append(f.Controls, o.controlMessages.pop())
@@ -361,7 +361,7 @@ func (o *Outbox) subtractQueuedBytes(size int) int {
 func (o *Outbox) addHeartbeat(e *raftv1.Envelope) QueueOutcome {
 	h := toGroupHeartbeat(e)
 	key := heartbeatKey{h.GroupId, h.FromReplica, h.ToReplica, h.Response, len(h.Context) > 0}
-	size := heartbeatSize(h)
+	size := estimateHeartbeatBytes(h)
 	if o.queuedBytes+size > o.limits.QueueBytesMax+o.limits.ExtraBytesForNonAppends && !o.heartbeats.has(key) {
 		return QueueFull
 	}
@@ -370,7 +370,7 @@ func (o *Outbox) addHeartbeat(e *raftv1.Envelope) QueueOutcome {
 	if !replaced {
 		return Queued
 	}
-	o.queuedBytes -= heartbeatSize(old)
+	o.queuedBytes -= estimateHeartbeatBytes(old)
 	return Coalesced
 }
 

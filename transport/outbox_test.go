@@ -54,8 +54,8 @@ func TestOutboxCoalescesHeartbeats(t *testing.T) {
 			t.Errorf("heartbeat %d is %v, want %v", i, h, want[i])
 		}
 	}
-	if o.HasFrame() || o.queuedBytes != 0 {
-		t.Errorf("after the only frame: waiting %v, %d bytes", o.HasFrame(), o.queuedBytes)
+	if o.HasFrameToSend() || o.queuedBytes != 0 {
+		t.Errorf("after the only frame: waiting %v, %d bytes", o.HasFrameToSend(), o.queuedBytes)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestOutboxCoalescesAndCapsControlMessages(t *testing.T) {
 	}
 	wantOutcome(t, o.AddControlMessage(unknown(0)), Coalesced)
 	wantOutcome(t, o.AddControlMessage(unknown(queuedControlMessagesMax)), QueueFull)
-	wantOutcome(t, o.AddControlMessage(nil), Malformed)
+	wantOutcome(t, o.AddControlMessage(nil), NilMessage)
 	var c Counters
 	c.countControlMessageOutcome(o.AddControlMessage(unknown(1)))
 	c.Each(func(name, _, _, _ string, v uint64) {
@@ -95,7 +95,7 @@ func TestOutboxCoalescesAndCapsControlMessages(t *testing.T) {
 func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	o := NewOutbox(OutboxLimits{})
 	report := func(n uint32) *raftv1.NodeReport { return &raftv1.NodeReport{LedCount: n} }
-	if f := o.SetNodeReport(report(1)); f != NotConnected || o.HasFrame() {
+	if f := o.SetNodeReport(report(1)); f != NotConnected || o.HasFrameToSend() {
 		t.Fatalf("down: %v", f)
 	}
 	o.MarkDialing()
@@ -103,18 +103,18 @@ func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	if a, b := o.SetNodeReport(report(2)), o.SetNodeReport(report(3)); a != Queued || b != Coalesced {
 		t.Fatalf("%v, %v", a, b)
 	}
-	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.HasFrame() || o.queuedBytes != 0 {
+	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.HasFrameToSend() || o.queuedBytes != 0 {
 		t.Fatalf("%v; %d bytes left", f, o.queuedBytes)
 	}
 	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, nodeReportBytesMax))}}}
-	if a, b := o.SetNodeReport(nil), o.SetNodeReport(huge); a != Malformed || b != EnvelopeTooBig {
+	if a, b := o.SetNodeReport(nil), o.SetNodeReport(huge); a != NilMessage || b != EnvelopeTooBig {
 		t.Fatalf("%v, %v", a, b)
 	}
 	o.SetNodeReport(report(4))
 	o.MarkDisconnected()
 	o.MarkDialing()
 	o.MarkConnected()
-	if o.HasFrame() || o.queuedBytes != 0 {
+	if o.HasFrameToSend() || o.queuedBytes != 0 {
 		t.Fatal("a report outlived its connection")
 	}
 }
@@ -230,10 +230,10 @@ func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	o := NewOutbox(OutboxLimits{})
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), NotConnected)
 	wantOutcome(t, o.AddControlMessage(&raftv1.Control{}), NotConnected)
-	wantOutcome(t, o.Add(nil), Malformed)
+	wantOutcome(t, o.Add(nil), NilMessage)
 	o.MarkDialing()
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), Queued)
-	if o.HasFrame() || o.TakeFrame(frameTargetBytes) != nil {
+	if o.HasFrameToSend() || o.TakeFrame(frameTargetBytes) != nil {
 		t.Fatal("a frame was taken before the handshake")
 	}
 	o.MarkConnected()
@@ -271,7 +271,7 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 				queued++
 			}
 		}
-		for o.HasFrame() {
+		for o.HasFrameToSend() {
 			take()
 		}
 		if sent != queued || o.queuedBytes != 0 || len(o.bulkEnvelopesPerGroup) != 0 {
@@ -296,12 +296,12 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 			e.Snapshot = &raftv1.SnapshotMetadata{Index: u("si"), Term: u("st"), ConfState: &raftv1.ConfState{
 				Voters: ids("v"), Learners: ids("l"), VotersOutgoing: ids("o"), LearnersNext: ids("n"), AutoLeave: true}}
 		}
-		if got, want := envelopeSize(e), proto.Size(&raftv1.Frame{Envelopes: []*raftv1.Envelope{e}}); got < want {
+		if got, want := estimateEnvelopeBytes(e), proto.Size(&raftv1.Frame{Envelopes: []*raftv1.Envelope{e}}); got < want {
 			t.Fatalf("envelope estimated at %d bytes has %d", got, want)
 		}
 		h := toGroupHeartbeat(e)
 		h.Response = true
-		if got, want := heartbeatSize(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
+		if got, want := estimateHeartbeatBytes(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
 			t.Fatalf("heartbeat estimated at %d bytes has %d", got, want)
 		}
 		c := &raftv1.Control{Kind: -1, GroupId: u("cg"), ReplicaId: u("cr"), Term: u("ct"), Commit: u("cc")}

@@ -31,16 +31,16 @@ type exchangeClient = grpc.BidiStreamingClient[raftv1.ExchangeRequest, raftv1.Ex
 // time, new messages are dropped, and the dropped appends are reported to the Receiver as lost.
 type peer struct {
 	t         *Transport
-	localNode *startedNode
+	localNode *localNodeState
 	nodeID    uint64
 	addr      string
 	queue     *sendQueue
 	stop      context.CancelFunc
-	// retryNow ends the reconnect backoff early. It is signaled when the peer connects to this
-	// node, which shows that the peer is up.
-	retryNow      chan struct{}
-	connected     atomic.Bool
-	everConnected atomic.Bool // true after the first successful handshake
+	// skipBackoffSignal ends the reconnect backoff early. It is signaled when the peer connects to
+	// this node, which shows that the peer is up.
+	skipBackoffSignal chan struct{}
+	connected         atomic.Bool
+	everConnected     atomic.Bool // true after the first successful handshake
 	// dialedHost is the host at which this node last reached the peer, and inboundHost is the host
 	// from which the peer last connected. Each is nil until then.
 	dialedHost, inboundHost atomic.Pointer[string]
@@ -53,9 +53,9 @@ type peer struct {
 	presumedAlive bool
 }
 
-func (t *Transport) startPeer(s *startedNode, node uint64, addr string) *peer {
+func (t *Transport) startPeer(s *localNodeState, node uint64, addr string) *peer {
 	ctx, stop := context.WithCancel(t.ctx)
-	p := &peer{t: t, localNode: s, nodeID: node, addr: addr, queue: newSendQueue(t.cfg.outboxLimits()), stop: stop, retryNow: make(chan struct{}, 1)}
+	p := &peer{t: t, localNode: s, nodeID: node, addr: addr, queue: newSendQueue(t.cfg.outboxLimits()), stop: stop, skipBackoffSignal: make(chan struct{}, 1)}
 	timer := time.AfterFunc(commitIndexUpdateDelay, p.queue.flushCommitUpdates)
 	p.queue.scheduleCommitUpdateFlush = func() { timer.Reset(commitIndexUpdateDelay) }
 	// Make the queue accept messages before starting the goroutine. Messages sent right after
@@ -125,16 +125,16 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	defer timer.Stop()
 	stream, err := raftv1.NewRaftServiceClient(conn).Exchange(ctx)
 	if err != nil {
-		return nil, preferCancelCause(ctx, err)
+		return nil, cancelCauseOrErr(ctx, err)
 	}
 	hello := &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.localNode.identity.handshake(p.nodeID)}}
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
-		return nil, preferCancelCause(ctx, err)
+		return nil, cancelCauseOrErr(ctx, err)
 	}
 	resp, err := stream.Recv()
 	if err != nil {
-		p.detectMissedDisasterRecovery(err)
-		return nil, preferCancelCause(ctx, err)
+		p.reportIfExcludedByRecovery(err)
+		return nil, cancelCauseOrErr(ctx, err)
 	}
 	if err := p.admitHandshake(resp.GetHandshake()); err != nil {
 		p.t.counters.countPeerRejection(err)
@@ -143,19 +143,19 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	return stream, nil
 }
 
-// detectMissedDisasterRecovery calls Config.OnExcludedByRecovery if handshakeErr reports that a
+// reportIfExcludedByRecovery calls Config.OnExcludedByRecovery if handshakeErr reports that a
 // disaster recovery has rebuilt the cluster without this node's data directory. It is used only for
 // connections that this node dialed, because any client could make the same claim on an inbound
 // connection.
-func (p *peer) detectMissedDisasterRecovery(handshakeErr error) {
+func (p *peer) reportIfExcludedByRecovery(handshakeErr error) {
 	if status.Code(handshakeErr) == codes.FailedPrecondition && strings.Contains(handshakeErr.Error(), ErrPeerMissedRecovery.Error()) {
 		p.t.cfg.OnExcludedByRecovery(p.nodeID)
 	}
 }
 
-// preferCancelCause returns the cause of ctx's cancellation, if any, and otherwise err. The cause
+// cancelCauseOrErr returns the cause of ctx's cancellation, if any, and otherwise err. The cause
 // is more informative than gRPC's "canceled" error.
-func preferCancelCause(ctx context.Context, err error) error {
+func cancelCauseOrErr(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
@@ -201,7 +201,7 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 			continue
 		}
 		select {
-		case <-p.queue.wake:
+		case <-p.queue.wakeSender:
 			// Go runs a newly woken goroutine ahead of other runnable goroutines. Yield, so that
 			// those goroutines can queue their Raft messages in time for the next frame.
 			runtime.Gosched()
@@ -239,7 +239,7 @@ func (p *peer) reportLostAppends(lost []uint64) {
 	if len(lost) == 0 {
 		return
 	}
-	p.t.counters.AppendLossesReported.Add(uint64(len(lost)))
+	p.t.counters.LostAppendReports.Add(uint64(len(lost)))
 	p.localNode.receiver.Lost(p.nodeID, lost)
 }
 
@@ -291,9 +291,9 @@ func (p *peer) backOff(ctx context.Context, failures int) bool {
 		select {
 		case <-wait.C:
 			return true
-		case <-p.retryNow:
+		case <-p.skipBackoffSignal:
 			return true
-		case <-p.queue.wake:
+		case <-p.queue.wakeSender:
 		case <-ctx.Done():
 			return false
 		}
@@ -307,7 +307,7 @@ func (p *peer) backOff(ctx context.Context, failures int) bool {
 // delay is harmless: when the peer does start, it connects to this node, which ends the backoff.
 func (p *peer) reconnectDelayMax() time.Duration {
 	if p.everConnected.Load() {
-		return backoffMax
+		return retryBackoffMax
 	}
 	unreached := 0
 	for _, other := range *p.t.peers.Load() {
@@ -315,13 +315,13 @@ func (p *peer) reconnectDelayMax() time.Duration {
 			unreached++
 		}
 	}
-	return max(backoffMax, time.Duration(unreached)*unreachedPeerDialInterval)
+	return max(retryBackoffMax, time.Duration(unreached)*neverConnectedDialInterval)
 }
 
-// backoffDelay doubles backoffMin once per failure and caps the result at limit. It returns a
+// backoffDelay doubles retryBackoffMin once per failure and caps the result at limit. It returns a
 // random delay between 50% and 100% of that value.
 func backoffDelay(failures int, limit time.Duration, rand func(uint64) uint64) time.Duration {
-	d := backoffMin
+	d := retryBackoffMin
 	for ; failures > 0 && d < limit; failures-- {
 		d *= 2
 	}
@@ -333,7 +333,7 @@ func backoffDelay(failures int, limit time.Duration, rand func(uint64) uint64) t
 // skips the next wait.
 func (p *peer) skipBackoff() {
 	select {
-	case p.retryNow <- struct{}{}:
+	case p.skipBackoffSignal <- struct{}{}:
 	default: // a signal is already pending
 	}
 }

@@ -25,11 +25,11 @@ func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 		peers[node+3] = testkit.ReserveAddr(t)
 	}
 	n.SetPeers(peers)
-	testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > backoffMax })
-	if most := (*n.peers.Load())[3].reconnectDelayMax(); most != 100*unreachedPeerDialInterval {
+	testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > retryBackoffMax })
+	if most := (*n.peers.Load())[3].reconnectDelayMax(); most != 100*neverConnectedDialInterval {
 		t.Errorf("the back-off of one of 100 peers that were never reached is up to %v", most)
 	}
-	if most := (*n.peers.Load())[2].reconnectDelayMax(); most != backoffMax {
+	if most := (*n.peers.Load())[2].reconnectDelayMax(); most != retryBackoffMax {
 		t.Errorf("the back-off of a peer that was reached is up to %v", most)
 	}
 }

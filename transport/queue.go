@@ -11,16 +11,16 @@ import (
 // goroutine that drains it. The sender is signaled only if it is asleep. Messages added while it is
 // busy are batched into its next frame.
 type sendQueue struct {
-	wake chan struct{}
+	wakeSender chan struct{}
 
 	mu     sync.Mutex
 	outbox *Outbox
 	// senderAsleep is set by the sender when it finds nothing to do, and cleared by the goroutine
 	// that wakes it.
 	senderAsleep bool
-	// delayedCommitUpdates holds the commit index updates that SendLater delays. It keeps only the
-	// newest update for each pair of sending and receiving replica. A nil value means that a later
-	// append made the update unnecessary.
+	// delayedCommitUpdates holds the commit index updates that SendDelayed delays. It keeps only
+	// the newest update for each pair of sending and receiving replica. A nil value means that a
+	// later append made the update unnecessary.
 	delayedCommitUpdates coalescingQueue[replicaPair, *raftv1.Envelope]
 	// scheduleCommitUpdateFlush schedules a call to flushCommitUpdates. It is called whenever
 	// delayedCommitUpdates goes from empty to non-empty.
@@ -35,7 +35,7 @@ func replicaPairOf(e *raftv1.Envelope) replicaPair {
 }
 
 func newSendQueue(l OutboxLimits) *sendQueue {
-	return &sendQueue{outbox: NewOutbox(l), wake: make(chan struct{}, 1)}
+	return &sendQueue{outbox: NewOutbox(l), wakeSender: make(chan struct{}, 1)}
 }
 
 func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
@@ -71,8 +71,8 @@ func (q *sendQueue) addDelayedCommitUpdate(e *raftv1.Envelope) QueueOutcome {
 	return Queued
 }
 
-// flushCommitUpdates queues the delayed commit index updates (see Transport.SendLater) for sending,
-// and wakes the sender goroutine.
+// flushCommitUpdates queues the delayed commit index updates (see Transport.SendDelayed) for
+// sending, and wakes the sender goroutine.
 func (q *sendQueue) flushCommitUpdates() {
 	q.mu.Lock()
 	q.moveCommitUpdatesToOutbox()
@@ -81,7 +81,7 @@ func (q *sendQueue) flushCommitUpdates() {
 	q.wakeSenderIf(wakeup)
 }
 
-// moveCommitUpdatesToOutbox queues the delayed commit index updates (see Transport.SendLater) for
+// moveCommitUpdatesToOutbox queues the delayed commit index updates (see Transport.SendDelayed) for
 // sending. q.mu must be held.
 func (q *sendQueue) moveCommitUpdatesToOutbox() {
 	for q.delayedCommitUpdates.len() > 0 {
@@ -152,7 +152,7 @@ func (q *sendQueue) markDisconnected() (envelopes, controls int) {
 }
 
 func (q *sendQueue) markSenderAwakeIfNeeded() bool {
-	if !q.senderAsleep || !q.outbox.HasFrame() && !q.outbox.HasLostAppends() {
+	if !q.senderAsleep || !q.outbox.HasFrameToSend() && !q.outbox.HasLostAppends() {
 		return false
 	}
 	q.senderAsleep = false
@@ -164,7 +164,7 @@ func (q *sendQueue) wakeSenderIf(wakeup bool) {
 		return
 	}
 	select {
-	case q.wake <- struct{}{}:
+	case q.wakeSender <- struct{}{}:
 	default: // a wake-up is already pending
 	}
 }

@@ -42,14 +42,14 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		append := newCommitIndexUpdate(7, 5)
 		append.Entries = []*raftv1.LogEntry{{Index: 6}}
 		wantOutcome(t, q.add(append, nil), Queued)
-		if <-q.wake; !slices.Equal(takeFrameLogIndexes(q), []uint64{5}) {
+		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{5}) {
 			t.Error("the first frame is not the append alone")
 		}
 		began := time.Now()
 		// Nothing is ready to send yet, so this call only makes the queue signal q.wake for the
 		// next message.
 		q.takePendingWork()
-		if <-q.wake; !slices.Equal(takeFrameLogIndexes(q), []uint64{3, 4}) {
+		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{3, 4}) {
 			t.Error("the second frame is not what had waited")
 		}
 		if waited := time.Since(began); waited != commitIndexUpdateDelay {
@@ -57,7 +57,7 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		}
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 7)), Queued)
 		q.takePendingWork()
-		if <-q.wake; !slices.Equal(takeFrameLogIndexes(q), []uint64{7}) {
+		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{7}) {
 			t.Error("what came after a frame did not go")
 		}
 	})
@@ -77,7 +77,7 @@ func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
 	q.takePendingWork()
 	wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 2)), NotConnected)
 	select {
-	case <-q.wake:
+	case <-q.wakeSender:
 	default:
 		t.Fatal("the sender was not woken to report the loss")
 	}

@@ -58,15 +58,15 @@ func (s *raftService) Exchange(stream exchangeServer) error {
 		s.t.counters.countPeerRejection(ErrNotStarted)
 		return toGRPCStatus(ErrNotStarted)
 	}
-	x := &inboundStream{t: s.t, localNode: se, controlSendQueue: newSendQueue(s.t.cfg.outboxLimits()), superseded: newOneTimeSignal(), done: newOneTimeSignal(), readErr: make(chan error, 1)}
-	err := x.serve(stream)
+	x := &inboundStream{t: s.t, localNode: se, controlSendQueue: newSendQueue(s.t.cfg.outboxLimits()), closeRequested: newOneTimeSignal(), deliveryFinished: newOneTimeSignal(), readErr: make(chan error, 1)}
+	err := x.handleExchange(stream)
 	s.t.counters.countPeerRejection(err)
 	return toGRPCStatus(err)
 }
 
 // admitUnaryCall validates the sender's identity in the header of a unary call, and counts the call
 // as accepted or rejected.
-func (t *Transport) admitUnaryCall(ctx context.Context, h *raftv1.Header) (*startedNode, error) {
+func (t *Transport) admitUnaryCall(ctx context.Context, h *raftv1.Header) (*localNodeState, error) {
 	se := t.localNode.Load()
 	err := ErrNotStarted
 	if se != nil {
@@ -80,8 +80,8 @@ func (t *Transport) admitUnaryCall(ctx context.Context, h *raftv1.Header) (*star
 	return se, nil
 }
 
-func (t *Transport) checkCallerIdentity(ctx context.Context, se *startedNode, h *raftv1.Header) error {
-	if err := se.incarnations.checkSenderIDs(h); err != nil {
+func (t *Transport) checkCallerIdentity(ctx context.Context, se *localNodeState, h *raftv1.Header) error {
+	if err := se.peerIdentities.checkSenderIDs(h); err != nil {
 		return err
 	}
 	if err := checkNodeCert(tlsfiles.CertOf(ctx), h.GetFromNode()); err != nil {
@@ -90,18 +90,19 @@ func (t *Transport) checkCallerIdentity(ctx context.Context, se *startedNode, h 
 	t.mu.Lock()
 	x := t.inboundStreams[h.GetFromNode()]
 	t.mu.Unlock()
-	if x != nil && !x.incarnation.matchesHeader(h) {
-		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrDuplicateNodeProcess, h.GetFromNode(), x.incarnation.bootHistory.Number)
+	if x != nil && !x.peerIdentity.matchesHeader(h) {
+		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrDuplicateNodeProcess, h.GetFromNode(), x.peerIdentity.bootHistory.Number)
 	}
-	return se.incarnations.checkUnaryCallHeader(h)
+	return se.peerIdentities.checkUnaryCallHeader(h)
 }
 
 // logRejectedHandshake logs a warning about a rejected handshake. To avoid flooding the log, it
-// uses debug level if the previous warning was identical or was logged less than warnInterval ago.
+// uses debug level if the previous warning was identical or was logged less than
+// handshakeWarningInterval ago.
 func (t *Transport) logRejectedHandshake(node uint64, err error) {
 	text, log, now := err.Error(), t.cfg.Logger.Debug, time.Now()
 	t.mu.Lock()
-	if text != t.lastRejectionWarning && now.Sub(t.lastRejectionWarningAt) >= warnInterval {
+	if text != t.lastRejectionWarning && now.Sub(t.lastRejectionWarningAt) >= handshakeWarningInterval {
 		t.lastRejectionWarning, t.lastRejectionWarningAt, log = text, now, t.cfg.Logger.Warn
 	}
 	t.mu.Unlock()
@@ -112,27 +113,27 @@ func (t *Transport) logRejectedHandshake(node uint64, err error) {
 // handshake and then sends control messages. A second goroutine reads frames.
 type inboundStream struct {
 	t                *Transport
-	localNode        *startedNode
+	localNode        *localNodeState
 	peerNodeID       uint64
-	incarnation      incarnation
+	peerIdentity     processIdentity
 	header           *raftv1.Header
 	clusterVersion   uint32 // latest cluster version that the peer supports
 	controlSendQueue *sendQueue
-	// superseded is closed to end this stream. That happens when the same peer opens a newer
+	// closeRequested is closed to end this stream. That happens when the same peer opens a newer
 	// stream, or when the cluster starts to require a version that the peer does not support.
-	superseded *oneTimeSignal
-	readErr    chan error     // receives the error that ended readFrames
-	done       *oneTimeSignal // closed after this stream's last call to the Receiver
+	closeRequested   *oneTimeSignal
+	readErr          chan error     // receives the error that ended readFrames
+	deliveryFinished *oneTimeSignal // closed after this stream's last call to the Receiver
 }
 
-func (x *inboundStream) serve(stream exchangeServer) error {
+func (x *inboundStream) handleExchange(stream exchangeServer) error {
 	// x.done must be closed as soon as no more frames can be delivered, and no earlier. The
 	// readFrames goroutine closes it. If this function returns before starting that goroutine, the
 	// deferred call below closes it instead.
 	reading := false
 	defer func() {
 		if !reading {
-			x.done.close()
+			x.deliveryFinished.close()
 		}
 	}()
 	h, err := x.awaitHandshake(stream)
@@ -148,7 +149,7 @@ func (x *inboundStream) serve(stream exchangeServer) error {
 		return err
 	}
 	x.clusterVersion = h.GetVersion()
-	x.header, x.peerNodeID, x.incarnation = h.GetHeader(), h.GetHeader().GetFromNode(), claimedIncarnation(h.GetHeader(), h.GetStoreId())
+	x.header, x.peerNodeID, x.peerIdentity = h.GetHeader(), h.GetHeader().GetFromNode(), identityFromHeader(h.GetHeader(), h.GetStoreId())
 	if err := x.registerStream(stream.Context()); err != nil {
 		return err
 	}
@@ -180,7 +181,7 @@ func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake
 	select {
 	case r := <-first:
 		if r.err == nil && r.m.GetHandshake() == nil {
-			return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake", ErrMalformed)
+			return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake", ErrMalformedPeerMessage)
 		}
 		return r.m.GetHandshake(), r.err
 	case <-timeout.C:
@@ -197,9 +198,9 @@ func (x *inboundStream) registerStream(ctx context.Context) error {
 	x.controlSendQueue.markConnected()
 	x.t.mu.Lock()
 	old := x.t.inboundStreams[x.peerNodeID]
-	if old == nil && x.localNode.incarnations.isUnknownPeer(x.peerNodeID) && x.t.countUnknownPeers(x.localNode) >= unknownPeersMax {
+	if old == nil && x.localNode.peerIdentities.isUnknownPeer(x.peerNodeID) && x.t.countUnknownPeers(x.localNode) >= unknownPeersMax {
 		x.t.mu.Unlock()
-		x.localNode.incarnations.untrackIfUnknownPeer(x.peerNodeID)
+		x.localNode.peerIdentities.untrackIfUnknownPeer(x.peerNodeID)
 		return fmt.Errorf("%w: at most %d peers that are not in the cluster metadata may be connected", ErrTooManyNodes, unknownPeersMax)
 	}
 	x.t.inboundStreams[x.peerNodeID] = x
@@ -212,9 +213,9 @@ func (x *inboundStream) registerStream(ctx context.Context) error {
 	if old == nil {
 		return nil
 	}
-	old.superseded.close()
+	old.closeRequested.close()
 	select {
-	case <-old.done.done:
+	case <-old.deliveryFinished.done:
 		return nil
 	case <-ctx.Done():
 		x.unregisterStream()
@@ -224,9 +225,9 @@ func (x *inboundStream) registerStream(ctx context.Context) error {
 
 // countUnknownPeers counts the inbound streams from nodes that have no known address and are not in
 // the cluster metadata. t.mu must be held.
-func (t *Transport) countUnknownPeers(s *startedNode) (n int) {
+func (t *Transport) countUnknownPeers(s *localNodeState) (n int) {
 	for node := range t.inboundStreams {
-		if s.incarnations.isUnknownPeer(node) {
+		if s.peerIdentities.isUnknownPeer(node) {
 			n++
 		}
 	}
@@ -237,7 +238,7 @@ func (x *inboundStream) unregisterStream() {
 	x.t.mu.Lock()
 	if x.t.inboundStreams[x.peerNodeID] == x {
 		delete(x.t.inboundStreams, x.peerNodeID)
-		x.localNode.incarnations.untrackIfUnknownPeer(x.peerNodeID)
+		x.localNode.peerIdentities.untrackIfUnknownPeer(x.peerNodeID)
 	}
 	x.t.mu.Unlock()
 	x.t.counters.countDroppedOnDisconnect(x.controlSendQueue.markDisconnected())
@@ -245,7 +246,7 @@ func (x *inboundStream) unregisterStream() {
 
 // readFrames passes frames to the Receiver until the stream ends.
 func (x *inboundStream) readFrames(stream exchangeServer) {
-	defer x.done.close()
+	defer x.deliveryFinished.close()
 	for {
 		m, err := stream.Recv()
 		if err == nil {
@@ -262,7 +263,7 @@ func (x *inboundStream) readFrames(stream exchangeServer) {
 
 func (x *inboundStream) checkFrame(f *raftv1.Frame) error {
 	if f == nil {
-		return fmt.Errorf("%w: after the handshake, a peer must send only batches of messages (frames)", ErrMalformed)
+		return fmt.Errorf("%w: after the handshake, a peer must send only batches of messages (frames)", ErrMalformedPeerMessage)
 	}
 	if !sameHeader(f.GetHeader(), x.header) {
 		return ErrFrameSenderMismatch
@@ -284,13 +285,13 @@ func (x *inboundStream) sendControlMessages(stream exchangeServer) error {
 			continue
 		}
 		select {
-		case <-x.controlSendQueue.wake:
+		case <-x.controlSendQueue.wakeSender:
 		case err := <-x.readErr:
 			if errors.Is(err, io.EOF) {
 				return nil
 			}
 			return err
-		case <-x.superseded.done:
+		case <-x.closeRequested.done:
 			return ErrStreamSuperseded
 		case <-x.t.ctx.Done():
 			return ErrClosed

@@ -106,7 +106,7 @@ func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
 			before := n.Counters().RejectionCount(r.want)
 			frame := &raftv1.Frame{Header: r.h.GetHeader(), Envelopes: []*raftv1.Envelope{newEnvelope(typeVote, 1, 1, 0)}}
 			_, _, err := openExchange(t, c, handshakeMessage(r.h), frameMessage(frame))
-			wantCode(t, err, rejectionMappings[rejectionMappingIndex(r.want)].code)
+			wantCode(t, err, errorStatusMappings[errorStatusMappingIndex(r.want)].code)
 			if got := n.Counters().RejectionCount(r.want); got != before+1 {
 				t.Errorf("%d refusals counted, want %d", got, before+1)
 			}
@@ -251,7 +251,7 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
-	answered := func(s *guardtest.ReceivedFrames) bool { return s.PingAcks == 1 }
+	answered := func(s *guardtest.ReceivedFrames) bool { return s.PingAckCount == 1 }
 	var open []*guardtest.Client
 	for range connectionsPerHostMax {
 		open = append(open, dial("127.0.0.2"))
@@ -291,7 +291,7 @@ func TestRejectionWarningsAreRateLimited(t *testing.T) {
 	for i := range 1000 {
 		n.logRejectedHandshake(2, fmt.Errorf("reason %d", i))
 	}
-	if most := 1 + int64(time.Since(began)/warnInterval); w.n.Load() < 1 || w.n.Load() > most {
+	if most := 1 + int64(time.Since(began)/handshakeWarningInterval); w.n.Load() < 1 || w.n.Load() > most {
 		t.Errorf("%d lines, want 1 to %d", w.n.Load(), most)
 	}
 }
@@ -330,11 +330,11 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 	}
 	last()
 	testkit.Eventually(t, "a handshake is accepted", func() bool { _, err := shake(99); return err == nil })
-	seen := n.localNode.Load().incarnations
+	seen := n.localNode.Load().peerIdentities
 	seen.mu.Lock()
 	defer seen.mu.Unlock()
-	if len(seen.lastIncarnations) != unknownPeersMax+1 {
-		t.Errorf("%d nodes are remembered, want those that are connected", len(seen.lastIncarnations))
+	if len(seen.lastIdentityByNode) != unknownPeersMax+1 {
+		t.Errorf("%d nodes are remembered, want those that are connected", len(seen.lastIdentityByNode))
 	}
 }
 
@@ -370,7 +370,7 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 	// docs/limits.md lists the following limits in tables with a single value column, so they need
 	// a different row pattern.
 	for what, want := range map[string]int{
-		"Peer": reservedNodeConnections,
+		"Peer": connectionsReservedForNodes,
 		"`Exchange` streams from unregistered nodes":            unknownPeersMax,
 		`Distinct "unknown Raft group" notices queued per peer`: queuedControlMessagesMax,
 	} {

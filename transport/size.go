@@ -8,32 +8,34 @@ import (
 // tag with a length prefix at most 6. Sizes are estimated because calling proto.Size on each
 // message would double the cost of marshaling.
 const (
-	varintFieldBytes        = 11
-	lengthPrefixBytes       = 6
-	entryOverheadBytes      = lengthPrefixBytes + 3*varintFieldBytes + lengthPrefixBytes
-	envelopeOverheadBytes   = lengthPrefixBytes + 10*varintFieldBytes + lengthPrefixBytes
-	heartbeatOverheadBytes  = lengthPrefixBytes + 6*varintFieldBytes + lengthPrefixBytes
-	controlMessageBytes     = lengthPrefixBytes + 5*varintFieldBytes
-	snapshotOverheadBytes   = 2*lengthPrefixBytes + 3*varintFieldBytes
-	confStateListFieldCount = 4
+	varintFieldBytes              = 11
+	lengthPrefixBytes             = 6
+	entryOverheadBytes            = lengthPrefixBytes + 3*varintFieldBytes + lengthPrefixBytes
+	envelopeOverheadBytes         = lengthPrefixBytes + 10*varintFieldBytes + lengthPrefixBytes
+	heartbeatOverheadBytes        = lengthPrefixBytes + 6*varintFieldBytes + lengthPrefixBytes
+	controlMessageBytes           = lengthPrefixBytes + 5*varintFieldBytes
+	snapshotMetadataOverheadBytes = 2*lengthPrefixBytes + 3*varintFieldBytes
+	confStateListFieldCount       = 4
 )
 
-// envelopeSize returns an upper bound on the number of bytes that the Raft message e takes in an
-// encoded frame.
-func envelopeSize(e *raftv1.Envelope) int {
+// estimateEnvelopeBytes returns an upper bound on the number of bytes that the Raft message e takes
+// in an encoded frame.
+func estimateEnvelopeBytes(e *raftv1.Envelope) int {
 	size := envelopeOverheadBytes + len(e.GetContext())
 	for _, entry := range e.GetEntries() {
 		size += entryOverheadBytes + len(entry.GetData())
 	}
 	if s := e.GetSnapshot(); s != nil {
-		size += snapshotOverheadBytes + confStateSize(s.GetConfState())
+		size += snapshotMetadataOverheadBytes + estimateConfStateBytes(s.GetConfState())
 	}
 	return size
 }
 
-func confStateSize(c *raftv1.ConfState) int {
+func estimateConfStateBytes(c *raftv1.ConfState) int {
 	ids := len(c.GetVoters()) + len(c.GetLearners()) + len(c.GetVotersOutgoing()) + len(c.GetLearnersNext())
 	return confStateListFieldCount*lengthPrefixBytes + varintFieldBytes*ids
 }
 
-func heartbeatSize(h *raftv1.GroupHeartbeat) int { return heartbeatOverheadBytes + len(h.GetContext()) }
+func estimateHeartbeatBytes(h *raftv1.GroupHeartbeat) int {
+	return heartbeatOverheadBytes + len(h.GetContext())
+}

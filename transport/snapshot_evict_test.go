@@ -14,7 +14,7 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})
 	defer close(release)
-	from, to := startSnapshotPair(t, &snapshotAssembler{}, Config{ConcurrentSnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleTimeoutDivisor * 500 * time.Millisecond}, "")
+	from, to := startSenderAndReceiver(t, &snapshotAssembler{}, Config{ConcurrentSnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleTimeoutDivisor * 500 * time.Millisecond}, "")
 	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		<-release
 		return nil, errors.New("planted")
@@ -27,7 +27,7 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	stuck, early, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(4, 1, 10)
 	from.SendSnapshot(2, stuck)
 	from.SendSnapshot(3, early)
-	if <-early.ended; !errors.Is(early.err, ErrTooManySnapshots) {
+	if <-early.finalResponse; !errors.Is(early.err, ErrTooManySnapshots) {
 		t.Errorf("while the first may still move: %v", early.err)
 	}
 	// Check that the stalled transfer to node 2 is not evicted for another snapshot to node 2.
@@ -37,15 +37,15 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 		idle = from.firstOutgoingSnapshotIsIdle()
 		same := newFakeSource(3, 1, 10)
 		from.SendSnapshot(2, same)
-		if <-same.ended; !errors.Is(same.err, ErrTooManySnapshots) {
+		if <-same.finalResponse; !errors.Is(same.err, ErrTooManySnapshots) {
 			t.Fatalf("another one to the same node: %v", same.err)
 		}
 	}
 	from.SendSnapshot(3, next)
-	if resp := <-next.ended; !resp.GetSuccess() {
+	if resp := <-next.finalResponse; !resp.GetSuccess() {
 		t.Errorf("one to another node: %v, %v", resp, next.err)
 	}
-	if <-stuck.ended; !errors.Is(stuck.err, ErrSnapshotStalled) {
+	if <-stuck.finalResponse; !errors.Is(stuck.err, ErrSnapshotStalled) {
 		t.Errorf("the one that gave way ends with %v", stuck.err)
 	}
 }
@@ -62,8 +62,8 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 	w := newSimNetwork(5, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 	w.net.SetLimits(OutboxLimits{}, 1)
 	stuck, early, same, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(3, 1, 10), newFakeSource(4, 1, 10)
-	w.node2.ServeSnapshots(unresponsiveReceiver{})
-	w.net.Attach(testIdentity(3, 1, "c"), &w.recorders[0]).ServeSnapshots(&snapshotAssembler{})
+	w.node2.SetSnapshotReceiver(unresponsiveReceiver{})
+	w.net.Attach(testIdentity(3, 1, "c"), &w.recorders[0]).SetSnapshotReceiver(&snapshotAssembler{})
 	w.node1.SendSnapshot(2, stuck)
 	w.schedule(time.Second, func() { w.node1.SendSnapshot(3, early) })
 	w.schedule(snapshotStallTimeout/2, func() {
@@ -71,16 +71,16 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 		w.node1.SendSnapshot(3, next)
 	})
 	w.run()
-	if <-early.ended; !errors.Is(early.err, ErrTooManySnapshots) {
+	if <-early.finalResponse; !errors.Is(early.err, ErrTooManySnapshots) {
 		t.Errorf("while the first may still move: %v", early.err)
 	}
-	if <-same.ended; !errors.Is(same.err, ErrTooManySnapshots) {
+	if <-same.finalResponse; !errors.Is(same.err, ErrTooManySnapshots) {
 		t.Errorf("another one to the same node: %v", same.err)
 	}
-	if resp := <-next.ended; !resp.GetSuccess() {
+	if resp := <-next.finalResponse; !resp.GetSuccess() {
 		t.Errorf("one to another node: %v, %v", resp, next.err)
 	}
-	if <-stuck.ended; !errors.Is(stuck.err, ErrSnapshotStalled) {
+	if <-stuck.finalResponse; !errors.Is(stuck.err, ErrSnapshotStalled) {
 		t.Errorf("the first ends with %v", stuck.err)
 	}
 }

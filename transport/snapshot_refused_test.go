@@ -36,7 +36,7 @@ func TestSnapshotRateLimitIgnoresRejectedChunks(t *testing.T) {
 	}
 }
 
-func TestSnapshotSupersededWhileRateLimited(t *testing.T) {
+func TestNewSnapshotReplacesThrottledOne(t *testing.T) {
 	to := newUnstartedNode(t, Config{SnapshotBytesPerSecond: 1})
 	to.start(t, testIdentity(2, 1, "b"))
 	to.snapshotReceiveLimiter.Reserve(1 << 20) // uses up the rate limit for days

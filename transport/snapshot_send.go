@@ -141,7 +141,7 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 	defer stalled.Stop()
 	stream, err := client.InstallSnapshot(o.withTraceparent(ctx))
 	if err != nil {
-		return nil, preferCancelCause(ctx, err)
+		return nil, cancelCauseOrErr(ctx, err)
 	}
 	for last := false; !last; {
 		var req *raftv1.InstallSnapshotRequest
@@ -156,14 +156,14 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 			// response or the error.
 			break
 		} else if err != nil {
-			return nil, preferCancelCause(ctx, err)
+			return nil, cancelCauseOrErr(ctx, err)
 		}
 		o.recordChunkSent()
 		stalled.Reset(o.t.cfg.SnapshotStallTimeout)
 	}
 	resp, err := stream.CloseAndRecv()
 	if err != nil {
-		return nil, preferCancelCause(ctx, err)
+		return nil, cancelCauseOrErr(ctx, err)
 	}
 	return resp, nil
 }
@@ -180,7 +180,7 @@ func (o *outgoingSnapshot) withTraceparent(ctx context.Context) context.Context 
 // backOff waits before the transfer retries on a new stream. It returns false if the transfer was
 // canceled.
 func (o *outgoingSnapshot) backOff() bool {
-	timer := time.NewTimer(backoffDelay(o.transfer.retriesWithoutProgress-1, backoffMax, o.t.cfg.Rand))
+	timer := time.NewTimer(backoffDelay(o.transfer.retriesWithoutProgress-1, retryBackoffMax, o.t.cfg.Rand))
 	defer timer.Stop()
 	select {
 	case <-timer.C:

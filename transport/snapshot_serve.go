@@ -52,7 +52,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 		select {
 		case c := <-chunks:
 			if errors.Is(c.err, io.EOF) {
-				return nil, fmt.Errorf("%w: the snapshot stream ended before the last chunk", ErrMalformed)
+				return nil, fmt.Errorf("%w: the snapshot stream ended before the last chunk", ErrMalformedPeerMessage)
 			}
 			if c.err != nil {
 				return nil, c.err

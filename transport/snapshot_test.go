@@ -24,7 +24,7 @@ import (
 // fakeSnapshotSource is a SnapshotSource that serves chunks from memory.
 type fakeSnapshotSource struct {
 	chunks         [][]byte
-	ended          chan *raftv1.InstallSnapshotResponse // receives the response passed to Ended
+	finalResponse  chan *raftv1.InstallSnapshotResponse // receives the response passed to Ended
 	err            error                                // error passed to Ended; read it only after receiving from ended
 	endedCallCount atomic.Int32
 	chunkErr       error
@@ -32,7 +32,7 @@ type fakeSnapshotSource struct {
 }
 
 func newFakeSource(seed uint64, chunks, bytes int) *fakeSnapshotSource {
-	c := &fakeSnapshotSource{ended: make(chan *raftv1.InstallSnapshotResponse, 1)}
+	c := &fakeSnapshotSource{finalResponse: make(chan *raftv1.InstallSnapshotResponse, 1)}
 	random := rand.New(rand.NewPCG(seed, 2))
 	for range chunks {
 		data := make([]byte, bytes)
@@ -60,7 +60,7 @@ func (c *fakeSnapshotSource) Ended(resp *raftv1.InstallSnapshotResponse, err err
 	if c.endedCallCount.Add(1) > 1 {
 		panic("a snapshot ended twice")
 	}
-	c.ended <- resp
+	c.finalResponse <- resp
 }
 
 func (c *fakeSnapshotSource) allBytes() []byte { return bytes.Join(c.chunks, nil) }
@@ -81,7 +81,7 @@ type snapshotAssembler struct {
 func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if crc32.Checksum(req.GetData(), castagnoli) != req.GetChecksum() {
+	if crc32.Checksum(req.GetData(), crc32cTable) != req.GetChecksum() {
 		return nil, status.Error(codes.DataLoss, "checksum")
 	}
 	if a.chunkCount++; a.beforeChunk != nil {
@@ -106,8 +106,8 @@ func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*ra
 	return nil, nil
 }
 
-// SnapshotChunk implements SnapshotChunkReceiver.
-func (a *snapshotAssembler) SnapshotChunk(_ uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+// OnSnapshotChunk implements SnapshotChunkReceiver.
+func (a *snapshotAssembler) OnSnapshotChunk(_ uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
 	reply(a.handleChunk(req))
 }
 
@@ -120,9 +120,9 @@ func (a *snapshotAssembler) wantComplete(t *testing.T, c *fakeSnapshotSource) {
 	}
 }
 
-// startSnapshotPair starts a node that sends snapshots and a node that receives them. The sender
-// connects to addr, or directly to the receiver if addr is empty.
-func startSnapshotPair(t *testing.T, a *snapshotAssembler, cfg Config, addr string) (from, to *testNode) {
+// startSenderAndReceiver starts a node that sends snapshots and a node that receives them. The
+// sender connects to addr, or directly to the receiver if addr is empty.
+func startSenderAndReceiver(t *testing.T, a *snapshotAssembler, cfg Config, addr string) (from, to *testNode) {
 	t.Helper()
 	from, to = newStartedNode(t, testIdentity(1, 1, "a"), cfg), newUnstartedNode(t, Config{})
 	to.rpc = &fakeRPC{onChunk: a.handleChunk}
@@ -147,16 +147,16 @@ func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 	}})
 	from.setOnlyPeer(2, addr)
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
+	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 }
 
 func TestSnapshotArrivesComplete(t *testing.T) {
 	a, c := &snapshotAssembler{}, newFakeSource(1, 5, 100<<10)
-	from, to := startSnapshotPair(t, a, Config{}, "")
+	from, to := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
+	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 	a.wantComplete(t, c)
@@ -183,10 +183,10 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 		}
 		return nil
 	}
-	from, to := startSnapshotPair(t, a, Config{}, proxy.Addr().String())
+	from, to := startSenderAndReceiver(t, a, Config{}, proxy.Addr().String())
 	go conns.forward(proxy, to.Addr().String())
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
+	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 	a.wantComplete(t, c)
@@ -243,9 +243,9 @@ func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
 		}
 		return nil
 	}
-	from, _ := startSnapshotPair(t, a, Config{}, "")
+	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
+	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 	a.wantComplete(t, c)
@@ -254,7 +254,7 @@ func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
 	}
 }
 
-func TestSnapshotRecoversLostResponse(t *testing.T) {
+func TestSnapshotSurvivesLostResponse(t *testing.T) {
 	a, c := &snapshotAssembler{}, newFakeSource(5, 3, 10<<10)
 	a.beforeChunk = func(n int) error {
 		if n == 3 {
@@ -264,9 +264,9 @@ func TestSnapshotRecoversLostResponse(t *testing.T) {
 		}
 		return nil
 	}
-	from, _ := startSnapshotPair(t, a, Config{}, "")
+	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() {
+	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 	a.wantComplete(t, c)
@@ -279,9 +279,9 @@ func TestSnapshotStopsOnPermanentError(t *testing.T) {
 	for _, code := range []codes.Code{codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted} {
 		a, c := &snapshotAssembler{}, newFakeSource(6, 3, 1<<10)
 		a.beforeChunk = func(int) error { return status.Error(code, "planted") }
-		from, _ := startSnapshotPair(t, a, Config{}, "")
+		from, _ := startSenderAndReceiver(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
-		if resp := <-c.ended; resp != nil || status.Code(c.err) != code {
+		if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != code {
 			t.Errorf("%v: %v, %v", code, resp, c.err)
 		}
 		if n := from.Counters().SnapshotStreamsResumed.Load(); n != 0 {
@@ -294,9 +294,9 @@ func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 	t.Parallel()
 	a, c := &snapshotAssembler{}, newFakeSource(7, 3, 1<<10)
 	a.beforeChunk = func(n int) error { return status.Error(codes.DataLoss, "planted") }
-	from, _ := startSnapshotPair(t, a, Config{}, "")
+	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; resp != nil || status.Code(c.err) != codes.DataLoss {
+	if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != codes.DataLoss {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 	if n := from.Counters().SnapshotStreamsResumed.Load(); n != snapshotRetriesMax {
@@ -307,9 +307,9 @@ func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 func TestSnapshotEndsOnSourceError(t *testing.T) {
 	a, c := &snapshotAssembler{}, newFakeSource(8, 3, 1<<10)
 	c.chunkErr = errors.New("planted")
-	from, _ := startSnapshotPair(t, a, Config{}, "")
+	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
-	if resp := <-c.ended; resp != nil || !errors.Is(c.err, c.chunkErr) {
+	if resp := <-c.finalResponse; resp != nil || !errors.Is(c.err, c.chunkErr) {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 }
@@ -323,7 +323,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 		<-release
 		return &raftv1.InstallSnapshotResponse{Term: 5, Success: true}, nil
 	}
-	from, to := startSnapshotPair(t, a, Config{ConcurrentSnapshotsMax: 6}, "")
+	from, to := startSenderAndReceiver(t, a, Config{ConcurrentSnapshotsMax: 6}, "")
 	to.rpc.onChunk = block
 	to.Transport.cfg.ConcurrentSnapshotsMax = 4
 	var all []*fakeSnapshotSource
@@ -336,7 +336,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	fifth := newFakeSource(9, 1, 10)
 	fifth.group = 5
 	from.SendSnapshot(2, fifth)
-	if <-fifth.ended; status.Code(fifth.err) != codes.ResourceExhausted {
+	if <-fifth.finalResponse; status.Code(fifth.err) != codes.ResourceExhausted {
 		t.Errorf("the receiver's fifth: %v", fifth.err)
 	}
 	other := newStartedNode(t, testIdentity(3, 1, "c"), Config{ConcurrentSnapshotsMax: 1})
@@ -346,7 +346,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	other.Transport.outgoingSnapshots = []*outgoingSnapshot{{}}
 	other.Transport.mu.Unlock()
 	other.SendSnapshot(2, two)
-	if <-two.ended; !errors.Is(two.err, ErrTooManySnapshots) {
+	if <-two.finalResponse; !errors.Is(two.err, ErrTooManySnapshots) {
 		t.Errorf("the sender's second: %v", two.err)
 	}
 	other.Transport.mu.Lock()
@@ -354,17 +354,17 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	other.Transport.mu.Unlock()
 	close(release)
 	for _, c := range all {
-		if resp := <-c.ended; !resp.GetSuccess() {
+		if resp := <-c.finalResponse; !resp.GetSuccess() {
 			t.Errorf("%v, %v", resp, c.err)
 		}
 	}
 	other.SendSnapshot(2, one)
-	if resp := <-one.ended; !resp.GetSuccess() {
+	if resp := <-one.finalResponse; !resp.GetSuccess() {
 		t.Errorf("%v, %v", resp, one.err)
 	}
 	unknown := newFakeSource(12, 1, 10)
 	other.SendSnapshot(99, unknown)
-	if <-unknown.ended; !errors.Is(unknown.err, ErrUnknownNode) {
+	if <-unknown.finalResponse; !errors.Is(unknown.err, ErrUnknownNode) {
 		t.Errorf("to an unknown node: %v", unknown.err)
 	}
 }
@@ -372,7 +372,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 func TestCloseEndsSnapshotTransfers(t *testing.T) {
 	arrived := make(chan struct{}, 10)
 	a, c := &snapshotAssembler{}, newFakeSource(1, 10, 10)
-	from, to := startSnapshotPair(t, a, Config{}, "")
+	from, to := startSenderAndReceiver(t, a, Config{}, "")
 	block := make(chan struct{})
 	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		arrived <- struct{}{}
@@ -384,13 +384,13 @@ func TestCloseEndsSnapshotTransfers(t *testing.T) {
 	if err := from.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if <-c.ended; c.err == nil {
+	if <-c.finalResponse; c.err == nil {
 		t.Fatal("it ended without a reason")
 	}
 	close(block)
 	late := newFakeSource(2, 1, 10)
 	from.SendSnapshot(2, late)
-	if <-late.ended; !errors.Is(late.err, ErrClosed) {
+	if <-late.finalResponse; !errors.Is(late.err, ErrClosed) {
 		t.Fatalf("after Close: %v", late.err)
 	}
 }
@@ -408,13 +408,13 @@ func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 
 	release := make(chan struct{})
 	a, c := &snapshotAssembler{}, newFakeSource(1, 1, 10)
-	from, to := startSnapshotPair(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
+	from, to := startSenderAndReceiver(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
 	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		<-release
 		return nil, errors.New("planted")
 	}
 	from.SendSnapshot(2, c)
-	<-c.ended
+	<-c.finalResponse
 	close(release)
 	if c.err == nil {
 		t.Fatal("it ended without a reason")
@@ -423,13 +423,13 @@ func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 
 func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 	a := &snapshotAssembler{}
-	_, to := startSnapshotPair(t, a, Config{}, "")
+	_, to := startSenderAndReceiver(t, a, Config{}, "")
 	for name, row := range map[string]struct {
 		id   Identity
 		code codes.Code
 	}{
-		"another cluster": {Identity{ClusterID: "other", Node: 1, BootHistory: testIdentity(1, 1, "a").BootHistory}, codes.FailedPrecondition},
-		"no start number": {Identity{ClusterID: "cluster-a", Node: 1, BootHistory: lineage.Start{ID: testIdentity(1, 1, "a").BootHistory.ID}}, codes.InvalidArgument},
+		"another cluster": {Identity{ClusterID: "other", NodeID: 1, BootHistory: testIdentity(1, 1, "a").BootHistory}, codes.FailedPrecondition},
+		"no start number": {Identity{ClusterID: "cluster-a", NodeID: 1, BootHistory: lineage.Start{ID: testIdentity(1, 1, "a").BootHistory.ID}}, codes.InvalidArgument},
 	} {
 		stream, err := newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
 		if err != nil {
@@ -449,7 +449,7 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, node := range []uint64{7, 8} {
-		id.Node = node
+		id.NodeID = node
 		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: id.header()}); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatal(err)
 		}

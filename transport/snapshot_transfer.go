@@ -26,7 +26,7 @@ type SnapshotSource interface {
 	Ended(*raftv1.InstallSnapshotResponse, error)
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // snapshotTransfer is the sender's state machine for one snapshot, which may take several gRPC
 // streams. After a stream breaks, the sender opens a stream only to ask the receiver for the offset
@@ -42,7 +42,7 @@ type snapshotTransfer struct {
 	chunkOffsets          []uint64
 	size                  uint64 // total bytes; known after reading the last chunk
 	sizeKnown             bool
-	nextChunk             int // index of the next chunk to send
+	nextChunkIndex        int // index of the next chunk to send
 	mustQueryResumeOffset bool
 	sourceErr             error // set if reading the source failed, which is fatal
 	// retriesWithoutProgress counts the streams that have ended since the receiver last reported
@@ -71,8 +71,8 @@ func (c *snapshotTransfer) openSource() (err error) {
 
 // nextOffset returns the byte offset in the snapshot at which the next chunk starts.
 func (c *snapshotTransfer) nextOffset() uint64 {
-	if c.nextChunk < len(c.chunkOffsets) {
-		return c.chunkOffsets[c.nextChunk]
+	if c.nextChunkIndex < len(c.chunkOffsets) {
+		return c.chunkOffsets[c.nextChunkIndex]
 	}
 	return c.size
 }
@@ -86,19 +86,19 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 	offset := c.nextOffset()
 	// If the receiver has all the data but the transfer has not ended, its final response was lost.
 	// Send an empty last chunk to get that response again.
-	if c.sizeKnown && c.nextChunk == len(c.chunkOffsets) {
+	if c.sizeKnown && c.nextChunkIndex == len(c.chunkOffsets) {
 		return c.newRequest(offset, nil, true), true, nil
 	}
-	data, last, err := c.source.Chunk(c.nextChunk)
+	data, last, err := c.source.Chunk(c.nextChunkIndex)
 	if err != nil {
 		c.sourceErr = err
 		return nil, false, err
 	}
-	c.nextChunk++
+	c.nextChunkIndex++
 	switch end := offset + uint64(len(data)); {
 	case last:
 		c.size, c.sizeKnown = end, true
-	case c.nextChunk == len(c.chunkOffsets):
+	case c.nextChunkIndex == len(c.chunkOffsets):
 		c.chunkOffsets = append(c.chunkOffsets, end)
 	}
 	return c.newRequest(offset, data, last), last, nil
@@ -109,7 +109,7 @@ func (c *snapshotTransfer) newRequest(offset uint64, data []byte, done bool) *ra
 	return &raftv1.InstallSnapshotRequest{
 		Header: b.GetHeader(), Term: b.GetTerm(), LeaderId: b.GetLeaderId(), LastIncludedIndex: b.GetLastIncludedIndex(),
 		LastIncludedTerm: b.GetLastIncludedTerm(), ConfState: b.GetConfState(), SnapshotId: b.GetSnapshotId(),
-		Offset: offset, Data: data, Done: done, Checksum: crc32.Checksum(data, castagnoli),
+		Offset: offset, Data: data, Done: done, Checksum: crc32.Checksum(data, crc32cTable),
 	}
 }
 
@@ -128,7 +128,7 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 	default:
 		return true, fmt.Errorf("%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk", ErrSnapshotResumeFailed, to)
 	}
-	c.nextChunk = i
+	c.nextChunkIndex = i
 	if to > c.highestAckedOffset {
 		c.highestAckedOffset, c.retriesWithoutProgress = to, 0
 	}
@@ -154,7 +154,7 @@ func (c *snapshotTransfer) handleStreamError(cause error) (finished bool, err er
 			return true, cause
 		}
 	}
-	c.mustQueryResumeOffset = c.nextChunk > 0
+	c.mustQueryResumeOffset = c.nextChunkIndex > 0
 	if c.recordRetryAndCheckExhausted() {
 		return true, cause
 	}

@@ -34,7 +34,7 @@ type Transport struct {
 	cancel   context.CancelFunc
 	// goroutines tracks all goroutines of the transport, so that Close can wait for them.
 	goroutines sync.WaitGroup
-	localNode  atomic.Pointer[startedNode]
+	localNode  atomic.Pointer[localNodeState]
 	// snapshotSendLimiter and snapshotReceiveLimiter limit the rate of snapshot transfers.
 	snapshotSendLimiter, snapshotReceiveLimiter RateLimiter
 	// peers is copied on write, so that Send finds a peer's queue without a lock.
@@ -56,14 +56,14 @@ type Transport struct {
 	lastRejectionWarningAt time.Time
 }
 
-// startedNode holds the node's identity and message handlers, which exist only after
+// localNodeState holds the node's identity and message handlers, which exist only after
 // Transport.Start.
-type startedNode struct {
-	identity     Identity
-	header       *raftv1.Header
-	receiver     Receiver
-	rpc          RPCHandler
-	incarnations *incarnationTracker
+type localNodeState struct {
+	identity       Identity
+	header         *raftv1.Header
+	receiver       Receiver
+	rpc            RPCHandler
+	peerIdentities *peerIdentityTracker
 }
 
 // Listen starts serving on cfg.Listener. Probe works immediately, and all other RPCs fail with
@@ -79,7 +79,7 @@ func Listen(cfg Config) (*Transport, error) {
 	t.peers.Store(&map[uint64]*peer{})
 	guarded := guard.Listen(cfg.Listener, t.listenerLimitsConfig())
 	t.server = newServer(t, guarded)
-	t.goroutines.Go(func() { t.serve(guarded) })
+	t.goroutines.Go(func() { t.serveGRPC(guarded) })
 	return t, nil
 }
 
@@ -94,9 +94,9 @@ func (t *Transport) Start(id Identity, r Receiver, rpc RPCHandler) error {
 	case t.closed:
 		return ErrClosed
 	case t.localNode.Load() != nil:
-		return fmt.Errorf("%w: the transport was already started", ErrConfig)
+		return fmt.Errorf("%w: the transport was already started", ErrInvalidConfig)
 	}
-	t.localNode.Store(&startedNode{identity: id, header: id.header(), receiver: r, rpc: rpc, incarnations: newIncarnationTracker(id, t.cfg.LookupNode, t.hasAddress)})
+	t.localNode.Store(&localNodeState{identity: id, header: id.header(), receiver: r, rpc: rpc, peerIdentities: newPeerIdentityTracker(id, t.cfg.LookupNode, t.hasAddress)})
 	t.reconcilePeers()
 	return nil
 }
@@ -137,10 +137,10 @@ func (t *Transport) SendWithTraces(to uint64, e *raftv1.Envelope, traces []trace
 	}
 }
 
-// SendLater is like Send, but may delay e by a few milliseconds. It is meant for commit index
+// SendDelayed is like Send, but may delay e by a few milliseconds. It is meant for commit index
 // updates. If an append between the same replicas is sent in the meantime, e is discarded, because
 // the append carries the commit index too.
-func (t *Transport) SendLater(to uint64, e *raftv1.Envelope) {
+func (t *Transport) SendDelayed(to uint64, e *raftv1.Envelope) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
 		t.counters.countEnvelopeOutcome(UnknownPeer)
@@ -170,10 +170,10 @@ func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 	t.counters.countControlMessageOutcome(p.queue.addControlMessage(c))
 }
 
-// SendReport queues this node's status report for the given peer, replacing any queued report. A
-// report is sent only on the stream that this node opened to the peer. SendReport never blocks. A
-// lost report is not resent, because the next report replaces it.
-func (t *Transport) SendReport(to uint64, r *raftv1.NodeReport) {
+// SendNodeReport queues this node's status report for the given peer, replacing any queued report.
+// A report is sent only on the stream that this node opened to the peer. SendNodeReport never
+// blocks. A lost report is not resent, because the next report replaces it.
+func (t *Transport) SendNodeReport(to uint64, r *raftv1.NodeReport) {
 	p := (*t.peers.Load())[to]
 	if p == nil {
 		t.counters.countNodeReportOutcome(UnknownPeer)
@@ -228,7 +228,7 @@ func (t *Transport) reconcilePeers() {
 	s, old := t.localNode.Load(), *t.peers.Load()
 	next := make(map[uint64]*peer, len(t.peerAddrs))
 	for node, addr := range t.peerAddrs {
-		if node == s.identity.Node {
+		if node == s.identity.NodeID {
 			continue
 		}
 		if p := old[node]; p != nil && p.addr == addr {
@@ -245,7 +245,7 @@ func (t *Transport) reconcilePeers() {
 	}
 }
 
-func (t *Transport) serve(l net.Listener) {
+func (t *Transport) serveGRPC(l net.Listener) {
 	if err := t.server.Serve(&byteCountingListener{l, &t.counters}); err != nil && !errors.Is(err, grpc.ErrServerStopped) && t.ctx.Err() == nil {
 		t.cfg.Logger.Error("peer listener failed", "addr", t.Addr().String(), "err", err)
 	}

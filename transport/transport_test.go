@@ -120,7 +120,7 @@ func listen(t *testing.T, addr string) net.Listener {
 	return l
 }
 
-func emptyStoreProbeResponse() *raftv1.ProbeResponse {
+func emptyDataDirProbeResponse() *raftv1.ProbeResponse {
 	return &raftv1.ProbeResponse{State: raftv1.StoreState_STORE_STATE_EMPTY}
 }
 
@@ -130,7 +130,7 @@ func newUnstartedNode(t *testing.T, cfg Config) *testNode {
 		cfg.Listener = listen(t, testkit.ReserveAddr(t))
 	}
 	if cfg.Probe == nil {
-		cfg.Probe = emptyStoreProbeResponse
+		cfg.Probe = emptyDataDirProbeResponse
 	}
 	tr, err := Listen(cfg)
 	if err != nil {
@@ -263,7 +263,7 @@ func TestPeerReconnectsAfterRestart(t *testing.T) {
 	}
 }
 
-func TestPeerIsReportedGoneOnlyAfterProcessExit(t *testing.T) {
+func TestPeerExitIsReportedOnlyIfPortClosed(t *testing.T) {
 	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	addr := b.Addr().String()
 	a.setOnlyPeer(2, addr)
@@ -347,7 +347,7 @@ func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 	}
 }
 
-func TestIsPeerHostFollowsConfiguredPeers(t *testing.T) {
+func TestIsPeerHostMatchesConfiguredPeers(t *testing.T) {
 	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	if a.IsPeerHost("127.0.0.1") {
 		t.Error("there is a node before any is known")
@@ -374,7 +374,7 @@ func TestPeerWithWrongNodeIDIsRejected(t *testing.T) {
 
 func TestConfigReportsAllInvalidFields(t *testing.T) {
 	_, err := Listen(Config{EnvelopeBytesMax: 1, QueueBytesMax: -1, HandshakeTimeout: -1})
-	if !errors.Is(err, ErrConfig) {
+	if !errors.Is(err, ErrInvalidConfig) {
 		t.Fatalf("got %v", err)
 	}
 	for _, want := range []string{"Listener", "Probe", "EnvelopeBytesMax", "QueueBytesMax", "HandshakeTimeout"} {
@@ -382,14 +382,14 @@ func TestConfigReportsAllInvalidFields(t *testing.T) {
 			t.Errorf("%v: does not name %s", err, want)
 		}
 	}
-	if err := newUnstartedNode(t, Config{}).Start(Identity{}, nil, nil); !errors.Is(err, ErrConfig) {
+	if err := newUnstartedNode(t, Config{}).Start(Identity{}, nil, nil); !errors.Is(err, ErrInvalidConfig) {
 		t.Errorf("the zero identity: %v", err)
 	}
 }
 
 func TestCloseIsIdempotent(t *testing.T) {
 	a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
-	if err := a.Start(testIdentity(1, 1, "a"), &a.recordingReceiver, a.rpc); !errors.Is(err, ErrConfig) {
+	if err := a.Start(testIdentity(1, 1, "a"), &a.recordingReceiver, a.rpc); !errors.Is(err, ErrInvalidConfig) {
 		t.Errorf("second Start: %v", err)
 	}
 	for range 2 {
@@ -408,10 +408,10 @@ func TestCloseIsIdempotent(t *testing.T) {
 func TestBackoffDoublesWithJitter(t *testing.T) {
 	low, high := func(uint64) uint64 { return 0 }, func(n uint64) uint64 { return n - 1 }
 	for failures, want := range map[int]int64{0: 50, 1: 100, 3: 400, 5: 1000, 1000: 1000} {
-		if got := backoffDelay(failures, backoffMax, low).Milliseconds(); got != want/2 {
+		if got := backoffDelay(failures, retryBackoffMax, low).Milliseconds(); got != want/2 {
 			t.Errorf("shortest delay after %d failures is %d ms, want %d", failures, got, want/2)
 		}
-		if got := backoffDelay(failures, backoffMax, high).Milliseconds(); got != want-1 {
+		if got := backoffDelay(failures, retryBackoffMax, high).Milliseconds(); got != want-1 {
 			t.Errorf("longest delay after %d failures is %d ms, want %d", failures, got, want-1)
 		}
 	}

@@ -16,7 +16,7 @@ func (t *Transport) RequireClusterVersion(v uint32) {
 	t.requiredClusterVersion.Store(max(t.requiredClusterVersion.Load(), v))
 	for _, x := range t.inboundStreams { // the streams are independent, so the order does not matter
 		if x.clusterVersion < v {
-			x.superseded.close()
+			x.closeRequested.close()
 		}
 	}
 	for _, p := range *t.peers.Load() {
@@ -29,16 +29,16 @@ func (t *Transport) RequireClusterVersion(v uint32) {
 // required cluster version.
 func (t *Transport) checkPeerClusterVersion(node uint64, peerVersion uint32) error {
 	if required := t.requiredClusterVersion.Load(); peerVersion < required {
-		return fmt.Errorf("%w: the cluster version is %d, which the multiraftd build on node %d does not support", ErrOldBuild, required, node)
+		return fmt.Errorf("%w: the cluster version is %d, which the multiraftd build on node %d does not support", ErrPeerVersionTooOld, required, node)
 	}
 	return nil
 }
 
 // admitHandshake validates the cluster version and the node identity in a handshake, and records
 // that identity.
-func (t *Transport) admitHandshake(s *startedNode, h *raftv1.Handshake) error {
+func (t *Transport) admitHandshake(s *localNodeState, h *raftv1.Handshake) error {
 	if err := t.checkPeerClusterVersion(h.GetHeader().GetFromNode(), h.GetVersion()); err != nil {
 		return err
 	}
-	return s.incarnations.admitHandshake(h)
+	return s.peerIdentities.admitHandshake(h)
 }

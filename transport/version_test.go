@@ -24,7 +24,7 @@ func TestRequireVersionDisconnectsOldBuild(t *testing.T) {
 	a.RequireClusterVersion(2) // must not lower the required version
 	a.Send(2, newEnvelope(typeAppend, 5, 2, 0))
 	testkit.Eventually(t, "the old build is refused and disconnected", func() bool {
-		return a.Counters().RejectionCount(ErrOldBuild) >= 2 && !a.Connected(2) && !b.Connected(1)
+		return a.Counters().RejectionCount(ErrPeerVersionTooOld) >= 2 && !a.Connected(2) && !b.Connected(1)
 	})
 	if got := len(b.envelopes()); got != 1 {
 		t.Errorf("%d messages have arrived there", got)

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// partitionConcurrency is how many partitions are copied or restored concurrently.
-	partitionConcurrency = 4
-	// startOffsetNotCopied is the value of Partition.Start for a partition that has not been copied
+	// concurrentPartitionsMax is how many partitions are copied or restored concurrently.
+	concurrentPartitionsMax = 4
+	// startOffsetUnset is the value of Partition.Start for a partition that has not been copied
 	// yet.
-	startOffsetNotCopied = -1
+	startOffsetUnset = -1
 	// copyTriesMax limits the attempts to copy one partition. A copy starts over if retention
 	// deletes records, or compaction removes a tombstone, before they have been copied.
 	copyTriesMax = 5
@@ -134,7 +134,7 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	if b.hasRestorePoints {
 		m.addRestorePoint(b.restorePointTopics, b.options.Keep)
 	} else {
-		m.dropEarlierGenerations()
+		m.dropReplacedPartitionCopies()
 	}
 	var gone []string
 	m.Unused, gone = splitExpiredFiles(m.Unused, m.Ended)
@@ -195,7 +195,7 @@ func splitExpiredFiles(unused []Unused, now time.Time) (keep []Unused, expired [
 // so it adds a warning to Result.Notes instead of failing the backup.
 func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired []string) {
 	if b.oldManifest == nil {
-		expired = append(expired, unfinishedMarkerName)
+		expired = append(expired, unfinishedBackupFileName)
 	}
 	if b.hasRestorePoints || !b.destination.isLocked() || m.hasRecopiedPartition() {
 		expired = append(expired, b.destination.orphanedFiles(m)...)
@@ -309,7 +309,7 @@ func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoint
 		return fmt.Errorf("backup: topic %s has %d partitions in the cluster but %d in the backup; start a new backup in another location", t.GetName(), t.GetPartitions(), had)
 	}
 	for p := had; p < t.GetPartitions(); p++ {
-		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: startOffsetNotCopied, Segments: []Segment{}})
+		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: startOffsetUnset, Segments: []Segment{}})
 	}
 	entry.Name, entry.Replicas, entry.Compacting = t.GetName(), t.GetReplicas(), t.GetCompacting()
 	entry.RetentionMillis, entry.RetentionBytes = t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()

@@ -186,7 +186,7 @@ func TestBackupTimesOutWithoutLeader(t *testing.T) {
 	wantNotExist(t, dir)
 }
 
-func TestWatchdogIgnoresSlowDisk(t *testing.T) {
+func TestStallWatchdogIgnoresSlowDisk(t *testing.T) {
 	var p Progress
 	ctx, stop := p.startWatchdog(t.Context(), time.Millisecond)
 	defer stop()
@@ -290,7 +290,7 @@ func TestBackupOmitsDeletedRecords(t *testing.T) {
 	}
 }
 
-func TestBackupExplainsOccupiedLocation(t *testing.T) {
+func TestBackupExplainsNonEmptyLocation(t *testing.T) {
 	r := newFixture(t)
 	for file, want := range map[string]string{
 		"photo.jpg":              `the unrelated file "photo.jpg"`,

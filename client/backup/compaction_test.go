@@ -14,16 +14,16 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// newVersion8Fixture returns a fixture whose cluster supports compaction.
-func newVersion8Fixture(t *testing.T) *fixture {
+// newClusterVersion8Fixture returns a fixture whose cluster supports compaction.
+func newClusterVersion8Fixture(t *testing.T) *fixture {
 	r := newFixture(t)
 	r.cluster.SetVersion(8)
 	return r
 }
 
-// newCompactedFixture returns a fixture with the empty compacted topic "c".
-func newCompactedFixture(t *testing.T) *fixture {
-	r := newVersion8Fixture(t)
+// newCompactedTopicFixture returns a fixture with the empty compacted topic "c".
+func newCompactedTopicFixture(t *testing.T) *fixture {
+	r := newClusterVersion8Fixture(t)
 	r.createTopicWithConfigs("c", map[string]string{"cleanup.policy": "compact"})
 	return r
 }
@@ -80,9 +80,9 @@ func (r *fixture) wantCompactionEnabled(topic string, want bool) {
 	}
 }
 
-// extendBackup runs an incremental backup to p, with keep as Options.Keep, and verifies the result.
-// It skips users, because the fake cluster has none.
-func (r *fixture) extendBackup(p Place, keep int) *Result {
+// mustBackUpIncrementally runs an incremental backup to p, with keep as Options.Keep, and verifies
+// the result. It skips users, because the fake cluster has none.
+func (r *fixture) mustBackUpIncrementally(p Place, keep int) *Result {
 	r.Helper()
 	res, err := Backup(r.ctx(), r.client, Options{Place: p, Incremental: true, Keep: keep, NoUsers: true, Timeout: 10 * time.Second})
 	r.must(err)
@@ -99,24 +99,24 @@ func firstPartition(res *Result) *Partition { return &res.Manifest.Topics[0].Par
 
 // backUpTopicWithGaps backs up a topic with gaps before, inside and between its batches.
 func backUpTopicWithGaps(t *testing.T) (from *fixture, p *inMemoryBackupLocation) {
-	from, p = newCompactedFixture(t), newInMemoryBackupLocation()
+	from, p = newCompactedTopicFixture(t), newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0", "c=0 d=1 a=1 e=1", "b=1", "a=2 b=2 c")
 	from.compact()
 	from.commitOffset("first", "c", 0, 1)
 	from.commitOffset("gap", "c", 0, 6)
-	from.extendBackup(p, 0)
+	from.mustBackUpIncrementally(p, 0)
 	return from, p
 }
 
 const recordsWithGaps = "3:d=1 5:e=1 7:a=2 8:b=2 9:c"
 
-func TestRestoreKeepsGaps(t *testing.T) {
+func TestRestoreKeepsOffsetGaps(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
 	if m := mustVerifyLocation(t, p); m.Version != 6 || m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
 		t.Errorf("manifest: %+v", m)
 	}
-	to := newVersion8Fixture(t)
+	to := newClusterVersion8Fixture(t)
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 5 || restored[0].WereThere != 0 {
 		t.Errorf("first restore: %+v", restored)
 	}
@@ -136,11 +136,11 @@ func TestRestoreKeepsGaps(t *testing.T) {
 
 // Repeating a completed restore must succeed and append nothing, even if compaction has since
 // removed some of the restored records.
-func TestRestoreRepeatsAfterCompaction(t *testing.T) {
+func TestRestoreIsIdempotentAfterCompaction(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0", "a=1")
-	from.extendBackup(p, 0)
+	from.mustBackUpIncrementally(p, 0)
 	to.restoreFrom(p, time.Time{})
 	to.compact()
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 0 || restored[0].WereThere != 3 {
@@ -148,7 +148,7 @@ func TestRestoreRepeatsAfterCompaction(t *testing.T) {
 	}
 }
 
-func TestRestoreGapsNeedVersion8(t *testing.T) {
+func TestRestoreWithGapsNeedsClusterVersion8(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
 	to := newFixture(t)
@@ -156,9 +156,9 @@ func TestRestoreGapsNeedVersion8(t *testing.T) {
 	_, err := to.restoreWith(RestoreOptions{Place: p, NoSettings: true})
 	wantError(t, err, ErrOffsets, "gaps between offsets (c)", "version 8")
 
-	from, withoutGaps := newCompactedFixture(t), newInMemoryBackupLocation()
+	from, withoutGaps := newCompactedTopicFixture(t), newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0")
-	from.extendBackup(withoutGaps, 0)
+	from.mustBackUpIncrementally(withoutGaps, 0)
 	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps})
 	wantError(t, err, client.UpgradeIncomplete, "--no-compaction")
 	if topics := to.cluster.Topics(); len(topics) > 0 {
@@ -172,14 +172,14 @@ func TestRestoreGapsNeedVersion8(t *testing.T) {
 // A restore with Renumber shifts all offsets down by the log start offset, and preserves the gaps
 // between them. Here the log start offset lies inside a compacted batch, and a very large gap
 // precedes the last batch.
-func TestRestoreRenumbersAroundGaps(t *testing.T) {
+func TestRestoreRenumberingKeepsOffsetGaps(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0 c=0 d=0", "c=1")
 	from.compact()
 	from.cluster.DeleteRecords("c", 0, 2)
 	from.appendAtOffset("c", 1<<40, "e=0")
-	from.extendBackup(p, 0)
+	from.mustBackUpIncrementally(p, 0)
 	_, err := to.restoreWith(RestoreOptions{Place: p, Renumber: true})
 	to.must(err)
 	to.wantKeyedRecords("c", fmt.Sprintf("1:d=0 2:c=1 %d:e=0", int64(1<<40-2)))
@@ -201,14 +201,14 @@ func (r *fixture) appendAtOffset(topic string, offset int64, text string) {
 // the rejected batch's offsets, and the batch could never be restored.
 func TestRestoreWithGapsResumes(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
 	for i := range 8 {
 		b, err := recordbatch.Compress(from.encodeKeyedRecords(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
 		from.must(err)
 		from.must(from.cluster.Append("c", 0, b))
 	}
 	from.compact()
-	from.extendBackup(p, 0)
+	from.mustBackUpIncrementally(p, 0)
 	// Count the append requests. Start at -1 to exclude the request that creates the topic.
 	appends := -1
 	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
@@ -230,10 +230,10 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 
 func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 	t.Parallel()
-	from, dir := newCompactedFixture(t), newBackupDir(t)
+	from, dir := newCompactedTopicFixture(t), newBackupDir(t)
 	from.appendKeyedRecords("a=0", "b=0", "a=1")
 	from.compact()
-	from.extendBackup(Folder(dir), 0)
+	from.mustBackUpIncrementally(Folder(dir), 0)
 	for _, tt := range []struct {
 		offset       int64
 		record, want string
@@ -241,7 +241,7 @@ func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 		{0, "b=0", "offset 0 differs from the backup"},
 		{2, "a=1", "lacks the backup's record at offset 1"},
 	} {
-		to := newVersion8Fixture(t)
+		to := newClusterVersion8Fixture(t)
 		to.createRestoredTopic(dir, "c")
 		to.appendAtOffset("c", tt.offset, tt.record)
 		_, err := to.restoreWith(RestoreOptions{Dir: dir})
@@ -256,7 +256,7 @@ func TestRestoreWithGapsDetectsOtherWriter(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
 	for records, want := range map[string]string{"x=0": "offset 0 differs", "x=0 x=1 x=2 x=3": "already in use"} {
-		to := newVersion8Fixture(t)
+		to := newClusterVersion8Fixture(t)
 		hasRead := false
 		err := to.runWithInterruption(func() error { _, err := to.restoreWith(RestoreOptions{Place: p}); return err },
 			func(c clienttest.Call) bool { hasRead = hasRead || c.Read; return hasRead && !c.Read }, clienttest.Overloaded, func() { to.appendKeyedRecords(records) })
@@ -299,13 +299,13 @@ func (r *fixture) backUpWithInterruption(p Place, f func()) {
 		func(clienttest.Call) bool { reads++; return reads > 2 }, clienttest.BreakBefore, f))
 }
 
-// responseFillingRecord is a "key=value" record so large that a read response holds nothing else.
-var responseFillingRecord = "large=" + strings.Repeat("x", 1<<20)
+// oneMiBRecord is a "key=value" record so large that a read response holds nothing else.
+var oneMiBRecord = "large=" + strings.Repeat("x", 1<<20)
 
-func TestBackupFollowsCompactionHorizon(t *testing.T) {
+func TestBackupKeepsKeysCompactedDuringCopy(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyedRecords(responseFillingRecord, "a=0", "b=0")
+	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+	from.appendKeyedRecords(oneMiBRecord, "a=0", "b=0")
 	from.backUpWithInterruption(p, func() {
 		from.appendKeyedRecords("c=0", "a=1")
 		from.compact()
@@ -316,8 +316,8 @@ func TestBackupFollowsCompactionHorizon(t *testing.T) {
 
 func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyedRecords("a=0 "+responseFillingRecord, "a large", "b=0")
+	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+	from.appendKeyedRecords("a=0 "+oneMiBRecord, "a large", "b=0")
 	from.backUpWithInterruption(p, from.compactAndExpireTombstones)
 	to.restoreFrom(p, time.Time{})
 	to.wantKeyedRecords("c", "4:b=0")
@@ -326,25 +326,25 @@ func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
 	}
 }
 
-func TestIncrementalNeverResurrectsKey(t *testing.T) {
+func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []int{0, 1, KeepAll} {
-		from, to, p := newCompactedFixture(t), newVersion8Fixture(t), Folder(newBackupDir(t))
+		from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), Folder(newBackupDir(t))
 		from.appendKeyedRecords("a=0 b=0 c=0 d=0 e=0 f=0")
-		from.extendBackup(p, keep)
+		from.mustBackUpIncrementally(p, keep)
 		from.appendKeyedRecords("a b=1")
 		from.compact()
-		if res := from.extendBackup(p, keep); firstPartition(res).Generation != 0 || res.Added[1].Records != 2 {
+		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 0 || res.Added[1].Records != 2 {
 			t.Errorf("keep %d: a tombstone that can still be copied caused a full copy: %+v", keep, res.Added)
 		}
 		from.appendKeyedRecords("c d e", "b=2")
 		from.compactAndExpireTombstones()
-		res := from.extendBackup(p, keep)
+		res := from.mustBackUpIncrementally(p, keep)
 		if got := firstPartition(res); got.Generation != 1 || res.Added[1].Records != 2 || len(got.EarlierGenerations) != boolToInt(keep == KeepAll) || len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
 			t.Errorf("keep %d: added %+v to %+v", keep, res.Added, res.Manifest)
 		}
 		from.appendKeyedRecords("g=0")
-		if res := from.extendBackup(p, keep); firstPartition(res).Generation != 1 {
+		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 1 {
 			t.Errorf("keep %d: a tombstone that expired before the full copy caused another", keep)
 		}
 		to.restoreFrom(p, time.Time{})
@@ -352,16 +352,16 @@ func TestIncrementalNeverResurrectsKey(t *testing.T) {
 	}
 }
 
-func TestIncrementalSizeIsBounded(t *testing.T) {
+func TestIncrementalBackupSizeIsBounded(t *testing.T) {
 	t.Parallel()
-	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
+	from, p := newCompactedTopicFixture(t), newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0", "b=0", "c=0", "d=0")
-	liveBytes := firstPartition(from.extendBackup(p, 0)).Bytes()
+	liveBytes := firstPartition(from.mustBackUpIncrementally(p, 0)).Bytes()
 	var latest *Partition
 	for range 12 {
 		from.appendKeyedRecords("a=1")
 		from.compact()
-		if latest = firstPartition(from.extendBackup(p, 0)); latest.Bytes() > 2*liveBytes+liveBytes/4 {
+		if latest = firstPartition(from.mustBackUpIncrementally(p, 0)); latest.Bytes() > 2*liveBytes+liveBytes/4 {
 			t.Fatalf("the backup holds %d bytes for %d live bytes", latest.Bytes(), liveBytes)
 		}
 	}
@@ -372,9 +372,9 @@ func TestIncrementalSizeIsBounded(t *testing.T) {
 
 // After a partition is copied again from its start, its older copy stays in the backup for as long
 // as a restore point needs it. That includes a segment file that a merge has produced.
-func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
+func TestRestorePointsKeepOlderPartitionCopies(t *testing.T) {
 	t.Parallel()
-	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
+	from, p := newCompactedTopicFixture(t), newInMemoryBackupLocation()
 	p.fileAge = func(string) time.Duration { return 2 * unusedFileGracePeriod }
 	// Turn compaction off in the topic's settings. Otherwise the backup would copy the partition
 	// again from its start once its copy had doubled in size.
@@ -382,15 +382,15 @@ func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 	for range minSegmentsToMerge {
 		from.appendKeyedRecords("a=0", "a=1")
 		from.compact()
-		from.extendBackup(p, 3)
+		from.mustBackUpIncrementally(p, 3)
 	}
 	from.appendKeyedRecords("a", "b=0")
 	from.compactAndExpireTombstones()
 	// A tombstone has expired, so the next backup copies the partition again from its start. The
 	// same run also merges the old copy's segments, so two new segment files start at the same
 	// offset.
-	from.extendBackup(p, 3)
-	earlier := firstPartition(from.extendBackup(p, 3)).EarlierGenerations
+	from.mustBackUpIncrementally(p, 3)
+	earlier := firstPartition(from.mustBackUpIncrementally(p, 3)).EarlierGenerations
 	if len(earlier) != 1 || len(earlier[0].Segments) != 1 || earlier[0].Records() != minSegmentsToMerge {
 		t.Fatalf("earlier generations: %+v", earlier)
 	}
@@ -398,20 +398,20 @@ func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
 	if _, problems, err := VerifyIn(t.Context(), p, nil); err != nil || len(problems) != 1 {
 		t.Errorf("verifying a corrupt earlier generation: %v, %v", problems, err)
 	}
-	if earlier := firstPartition(from.extendBackup(p, 3)).EarlierGenerations; len(earlier) != 0 {
+	if earlier := firstPartition(from.mustBackUpIncrementally(p, 3)).EarlierGenerations; len(earlier) != 0 {
 		t.Errorf("no restore point needs %+v", earlier)
 	}
 }
 
-func TestRestoreUntilRespectsHorizon(t *testing.T) {
+func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 	t.Parallel()
-	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
+	from, p := newCompactedTopicFixture(t), newInMemoryBackupLocation()
 	appendAt := func(minute float64, text string) { from.setLeaderClock(minute); from.appendKeyedRecords(text) }
 	appendAt(0, "a=0 b=0")
 	appendAt(10, "a=1")
 	from.compact()
 	appendAt(20, "c=0")
-	from.extendBackup(p, KeepAll)
+	from.mustBackUpIncrementally(p, KeepAll)
 	appendAt(40, "b c=1")
 	appendAt(50, "c=2")
 	from.compactAndExpireTombstones()
@@ -420,10 +420,10 @@ func TestRestoreUntilRespectsHorizon(t *testing.T) {
 	from.setLeaderClock(70)
 	from.appendAtOffset("c", 30, "f=0")
 	from.commitOffset("g", "c", 0, 25)
-	from.extendBackup(p, KeepAll)
+	from.mustBackUpIncrementally(p, KeepAll)
 	setRestorePointTimes(t, p, 30, 80)
 
-	_, err := newVersion8Fixture(t).restoreWith(RestoreOptions{Place: p, Until: baseTime.Add(5 * time.Minute)})
+	_, err := newClusterVersion8Fixture(t).restoreWith(RestoreOptions{Place: p, Until: baseTime.Add(5 * time.Minute)})
 	wantError(t, err, ErrCompacted, "affects c", "earliest usable time is 2024-12-24T09:10:01Z")
 	for _, tt := range []struct {
 		until     time.Duration
@@ -436,7 +436,7 @@ func TestRestoreUntilRespectsHorizon(t *testing.T) {
 		{55 * time.Minute, "2:a=1 6:c=2", "c/0=7", 0},
 		{65 * time.Minute, "2:a=1 6:c=2 7:d=0 20:e=0", "c/0=21", 0},
 	} {
-		to := newVersion8Fixture(t)
+		to := newClusterVersion8Fixture(t)
 		if _, notes := to.restoreFrom(p, baseTime.Add(tt.until)); len(notes) != tt.warnings {
 			t.Errorf("until %v: warnings %q", tt.until, notes)
 		}
@@ -446,7 +446,7 @@ func TestRestoreUntilRespectsHorizon(t *testing.T) {
 	}
 }
 
-func TestRestoreWithoutPolicyDropsRetention(t *testing.T) {
+func TestNoSettingsRestoreKeepsCompactedData(t *testing.T) {
 	t.Parallel()
 	r := &restoreRun{options: RestoreOptions{NoSettings: true}}
 	for policy, want := range map[string]int64{"compact": 0, "compact,delete": 5, "": 5} {
@@ -461,13 +461,13 @@ func TestRestoreWithoutPolicyDropsRetention(t *testing.T) {
 // format version, and a restore must not turn compaction on.
 func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 	t.Parallel()
-	from, to, dir := newFixture(t), newVersion8Fixture(t), newBackupDir(t)
+	from, to, dir := newFixture(t), newClusterVersion8Fixture(t), newBackupDir(t)
 	from.createTopicWithConfigs("c", map[string]string{"cleanup.policy": "compact"})
 	from.appendBatches("c", 0, 10)
 	from.mustBackUp(dir)
 	from.cluster.SetVersion(8)
 	from.appendBatches("c", 0, 30)
-	if m := from.extendBackup(Folder(dir), 0).Manifest; m.Version != 2 {
+	if m := from.mustBackUpIncrementally(Folder(dir), 0).Manifest; m.Version != 2 {
 		t.Errorf("format version %d, want 2", m.Version)
 	}
 	to.mustRestore(dir)
@@ -477,7 +477,7 @@ func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 
 func TestManifestRejectsBadCompactionFields(t *testing.T) {
 	t.Parallel()
-	if err := manifestWithGenerations().validate(); err != nil {
+	if err := manifestWithRecopiedPartition().validate(); err != nil {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(p, inPoint *Partition){
@@ -490,7 +490,7 @@ func TestManifestRejectsBadCompactionFields(t *testing.T) {
 		"nested generations":        func(p, _ *Partition) { p.EarlierGenerations[0].EarlierGenerations = []Partition{{}} },
 		"file outside the backup":   func(p, _ *Partition) { p.EarlierGenerations[0].Segments[0].File = "../x" },
 	} {
-		m := manifestWithGenerations()
+		m := manifestWithRecopiedPartition()
 		change(&m.Topics[0].Partitions[0], &m.Points[0].Topics[0].Partitions[0])
 		if err := m.validate(); err == nil {
 			t.Errorf("%s: the manifest was accepted", name)

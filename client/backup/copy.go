@@ -42,7 +42,7 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 		}
 	}
 	b.progress.startPhase("copying", 0, len(todo))
-	err := forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
+	err := forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		c := &todo[i]
 		err := c.copyNewRecords(ctx)
 		// Skip a topic that was deleted during the backup, unless the caller requested it by name.
@@ -78,12 +78,12 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	for _, c := range copies {
 		if c.topicDeleted && deleted[c.topic.ID] == "" {
 			deleted[c.topic.ID] = c.topic.Name
-			if err := b.destination.removeNewTopicFiles(ctx, c.topic); err != nil {
+			if err := b.destination.removeUnlistedNewSegments(ctx, c.topic); err != nil {
 				return fmt.Errorf("backup: remove the files of topic %s, which was deleted during the backup: %w", c.topic.Name, err)
 			}
 		}
 	}
-	b.carryOverUnselectedTopics(copies)
+	b.keepUnselectedTopics(copies)
 	for _, c := range copies {
 		if deleted[c.topic.ID] == "" {
 			b.countAddedRecords(c.topic.ID, c.oldManifestEntry, &c.newManifestEntry)
@@ -96,7 +96,7 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	// A topic that was deleted during the backup may have partitions that were never copied. Drop
 	// their entries.
 	for i := range m.Topics {
-		m.Topics[i].Partitions = slices.DeleteFunc(m.Topics[i].Partitions, func(p Partition) bool { return p.Start == startOffsetNotCopied })
+		m.Topics[i].Partitions = slices.DeleteFunc(m.Topics[i].Partitions, func(p Partition) bool { return p.Start == startOffsetUnset })
 	}
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return len(t.Partitions) == 0 })
 	if len(deleted) > 0 {
@@ -105,10 +105,10 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	return nil
 }
 
-// carryOverUnselectedTopics handles a backup run that copies only the topics in Options.Topics. It
+// keepUnselectedTopics handles a backup run that copies only the topics in Options.Topics. It
 // copies the entries of all other topics from the previous restore point to the new one, so that
 // the new restore point is complete.
-func (b *backupRun) carryOverUnselectedTopics(copies []partitionCopyJob) {
+func (b *backupRun) keepUnselectedTopics(copies []partitionCopyJob) {
 	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 {
 		return
 	}
@@ -171,7 +171,7 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 		if c.backupRun.hasRestorePoints {
 			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, c.oldManifestEntry.End, err)
 		}
-		if c.oldManifestEntry.Start != startOffsetNotCopied {
+		if c.oldManifestEntry.Start != startOffsetUnset {
 			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, which is no longer in the partition; start a new backup in another location (cause: %w)", where, ErrRetired, c.oldManifestEntry.End, err)
 		}
 		if try == copyTriesMax {
@@ -185,11 +185,11 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 // its start. Reading from the end of the existing copy reveals whether the cluster has lost
 // backed-up records.
 func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
-	part, err := c.extendCopy(ctx, *c.oldManifestEntry)
+	part, err := c.extendPartitionCopy(ctx, *c.oldManifestEntry)
 	if !errors.Is(err, errNeedsFullCopy) || len(c.oldManifestEntry.Segments) == 0 {
 		return part, err
 	}
-	part, err = c.extendCopy(ctx, c.oldManifestEntry.nextGeneration())
+	part, err = c.extendPartitionCopy(ctx, c.oldManifestEntry.newFullCopyEntry())
 	if errors.Is(err, client.OffsetOutOfRange) {
 		// Retention deleted records before the new full copy could read them, so start again.
 		err = errNeedsFullCopy
@@ -197,26 +197,26 @@ func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
 	return part, err
 }
 
-// extendCopy adds new records to the backup of a partition. part is the partition's manifest entry,
-// which describes the records copied so far. extendCopy returns that entry with the new segment
-// files added.
-func (c *partitionCopyJob) extendCopy(ctx context.Context, part Partition) (Partition, error) {
+// extendPartitionCopy adds new records to the backup of a partition. part is the partition's
+// manifest entry, which describes the records copied so far. extendPartitionCopy returns that entry
+// with the new segment files added.
+func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partition) (Partition, error) {
 	r, err := c.openReader(ctx, &part)
 	if err != nil {
 		return part, err
 	}
 	defer r.Close()
 	destination := c.backupRun.destination
-	w := newPartitionWriter(destination, c.topic.ID, part.Partition, destination.segmentSuffix)
+	w := newPartitionWriter(destination, c.topic.ID, part.Partition, destination.segmentFileSuffix)
 	if part.Generation > 0 {
-		w.fileSuffix = destination.recopiedSegmentSuffix
+		w.fileSuffix = destination.fullRecopyFileSuffix
 	}
 	if c.backupRun.hasRestorePoints {
 		// Retention may have deleted records since the previous restore point. Skip them instead of
 		// failing.
 		r.SkipTruncated(func(_, next int64) { w.nextOffset = next })
 	}
-	isResumed := part.Start != startOffsetNotCopied
+	isResumed := part.Start != startOffsetUnset
 	if isResumed {
 		// Start the next segment file at the offset where the previous one ended, even if that
 		// offset has no record. The segments' offset ranges then stay contiguous.
@@ -240,7 +240,7 @@ func (c *partitionCopyJob) extendCopy(ctx context.Context, part Partition) (Part
 	}
 	c.logStartOffset, _ = r.Bounds()
 	part.Recovery = r.Recovery()
-	part.addSegments(w, watcher.compactionHorizon)
+	part.addSegments(w, watcher.restoreEndOffsetMin)
 	part.TrailingGap = max(0, r.Offset()-part.End)
 	if watcher.isFullCopy && c.topic.Compacting {
 		part.FullCopyBytes = part.Bytes()
@@ -270,7 +270,7 @@ func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*client.Reader, error) {
 	timeout := c.backupRun.options.Timeout
 	cfg := client.ReadConfig{Partition: part.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
-	if part.Start != startOffsetNotCopied {
+	if part.Start != startOffsetUnset {
 		cfg.From, cfg.Recovery = client.Offset(part.End+part.TrailingGap), new(part.Recovery)
 	}
 	callCtx, cancel := withTimeout(ctx, timeout)
@@ -301,7 +301,7 @@ func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w 
 		if !isResumed {
 			w.nextOffset = copiedEnd
 		}
-		if err := watcher.checkProgress(r.Compaction(), copiedEnd); err != nil {
+		if err := watcher.checkCompactionProgress(r.Compaction(), copiedEnd); err != nil {
 			return err
 		}
 		if isAtEnd {

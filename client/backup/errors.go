@@ -54,13 +54,13 @@ var (
 	ErrCompacted = errors.New("compaction removed records that are needed for the requested time")
 )
 
-// occupiedLocationError reports a location that contains files but no manifest. It matches both
+// nonEmptyLocationError reports a location that contains files but no manifest. It matches both
 // ErrNotEmpty and ErrNoManifest.
-type occupiedLocationError struct{ files []File }
+type nonEmptyLocationError struct{ files []File }
 
-func (e *occupiedLocationError) Unwrap() []error { return []error{ErrNotEmpty, ErrNoManifest} }
+func (e *nonEmptyLocationError) Unwrap() []error { return []error{ErrNotEmpty, ErrNoManifest} }
 
-func (e *occupiedLocationError) Error() string {
+func (e *nonEmptyLocationError) Error() string {
 	const start = "the backup location is not empty and contains no complete backup"
 	if i := slices.IndexFunc(e.files, func(f File) bool { return path.Base(f.Name) == manifestName }); i >= 0 {
 		return fmt.Sprintf("%s, but its subdirectory %.200q may contain one; add that subdirectory to the location, or choose a new or empty location", start, path.Dir(e.files[i].Name))

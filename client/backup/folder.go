@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// partialSuffix ends the name of a file that is still being written.
-	partialSuffix       = ".partial"
-	partialManifestName = manifestName + partialSuffix
+	// partialFileSuffix ends the name of a file that is still being written.
+	partialFileSuffix   = ".partial"
+	partialManifestName = manifestName + partialFileSuffix
 
 	// A backup contains the topics' records, so only its owner may access it.
 	dirMode  = 0o700
@@ -96,12 +96,12 @@ func (f directoryBackupLocation) Put(_ context.Context, name string, content io.
 		} else if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		err := writeFile(root, name+partialSuffix, content)
+		err := writeFile(root, name+partialFileSuffix, content)
 		if err == nil {
-			err = root.Rename(name+partialSuffix, name)
+			err = root.Rename(name+partialFileSuffix, name)
 		}
 		if err != nil {
-			return errors.Join(err, removeFile(root, name+partialSuffix))
+			return errors.Join(err, removeFile(root, name+partialFileSuffix))
 		}
 		if err := syncDirInRoot(root, dir); err != nil || !made {
 			return err

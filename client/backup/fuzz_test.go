@@ -50,9 +50,9 @@ func manifestWithRestorePoints() *Manifest {
 	return m
 }
 
-// manifestWithGenerations returns an example manifest in which a compacted partition has been
+// manifestWithRecopiedPartition returns an example manifest in which a compacted partition has been
 // copied again from its start. The restore point refers to the earlier copy.
-func manifestWithGenerations() *Manifest {
+func manifestWithRecopiedPartition() *Manifest {
 	m := manifestWithRestorePoints()
 	p := &m.Topics[0].Partitions[0]
 	segment := Segment{File: segmentName(1, 0, 0, "89abcdef"), End: 40, Bytes: 90, SHA256: p.Segments[0].SHA256, Gaps: 37}
@@ -81,7 +81,7 @@ func FuzzManifest(f *testing.F) {
 	}
 	f.Add(points, false)
 	f.Add(points, true)
-	generations, err := manifestWithGenerations().encode()
+	generations, err := manifestWithRecopiedPartition().encode()
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 		}
 		for j := range topic.Partitions {
 			var segments []Segment
-			for _, g := range topic.Partitions[j].generations() {
+			for _, g := range topic.Partitions[j].allCopies() {
 				segments = append(segments, g.Segments...)
 			}
 			for _, s := range segments {
@@ -228,7 +228,7 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			return
 		}
 		file = fixBatchChecksums(file)
-		d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: int64(len(file)), nextOffset: start, endOffset: end, missingOffsetsRemaining: gaps}
+		d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: int64(len(file)), nextOffset: start, endOffset: end, gapOffsetsRemaining: gaps}
 		for next, count := start, int64(0); ; {
 			b, info, err := d.nextBatch()
 			if errors.Is(err, io.EOF) && (next != end || count != end-start-gaps) {

@@ -26,62 +26,62 @@ type compactionWatcher struct {
 	isFullCopy bool
 	// copyIsTooLarge is set if incremental backups have grown the partition's copy to more than
 	// copyGrowthFactorMax times the size of its last full copy.
-	copyIsTooLarge bool
-	hasStarted     bool
+	copyIsTooLarge     bool
+	hasCheckedProgress bool
 
-	// initialCompactedEndOffset is the offset up to which the partition was already compacted when
+	// compactedEndAtCopyStart is the offset up to which the partition was already compacted when
 	// the backup began to copy it from its start. It is harmless if a tombstone below that offset
 	// expires before it is copied. The older values of its key were already removed, so the backup
 	// does not hold them.
-	initialCompactedEndOffset int64
-	// compactionHorizon is the lowest offset at which a restore may end. A restore that ends
+	compactedEndAtCopyStart int64
+	// restoreEndOffsetMin is the lowest offset at which a restore may end. A restore that ends
 	// earlier could miss a key, because compaction removed its old value and its new value comes
 	// later. This field holds the highest CompactionProgress.Horizon that the cluster has reported.
-	compactionHorizon int64
+	restoreEndOffsetMin int64
 }
 
 func newCompactionWatcher(t *Topic, p *Partition) *compactionWatcher {
 	return &compactionWatcher{isFullCopy: len(p.Segments) == 0, copyIsTooLarge: t.Compacting && p.Bytes()/copyGrowthFactorMax > p.FullCopyBytes}
 }
 
-// checkProgress checks the compaction progress that the cluster reported along with the records
-// that start at offset. It returns errNeedsFullCopy in two cases:
+// checkCompactionProgress checks the compaction progress that the cluster reported along with the
+// records that start at offset. It returns errNeedsFullCopy in two cases:
 //
 //   - Incremental backups have made the copy too large.
 //   - A tombstone expired before it was copied, so a restore would bring back the deleted key's old
 //     value.
-func (w *compactionWatcher) checkProgress(progress *multiraftv1.CompactionProgress, offset int64) error {
-	if w.isFullCopy && !w.hasStarted {
-		w.initialCompactedEndOffset = progress.GetCleanEnd()
+func (w *compactionWatcher) checkCompactionProgress(progress *multiraftv1.CompactionProgress, offset int64) error {
+	if w.isFullCopy && !w.hasCheckedProgress {
+		w.compactedEndAtCopyStart = progress.GetCleanEnd()
 	}
-	w.hasStarted, w.compactionHorizon = true, max(w.compactionHorizon, progress.GetHorizon())
-	if progress.GetPurgedEnd() > max(offset, w.initialCompactedEndOffset) || w.copyIsTooLarge && progress != nil {
+	w.hasCheckedProgress, w.restoreEndOffsetMin = true, max(w.restoreEndOffsetMin, progress.GetHorizon())
+	if progress.GetPurgedEnd() > max(offset, w.compactedEndAtCopyStart) || w.copyIsTooLarge && progress != nil {
 		return errNeedsFullCopy
 	}
 	return nil
 }
 
-// nextGeneration returns an empty manifest entry for copying the partition again from its start.
+// newFullCopyEntry returns an empty manifest entry for copying the partition again from its start.
 // The existing copy, p, is kept in the new entry's EarlierGenerations.
-func (p *Partition) nextGeneration() Partition {
+func (p *Partition) newFullCopyEntry() Partition {
 	previous := *p
 	previous.EarlierGenerations, previous.Positions = nil, nil
-	return Partition{Partition: p.Partition, Start: startOffsetNotCopied, Segments: []Segment{}, Generation: p.Generation + 1,
+	return Partition{Partition: p.Partition, Start: startOffsetUnset, Segments: []Segment{}, Generation: p.Generation + 1,
 		EarlierGenerations: append(slices.Clone(p.EarlierGenerations), previous)}
 }
 
-// generations returns all copies of the partition, oldest first: p.EarlierGenerations, followed by
+// allCopies returns all copies of the partition, oldest first: p.EarlierGenerations, followed by
 // p itself.
-func (p *Partition) generations() (all []*Partition) {
+func (p *Partition) allCopies() (all []*Partition) {
 	for i := range p.EarlierGenerations {
 		all = append(all, &p.EarlierGenerations[i])
 	}
 	return append(all, p)
 }
 
-// generationByNumber returns the copy of the partition whose Generation equals number, or nil if
+// partitionCopyByNumber returns the copy of the partition whose Generation equals number, or nil if
 // there is none. A new generation starts each time the partition is copied again from its start.
-func (p *Partition) generationByNumber(number int64) *Partition {
+func (p *Partition) partitionCopyByNumber(number int64) *Partition {
 	if number == p.Generation {
 		return p
 	}
@@ -92,9 +92,10 @@ func (p *Partition) generationByNumber(number int64) *Partition {
 	return &p.EarlierGenerations[i]
 }
 
-// dropEarlierGenerations discards the copies of partitions that a newer full copy has replaced, and
-// lists their segments in m.Unused. A backup without restore points needs only the latest copy.
-func (m *Manifest) dropEarlierGenerations() {
+// dropReplacedPartitionCopies discards the copies of partitions that a newer full copy has
+// replaced, and lists their segments in m.Unused. A backup without restore points needs only the
+// latest copy.
+func (m *Manifest) dropReplacedPartitionCopies() {
 	for i := range m.Topics {
 		for j := range m.Topics[i].Partitions {
 			p := &m.Topics[i].Partitions[j]
@@ -120,8 +121,8 @@ func (t *Topic) hasCompactionFields() bool {
 	})
 }
 
-// hasGaps reports whether some offsets of the topic have no record.
-func (t *Topic) hasGaps() bool {
+// hasOffsetGaps reports whether some offsets of the topic have no record.
+func (t *Topic) hasOffsetGaps() bool {
 	return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Gaps > 0 })
 }
 
@@ -136,11 +137,11 @@ func (p *Partition) countMissingOffsets(start, end int64) (n int64) {
 	return n
 }
 
-// validateGenerations validates p and its earlier copies in p.EarlierGenerations, including their
+// validateAllCopies validates p and its earlier copies in p.EarlierGenerations, including their
 // segments.
-func (p *Partition) validateGenerations(t *Topic, hasRestorePoints bool) error {
+func (p *Partition) validateAllCopies(t *Topic, hasRestorePoints bool) error {
 	previous := int64(-1)
-	for _, g := range p.generations() {
+	for _, g := range p.allCopies() {
 		if g.Generation <= previous || g != p && (!hasRestorePoints || g.Partition != p.Partition || len(g.EarlierGenerations) > 0) {
 			return corruptBackupError(manifestName, "partition %s/%d: generation %d is out of order or not allowed here", t.Name, p.Partition, g.Generation)
 		}

@@ -22,8 +22,8 @@ const (
 	jsonObjectBytesMin = 64
 
 	formatName = "multiraftd-backup"
-	// formatVersion is the latest backup format version. A backup uses the lowest version that can
-	// represent it, so that older builds can read it. Each version added these features:
+	// latestFormatVersion is the latest backup format version. A backup uses the lowest version
+	// that can represent it, so that older builds can read it. Each version added these features:
 	//
 	//   - 2: topic configs and compressed batches
 	//   - 3: committed offsets
@@ -32,7 +32,7 @@ const (
 	//     without restore points
 	//   - 6: batches of the timestamp type LogAppendTime, ACLs for CIDR ranges, the setting that
 	//     requires authentication, compacted topics, and gaps between offsets
-	formatVersion = 6
+	latestFormatVersion = 6
 
 	topicDirPrefix     = "topic-"
 	segmentExtension   = ".batches"
@@ -294,8 +294,8 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if err := json.Unmarshal(b, &version); err != nil {
 		return nil, corruptBackupError(manifestName, "%v", err)
 	}
-	if version.Format == formatName && version.Version > formatVersion {
-		return nil, fmt.Errorf("%w: the backup has version %d, and the highest supported version is %d; use a newer mrctl", ErrNewer, version.Version, formatVersion)
+	if version.Format == formatName && version.Version > latestFormatVersion {
+		return nil, fmt.Errorf("%w: the backup has version %d, and the highest supported version is %d; use a newer mrctl", ErrNewer, version.Version, latestFormatVersion)
 	}
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
@@ -343,7 +343,7 @@ func (m *Manifest) validate() error {
 		return corruptBackupError(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
 	}
 	points := len(m.Points) > 0
-	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error { return p.validateGenerations(t, points) }); err != nil {
+	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error { return p.validateAllCopies(t, points) }); err != nil {
 		return err
 	}
 	if err := m.Access.validate(); err != nil {

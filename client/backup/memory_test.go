@@ -17,11 +17,11 @@ var errObjectStoreDown = errors.New("the store is away")
 // inMemoryBackupLocation is an in-memory Place that behaves like an object store: it has no lock,
 // and its operations can fail.
 type inMemoryBackupLocation struct {
-	mu                    sync.Mutex
-	files                 map[string][]byte
-	failWhen              func(op, name string) bool // selects the operations that fail; nil means none
-	shouldLosePutResponse bool                       // Put stores the file but returns an error
-	fileAge               func(name string) time.Duration
+	mu                  sync.Mutex
+	files               map[string][]byte
+	failWhen            func(op, name string) bool // selects the operations that fail; nil means none
+	failPutAfterStoring bool                       // Put stores the file but returns an error
+	fileAge             func(name string) time.Duration
 }
 
 func newInMemoryBackupLocation() *inMemoryBackupLocation {
@@ -45,7 +45,7 @@ func (m *inMemoryBackupLocation) Put(ctx context.Context, name string, content i
 		return errObjectStoreDown
 	}
 	m.files[name] = b
-	if m.shouldLosePutResponse {
+	if m.failPutAfterStoring {
 		return errObjectStoreDown
 	}
 	return ctx.Err()

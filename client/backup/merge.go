@@ -53,9 +53,9 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	}
 	b.progress.startPhase("merging small segments", 0, len(todo))
 	errs, joined := make([]error, len(todo)), make([][]Segment, len(todo))
-	err := forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
+	err := forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		defer b.progress.markPartitionDone()
-		joined[i], errs[i] = b.mergeTrailingSegments(ctx, todo[i].topic, todo[i].part)
+		joined[i], errs[i] = b.mergeNewestSegments(ctx, todo[i].topic, todo[i].part)
 		if errors.Is(errs[i], ErrDamaged) {
 			return nil
 		}
@@ -78,15 +78,15 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	return nil
 }
 
-// mergeTrailingSegments merges the newest segment files of a partition and returns the new
+// mergeNewestSegments merges the newest segment files of a partition and returns the new
 // segments. countSegmentsToMerge decides how many to merge. The result is one segment, or several
 // if the data exceeds the segment size limit.
-func (b *backupRun) mergeTrailingSegments(ctx context.Context, t *Topic, p *Partition) ([]Segment, error) {
+func (b *backupRun) mergeNewestSegments(ctx context.Context, t *Topic, p *Partition) ([]Segment, error) {
 	last := *p
 	last.Segments = p.Segments[len(p.Segments)-countSegmentsToMerge(p.Segments):]
 	last.Start, last.End = last.Segments[0].Start, last.Segments[len(last.Segments)-1].End
 	src := &partitionReader{backupLocation: b.destination.Place, topic: t, partition: &last, progress: &Progress{}, nextOffset: last.Start}
-	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentSuffix)
+	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentFileSuffix)
 	w.nextOffset = last.Start
 	for {
 		batch, info, err := src.nextBatch(ctx)

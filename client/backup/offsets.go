@@ -61,7 +61,7 @@ type topicPartition struct {
 // offsets before it copies any records. If it read them afterwards, an offset could point past the
 // last copied record.
 type committedOffsetSnapshot struct {
-	byPartition map[topicPartition][]Position
+	offsetsByPartition map[topicPartition][]Position
 	// offsetPastEndWarnings and offsetBeforeStartWarnings describe the committed offsets that were
 	// outside the range of backed-up records.
 	offsetPastEndWarnings, offsetBeforeStartWarnings []string
@@ -85,7 +85,7 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	}
 	b.progress.progressEventCount.Add(1)
 	responses := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
-	err = forEachParallel(ctx, partitionConcurrency, len(groups), func(ctx context.Context, i int) (err error) {
+	err = forEachParallel(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
 		responses[i], err = b.client.DescribeConsumerGroup(callCtx, groups[i].GetGroup())
@@ -98,7 +98,7 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
-	b.committedOffsets.byPartition = map[topicPartition][]Position{}
+	b.committedOffsets.offsetsByPartition = map[topicPartition][]Position{}
 	for _, a := range responses {
 		b.committedOffsets.add(a)
 	}
@@ -109,7 +109,7 @@ func (p *committedOffsetSnapshot) add(group *multiraftv1.DescribeConsumerGroupRe
 	for _, at := range group.GetPositions() {
 		if at.Committed != nil {
 			in := topicPartition{at.GetTopicId(), at.GetPartition()}
-			p.byPartition[in] = append(p.byPartition[in], Position{group.GetGroup(), at.GetCommitted(), at.GetCommittedTimeMs(), at.GetMetadata()})
+			p.offsetsByPartition[in] = append(p.offsetsByPartition[in], Position{group.GetGroup(), at.GetCommitted(), at.GetCommittedTimeMs(), at.GetMetadata()})
 		}
 	}
 }
@@ -119,7 +119,7 @@ func (p *committedOffsetSnapshot) add(group *multiraftv1.DescribeConsumerGroupRe
 // offset before the start is raised to the start, so that the consumer group resumes at the first
 // record regardless of its auto.offset.reset.
 func (p *committedOffsetSnapshot) clampedOffsets(t *Topic, copied *Partition) []Position {
-	all := p.byPartition[topicPartition{t.ID, copied.Partition}]
+	all := p.offsetsByPartition[topicPartition{t.ID, copied.Partition}]
 	slices.SortFunc(all, func(a, b Position) int { return cmp.Compare(a.Group, b.Group) })
 	for i := range all {
 		at := &all[i]

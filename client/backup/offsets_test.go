@@ -59,7 +59,7 @@ func backUpWithCommittedOffsets(t *testing.T) (from *fixture, dir string) {
 	return from, dir
 }
 
-func TestOffsetsAreRestored(t *testing.T) {
+func TestCommittedOffsetsAreRestored(t *testing.T) {
 	from, dir := backUpWithCommittedOffsets(t)
 	m := mustVerify(t, dir)
 	if m.Version != 3 || !slices.Equal(m.ConsumerGroups(), []string{"g", "h"}) || m.Topics[1].Partitions[0].Positions[1].CommittedMillis != 5 {
@@ -115,7 +115,7 @@ func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
 	to.wantCommitted("h")
 }
 
-func TestOffsetsSkippedIfDisabledOrUnsupported(t *testing.T) {
+func TestRestoreCanSkipCommittedOffsets(t *testing.T) {
 	from, dir := backUpWithCommittedOffsets(t)
 	to := newFixture(t)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, NoConsumers: true})

@@ -32,9 +32,9 @@ func (o *concurrentBackupLocation) Swap(ctx context.Context, name string, old, c
 	return o.inMemoryBackupLocation.Put(ctx, name, bytes.NewReader(content))
 }
 
-// TestOverlappingBackups runs two backups to one object store at the same time. One must fail, and
-// the other must be complete.
-func TestOverlappingBackups(t *testing.T) {
+// TestOneOfTwoConcurrentBackupsFails runs two backups to one object store at the same time. One
+// must fail, and the other must be complete.
+func TestOneOfTwoConcurrentBackupsFails(t *testing.T) {
 	for name, c := range map[string]struct {
 		existing bool
 		keep     int
@@ -58,10 +58,10 @@ func TestOverlappingBackups(t *testing.T) {
 	}
 }
 
-// TestFirstBackupSurvivesConcurrentFailure starts a second backup, which fails, while the first
+// TestFailedBackupKeepsOtherBackupsFiles starts a second backup, which fails, while the first
 // backup to a location is still running. The failed backup's cleanup must not remove the files of
 // the running one.
-func TestFirstBackupSurvivesConcurrentFailure(t *testing.T) {
+func TestFailedBackupKeepsOtherBackupsFiles(t *testing.T) {
 	r, store := newFixtureWithRecords(t), newInMemoryBackupLocation()
 	other := func() {
 		_, err := Backup(r.ctx(), r.client, Options{Place: store, Keep: 3, Topics: []string{"missing"}, Timeout: 10 * time.Second})

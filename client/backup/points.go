@@ -63,7 +63,7 @@ func (m *Manifest) checkRestorePointPartition(p *Partition, t *Topic) error {
 	if !ok || int(p.Partition) >= len(of.Partitions) {
 		return corruptBackupError(manifestName, "a restore point refers to partition %s/%d, which is not in the backup", t.Name, p.Partition)
 	}
-	all := of.Partitions[p.Partition].generationByNumber(p.Generation)
+	all := of.Partitions[p.Partition].partitionCopyByNumber(p.Generation)
 	if all == nil || len(p.EarlierGenerations) > 0 {
 		return corruptBackupError(manifestName, "partition %s/%d: a restore point must refer to one generation that is in the backup, but refers to generation %d", t.Name, p.Partition, p.Generation)
 	}
@@ -112,7 +112,7 @@ func (m *Manifest) At(p *Point) *Manifest {
 		of, _ := m.topicByID(t.ID) // validation has ensured that the topic exists
 		for j := range t.Partitions {
 			was := &t.Partitions[j]
-			part := of.Partitions[j].generationByNumber(was.Generation).withOffsetRange(was.Start, was.End)
+			part := of.Partitions[j].partitionCopyByNumber(was.Generation).withOffsetRange(was.Start, was.End)
 			part.Positions, part.Gaps, part.Horizon = was.Positions, was.Gaps, was.Horizon
 			*was = part
 		}
@@ -186,7 +186,7 @@ func (m *Manifest) pruneSegments() {
 			// Clone the slice before modifying it, because the previous manifest shares it.
 			p.EarlierGenerations = slices.Clone(p.EarlierGenerations)
 			var kept []Partition
-			for _, g := range p.generations() {
+			for _, g := range p.allCopies() {
 				first, ok := neededFrom[partitionCopyID{topicPartition{t.ID, p.Partition}, g.Generation}]
 				if !ok && (g != p || !neededTopics[t.ID]) {
 					m.markSegmentsUnused(g.Segments)

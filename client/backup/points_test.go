@@ -214,17 +214,17 @@ func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedManifestWriteKeepsSegments(t *testing.T) {
+func TestAmbiguousManifestWriteKeepsSegments(t *testing.T) {
 	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
 	r.appendBatches("a", 0, 1)
 	p.failWhen = func(op, name string) bool {
-		p.shouldLosePutResponse = op == "put" && name == manifestName
+		p.failPutAfterStoring = op == "put" && name == manifestName
 		return false
 	}
 	_, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, errObjectStoreDown, "the new manifest may not have been stored durably")
-	p.failWhen, p.shouldLosePutResponse = nil, false
+	p.failWhen, p.failPutAfterStoring = nil, false
 	if m := mustVerifyLocation(t, p); len(m.Points) != 2 {
 		t.Errorf("%d points", len(m.Points))
 	}
@@ -234,7 +234,7 @@ func TestUnconfirmedManifestWriteKeepsSegments(t *testing.T) {
 // store. The files that a killed first backup left there must be removed once they are a day old.
 func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
-	p.files[unfinishedMarkerName] = nil
+	p.files[unfinishedBackupFileName] = nil
 	p.files[segmentName(1, 0, 0, "0123abcd")] = []byte("half a segment")
 	p.fileAge = func(string) time.Duration { return unusedFileGracePeriod + time.Minute }
 	r.backupWithRestorePoints(p, 3)
@@ -243,7 +243,7 @@ func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 		t.Errorf("%v", slices.Sorted(maps.Keys(p.cloneFiles())))
 	}
 	p = newInMemoryBackupLocation()
-	p.files[unfinishedMarkerName], p.files["letter"] = nil, []byte("dear")
+	p.files[unfinishedBackupFileName], p.files["letter"] = nil, []byte("dear")
 	_, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, ErrNotEmpty, `"letter"`)
 	if len(p.cloneFiles()) != 2 {

@@ -118,7 +118,7 @@ func (r *restoreRun) selectStateToRestore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	warnings, err := r.checkCutoffNotTooEarly(ctx, view, r.options.Until, r.options.Topics)
+	warnings, err := r.checkBackupCoversTime(ctx, view, r.options.Until, r.options.Topics)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if len(found.problems) > 0 {
 		return nil, fmt.Errorf("restore: nothing was restored: %w", errors.Join(found.problems...))
 	}
-	correctPartitionRanges(topics, found.contentsByPartition)
+	fitOffsetRangesToRecords(topics, found.recordSummaryByPartition)
 	if err := r.checkCompactionSupported(ctx, topics); err != nil {
 		return nil, err
 	}
@@ -219,10 +219,10 @@ func (r *restoreRun) unsupportedStartOffsetsError(topics []*Topic) error {
 		ErrOffsets, formatTruncatedList(late), consumerGroupsMinClusterVersion)
 }
 
-// renumberingOffsetShift returns the amount that the restore subtracts from a partition's offsets.
+// offsetAmountToSubtract returns the amount that the restore subtracts from a partition's offsets.
 // With RestoreOptions.Renumber it is the partition's start offset, so that the restored partition
 // starts at 0. Without that option, offsets do not change.
-func (r *restoreRun) renumberingOffsetShift(p *Partition) int64 {
+func (r *restoreRun) offsetAmountToSubtract(p *Partition) int64 {
 	if r.options.Renumber {
 		return p.Start
 	}
@@ -234,7 +234,7 @@ func (r *restoreRun) renumberingOffsetShift(p *Partition) int64 {
 func (r *restoreRun) partitionStartOffsets(t *Topic) (all []int64) {
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		all = append(all, p.Start-r.renumberingOffsetShift(p))
+		all = append(all, p.Start-r.offsetAmountToSubtract(p))
 	}
 	if slices.Max(all) == 0 {
 		return nil

@@ -14,25 +14,25 @@ import (
 // between offsets.
 const compactionMinClusterVersion = 8
 
-// A new cluster briefly reports a provisional cluster version, bootstrapClusterVersion. It reports
-// its real version once it has elected a metadata leader and recorded that version. A restore polls
-// for the real version for at most bootstrapWaitMax.
+// A new cluster briefly reports a provisional cluster version, provisionalClusterVersion. It
+// reports its real version once it has elected a metadata leader and recorded that version. A
+// restore polls for the real version for at most clusterVersionWaitMax.
 const (
-	bootstrapClusterVersion = 2
-	bootstrapWaitMax        = 15 * time.Second
-	bootstrapPollInterval   = 100 * time.Millisecond
+	provisionalClusterVersion  = 2
+	clusterVersionWaitMax      = 15 * time.Second
+	clusterVersionPollInterval = 100 * time.Millisecond
 )
 
 const cleanupPolicyConfig = "cleanup.policy"
 
-// correctPartitionRanges updates each partition's manifest entry to match the records that
+// fitOffsetRangesToRecords updates each partition's manifest entry to match the records that
 // verification found in its segment files:
 //
 //   - It recounts Partition.Gaps, the number of offsets without a record. The count in the manifest
 //     can be too low.
 //   - It lowers the end offset to just after the last record, because a restored partition must end
 //     with a record. It caps the committed offsets at the new end offset.
-func correctPartitionRanges(topics []*Topic, found map[*Partition]partitionContents) {
+func fitOffsetRangesToRecords(topics []*Topic, found map[*Partition]partitionRecordSummary) {
 	for _, t := range topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
@@ -64,7 +64,7 @@ func (r *restoreRun) willEnableCompaction(t *Topic) bool {
 func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Topic) error {
 	var withGaps, compacted []string
 	for _, t := range topics {
-		if t.hasGaps() {
+		if t.hasOffsetGaps() {
 			withGaps = append(withGaps, t.Name)
 		} else if r.willEnableCompaction(t) {
 			compacted = append(compacted, t.Name)
@@ -73,7 +73,7 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 	if len(withGaps)+len(compacted) == 0 {
 		return nil
 	}
-	switch version, err := r.awaitRealClusterVersion(ctx); {
+	switch version, err := r.awaitSettledClusterVersion(ctx); {
 	case err != nil || version >= compactionMinClusterVersion:
 		return err
 	case len(withGaps) > 0:
@@ -84,17 +84,17 @@ func (r *restoreRun) checkCompactionSupported(ctx context.Context, topics []*Top
 		client.UpgradeIncomplete, formatTruncatedList(compacted), compactionMinClusterVersion)
 }
 
-// awaitRealClusterVersion returns the cluster version. A newly bootstrapped cluster reports a
+// awaitSettledClusterVersion returns the cluster version. A newly bootstrapped cluster reports a
 // provisional version at first, and the method then waits for the real one. This happens with the
 // temporary cluster of "mrctl backup rehearse".
-func (r *restoreRun) awaitRealClusterVersion(ctx context.Context) (uint32, error) {
-	for deadline := time.Now().Add(bootstrapWaitMax); ; {
+func (r *restoreRun) awaitSettledClusterVersion(ctx context.Context) (uint32, error) {
+	for deadline := time.Now().Add(clusterVersionWaitMax); ; {
 		version, err := r.clusterVersion(ctx)
-		if err != nil || version != bootstrapClusterVersion || time.Now().After(deadline) {
+		if err != nil || version != provisionalClusterVersion || time.Now().After(deadline) {
 			return version, err
 		}
 		select {
-		case <-time.After(bootstrapPollInterval):
+		case <-time.After(clusterVersionPollInterval):
 		case <-ctx.Done():
 			return 0, context.Cause(ctx)
 		}
@@ -118,7 +118,7 @@ func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
 // The topics were created with compaction off, so that no record disappears before the restore has
 // checked it.
 func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) error {
-	return forEachParallel(ctx, partitionConcurrency, len(restored), func(ctx context.Context, i int) error {
+	return forEachParallel(ctx, concurrentPartitionsMax, len(restored), func(ctx context.Context, i int) error {
 		if !r.willEnableCompaction(restored[i].Topic) {
 			return nil
 		}
@@ -132,14 +132,14 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 	})
 }
 
-// checkNoRecordsInOffsetGaps checks that no other producer has written to a topic during the
+// checkOffsetGapsAreEmpty checks that no other producer has written to a topic during the
 // restore. It reads the topic back and compares it with the backup.
 //
 // The check is needed for a topic with gaps between its offsets, as after compaction. Another
 // producer's record can land in a gap without shifting any restored record, so the acknowledged
 // offsets do not reveal it.
-func (r *restoreRun) checkNoRecordsInOffsetGaps(ctx context.Context, topic *Restored) error {
-	return forEachParallel(ctx, partitionConcurrency, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
+func (r *restoreRun) checkOffsetGapsAreEmpty(ctx context.Context, topic *Restored) error {
+	return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
 		part := &topic.Topic.Partitions[i]
 		src := r.newPartitionReader(topic.Topic, part)
 		// Use a throwaway Progress, so that this second read of the backup does not count its bytes

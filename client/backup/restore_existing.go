@@ -18,20 +18,20 @@ type existingRecordChecker struct {
 	restoredTopic          *Restored
 	partition              *Partition
 	backupReader           *partitionReader
-	renumberingOffsetShift int64
+	offsetAmountToSubtract int64
 
 	clusterEndOffset int64 // the partition's end offset in the cluster
 	// alreadyRestoredRecordCount is the number of backed-up records that need not be appended,
 	// because their offsets are below the partition's end offset in the cluster.
 	alreadyRestoredRecordCount int64
-	uncomparedRecords          []recordbatch.Record // records of the backup that have not been compared yet
-	// isLogAppendTime is true if uncomparedRecords come from a batch with the timestamp type
+	backupRecordsToCompare     []recordbatch.Record // records of the backup that have not been compared yet
+	// isLogAppendTime is true if backupRecordsToCompare come from a batch with the timestamp type
 	// LogAppendTime.
 	isLogAppendTime bool
 }
 
 func (r *restoreRun) newExistingRecordChecker(topic *Restored, src *partitionReader) *existingRecordChecker {
-	return &existingRecordChecker{restoreRun: r, restoredTopic: topic, partition: src.partition, backupReader: src, renumberingOffsetShift: r.renumberingOffsetShift(src.partition)}
+	return &existingRecordChecker{restoreRun: r, restoredTopic: topic, partition: src.partition, backupReader: src, offsetAmountToSubtract: r.offsetAmountToSubtract(src.partition)}
 }
 
 // compareWithBackup reads the partition's existing records from the cluster and compares them with
@@ -64,25 +64,25 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 		}
 	}
 	e.clusterEndOffset = r.Offset()
-	if e.clusterEndOffset+e.renumberingOffsetShift > e.partition.End {
+	if e.clusterEndOffset+e.offsetAmountToSubtract > e.partition.End {
 		return nil, e.mismatchError("the record at offset %d is past the end of the backup", e.clusterEndOffset-1)
 	}
-	err = e.skipBackupRecords(ctx, r, e.clusterEndOffset+e.renumberingOffsetShift, e.clusterEndOffset+e.renumberingOffsetShift)
-	return e.uncomparedRecords, err
+	err = e.skipBackupRecords(ctx, r, e.clusterEndOffset+e.offsetAmountToSubtract, e.clusterEndOffset+e.offsetAmountToSubtract)
+	return e.backupRecordsToCompare, err
 }
 
 func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Reader, rec *client.Record) error {
-	at := rec.Offset + e.renumberingOffsetShift
+	at := rec.Offset + e.offsetAmountToSubtract
 	if err := e.skipBackupRecords(ctx, r, at, at+1); err != nil {
 		return err
 	}
-	if len(e.uncomparedRecords) == 0 {
+	if len(e.backupRecordsToCompare) == 0 {
 		return e.mismatchError("the record at offset %d is past the end of the backup", rec.Offset)
 	}
-	if want := &e.uncomparedRecords[0]; want.Offset != at || !sameRecord(want, rec) {
+	if want := &e.backupRecordsToCompare[0]; want.Offset != at || !sameRecord(want, rec) {
 		return e.mismatchError("the record at offset %d differs from the backup", rec.Offset)
 	}
-	e.uncomparedRecords, e.alreadyRestoredRecordCount = e.uncomparedRecords[1:], e.alreadyRestoredRecordCount+1
+	e.backupRecordsToCompare, e.alreadyRestoredRecordCount = e.backupRecordsToCompare[1:], e.alreadyRestoredRecordCount+1
 	e.restoreRun.progress.progressEventCount.Add(1)
 	return nil
 }
@@ -91,16 +91,16 @@ func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Rea
 // the cluster does not hold them. That is an error, unless retention or compaction could have
 // removed them since an earlier restore appended them.
 //
-// It also loads batches from the backup into e.uncomparedRecords until it has read all offsets
+// It also loads batches from the backup into e.backupRecordsToCompare until it has read all offsets
 // below readUpTo.
 func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client.Reader, offset, readUpTo int64) error {
 	removableEnd := max(r.StartOffset(), r.Compaction().GetHorizon())
 	for {
-		for len(e.uncomparedRecords) > 0 && e.uncomparedRecords[0].Offset < offset {
-			if missing := e.uncomparedRecords[0].Offset - e.renumberingOffsetShift; missing >= removableEnd {
+		for len(e.backupRecordsToCompare) > 0 && e.backupRecordsToCompare[0].Offset < offset {
+			if missing := e.backupRecordsToCompare[0].Offset - e.offsetAmountToSubtract; missing >= removableEnd {
 				return e.mismatchError("the partition lacks the backup's record at offset %d, but has later records", missing)
 			}
-			e.uncomparedRecords, e.alreadyRestoredRecordCount = e.uncomparedRecords[1:], e.alreadyRestoredRecordCount+1
+			e.backupRecordsToCompare, e.alreadyRestoredRecordCount = e.backupRecordsToCompare[1:], e.alreadyRestoredRecordCount+1
 		}
 		if e.backupReader.nextOffset >= readUpTo {
 			return nil
@@ -113,7 +113,7 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 			return err
 		}
 		e.isLogAppendTime = info.LogAppendTime
-		if e.uncomparedRecords, err = decodeBatch(b); err != nil {
+		if e.backupRecordsToCompare, err = decodeBatch(b); err != nil {
 			return err
 		}
 	}

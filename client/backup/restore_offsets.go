@@ -49,7 +49,7 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 		return err
 	}
 	left := make([]string, len(groups))
-	err = forEachParallel(ctx, partitionConcurrency, len(groups), func(ctx context.Context, i int) (err error) {
+	err = forEachParallel(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		if version < consumerGroupsMinClusterVersion {
 			left[i] = fmt.Sprintf("this cluster does not support consumer groups until it is upgraded to cluster version %d or later", consumerGroupsMinClusterVersion)
 			return nil
@@ -87,7 +87,7 @@ func (s *offsetRestorer) collectOffsets(topic *Restored) {
 		for _, at := range part.Positions {
 			names[at.Group] = true
 			s.offsetsByGroup[at.Group] = append(s.offsetsByGroup[at.Group], &multiraftv1.OffsetToCommit{TopicId: topic.ID, Partition: part.Partition,
-				Offset: at.Offset - s.renumberingOffsetShift(part), Metadata: at.Metadata})
+				Offset: at.Offset - s.offsetAmountToSubtract(part), Metadata: at.Metadata})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
@@ -142,6 +142,6 @@ func (s *offsetRestorer) backupHasOffset(group string, p *multiraftv1.ConsumerPo
 	}
 	part := &t.Partitions[p.GetPartition()]
 	return slices.ContainsFunc(part.Positions, func(at Position) bool {
-		return at.Group == group && at.Offset-s.renumberingOffsetShift(part) == p.GetCommitted() && at.Metadata == p.GetMetadata()
+		return at.Group == group && at.Offset-s.offsetAmountToSubtract(part) == p.GetCommitted() && at.Metadata == p.GetMetadata()
 	})
 }

@@ -36,7 +36,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
-	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, KeepTimestamps: true, KeepOffsets: tracker.setsExplicitOffsets, OnAck: tracker.onAck})
+	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, KeepTimestamps: true, KeepOffsets: tracker.producerChoosesOffsets, OnAck: tracker.onAck})
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
 		tracker.cancelRestore = fail
-		return forEachParallel(ctx, partitionConcurrency, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
+		return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions), func(ctx context.Context, i int) error {
 			return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
 		})
 	}()
@@ -78,8 +78,8 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		}
 	}
 	err = errors.Join(tracker.checkAllRecordsAcked(), r.checkEndOffsets(ctx, tracker))
-	if err == nil && tracker.setsExplicitOffsets && topic.Records > 0 {
-		err = r.checkNoRecordsInOffsetGaps(ctx, topic)
+	if err == nil && tracker.producerChoosesOffsets && topic.Records > 0 {
+		err = r.checkOffsetGapsAreEmpty(ctx, topic)
 	}
 	return err
 }
@@ -122,7 +122,7 @@ func (r *restoreRun) restorePartitionRecords(ctx context.Context, p *client.Prod
 		merger := &batchMerger{bytesMax: min(mergedBatchBytesMax, p.RecordBytesMax()/2), emitMergedBatch: func(b []byte) error {
 			info, err := recordbatch.ParseStoredHeader(b)
 			if err == nil {
-				recordbatch.SetBase(b, info.BaseOffset-e.renumberingOffsetShift, info.LeaderEpoch)
+				recordbatch.SetBase(b, info.BaseOffset-e.offsetAmountToSubtract, info.LeaderEpoch)
 				b, err = toStandardSnappy(b)
 			}
 			if err == nil {
@@ -222,9 +222,9 @@ type ackTracker struct {
 	restoredTopic *Restored
 	progress      *Progress
 	cancelRestore context.CancelCauseFunc
-	// setsExplicitOffsets is true if the topic has offset gaps, as after compaction. The restore
+	// producerChoosesOffsets is true if the topic has offset gaps, as after compaction. The restore
 	// then sets each batch's offsets itself instead of letting the leader assign them.
-	setsExplicitOffsets bool
+	producerChoosesOffsets bool
 
 	mu sync.Mutex
 	// expectedNextOffsets holds, for each partition, the offset at which the next batch should be
@@ -236,7 +236,7 @@ type ackTracker struct {
 }
 
 func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
-	return &ackTracker{restoredTopic: topic, progress: progress, cancelRestore: func(error) {}, setsExplicitOffsets: topic.Topic.hasGaps(),
+	return &ackTracker{restoredTopic: topic, progress: progress, cancelRestore: func(error) {}, producerChoosesOffsets: topic.Topic.hasOffsetGaps(),
 		expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}, unackedCountByPartition: map[uint32]int64{}}
 }
 
@@ -246,7 +246,7 @@ func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
 func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	partition, offsetShift := e.partition.Partition, e.renumberingOffsetShift
+	partition, offsetShift := e.partition.Partition, e.offsetAmountToSubtract
 	tracker.expectedNextOffsets[partition], tracker.expectedEndOffsets[partition] = e.clusterEndOffset, e.partition.End-offsetShift
 	tracker.unackedCountByPartition[partition] = e.partition.Records() - e.alreadyRestoredRecordCount
 	tracker.restoredTopic.WereThere += e.alreadyRestoredRecordCount
@@ -273,7 +273,7 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 		// needs no special handling here, because a repeated restore skips the records that are
 		// already stored.
 		tracker.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
-	case a.Receipt.Offset != want && !tracker.setsExplicitOffsets:
+	case a.Receipt.Offset != want && !tracker.producerChoosesOffsets:
 		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}

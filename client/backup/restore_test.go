@@ -131,7 +131,7 @@ func TestRestoreReportsCancelCause(t *testing.T) {
 	wantError(t, r.appendMissingRecords(ctx, restored, nil), why)
 }
 
-func TestRestoreReportsPossiblyCreatedTopic(t *testing.T) {
+func TestRestoreListsTopicItMayHaveCreated(t *testing.T) {
 	from, to := newFixtureWithRecords(t), newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
@@ -295,7 +295,7 @@ func TestRestoreDetectsConcurrentProducer(t *testing.T) {
 	wantError(t, err, ErrForeign, "stop other producers")
 }
 
-func TestRestoreDetectsTrailingRecords(t *testing.T) {
+func TestRestoreDetectsExtraRecordsAtEnd(t *testing.T) {
 	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.appendBatches("a", 0, 10)

@@ -148,7 +148,7 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 	}
 	sum := sha256.New()
 	r := &segmentReader{file: f, hasher: sum, wantSHA256: seg.SHA256}
-	r.segmentDecoder = segmentDecoder{segmentInput: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), fileName: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End, missingOffsetsRemaining: seg.Gaps}
+	r.segmentDecoder = segmentDecoder{segmentInput: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), fileName: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End, gapOffsetsRemaining: seg.Gaps}
 	return r, nil
 }
 
@@ -165,7 +165,7 @@ func (r *segmentReader) nextBatch() ([]byte, recordbatch.Info, error) {
 }
 
 // decodeBatch returns the records of a batch, decompressing it if necessary. Each call can use
-// several megabytes of memory, and up to partitionConcurrency calls run concurrently.
+// several megabytes of memory, and up to concurrentPartitionsMax calls run concurrently.
 func decodeBatch(b []byte) ([]recordbatch.Record, error) {
 	info, err := recordbatch.ParseStoredHeader(b)
 	if err == nil && info.Compression != 0 {
@@ -184,8 +184,8 @@ type segmentDecoder struct {
 	bytesRead      int64
 	bytesRemaining int64 // unread bytes, according to the file size in the manifest
 	// Next expected record offset, and the offset after the segment's last record.
-	nextOffset, endOffset   int64
-	missingOffsetsRemaining int64 // number of offsets without a record in the rest of the segment
+	nextOffset, endOffset int64
+	gapOffsetsRemaining   int64 // number of offsets without a record in the rest of the segment
 }
 
 // nextBatch returns the next batch of the segment, or io.EOF at its end. A corrupt batch length
@@ -195,8 +195,8 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 		if d.nextOffset != d.endOffset {
 			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.nextOffset, d.endOffset)
 		}
-		if d.missingOffsetsRemaining != 0 {
-			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the file has %d more records than the manifest specifies", d.missingOffsetsRemaining)
+		if d.gapOffsetsRemaining != 0 {
+			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the file has %d more records than the manifest specifies", d.gapOffsetsRemaining)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
@@ -224,10 +224,10 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	}
 	isInRange := info.BaseOffset >= d.nextOffset && info.BaseOffset < d.endOffset && int64(info.LastOffsetDelta) < d.endOffset-info.BaseOffset
 	gaps := info.EndOffset() - d.nextOffset - int64(info.Count)
-	if !isInRange || gaps < 0 || gaps > d.missingOffsetsRemaining {
+	if !isInRange || gaps < 0 || gaps > d.gapOffsetsRemaining {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.bytesRead, info.Count, info.BaseOffset, d.nextOffset, d.endOffset-1)
 	}
-	d.bytesRead, d.bytesRemaining, d.nextOffset, d.missingOffsetsRemaining = d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.missingOffsetsRemaining-gaps
+	d.bytesRead, d.bytesRemaining, d.nextOffset, d.gapOffsetsRemaining = d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.gapOffsetsRemaining-gaps
 	return b, info, nil
 }
 

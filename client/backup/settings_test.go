@@ -54,7 +54,7 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 	}
 }
 
-func TestRestoreTopicConfigsFailsOnOldCluster(t *testing.T) {
+func TestRestoreWithConfigsFailsOnOldCluster(t *testing.T) {
 	from, to := newFixture(t), newFixture(t)
 	from.createTopicWithConfigs("a", map[string]string{"segment.ms": "1000"})
 	from.appendBatches("a", 0, 5)

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// unfinishedMarkerName is the name of a file that exists while the first backup to a location
-	// is in progress. If a location has this file but no manifest, its backup files are incomplete
-	// and may be removed.
-	unfinishedMarkerName = "unfinished"
+	// unfinishedBackupFileName is the name of a file that exists while the first backup to a
+	// location is in progress. If a location has this file but no manifest, its backup files are
+	// incomplete and may be removed.
+	unfinishedBackupFileName = "unfinished"
 	// cleanupTimeout limits the cleanup after a failed or canceled backup.
 	cleanupTimeout = 10 * time.Second
 	// unusedFileGracePeriod is how long a backup file is kept after the manifest stops listing it.
@@ -30,17 +30,17 @@ const (
 // concurrent use.
 type backupDestination struct {
 	Place
-	displayName      string // name of the location for messages
-	progress         *Progress
-	oldManifestBytes []byte // the existing manifest file; nil if there is none
-	existingFiles    []File // the files that existed before this run
-	segmentSuffix    string // random suffix of this run's segment file names; "" for none
-	// recopiedSegmentSuffix replaces segmentSuffix when the backup copies a compacted partition
+	displayName       string // name of the location for messages
+	progress          *Progress
+	oldManifestBytes  []byte // the existing manifest file; nil if there is none
+	existingFiles     []File // the files that existed before this run
+	segmentFileSuffix string // random suffix of this run's segment file names; "" for none
+	// fullRecopyFileSuffix replaces segmentFileSuffix when the backup copies a compacted partition
 	// again from its start. Segment file names contain their start offset. Without a separate
 	// suffix, a file of the new copy could get the name of a file of the old copy, even of one that
 	// this backup has just written by merging segments.
-	recopiedSegmentSuffix string
-	unlock                func(complete bool) error
+	fullRecopyFileSuffix string
+	unlock               func(complete bool) error
 
 	mu           sync.Mutex
 	createdFiles []string // files that this call to Backup created, oldest first
@@ -61,9 +61,9 @@ func openBackupDestination(ctx context.Context, p Place, incremental bool, progr
 			// that if a concurrent backup may need the same file, which is possible only in a
 			// location that is not locked and already had files.
 			if t.isLocked() || len(t.existingFiles) == 0 {
-				t.trackCreatedFile(unfinishedMarkerName)
+				t.trackCreatedFile(unfinishedBackupFileName)
 			}
-			err = t.Put(ctx, unfinishedMarkerName, strings.NewReader("This file marks an unfinished first backup. If no backup is running, you can delete this file and the partial backup.\n"))
+			err = t.Put(ctx, unfinishedBackupFileName, strings.NewReader("This file marks an unfinished first backup. If no backup is running, you can delete this file and the partial backup.\n"))
 		}
 		return err
 	})
@@ -85,10 +85,10 @@ func (t *backupDestination) loadExistingManifest(ctx context.Context, incrementa
 		old, err = decodeManifest(t.oldManifestBytes)
 	}
 	switch {
-	case errors.Is(err, ErrNoManifest) && slices.ContainsFunc(files, func(f File) bool { return f.Name == unfinishedMarkerName }):
+	case errors.Is(err, ErrNoManifest) && slices.ContainsFunc(files, func(f File) bool { return f.Name == unfinishedBackupFileName }):
 		return nil, t.clearUnfinishedBackup(ctx, files)
 	case errors.Is(err, ErrNoManifest):
-		return nil, &occupiedLocationError{files}
+		return nil, &nonEmptyLocationError{files}
 	case incremental:
 		return old, err
 	case err == nil:
@@ -117,7 +117,7 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 		}
 	}
 	for _, f := range files {
-		if t.isLocked() && f.Name != unfinishedMarkerName {
+		if t.isLocked() && f.Name != unfinishedBackupFileName {
 			// Remove every file except the "unfinished" marker file, which must exist until the
 			// first backup is complete.
 			if err := t.Remove(ctx, f.Name); err != nil {
@@ -130,8 +130,8 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 
 // isBackupFile reports whether name is the name of a file that a backup writes.
 func isBackupFile(name string) bool {
-	name = strings.TrimSuffix(name, partialSuffix)
-	return name == unfinishedMarkerName || name == manifestName || segmentPathPattern.MatchString(name)
+	name = strings.TrimSuffix(name, partialFileSuffix)
+	return name == unfinishedBackupFileName || name == manifestName || segmentPathPattern.MatchString(name)
 }
 
 // orphanedFiles returns the files that interrupted backups have left behind: backup files that
@@ -141,7 +141,7 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 	known := map[string]bool{manifestName: true}
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
-			for _, g := range p.generations() {
+			for _, g := range p.allCopies() {
 				for _, s := range g.Segments {
 					known[s.File] = true
 				}
@@ -152,7 +152,7 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 		known[u.File] = true
 	}
 	for _, f := range t.existingFiles {
-		if isBackupFile(f.Name) && !known[f.Name] && (f.Name == unfinishedMarkerName || m.Ended.Sub(f.Modified) >= unusedFileGracePeriod) {
+		if isBackupFile(f.Name) && !known[f.Name] && (f.Name == unfinishedBackupFileName || m.Ended.Sub(f.Modified) >= unusedFileGracePeriod) {
 			all = append(all, f.Name)
 		}
 	}
@@ -163,15 +163,15 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 // write to the same file.
 //
 // The files of a compacted partition that is copied a second time always get a suffix
-// (t.recopiedSegmentSuffix). The other files get one (t.segmentSuffix) only if the always parameter
-// is true.
+// (t.fullRecopyFileSuffix). The other files get one (t.segmentFileSuffix) only if the always
+// parameter is true.
 func (t *backupDestination) chooseSegmentSuffixes(always bool) error {
 	id := make([]byte, 2*segmentSuffixBytes)
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
-	if t.recopiedSegmentSuffix = hex.EncodeToString(id[:segmentSuffixBytes]); always {
-		t.segmentSuffix = hex.EncodeToString(id[segmentSuffixBytes:])
+	if t.fullRecopyFileSuffix = hex.EncodeToString(id[:segmentSuffixBytes]); always {
+		t.segmentFileSuffix = hex.EncodeToString(id[segmentSuffixBytes:])
 	}
 	return nil
 }
@@ -199,9 +199,9 @@ func (t *backupDestination) removeAllCreatedFiles(ctx context.Context) error {
 	return t.removeCreatedFiles(ctx, func(string) bool { return true })
 }
 
-// removeNewTopicFiles removes the segment files that this backup created for a topic. It keeps the
-// files that are listed in the topic's Partitions.
-func (t *backupDestination) removeNewTopicFiles(ctx context.Context, topic *Topic) error {
+// removeUnlistedNewSegments removes the segment files that this backup created for a topic. It
+// keeps the files that are listed in the topic's Partitions.
+func (t *backupDestination) removeUnlistedNewSegments(ctx context.Context, topic *Topic) error {
 	has := map[string]bool{}
 	for i := range topic.Partitions {
 		for _, s := range topic.Partitions[i].Segments {
@@ -280,7 +280,7 @@ func (t *backupDestination) mayHaveStoredManifest(ctx context.Context, b []byte)
 	listsSuffix := func(suffix string) bool {
 		return suffix != "" && bytes.Contains(now, []byte("-"+suffix+segmentExtension))
 	}
-	return err != nil || bytes.Equal(now, b) || listsSuffix(t.segmentSuffix) || listsSuffix(t.recopiedSegmentSuffix)
+	return err != nil || bytes.Equal(now, b) || listsSuffix(t.segmentFileSuffix) || listsSuffix(t.fullRecopyFileSuffix)
 }
 
 // fileUpload is a writer that streams the content of one backup file to Place.Put.

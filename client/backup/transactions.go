@@ -28,7 +28,7 @@ func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multira
 	}
 	b.progress.startPhase("reading end offsets", 0, 0)
 	unstable := make([][]*multiraftv1.PartitionInfo, len(topics))
-	err := forEachParallel(ctx, partitionConcurrency, len(topics), func(ctx context.Context, i int) error {
+	err := forEachParallel(ctx, concurrentPartitionsMax, len(topics), func(ctx context.Context, i int) error {
 		all, err := b.describePartitions(ctx, topics[i])
 		for _, p := range all {
 			if p.CommittedEnd() < p.GetHighWatermark() {
@@ -43,7 +43,7 @@ func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multira
 	began := time.Now()
 	for i, t := range topics {
 		for _, p := range unstable[i] {
-			if err := b.awaitStableOffset(ctx, t, p, began); err != nil {
+			if err := b.awaitLastStableOffset(ctx, t, p, began); err != nil {
 				return fmt.Errorf("backup of %s/%d: %w", t.GetName(), p.GetPartition(), err)
 			}
 		}
@@ -51,10 +51,10 @@ func (b *backupRun) awaitOpenTransactions(ctx context.Context, topics []*multira
 	return nil
 }
 
-// awaitStableOffset waits for a partition's open transactions to end. That is the case once the
+// awaitLastStableOffset waits for a partition's open transactions to end. That is the case once the
 // last stable offset reaches noted.HighWatermark, which the caller read earlier. The wait fails
 // when time.Since(began) reaches Options.Timeout.
-func (b *backupRun) awaitStableOffset(ctx context.Context, t *multiraftv1.TopicSummary, noted *multiraftv1.PartitionInfo, began time.Time) error {
+func (b *backupRun) awaitLastStableOffset(ctx context.Context, t *multiraftv1.TopicSummary, noted *multiraftv1.PartitionInfo, began time.Time) error {
 	b.progress.startPhase(fmt.Sprintf("waiting for an open transaction in partition %s/%d", t.GetName(), noted.GetPartition()), 0, 1)
 	for {
 		isLastTry := b.options.Timeout > 0 && time.Since(began) >= b.options.Timeout

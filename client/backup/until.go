@@ -55,12 +55,12 @@ func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []stri
 	if after == nil { // the whole backup is older than t
 		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
 	}
-	u := &pointInTimeFinder{openedBackup: a, cutoff: t, topicsWithoutAppendTimes: map[string]bool{}, isSelected: topicSelector(names), topicsCompactedPastCutoff: map[string]bool{}}
+	u := &pointInTimeResolver{openedBackup: a, restoreTime: t, topicsWithoutAppendTimes: map[string]bool{}, isTopicSelected: topicSelector(names), topicsTooCompactedToRestore: map[string]bool{}}
 	if view, err = u.combineRestorePoints(ctx, before, after); err != nil {
 		return nil, nil, err
 	}
-	if compacted := formatTruncatedList(sortedKeys(u.topicsCompactedPastCutoff)); compacted != "" && before == nil {
-		return nil, nil, a.cutoffCompactedError(ctx, t, compacted, u.isSelected)
+	if compacted := formatTruncatedList(sortedKeys(u.topicsTooCompactedToRestore)); compacted != "" && before == nil {
+		return nil, nil, a.restoreTimeCompactedError(ctx, t, compacted, u.isTopicSelected)
 	} else if compacted != "" {
 		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, so some partitions of these topics are restored as they were at the last backup before it (%s): %s", before.Ended.Format(time.RFC3339), compacted))
 	}
@@ -70,27 +70,28 @@ func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []stri
 	return view, notes, nil
 }
 
-// pointInTimeFinder finds the offset at which each partition ended at a given time.
-type pointInTimeFinder struct {
+// pointInTimeResolver finds the offset at which each partition ended at a given time.
+type pointInTimeResolver struct {
 	*openedBackup
-	cutoff     time.Time
-	isSelected func(*Topic) bool
+	restoreTime     time.Time
+	isTopicSelected func(*Topic) bool
 
 	mu sync.Mutex
 	// topicsWithoutAppendTimes holds the topics whose batches lack the time when they were stored.
 	topicsWithoutAppendTimes map[string]bool
-	// topicsCompactedPastCutoff holds the selected topics that cannot be restored to the requested
-	// time (cutoff). Compaction may have removed values that were still current at that time.
-	topicsCompactedPastCutoff map[string]bool
+	// topicsTooCompactedToRestore holds the selected topics that cannot be restored to the
+	// requested time (cutoff). Compaction may have removed values that were still current at that
+	// time.
+	topicsTooCompactedToRestore map[string]bool
 }
 
 // combineRestorePoints builds a manifest of the cluster's state at the time being restored
 // (u.cutoff). It merges the restore points on either side of that time, and keeps only the records
 // that were stored earlier. If no restore point precedes that time, the first manifest argument is
 // nil.
-func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
+func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
-	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.cutoff, Access: base.Access, Topics: slices.Clone(after.Topics)}
+	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.restoreTime, Access: base.Access, Topics: slices.Clone(after.Topics)}
 	known := map[uint64]bool{}
 	if before != nil {
 		for _, t := range before.Topics {
@@ -104,7 +105,7 @@ func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, af
 			view.Topics[i] = t // keep the topic configs of the earlier restore point
 		}
 	}
-	if err := u.trimPartitionsToCutoff(ctx, view, before); err != nil {
+	if err := u.dropRecordsAfterRestoreTime(ctx, view, before); err != nil {
 		return nil, err
 	}
 	// Drop a topic if it is missing from the earlier restore point and has no records before the
@@ -118,7 +119,7 @@ func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, af
 // partition gets its end offset from the later point. It gets its start offset from the earlier
 // point if the backup has all records between those two offsets, and from the later point
 // otherwise.
-func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition {
+func (u *pointInTimeResolver) combinePartitions(before, after *Topic) []Partition {
 	all := slices.Clone(after.Partitions)
 	of, ok := u.manifest.topicByID(before.ID)
 	for i := range min(len(before.Partitions), len(all)) {
@@ -126,7 +127,7 @@ func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition 
 		if !ok || was.Start >= is.Start {
 			continue
 		}
-		if g := of.Partitions[i].generationByNumber(is.Generation); g.startOfContiguousRange(is.End) <= was.Start {
+		if g := of.Partitions[i].partitionCopyByNumber(is.Generation); g.startOfContiguousRange(is.End) <= was.Start {
 			positions, horizon := is.Positions, is.Horizon
 			*is = g.withOffsetRange(was.Start, is.End)
 			is.Positions, is.Horizon = positions, horizon
@@ -147,7 +148,7 @@ func dedupeTopicsByName(topics []Topic) []Topic {
 	return slices.DeleteFunc(topics, func(t Topic) bool { return last[t.Name] != t.ID })
 }
 
-func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view, before *Manifest) error {
+func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, view, before *Manifest) error {
 	type job struct {
 		topic *Topic
 		part  *Partition
@@ -161,10 +162,10 @@ func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view, be
 		}
 	}
 	u.progress.startPhase("finding the offset to restore each partition up to", 0, len(todo))
-	return forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
+	return forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.markPartitionDone()
 		p := todo[i].part
-		end, err := u.findCutoffOffset(ctx, todo[i].topic, p)
+		end, err := u.findOffsetAtRestoreTime(ctx, todo[i].topic, p)
 		if err != nil {
 			return err
 		}
@@ -183,10 +184,10 @@ func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view, be
 // being restored (u.cutoff). It is the fallback when compaction has removed records that p still
 // held at that time. The result has no records if there is no such restore point, or if that
 // restore point lacks the partition.
-func (u *pointInTimeFinder) partitionAtEarlierPoint(t *Topic, p *Partition, before *Manifest) Partition {
-	if u.isSelected(t) {
+func (u *pointInTimeResolver) partitionAtEarlierPoint(t *Topic, p *Partition, before *Manifest) Partition {
+	if u.isTopicSelected(t) {
 		u.mu.Lock()
-		u.topicsCompactedPastCutoff[t.Name] = true
+		u.topicsTooCompactedToRestore[t.Name] = true
 		u.mu.Unlock()
 	}
 	if before != nil {
@@ -197,10 +198,10 @@ func (u *pointInTimeFinder) partitionAtEarlierPoint(t *Topic, p *Partition, befo
 	return p.withOffsetRange(p.Start, p.Start)
 }
 
-// findCutoffOffset returns the offset after the last record that was stored before u.cutoff.
+// findOffsetAtRestoreTime returns the offset after the last record that was stored before u.cutoff.
 // Batches are in time order, so it finds the segment by a binary search on each segment's first
 // batch, and then scans that segment.
-func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *Partition) (int64, error) {
+func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *Topic, p *Partition) (int64, error) {
 	var failed error
 	first := func(i int) (time.Time, bool) {
 		s := *p
@@ -212,7 +213,7 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 	}
 	n := len(p.Segments)
 	timed := sort.Search(n, func(i int) bool { _, ok := first(i); return ok })
-	late := timed + sort.Search(n-timed, func(i int) bool { at, _ := first(timed + i); return !at.Before(u.cutoff) })
+	late := timed + sort.Search(n-timed, func(i int) bool { at, _ := first(timed + i); return !at.Before(u.restoreTime) })
 	if failed != nil {
 		return 0, failed
 	}
@@ -224,7 +225,7 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 	} else {
 		look.Segments = p.Segments[:late]
 	}
-	end, found, err := u.scanForCutoff(ctx, t, &look)
+	end, found, err := u.scanToRestoreTime(ctx, t, &look)
 	switch {
 	case err != nil || found:
 		return end, err
@@ -234,10 +235,10 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 	return p.End, nil
 }
 
-// scanForCutoff reads a partition from the start to find its first record that was stored at or
+// scanToRestoreTime reads a partition from the start to find its first record that was stored at or
 // after the time u.cutoff. It returns the offset at which the partition ended just before that
 // record. found is false if there is no such record.
-func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
+func (u *pointInTimeResolver) scanToRestoreTime(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
 	src := u.newPartitionReader(t, p)
 	for {
 		previousEnd := src.nextOffset
@@ -249,8 +250,8 @@ func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Part
 			return 0, false, errors.Join(err, src.close())
 		}
 		if at, ok := leaderAppendTime(info); ok {
-			found, end = !at.Before(u.cutoff), previousEnd
-		} else if end, found, err = u.findCutoffByProducerTimestamp(t, b); err != nil {
+			found, end = !at.Before(u.restoreTime), previousEnd
+		} else if end, found, err = u.findOffsetByRecordTimestamp(t, b); err != nil {
 			return 0, false, errors.Join(err, src.close())
 		}
 		if found {
@@ -259,10 +260,10 @@ func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Part
 	}
 }
 
-// findCutoffByProducerTimestamp returns the offset of the first record in batch whose timestamp is
+// findOffsetByRecordTimestamp returns the offset of the first record in batch whose timestamp is
 // at or after the time being restored (u.cutoff). It is the fallback for a batch that lacks the
 // time at which the leader stored it.
-func (u *pointInTimeFinder) findCutoffByProducerTimestamp(t *Topic, batch []byte) (end int64, found bool, err error) {
+func (u *pointInTimeResolver) findOffsetByRecordTimestamp(t *Topic, batch []byte) (end int64, found bool, err error) {
 	u.mu.Lock()
 	u.topicsWithoutAppendTimes[t.Name] = true
 	u.mu.Unlock()
@@ -270,7 +271,7 @@ func (u *pointInTimeFinder) findCutoffByProducerTimestamp(t *Topic, batch []byte
 	if err != nil {
 		return 0, false, corruptBackupError(t.Name, "%v", err)
 	}
-	i := slices.IndexFunc(records, func(r recordbatch.Record) bool { return r.TimestampMillis >= u.cutoff.UnixMilli() })
+	i := slices.IndexFunc(records, func(r recordbatch.Record) bool { return r.TimestampMillis >= u.restoreTime.UnixMilli() })
 	if i < 0 {
 		return 0, false, nil
 	}

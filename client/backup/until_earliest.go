@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// checkCutoffNotTooEarly checks that the backup reaches back to the time being restored (cutoff).
+// checkBackupCoversTime checks that the backup reaches back to the time being restored (cutoff).
 // view is the manifest that manifestAt returned for that time. names selects the topics; an empty
 // list selects all.
 //
@@ -18,7 +18,7 @@ import (
 //
 // If no selected topic has a known state, the error is ErrTooEarly. If only some lack one, a
 // warning names those topics.
-func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifest, cutoff time.Time, names []string) (warnings []string, err error) {
+func (a *openedBackup) checkBackupCoversTime(ctx context.Context, view *Manifest, cutoff time.Time, names []string) (warnings []string, err error) {
 	points, isSelected := a.restorePoints(), topicSelector(names)
 	// If a restore point precedes the time being restored, the state of every topic in view is
 	// known. manifestAt has then already dropped the topics that may not have existed yet.
@@ -41,7 +41,7 @@ func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifes
 			return nil, err
 		}
 		if ok && cutoff.Before(earliest) {
-			return nil, cutoffTooEarlyError(cutoff, earliest, names)
+			return nil, restoreTimeTooEarlyError(cutoff, earliest, names)
 		}
 	}
 	if len(emptyTopics) > 0 {
@@ -69,10 +69,10 @@ func topicSelector(names []string) func(*Topic) bool {
 	return func(t *Topic) bool { return len(names) == 0 || selected[t.Name] }
 }
 
-// cutoffCompactedError returns an error that wraps ErrCompacted. It reports that the given topics
-// cannot be restored to the cutoff time because of compaction. The message includes the earliest
-// time to which they can be restored.
-func (a *openedBackup) cutoffCompactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
+// restoreTimeCompactedError returns an error that wraps ErrCompacted. It reports that the given
+// topics cannot be restored to the cutoff time because of compaction. The message includes the
+// earliest time to which they can be restored.
+func (a *openedBackup) restoreTimeCompactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
 	earliest, _, err := a.earliestRestorableTime(ctx, a.restorePoints(), isSelected)
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func (a *openedBackup) cutoffCompactedError(ctx context.Context, cutoff time.Tim
 		ErrCompacted, cutoff.UTC().Format(time.RFC3339), topics, earliest.UTC().Format(time.RFC3339))
 }
 
-func cutoffTooEarlyError(cutoff, earliest time.Time, names []string) error {
+func restoreTimeTooEarlyError(cutoff, earliest time.Time, names []string) error {
 	scope := ""
 	if len(names) > 0 {
 		scope = " for " + formatTruncatedList(dedupeNames(names))
@@ -126,7 +126,7 @@ func (a *openedBackup) earliestRestorableTime(ctx context.Context, points []Poin
 	partitions := len(readers)
 	readers = append(readers, horizonReaders...)
 	times := make([]time.Time, len(readers))
-	err = forEachParallel(ctx, partitionConcurrency, len(readers), func(ctx context.Context, i int) (err error) {
+	err = forEachParallel(ctx, concurrentPartitionsMax, len(readers), func(ctx context.Context, i int) (err error) {
 		times[i], err = firstRecordTime(ctx, readers[i])
 		return errors.Join(err, readers[i].close())
 	})

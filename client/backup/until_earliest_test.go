@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestRestoreUntilTooEarly(t *testing.T) {
+func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 	from, points, plain := newFixture(t), newInMemoryBackupLocation(), newInMemoryBackupLocation()
 	for _, name := range []string{"old", "young", "empty", "filled"} {
 		from.cluster.CreateTopic(name, 2)

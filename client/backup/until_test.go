@@ -19,7 +19,7 @@ func (r *fixture) setLeaderClock(minutes float64) time.Time {
 	return t
 }
 
-func TestRestoreUntilStopsAtRequestedTime(t *testing.T) {
+func TestRestoreToTimeOmitsLaterRecords(t *testing.T) {
 	from := newFixture(t)
 	from.cluster.CreateTopic("a", 2)
 	for minute := range 60 {
@@ -44,7 +44,7 @@ func TestRestoreUntilStopsAtRequestedTime(t *testing.T) {
 	}
 }
 
-func TestRestoreUntilRecoversDeletedTopic(t *testing.T) {
+func TestRestoreToTimeRecoversDeletedTopic(t *testing.T) {
 	from, p := newFixture(t), newInMemoryBackupLocation()
 	from.cluster.CreateTopic("a", 1)
 	from.cluster.CreateTopic("b", 1)
@@ -90,7 +90,7 @@ func setRestorePointTimes(t *testing.T, p *inMemoryBackupLocation, minutesAfter 
 	}
 }
 
-func TestRestoreUntilFallsBackToTimestamps(t *testing.T) {
+func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	// This test never calls Cluster.SetTime, so the fake cluster does not record when it stored
 	// each batch.
 	from, p := newFixture(t), newInMemoryBackupLocation()
@@ -113,7 +113,7 @@ func TestRestoreUntilFallsBackToTimestamps(t *testing.T) {
 	wantError(t, err, ErrTooEarly, "2024-12-24T09:00:01Z")
 }
 
-func TestRestoreUntilClampsCommittedOffsets(t *testing.T) {
+func TestRestoreToTimeClampsCommittedOffsets(t *testing.T) {
 	from, p := newFixture(t), newInMemoryBackupLocation()
 	from.cluster.CreateTopic("a", 1)
 	from.setLeaderClock(0)
@@ -135,7 +135,7 @@ func TestRestoreUntilClampsCommittedOffsets(t *testing.T) {
 	}
 }
 
-func TestRestoreUntilAfterLastBackupWarns(t *testing.T) {
+func TestRestoreWarnsIfTimeIsAfterLastBackup(t *testing.T) {
 	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
 	to := newFixture(t)

@@ -81,12 +81,12 @@ type verifyResult struct {
 	// largestRecordBytesByTopic maps each topic ID to the size of its largest record, counting key,
 	// value and headers.
 	largestRecordBytesByTopic map[uint64]int
-	contentsByPartition       map[*Partition]partitionContents
+	recordSummaryByPartition  map[*Partition]partitionRecordSummary
 }
 
-// partitionContents summarizes the records that verification found in one partition's segment
+// partitionRecordSummary summarizes the records that verification found in one partition's segment
 // files, counting only those within the partition's offset range.
-type partitionContents struct {
+type partitionRecordSummary struct {
 	recordCount        int64
 	endOffset          int64 // offset after the last record, or the start offset if there is none
 	largestRecordBytes int
@@ -94,25 +94,25 @@ type partitionContents struct {
 
 // verifyTopics reads and checks all segments of the given topics.
 func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
-	s := verifyResult{largestRecordBytesByTopic: map[uint64]int{}, contentsByPartition: map[*Partition]partitionContents{}}
+	s := verifyResult{largestRecordBytesByTopic: map[uint64]int{}, recordSummaryByPartition: map[*Partition]partitionRecordSummary{}}
 	var todo []*partitionReader
 	var total int64
 	for _, t := range topics {
 		for i := range t.Partitions {
-			for _, p := range t.Partitions[i].generations() {
+			for _, p := range t.Partitions[i].allCopies() {
 				todo, total = append(todo, a.newPartitionReader(t, p)), total+p.Bytes()
 			}
 		}
 	}
 	a.progress.startPhase("checking", total, len(todo))
 	var mu sync.Mutex
-	err := forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
+	err := forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		src := todo[i]
 		found, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()
 		defer mu.Unlock()
 		s.largestRecordBytesByTopic[src.topic.ID] = max(s.largestRecordBytesByTopic[src.topic.ID], found.largestRecordBytes)
-		s.contentsByPartition[src.partition] = found
+		s.recordSummaryByPartition[src.partition] = found
 		s.problems = append(s.problems, problems[:min(len(problems), reportedProblemsMax-len(s.problems))]...)
 		a.progress.markPartitionDone()
 		return err
@@ -122,7 +122,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 
 // verifyPartition reads and checks one partition. After a corrupt segment it continues with the
 // next one.
-func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader) (found partitionContents, problems []error, err error) {
+func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader) (found partitionRecordSummary, problems []error, err error) {
 	for {
 		if ctx.Err() != nil {
 			return found, problems, errors.Join(context.Cause(ctx), src.close())

@@ -72,13 +72,13 @@ type Cluster struct {
 	describeRequestCount int
 	clusterID            string
 	clockUnixSeconds     int64 // the fake clock, set by SetTime
-	// disasterRecoveryIDHeader identifies the latest simulated "multiraftd recover". SetRecovery
+	// lastDisasterRecoveryID identifies the latest simulated "multiraftd recover". SetRecovery
 	// sets it, and every response header carries it.
-	disasterRecoveryIDHeader string
-	requiredAuthHeader       string // required authorization header, set by SetLogin; "" if none
-	emulateOlderRelease      bool   // act like an older multiraftd release; set by SetPlainOnly
-	clusterVersion           uint32 // the cluster version; set by SetVersion
-	coordinator              groupCoordinator
+	lastDisasterRecoveryID string
+	requiredAuthHeader     string // required authorization header, set by SetLogin; "" if none
+	emulateOlderRelease    bool   // act like an older multiraftd release; set by SetPlainOnly
+	clusterVersion         uint32 // the cluster version; set by SetVersion
+	coordinator            groupCoordinator
 }
 
 type topic struct {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	clusterIDHeader      = "multiraft-cluster"
-	recoveryNumberHeader = "multiraft-recovery"
+	clusterIDHeader              = "multiraft-cluster"
+	disasterRecoveryIDHeaderName = "multiraft-recovery"
 )
 
 // SetID changes the cluster ID. With an empty ID, the nodes neither report nor check a cluster ID,
@@ -35,8 +35,8 @@ func (c *Cluster) SetID(id string) {
 func (c *Cluster) SetRecovery(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.disasterRecoveryIDHeader = ""; number > 0 {
-		c.disasterRecoveryIDHeader = strconv.FormatUint(number, 10)
+	if c.lastDisasterRecoveryID = ""; number > 0 {
+		c.lastDisasterRecoveryID = strconv.FormatUint(number, 10)
 	}
 }
 
@@ -72,7 +72,7 @@ func (i authInterceptor) interceptStream(srv any, rpc grpc.ServerStream, _ *grpc
 // also adds the cluster ID, and the disaster recovery ID from SetRecovery, to the response header.
 func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 	i.cluster.mu.Lock()
-	id, login, recovery := i.cluster.clusterID, i.cluster.requiredAuthHeader, i.cluster.disasterRecoveryIDHeader
+	id, login, recovery := i.cluster.clusterID, i.cluster.requiredAuthHeader, i.cluster.lastDisasterRecoveryID
 	i.cluster.mu.Unlock()
 	if login != "" && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "authorization"), login) {
 		return toStatusError(newAppendError(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))
@@ -82,7 +82,7 @@ func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 	}
 	header := metadata.Pairs(clusterIDHeader, id)
 	if recovery != "" {
-		header.Set(recoveryNumberHeader, recovery)
+		header.Set(disasterRecoveryIDHeaderName, recovery)
 	}
 	if err := grpc.SetHeader(ctx, header); err != nil {
 		return err

@@ -103,7 +103,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 	}
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
-		receipt, refused = p.validateAndAppend(item.GetPartition(), encodedBatchOfItem(item), item.GetKeepOffsets() && s.cluster.supportsCompaction())
+		receipt, refused = p.validateAndAppend(item.GetPartition(), batchFromAppendItem(item), item.GetKeepOffsets() && s.cluster.supportsCompaction())
 	}
 	switch fault {
 	case BreakAfter:
@@ -122,7 +122,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 	return &multiraftv1.AppendResult{RequestId: item.GetRequestId(), Outcome: &multiraftv1.AppendResult_Receipt{Receipt: receipt}}, nil
 }
 
-func encodedBatchOfItem(item *multiraftv1.AppendItem) []byte {
+func batchFromAppendItem(item *multiraftv1.AppendItem) []byte {
 	if item.GetRecords() == nil {
 		return item.GetBatch()
 	}

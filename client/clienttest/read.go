@@ -23,12 +23,12 @@ type readStream struct {
 	responseBytesMax      int
 	sendCompressed        bool // send compressed batches without decompressing them
 	sendAppendTimes       bool // whether the client requested the time each batch was stored
-	// extendEndOnCompaction makes the stream read past the requested end offset if compaction has
-	// processed later records. Compaction may have replaced a key's unread record with one beyond
-	// that offset, and the reader would otherwise miss the key.
-	extendEndOnCompaction bool
-	clientRack            string
-	redirectNotBefore     time.Time
+	// extendsEndOffsetIfCompacted makes the stream read past the requested end offset if compaction
+	// has processed later records. Compaction may have replaced a key's unread record with one
+	// beyond that offset, and the reader would otherwise miss the key.
+	extendsEndOffsetIfCompacted bool
+	clientRack                  string
+	earliestRedirectTime        time.Time
 }
 
 func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {
@@ -75,8 +75,8 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 		return nil, nil, toStatusError(accessDeniedError("read"))
 	}
 	r := &readStream{service: s, partition: p, partitionID: req.GetPartition(), endOffset: p.nextOffset, responseBytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.cluster.emulateOlderRelease, sendAppendTimes: req.GetLogTimes()}
-	r.extendEndOnCompaction = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
-	r.clientRack, r.redirectNotBefore = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
+	r.extendsEndOffsetIfCompacted = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
+	r.clientRack, r.earliestRedirectTime = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	if r.responseBytesMax == 0 {
 		r.responseBytesMax = defaultReadResponseBytes
 	}
@@ -148,10 +148,10 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	if r.nextOffset < r.partition.logStartOffset {
 		return nil, nil, toStatusError(r.outOfRangeError())
 	}
-	if target := r.service.cluster.redirectTarget(r.partition, r.service.nodeID, r.clientRack); target != nil && !time.Now().Before(r.redirectNotBefore) {
+	if target := r.service.cluster.redirectTarget(r.partition, r.service.nodeID, r.clientRack); target != nil && !time.Now().Before(r.earliestRedirectTime) {
 		return &multiraftv1.ReadResponse{NextOffset: r.nextOffset, EndOffset: r.endOffset, Redirect: target}, nil, nil
 	}
-	if r.extendEndOnCompaction {
+	if r.extendsEndOffsetIfCompacted {
 		r.endOffset = max(r.endOffset, r.partition.compaction.GetHorizon())
 	}
 	resp := &multiraftv1.ReadResponse{HighWatermark: r.partition.nextOffset, LogStart: r.partition.logStartOffset, EndOffset: r.endOffset, Compaction: r.partition.compaction}

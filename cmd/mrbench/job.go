@@ -101,9 +101,9 @@ func (j *benchJob) runWorkload(ctx context.Context, p *load.Payload) (*producerW
 	return l, nil
 }
 
-// stdinIfUntilEOF returns stdin if --until-eof is set, and nil otherwise. The benchmark ends when
-// the returned reader reaches EOF.
-func (j *benchJob) stdinIfUntilEOF() io.Reader {
+// stdinToWatchForEOF returns stdin if --until-eof is set, and nil otherwise. The benchmark ends
+// when the returned reader reaches EOF.
+func (j *benchJob) stdinToWatchForEOF() io.Reader {
 	if j.stopAtStdinEOF {
 		return j.stdin
 	}
@@ -146,7 +146,7 @@ func runProduceAndConsume(ctx context.Context, j *benchJob) error {
 		followed.nextSink = check.consume
 	}
 	begun := time.Now()
-	f := startTailReaders(ctx, j.client, j.options, j.topic.offsetRangeByPartition, followed.consume)
+	f := startTailingConsumers(ctx, j.client, j.options, j.topic.offsetRangeByPartition, followed.consume)
 	l, err := j.runWorkload(f.ctx, p) // a failing consumer cancels f.ctx, which stops the producers
 	loadEnd := time.Now()
 	switch {

@@ -87,7 +87,7 @@ func (l *producerWorkload) run(ctx context.Context, j *benchJob) (res *load.Resu
 	if err != nil {
 		return nil, 0, err
 	}
-	res = l.Run(ctx, l.producers, j.runDuration, j.stdinIfUntilEOF(), j.stderr)
+	res = l.Run(ctx, l.producers, j.runDuration, j.stdinToWatchForEOF(), j.stderr)
 	after, err := cpuTime()
 	return res, after - before, err
 }

@@ -111,22 +111,22 @@ func readAvailableRecords(ctx context.Context, r *client.Reader, buf []client.Re
 	return buf, nil
 }
 
-// tailReaders consumes all partitions while the producers are still writing. The readers stop at
-// the end offsets that waitUntilCaughtUp sets.
-type tailReaders struct {
+// tailingConsumers consumes all partitions while the producers are still writing. The readers stop
+// at the end offsets that waitUntilCaughtUp sets.
+type tailingConsumers struct {
 	wg     sync.WaitGroup
 	ctx    context.Context // canceled when the first reader fails
 	cancel context.CancelCauseFunc
 	// endOffsetsKnownCtx is canceled once the producers have finished and endOffsets is final.
-	endOffsetsKnownCtx      context.Context
-	signalEndOffsetsKnown   context.CancelFunc
-	endOffsets              []atomic.Int64
-	lastReadSinceStartNanos atomic.Int64 // arrival time of the last record, relative to startedAt
-	startedAt               time.Time
+	endOffsetsKnownCtx     context.Context
+	signalEndOffsetsKnown  context.CancelFunc
+	endOffsets             []atomic.Int64
+	lastRecordArrivalNanos atomic.Int64 // arrival time of the last record, relative to startedAt
+	startedAt              time.Time
 }
 
-func startTailReaders(ctx context.Context, c *client.Client, o *options, ranges []offsetRange, sink recordSink) *tailReaders {
-	f := &tailReaders{endOffsets: make([]atomic.Int64, len(ranges)), startedAt: time.Now()}
+func startTailingConsumers(ctx context.Context, c *client.Client, o *options, ranges []offsetRange, sink recordSink) *tailingConsumers {
+	f := &tailingConsumers{endOffsets: make([]atomic.Int64, len(ranges)), startedAt: time.Now()}
 	f.ctx, f.cancel = context.WithCancelCause(ctx)
 	f.endOffsetsKnownCtx, f.signalEndOffsetsKnown = context.WithCancel(f.ctx)
 	for p, b := range ranges {
@@ -140,7 +140,7 @@ func startTailReaders(ctx context.Context, c *client.Client, o *options, ranges 
 	return f
 }
 
-func (f *tailReaders) readPartition(c *client.Client, o *options, partition int, nextOffset int64, sink recordSink) error {
+func (f *tailingConsumers) readPartition(c *client.Client, o *options, partition int, nextOffset int64, sink recordSink) error {
 	r, err := c.NewReader(f.ctx, o.topic, client.ReadConfig{Partition: uint32(partition), From: client.Offset(nextOffset), Follow: true,
 		ResponseBytes: readResponseBytesMax, RetryTimeout: o.requestTimeout})
 	if err != nil {
@@ -156,7 +156,7 @@ func (f *tailReaders) readPartition(c *client.Client, o *options, partition int,
 		}
 		if err == nil && len(buf) > 0 {
 			nextOffset = buf[len(buf)-1].Offset + 1
-			f.lastReadSinceStartNanos.Store(int64(time.Since(f.startedAt)))
+			f.lastRecordArrivalNanos.Store(int64(time.Since(f.startedAt)))
 			err = sink(partition, buf)
 		}
 	}
@@ -165,17 +165,17 @@ func (f *tailReaders) readPartition(c *client.Client, o *options, partition int,
 
 // waitUntilCaughtUp waits until each partition has been read to the end of its range in ranges. It
 // returns the time between producersDoneAt and the arrival of the last record.
-func (f *tailReaders) waitUntilCaughtUp(ranges []offsetRange, producersDoneAt time.Time) (time.Duration, error) {
+func (f *tailingConsumers) waitUntilCaughtUp(ranges []offsetRange, producersDoneAt time.Time) (time.Duration, error) {
 	for p, b := range ranges {
 		f.endOffsets[p].Store(b.to)
 	}
 	f.signalEndOffsetsKnown()
 	f.wg.Wait()
-	return max(time.Duration(f.lastReadSinceStartNanos.Load())-producersDoneAt.Sub(f.startedAt), 0), context.Cause(f.ctx)
+	return max(time.Duration(f.lastRecordArrivalNanos.Load())-producersDoneAt.Sub(f.startedAt), 0), context.Cause(f.ctx)
 }
 
 // abort stops the readers immediately and waits for them.
-func (f *tailReaders) abort(cause error) {
+func (f *tailingConsumers) abort(cause error) {
 	f.cancel(cause)
 	f.signalEndOffsetsKnown()
 	f.wg.Wait()

@@ -183,7 +183,7 @@ func TestACLExplainShowsMatchingACL(t *testing.T) {
 	}
 }
 
-func TestAuthorizationToggleOutput(t *testing.T) {
+func TestAuthorizationOnOffMessages(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)
 	if out := g.runAsRoot("cluster", "authorization", "off"); !strings.Contains(out, "still enforce ACLs") {

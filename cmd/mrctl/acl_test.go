@@ -96,7 +96,7 @@ func addUnmatchableACLs(t *testing.T, c *client.Client) (rules []*multiraftv1.Ac
 	return rules
 }
 
-func TestRestoreKeepsMeaningOfACLs(t *testing.T) {
+func TestRestoredACLsMatchSameRequests(t *testing.T) {
 	t.Parallel()
 	from, c := startACLFixture(t)
 	dir, unmatchable := filepath.Join(t.TempDir(), "backup"), addUnmatchableACLs(t, c)

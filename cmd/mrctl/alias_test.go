@@ -19,7 +19,7 @@ func TestAliasProduceAndConsume(t *testing.T) {
 	}
 }
 
-func TestAliasReplicationFactor(t *testing.T) {
+func TestReplicationFactorFlagIsAlias(t *testing.T) {
 	c, dir := startClusterWithBackup(t)
 	// Stderr must be empty. If mrctl ignored --replication-factor, it would print a notice there
 	// about using the default.

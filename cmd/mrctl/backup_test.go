@@ -53,7 +53,7 @@ func TestBackupShowVerifyAndRestore(t *testing.T) {
 	}
 }
 
-func TestRestoreNoCompaction(t *testing.T) {
+func TestRestoreCanLeaveCompactionOff(t *testing.T) {
 	from, to := startCluster(t, 1), startCluster(t, 1)
 	from.cluster.SetVersion(8)
 	c, err := client.Open(client.Config{Addrs: from.cluster.Addrs()})

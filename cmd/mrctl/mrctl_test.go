@@ -110,7 +110,7 @@ func TestAppendKeepsOrderWithLostResponses(t *testing.T) {
 	}
 }
 
-func TestAppendReceiptsCoverAllOffsets(t *testing.T) {
+func TestAppendPrintsAckForEveryOffset(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	out := c.mustRun(numberedLines(3000), "append", "t", "--receipt", "--batch-bytes", "5000")
@@ -163,7 +163,7 @@ func TestReadJSONEncodesBinaryAsBase64(t *testing.T) {
 	}
 }
 
-func TestReadHonorsMaxAndToFlags(t *testing.T) {
+func TestReadStopsAtRecordLimitOrEndOffset(t *testing.T) {
 	c := startCluster(t, 2)
 	c.cluster.CreateTopic("t", 2)
 	c.mustRun(numberedLines(100), "append", "t", "--partition", "0")
@@ -181,7 +181,7 @@ func TestReadHonorsMaxAndToFlags(t *testing.T) {
 	}
 }
 
-func TestReadSkipsPartitionsBelowFromOffset(t *testing.T) {
+func TestReadSkipsPartitionsEndingBeforeStart(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 3)
 	c.mustRun(numberedLines(3), "append", "t", "--partition", "0")
@@ -342,9 +342,9 @@ func TestHealthExitCodeIgnoresClosedStdout(t *testing.T) {
 	}
 }
 
-// TestAppendReceiptsToClosedStdout checks that "append --receipt" with a closed stdout succeeds
+// TestAppendExitCodeWhenStdoutIsClosed checks that "append --receipt" with a closed stdout succeeds
 // only if it has read all of stdin.
-func TestAppendReceiptsToClosedStdout(t *testing.T) {
+func TestAppendExitCodeWhenStdoutIsClosed(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)

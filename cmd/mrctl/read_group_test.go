@@ -22,7 +22,7 @@ func (c *cliFixture) committedOffset() string {
 	return "nothing"
 }
 
-func TestReadGroupResumesAtCommittedOffset(t *testing.T) {
+func TestReadWithGroupResumesAtCommit(t *testing.T) {
 	c := startCluster(t, 3)
 	c.cluster.CreateTopic("t", 1)
 	c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
@@ -77,7 +77,7 @@ func (c *cliFixture) runPipedToHead(n int, args ...string) string {
 	return <-got
 }
 
-func TestGroupReadCommitsOnlyConsumedOutput(t *testing.T) {
+func TestReadCommitsOnlyWhatPipeConsumed(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.mustRun(numberedLines(1000), "append", "t", "--partition", "0")
@@ -97,7 +97,7 @@ func TestGroupReadCommitsOnlyConsumedOutput(t *testing.T) {
 	}
 }
 
-func TestReadGroupRejectsConflictingFlags(t *testing.T) {
+func TestReadWithGroupRejectsConflictingFlags(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	for args, want := range map[string]string{

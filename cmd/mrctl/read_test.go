@@ -115,7 +115,7 @@ func TestReadJSONDoesNotEscapeHTML(t *testing.T) {
 	}
 }
 
-func TestReadFromAndToAreCaseInsensitive(t *testing.T) {
+func TestReadPositionFlagsIgnoreCase(t *testing.T) {
 	c := startCluster(t, 1)
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
 	c.mustRun("a\nb\n", "append", "t")

@@ -16,22 +16,22 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// rackFixture runs mrctl against real nodes.
-type rackFixture struct {
+// multiRackClusterFixture runs mrctl against real nodes.
+type multiRackClusterFixture struct {
 	*nodes.Cluster
 	t *testing.T
 }
 
 // run runs mrctl and returns its exit code and all of its output, with consecutive white space
 // collapsed to one space.
-func (f rackFixture) run(args string) (int, string) {
+func (f multiRackClusterFixture) run(args string) (int, string) {
 	var out bytes.Buffer
 	code := run(f.t.Context(), append([]string{"--addr", f.Configs[1].ClientAddr}, strings.Fields(args)...), strings.NewReader("record\n"), &out, &out)
 	return code, strings.Join(strings.Fields(out.String()), " ")
 }
 
 // wantOutput runs a command once, and checks its exit code and a regular expression for its output.
-func (f rackFixture) wantOutput(args string, wantCode int, pattern string) {
+func (f multiRackClusterFixture) wantOutput(args string, wantCode int, pattern string) {
 	f.t.Helper()
 	if code, out := f.run(args); code != wantCode || !regexp.MustCompile(pattern).MatchString(out) {
 		f.t.Fatalf("mrctl %s: exit code %d, want %d and %q in: %s", args, code, wantCode, pattern, out)
@@ -40,7 +40,7 @@ func (f rackFixture) wantOutput(args string, wantCode int, pattern string) {
 
 // awaitOutput reruns an mrctl command until its exit code and output match. Use it for a query that
 // reflects a change only after a delay.
-func (f rackFixture) awaitOutput(args string, wantCode int, pattern string) {
+func (f multiRackClusterFixture) awaitOutput(args string, wantCode int, pattern string) {
 	f.t.Helper()
 	testkit.Eventually(f.t, fmt.Sprintf("mrctl %s exits with %d and prints %q", args, wantCode, pattern), func() bool {
 		code, out := f.run(args)
@@ -49,7 +49,7 @@ func (f rackFixture) awaitOutput(args string, wantCode int, pattern string) {
 }
 
 // awaitMetric waits until any node reports more than 0 for a series.
-func (f rackFixture) awaitMetric(series string) {
+func (f multiRackClusterFixture) awaitMetric(series string) {
 	f.t.Helper()
 	positive := regexp.MustCompile(`(?m)^multiraft_` + regexp.QuoteMeta(series) + ` [1-9]`)
 	httpClient := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -77,7 +77,7 @@ func TestRebalanceCommands(t *testing.T) {
 	// Nodes 1, 2 and 3 are in racks a, a and b. A node that joins later has ID 0 in its
 	// configuration, which puts it in rack c.
 	inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour }
-	f := rackFixture{nodes.Start(t, 3, inRack), t}
+	f := multiRackClusterFixture{nodes.Start(t, 3, inRack), t}
 	f.awaitOutput("cluster health", cli.ExitOK, "fewer than three racks")
 	f.wantOutput("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")
 	f.wantOutput("append t", cli.ExitOK, "")

@@ -24,7 +24,7 @@ func parsePartitionsAndReplicas(t *testing.T, listJSON string) map[string]string
 	}
 	byName := map[string]string{}
 	for _, topic := range topics {
-		byName[topic.Name] = fmt.Sprintf("%dx%d", topic.Partitions, topic.ReplicationFactor)
+		byName[topic.Name] = fmt.Sprintf("%dx%d", topic.PartitionCount, topic.ReplicationFactor)
 	}
 	return byName
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-func TestTopicUnblockRemovesAutoCreateBlocks(t *testing.T) {
+func TestTopicUnblockAllowsAutoCreationAgain(t *testing.T) {
 	addr := nodes.Start(t, 1).Nodes[1].ClientAddr()
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	testkit.Must(t, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-func TestNewPasswordIsNeverTakenFromLogin(t *testing.T) {
+func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 	g := startAuthFixture(t)
 	newFile := g.writeFile("new", "second")
 	const ambiguous = "could be your login password or the new password"
@@ -69,10 +69,10 @@ func TestNewPasswordIsNeverTakenFromLogin(t *testing.T) {
 	}
 }
 
-// TestNoOtherFlagShadowsGlobalFlag checks that no subcommand defines a flag with the name of a
+// TestOnlyPasswordFileShadowsGlobalFlag checks that no subcommand defines a flag with the name of a
 // global flag. Such a flag would change its meaning with its position on the command line. The only
 // exceptions are the --password-file flags of "user create" and "user password".
-func TestNoOtherFlagShadowsGlobalFlag(t *testing.T) {
+func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
 	root := newTestCommandTree()
 	var shadows []string
 	walkCommandTree(root, func(cmd *cobra.Command) {

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestBackupRehearseVerifiesAndCleansUp(t *testing.T) {
+func TestTrialRestoreVerifiesBackupAndCleansUp(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)

@@ -73,7 +73,7 @@ type invalidRPCBuilder struct {
 	clients rpcClients
 }
 
-func (in invalidRPCBuilder) appendCall(topic uint64, partition uint32, b []byte) func() error {
+func (in invalidRPCBuilder) newAppendCall(topic uint64, partition uint32, b []byte) func() error {
 	return func() error {
 		_, err := in.clients.log.AppendOnce(in.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
 			TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}})
@@ -81,14 +81,14 @@ func (in invalidRPCBuilder) appendCall(topic uint64, partition uint32, b []byte)
 	}
 }
 
-func (in invalidRPCBuilder) createTopicCall(name string, partitions, replicas uint32, requestID []byte) func() error {
+func (in invalidRPCBuilder) newCreateTopicCall(name string, partitions, replicas uint32, requestID []byte) func() error {
 	return func() error {
 		_, err := in.clients.admin.CreateTopic(in.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: requestID})
 		return err
 	}
 }
 
-func (in invalidRPCBuilder) readCall(req *multiraftv1.ReadRequest) func() error {
+func (in invalidRPCBuilder) newReadCall(req *multiraftv1.ReadRequest) func() error {
 	return func() error {
 		stream, err := in.clients.log.Read(in.ctx, req)
 		must(in.t, err)
@@ -119,34 +119,34 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	flipped := encodeBatch(t, recordbatch.None, "flipped")
 	flipped[len(flipped)-1] ^= 1
 	request := bytes.Repeat([]byte{9}, 16)
-	before := awaitStableAppliedHashes(ctx, t, r)
+	before := awaitAllEntriesApplied(ctx, t, r)
 	for _, tc := range []struct {
 		name   string
 		call   func() error
 		code   codes.Code
 		reason string
 	}{
-		{"an unknown topic", in.appendCall(99, 0, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_TOPIC"},
-		{"a partition out of range", in.appendCall(id, 1, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_PARTITION"},
-		{"no content", in.appendCall(id, 0, nil), codes.InvalidArgument, ""},
-		{"a batch that is none", in.appendCall(id, 0, []byte("hello")), codes.InvalidArgument, "INVALID_BATCH"},
-		{"a flipped bit", in.appendCall(id, 0, flipped), codes.DataLoss, "CORRUPT_BATCH"},
-		{"a record over the limit", in.appendCall(id, 0, encodeBatch(t, recordbatch.None, string(make([]byte, 4<<20+1)))), codes.InvalidArgument, "RECORD_TOO_LARGE"},
-		{"an unknown producer", in.appendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 78, Sequence: 5}, "x")), codes.FailedPrecondition, "UNKNOWN_PRODUCER"},
-		{"a sequence gap", in.appendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3, Sequence: 5}, "x")), codes.FailedPrecondition, "SEQUENCE_GAP"},
-		{"a fenced epoch", in.appendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 2, Sequence: 1}, "x")), codes.FailedPrecondition, "PRODUCER_FENCED"},
+		{"an unknown topic", in.newAppendCall(99, 0, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_TOPIC"},
+		{"a partition out of range", in.newAppendCall(id, 1, encodeBatch(t, recordbatch.None, "x")), codes.NotFound, "UNKNOWN_PARTITION"},
+		{"no content", in.newAppendCall(id, 0, nil), codes.InvalidArgument, ""},
+		{"a batch that is none", in.newAppendCall(id, 0, []byte("hello")), codes.InvalidArgument, "INVALID_BATCH"},
+		{"a flipped bit", in.newAppendCall(id, 0, flipped), codes.DataLoss, "CORRUPT_BATCH"},
+		{"a record over the limit", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.None, string(make([]byte, 4<<20+1)))), codes.InvalidArgument, "RECORD_TOO_LARGE"},
+		{"an unknown producer", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 78, Sequence: 5}, "x")), codes.FailedPrecondition, "UNKNOWN_PRODUCER"},
+		{"a sequence gap", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3, Sequence: 5}, "x")), codes.FailedPrecondition, "SEQUENCE_GAP"},
+		{"a fenced epoch", in.newAppendCall(id, 0, encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 2, Sequence: 1}, "x")), codes.FailedPrecondition, "PRODUCER_FENCED"},
 		{"no item", func() error {
 			_, err := r.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{})
 			return err
 		}, codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"an empty topic name", in.createTopicCall("", 1, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"a topic name with a slash", in.createTopicCall("a/b", 1, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"no partitions", in.createTopicCall("n", 0, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"too many partitions", in.createTopicCall("n", 1001, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"a short request id", in.createTopicCall("n", 1, 3, []byte{1}), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"a read without a position", in.readCall(&multiraftv1.ReadRequest{TopicId: id}), codes.InvalidArgument, "INVALID_ARGUMENT"},
-		{"a read past the end", in.readCall(&multiraftv1.ReadRequest{TopicId: id, From: &multiraftv1.ReadRequest_Offset{Offset: 2}}), codes.OutOfRange, "OFFSET_OUT_OF_RANGE"},
-		{"a read of an unknown topic", in.readCall(&multiraftv1.ReadRequest{TopicId: 99, From: &multiraftv1.ReadRequest_Offset{}}), codes.NotFound, "UNKNOWN_TOPIC"},
+		{"an empty topic name", in.newCreateTopicCall("", 1, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"a topic name with a slash", in.newCreateTopicCall("a/b", 1, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"no partitions", in.newCreateTopicCall("n", 0, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"too many partitions", in.newCreateTopicCall("n", 1001, 3, request), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"a short request id", in.newCreateTopicCall("n", 1, 3, []byte{1}), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"a read without a position", in.newReadCall(&multiraftv1.ReadRequest{TopicId: id}), codes.InvalidArgument, "INVALID_ARGUMENT"},
+		{"a read past the end", in.newReadCall(&multiraftv1.ReadRequest{TopicId: id, From: &multiraftv1.ReadRequest_Offset{Offset: 2}}), codes.OutOfRange, "OFFSET_OUT_OF_RANGE"},
+		{"a read of an unknown topic", in.newReadCall(&multiraftv1.ReadRequest{TopicId: 99, From: &multiraftv1.ReadRequest_Offset{}}), codes.NotFound, "UNKNOWN_TOPIC"},
 		{"an unknown group", func() error {
 			_, err := r.admin.DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: 4711})
 			return err
@@ -165,9 +165,9 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	wantNothingStored(ctx, t, r, before, id)
 }
 
-// awaitStableAppliedHashes polls appliedHashByRaftGroup until two consecutive results are equal,
+// awaitAllEntriesApplied polls appliedHashByRaftGroup until two consecutive results are equal,
 // and returns that result. By then the node has applied everything that was acknowledged.
-func awaitStableAppliedHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uint64 {
+func awaitAllEntriesApplied(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uint64 {
 	t.Helper()
 	for last := appliedHashByRaftGroup(ctx, t, r); ; {
 		now := appliedHashByRaftGroup(ctx, t, r)

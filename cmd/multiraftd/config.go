@@ -21,9 +21,9 @@ import (
 
 const envPrefix = "MULTIRAFT_"
 
-// envSourceLabelPrefix starts the label that shows which environment variable a setting came from.
+// envVarOriginPrefix starts the label that shows which environment variable a setting came from.
 // The variable's name follows the prefix.
-const envSourceLabelPrefix = "environment "
+const envVarOriginPrefix = "environment "
 
 // envVarName returns the name of the environment variable for a setting.
 func envVarName(key string) string {
@@ -95,7 +95,7 @@ func (e mergedSettings) applyEnvVars() (problems []string) {
 			problems = append(problems, fmt.Sprintf("unknown environment variable %s%s", name, suggestSimilarEnvVars(name)))
 			continue
 		}
-		e[key] = settingValue{text, envSourceLabelPrefix + name}
+		e[key] = settingValue{text, envVarOriginPrefix + name}
 	}
 	return problems
 }
@@ -163,17 +163,17 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	problems = append(problems, settings.applyAuthSettings(&cfg)...)
 	cfg.Tracing.Endpoint = settings.Text("otlp-endpoint")
 	if cfg.Tracing.Ratio, err = tracing.Ratio(settings.Text("trace-ratio"), cfg.Tracing.Endpoint); err != nil {
-		bad("%s", settings.addSourceToError(err.Error()))
+		bad("%s", settings.addSettingSourceToError(err.Error()))
 	}
 	logger, more := newLogger(stderr, settings.Text("log-level"), settings.Text("log-format"))
 	for _, f := range more {
-		problems = append(problems, settings.addSourceToError(f))
+		problems = append(problems, settings.addSettingSourceToError(f))
 	}
 	cfg.Logger = logger
 	var usage *node.UsageError
 	if err := cfg.Validate(); errors.As(err, &usage) {
 		for _, f := range usage.Faults {
-			problems = append(problems, settings.addSourceToError(f))
+			problems = append(problems, settings.addSettingSourceToError(f))
 		}
 	}
 	return cfg, logger, problems

@@ -62,7 +62,7 @@ func addSettingSources(err error, flags *pflag.FlagSet) error {
 		// Ignore errors: loadConfig has already reported them.
 		settings, _, _ := collectSettings(flags)
 		for i, problem := range usage.Faults {
-			usage.Faults[i] = settings.addSourceToError(problem)
+			usage.Faults[i] = settings.addSettingSourceToError(problem)
 		}
 	}
 	return err

@@ -37,7 +37,7 @@ func TestConfigNodeIDMustBeDecimal(t *testing.T) {
 	}
 }
 
-func TestConfigCompactionRate(t *testing.T) {
+func TestConfigParsesCompactionRate(t *testing.T) {
 	for line, want := range map[string]int{"": 32 << 20, "compaction-rate: 5MiB\n": 5 << 20} { // iteration order does not matter
 		cfg, err := configSources{file: []byte(minimalConfig + line)}.load(t)
 		if err != nil || cfg.CompactionBytesPerSecond != want {

@@ -10,7 +10,7 @@ import (
 func TestPaperStaleTermIsRejected(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 5)
-	before := n.settledRaftState()
+	before := n.raftStateOnceIdle()
 	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{2, 2}, entryTerms: []uint64{4}, leaderCommit: 3}, appendEntriesReply{term: 5})
 	n.peer2.wantAppendReply(appendEntriesArgs{term: 4, prevLog: logPos{3, 4}, leaderCommit: 3}, appendEntriesReply{term: 5})
 	n.peer2.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{9, 4}}, requestVoteReply{term: 5})

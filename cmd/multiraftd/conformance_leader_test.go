@@ -33,7 +33,7 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 			}
 		}
 	}
-	if s := n.settledRaftState(); s.term != 3 || s.leader != 0 {
+	if s := n.raftStateOnceIdle(); s.term != 3 || s.leader != 0 {
 		t.Fatalf("state before any response: got %+v, want term 3 and no leader", s)
 	}
 	n.peer2.grantVote(asked)
@@ -67,7 +67,7 @@ func TestPaperCandidateWinsWithMajority(t *testing.T) {
 	n.peer3.rejectVote(three)
 	n.wantRaftState(campaigning)
 	n.peer2.grantVote(two)
-	if s := n.settledRaftState(); s.role != leader || s.term != term || s.commitIndex != 1 {
+	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term || s.commitIndex != 1 {
 		t.Fatalf("with two votes of three it is %+v", s)
 	}
 }
@@ -118,7 +118,7 @@ func TestPaperHigherTermForcesStepDown(t *testing.T) {
 	term = n.becomeLeader()
 	a := n.peer3.awaitAppendEntries(term, 2)
 	n.peer3.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term + 5, Index: a.GetIndex(), Reject: true})
-	if s := n.settledRaftState(); s.role != follower || s.term != term+5 || s.leader != 0 || s.commitIndex != 1 {
+	if s := n.raftStateOnceIdle(); s.role != follower || s.term != term+5 || s.leader != 0 || s.commitIndex != 1 {
 		t.Fatalf("after an answer of term %d it is %+v", term+5, s)
 	}
 
@@ -140,7 +140,7 @@ func TestPaperLeaderAppendOnly(t *testing.T) {
 	if status.Code(err) != codes.InvalidArgument {
 		t.Fatalf("a second leader of term %d was answered %v", term, err)
 	}
-	if s := n.settledRaftState(); s.role != leader || s.term != term || s.commitIndex != 1 {
+	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term || s.commitIndex != 1 {
 		t.Fatalf("now it is %+v", s)
 	}
 	n.wantLogTerms(2, 2)
@@ -184,7 +184,7 @@ func (n *nodeUnderTest) becomeLeaderAndCommitAll() (term uint64, s raftState) {
 		two, three := n.peer2.ackAllAppendEntries(), n.peer3.ackAllAppendEntries()
 		st, err := n.client.admin.ClusterStatus(n.ctx, &multiraftv1.ClusterStatusRequest{})
 		must(n.t, err)
-		s = n.settledRaftState()
+		s = n.raftStateOnceIdle()
 		return len(st.GetNodes()) == 1 && s.commitIndex == s.lastIndex && two == s.lastIndex && three == s.lastIndex
 	})
 	return term, s
@@ -259,12 +259,12 @@ func TestPaperCommitNeedsCurrentTermEntry(t *testing.T) {
 	n.peer3.awaitAppendEntries(term, 3)
 	for _, index := range []uint64{2, 3} { // node 3's acks put the term-2 entries on a majority
 		n.peer3.ackEntries(term, index)
-		if s := n.settledRaftState(); s.role != leader || s.commitIndex != 1 {
+		if s := n.raftStateOnceIdle(); s.role != leader || s.commitIndex != 1 {
 			t.Fatalf("with entry %d of term 2 on a majority it is %+v", index, s)
 		}
 	}
 	n.peer3.ackEntries(term, 4) // the leader's first entry of its own term
-	if s := n.settledRaftState(); s.role != leader || s.commitIndex != 4 {
+	if s := n.raftStateOnceIdle(); s.role != leader || s.commitIndex != 4 {
 		t.Fatalf("with an entry of its own term on a majority it is %+v", s)
 	}
 }

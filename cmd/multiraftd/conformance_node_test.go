@@ -155,8 +155,8 @@ func (n *nodeUnderTest) awaitMessagesProcessed() {
 	must(n.t, err)
 }
 
-// settledRaftState returns the replica's state after it has processed all messages sent so far.
-func (n *nodeUnderTest) settledRaftState() raftState {
+// raftStateOnceIdle returns the replica's state after it has processed all messages sent so far.
+func (n *nodeUnderTest) raftStateOnceIdle() raftState {
 	n.t.Helper()
 	n.awaitMessagesProcessed()
 	r := n.fetchReplicaStatus()
@@ -175,7 +175,7 @@ func (n *nodeUnderTest) fetchReplicaStatus() *multiraftv1.ReplicaStatus {
 
 func (n *nodeUnderTest) wantRaftState(want raftState) {
 	n.t.Helper()
-	if got := n.settledRaftState(); got != want {
+	if got := n.raftStateOnceIdle(); got != want {
 		n.t.Fatalf("the real node is %+v,\n              want %+v", got, want)
 	}
 }
@@ -195,7 +195,7 @@ func (n *nodeUnderTest) seedLog(terms ...uint64) {
 // that election. To trigger the election, fake node 2 acts as the leader and sends TimeoutNow.
 func (n *nodeUnderTest) becomeCandidate() uint64 {
 	n.t.Helper()
-	s := n.settledRaftState()
+	s := n.raftStateOnceIdle()
 	term := s.term
 	if s.leader != 2 {
 		term++

@@ -152,7 +152,7 @@ func TestPaperSnapshotReplacesLogDurably(t *testing.T) {
 func TestPaperSnapshotStaleTermIsRejected(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2, 7)
-	before := n.settledRaftState()
+	before := n.raftStateOnceIdle()
 	s := newSnapshot(6, 20, 5, 5)
 	// Send only the first chunk. The node must reject it without waiting for the rest.
 	reply, err := n.peer2.sendChunks(n.peer2.snapshotChunk(s, 0, 10))
@@ -289,7 +289,7 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 	}
 	// The InstallSnapshot reply counts as an acknowledgment, so the leader resumes AppendEntries
 	// after the snapshot's last index.
-	n.peer3.awaitAppendEntriesFrom(term, first.GetLastIncludedIndex())
+	n.peer3.awaitAppendEntriesAfterIndex(term, first.GetLastIncludedIndex())
 }
 
 // cutSnapshotKeyValue splits the first key-value record off the snapshot data.
@@ -336,9 +336,9 @@ func (p *fakePeer) InstallSnapshot(stream grpc.ClientStreamingServer[raftv1.Inst
 	}
 }
 
-// awaitAppendEntriesFrom waits for an AppendEntries with the given term and a prevLogIndex of at
-// least minPrevIndex.
-func (p *fakePeer) awaitAppendEntriesFrom(term, minPrevIndex uint64) *raftv1.Envelope {
+// awaitAppendEntriesAfterIndex waits for an AppendEntries with the given term and a prevLogIndex of
+// at least minPrevIndex.
+func (p *fakePeer) awaitAppendEntriesAfterIndex(term, minPrevIndex uint64) *raftv1.Envelope {
 	p.t.Helper()
 	return p.awaitMessage("AppendEntries after the snapshot", func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetIndex() >= minPrevIndex
@@ -365,7 +365,7 @@ func TestSnapshotCorruptChunkCanBeResent(t *testing.T) {
 func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2, 3)
-	before := n.settledRaftState()
+	before := n.raftStateOnceIdle()
 	whole := newSnapshot(6, 20, 5, 5, 5)
 	size := uint64(len(whole.encode()))
 	for name, mutate := range map[string]func(*raftv1.InstallSnapshotRequest){

@@ -76,7 +76,7 @@ func TestPaperPreVoteChangesNoState(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 3)
 	n.peer2.wantVoteReply(requestVoteArgs{term: 4, lastLog: logPos{3, 3}}, requestVoteReply{4, true})
-	before := n.settledRaftState()
+	before := n.raftStateOnceIdle()
 	n.peer3.wantVoteReply(requestVoteArgs{term: 9, lastLog: logPos{3, 3}, preVote: true}, requestVoteReply{4, true})
 	n.peer3.wantVoteReply(requestVoteArgs{term: 5, lastLog: logPos{3, 3}, preVote: true}, requestVoteReply{4, true})
 	n.peer3.wantVoteReply(requestVoteArgs{term: 5, lastLog: firstEntryPos, preVote: true}, requestVoteReply{term: 4})
@@ -106,7 +106,7 @@ func TestPaperVoteIgnoredWhileLeaderIsActive(t *testing.T) {
 	n.wantRaftState(raftState{role: follower, term: 9, lastIndex: 1, commitIndex: 1})
 	term := n.becomeLeader()
 	n.peer3.wantVoteReply(requestVoteArgs{term: term + 9, lastLog: logPos{9, term + 8}}, requestVoteReply{term: term})
-	if s := n.settledRaftState(); s.role != leader || s.term != term {
+	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term {
 		t.Fatalf("the leader of term %d was disrupted: %+v", term, s)
 	}
 }

@@ -100,7 +100,7 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		o.dataDir = dir
 	}
-	logger = slog.New(&shutdownLogFilter{logger.Handler(), ctx})
+	logger = slog.New(&shutdownWarningFilter{logger.Handler(), ctx})
 	o.memoryBytesPerNode = applyMemoryLimit(0, memlimit.FromCgroup, logger) / int64(o.nodeCount)
 	tracing.LogErrors(logger)
 	// In a development cluster, let a record's headers carry a trace context, so that the node adds
@@ -135,19 +135,19 @@ func (o *devClusterOptions) stopNodes(nodes []*node.Node, logger *slog.Logger) e
 	return errors.Join(append(errs, closeNodes(nodes))...)
 }
 
-// shutdownLogFilter suppresses log records below error level once ctx is done. During shutdown,
+// shutdownWarningFilter suppresses log records below error level once ctx is done. During shutdown,
 // the nodes would otherwise warn about losing each other.
-type shutdownLogFilter struct {
+type shutdownWarningFilter struct {
 	slog.Handler
 	ctx context.Context
 }
 
-func (h *shutdownLogFilter) Enabled(ctx context.Context, l slog.Level) bool {
+func (h *shutdownWarningFilter) Enabled(ctx context.Context, l slog.Level) bool {
 	return h.Handler.Enabled(ctx, l) && (h.ctx.Err() == nil || l > slog.LevelWarn)
 }
 
-func (h *shutdownLogFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &shutdownLogFilter{h.Handler.WithAttrs(attrs), h.ctx}
+func (h *shutdownWarningFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &shutdownWarningFilter{h.Handler.WithAttrs(attrs), h.ctx}
 }
 
 func (o *devClusterOptions) validate(stderr io.Writer) (*slog.Logger, error) {

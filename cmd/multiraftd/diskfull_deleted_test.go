@@ -30,7 +30,7 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	appendMiBRecords(ctx, t, c, "a", disk/4)
+	appendOneMiBRecords(ctx, t, c, "a", disk/4)
 	ctl := func(args ...string) string {
 		t.Helper()
 		out, err := c.MrctlCommand(ctx, args...).CombinedOutput()
@@ -42,7 +42,7 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	if output := ctl("topic", "delete", "a"); !strings.Contains(output, "to undo the deletion") {
 		t.Fatal(output)
 	}
-	appendMiBRecords(ctx, t, c, "b", disk/8)
+	appendOneMiBRecords(ctx, t, c, "b", disk/8)
 	if output := ctl("topic", "list", "--deleted"); !strings.Contains(output, "\na ") {
 		t.Fatalf("the disk is not full yet, and these wait:\n%s", output)
 	}

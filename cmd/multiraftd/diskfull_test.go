@@ -74,9 +74,9 @@ func awaitDiskSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, t
 	t.Logf("appends resumed after %v, with %d MiB free", time.Since(began).Round(100*time.Millisecond), freeBytes(t, dir)>>20)
 }
 
-// appendMiBRecords appends n records of 1 MiB with mrbench. It is faster than fillDisk, but fails
-// if any record is rejected.
-func appendMiBRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, n int) {
+// appendOneMiBRecords appends n records of 1 MiB with mrbench. It is faster than fillDisk, but
+// fails if any record is rejected.
+func appendOneMiBRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string, n int) {
 	t.Helper()
 	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--records", fmt.Sprint(n), "--size", fmt.Sprint(1<<20)).CombinedOutput()
 	if err != nil {
@@ -144,7 +144,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	awaitDiskSpace(ctx, t, cl, dir, "b")
 	wantRecordsReadable(ctx, t, cl, "a", 64)
 
-	appendMiBRecords(ctx, t, c, "b", disk/8)
+	appendOneMiBRecords(ctx, t, c, "b", disk/8)
 	inB, full := fillDisk(ctx, t, cl, "b", disk)
 	if !full {
 		t.Fatalf("%d more MiB stored, and the disk is not full", inB)

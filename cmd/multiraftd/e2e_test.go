@@ -154,9 +154,9 @@ func (l *backgroundProducer) stopAndCountAcked(t *testing.T) int {
 	return l.ackedCount()
 }
 
-// wantPartitionZeroRecords checks that partition 0 contains exactly the first n numbered records,
+// wantRecordsInPartitionZero checks that partition 0 contains exactly the first n numbered records,
 // in order.
-func wantPartitionZeroRecords(ctx context.Context, t *testing.T, cl *client.Client, topic string, n int) {
+func wantRecordsInPartitionZero(ctx context.Context, t *testing.T, cl *client.Client, topic string, n int) {
 	t.Helper()
 	r, err := cl.NewReader(ctx, topic, client.ReadConfig{})
 	must(t, err)
@@ -192,7 +192,7 @@ func TestKillAllNodesKeepsAckedRecords(t *testing.T) {
 		must(t, c.StartAll())
 	}
 	l.waitForMoreAcks(t, 500)
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
@@ -209,7 +209,7 @@ func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 		l.waitForMoreAcks(t, 500)
 		must(t, c.Start(leader))
 	}
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 // awaitPartitionZeroLeader waits until partition 0 has a leader and returns its node ID.
@@ -282,7 +282,7 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 	if out := wantExitWithDataDirError(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
 		t.Fatalf("unexpected output from node 3:\n%s", out)
 	}
-	wantPartitionZeroRecords(ctx, t, cl, "t", n)
+	wantRecordsInPartitionZero(ctx, t, cl, "t", n)
 
 	// Wipe a second node. No majority has the data now, so the wiped nodes must neither serve
 	// requests nor bootstrap a new cluster.

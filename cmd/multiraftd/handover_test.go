@@ -14,36 +14,36 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// stallTracker records, for each partition, the longest gap between acknowledgments.
-type stallTracker struct {
-	mu           sync.Mutex
-	lastAckAt    map[uint32]time.Time
-	longestStall map[uint32]time.Duration
-	ackedRecords map[uint32]int
+// ackGapTracker records, for each partition, the longest gap between acknowledgments.
+type ackGapTracker struct {
+	mu                    sync.Mutex
+	lastAckAt             map[uint32]time.Time
+	longestGapByPartition map[uint32]time.Duration
+	ackedRecords          map[uint32]int
 }
 
-func (s *stallTracker) recordAck(a client.Ack) {
+func (s *ackGapTracker) recordAck(a client.Ack) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
 	if last, ok := s.lastAckAt[a.Partition]; ok {
-		s.longestStall[a.Partition] = max(s.longestStall[a.Partition], now.Sub(last))
+		s.longestGapByPartition[a.Partition] = max(s.longestGapByPartition[a.Partition], now.Sub(last))
 	}
 	s.lastAckAt[a.Partition] = now
 	s.ackedRecords[a.Partition] += a.Records
 }
 
 // ackedCount returns the number of records acknowledged so far for a partition.
-func (s *stallTracker) ackedCount(partition uint32) int {
+func (s *ackGapTracker) ackedCount(partition uint32) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ackedRecords[partition]
 }
 
-func (s *stallTracker) maxStall() (worst time.Duration) {
+func (s *ackGapTracker) longestAckGap() (worst time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, d := range s.longestStall {
+	for _, d := range s.longestGapByPartition {
 		worst = max(worst, d)
 	}
 	return worst
@@ -56,7 +56,7 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 	c, ctx := startCluster(t)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", partitions)
-	s := &stallTracker{lastAckAt: map[uint32]time.Time{}, longestStall: map[uint32]time.Duration{}, ackedRecords: map[uint32]int{}}
+	s := &ackGapTracker{lastAckAt: map[uint32]time.Time{}, longestGapByPartition: map[uint32]time.Duration{}, ackedRecords: map[uint32]int{}}
 	ends := make([]func() int, partitions)
 	for p := range uint32(partitions) {
 		ends[p] = startSteadyLoad(ctx, t, cl, p, s)
@@ -77,12 +77,12 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 	for id := 1; id <= 3; id++ {
 		output.WriteString(c.LogTail(id))
 	}
-	return s.maxStall(), output.String()
+	return s.longestAckGap(), output.String()
 }
 
 // startSteadyLoad appends a numbered record every few milliseconds. The returned function stops the
 // appends and returns the number of records.
-func startSteadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *stallTracker) (stopAndCount func() int) {
+func startSteadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *ackGapTracker) (stopAndCount func() int) {
 	t.Helper()
 	const pause = 5 * time.Millisecond
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{OnAck: s.recordAck})

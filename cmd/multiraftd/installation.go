@@ -30,14 +30,14 @@ const (
 	secretFileMode   = 0o600
 )
 
-// nodeInstallation is a node that was installed from a .deb or .rpm package. Two commands
+// installedNode is a node that was installed from a .deb or .rpm package. Two commands
 // reconfigure it: "multiraftd open" lets other machines connect to the node, and "multiraftd join"
 // adds it to a cluster. They create these files next to its configuration file:
 //
 //	tls/ca.crt tls/node.crt tls/node.key   the node's TLS files
 //	ca/ca.crt ca/ca.key                    the CA, on the first machine; root only
 //	join/HOST                              input for "multiraftd join" on HOST; root only
-type nodeInstallation struct {
+type installedNode struct {
 	configFile string
 	settings   mergedSettings
 	out        io.Writer
@@ -48,28 +48,28 @@ func bindConfigFlag(cmd *cobra.Command) (file *string) {
 	return cmd.Flags().String("config", packagedConfigFile, "the node's YAML configuration `file`")
 }
 
-func loadNodeInstallation(file string, out io.Writer) (*nodeInstallation, error) {
+func loadInstalledNode(file string, out io.Writer) (*installedNode, error) {
 	e, err := loadFileSettings(file)
-	return &nodeInstallation{file, e, out}, err
+	return &installedNode{file, e, out}, err
 }
 
-// configDirPath joins the given elements to the directory of the configuration file.
-func (m *nodeInstallation) configDirPath(path ...string) string {
+// pathInConfigDir joins the given elements to the directory of the configuration file.
+func (m *installedNode) pathInConfigDir(path ...string) string {
 	return filepath.Join(append([]string{filepath.Dir(m.configFile)}, path...)...)
 }
 
 // acceptsRemotePeers reports whether the node is configured for connections from other machines.
-func (m *nodeInstallation) acceptsRemotePeers() bool {
+func (m *installedNode) acceptsRemotePeers() bool {
 	return m.settings.Text("advertise-peer") != ""
 }
 
 // dataDirParent returns the parent of the data directory. It exists before the node's first start
 // and is owned by the node's user.
-func (m *nodeInstallation) dataDirParent() string { return filepath.Dir(m.settings.Text("data-dir")) }
+func (m *installedNode) dataDirParent() string { return filepath.Dir(m.settings.Text("data-dir")) }
 
 // addrWithConfiguredPort returns an address made of host and the port of an address setting. key
 // names the setting, such as "peer-addr".
-func (m *nodeInstallation) addrWithConfiguredPort(host, key string) (string, error) {
+func (m *installedNode) addrWithConfiguredPort(host, key string) (string, error) {
 	_, port, err := net.SplitHostPort(m.settings.Text(key))
 	if err != nil {
 		return "", usageErrorf("%s: %s: %v", m.configFile, key, err)
@@ -79,7 +79,7 @@ func (m *nodeInstallation) addrWithConfiguredPort(host, key string) (string, err
 
 // enableRemoteAccess rewrites the configuration file so that the node listens on all interfaces
 // with TLS and advertises host. It calls editMore to make further changes before it saves the file.
-func (m *nodeInstallation) enableRemoteAccess(host string, editMore func(*configFileLines) error) error {
+func (m *installedNode) enableRemoteAccess(host string, editMore func(*configFileLines) error) error {
 	text, err := readConfigFileLines(m.configFile)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (m *nodeInstallation) enableRemoteAccess(host string, editMore func(*config
 			return err
 		}
 		err = errors.Join(text.setKey(name+"-addr", everywhere), text.setKey("advertise-"+name, address),
-			text.setKey(name+"-tls-cert", m.configDirPath("tls", "node.crt")), text.setKey(name+"-tls-key", m.configDirPath("tls", "node.key")), text.setKey(name+"-tls-ca", m.configDirPath("tls", "ca.crt")))
+			text.setKey(name+"-tls-cert", m.pathInConfigDir("tls", "node.crt")), text.setKey(name+"-tls-key", m.pathInConfigDir("tls", "node.key")), text.setKey(name+"-tls-ca", m.pathInConfigDir("tls", "ca.crt")))
 		if err != nil {
 			return err
 		}
@@ -107,24 +107,24 @@ func (m *nodeInstallation) enableRemoteAccess(host string, editMore func(*config
 }
 
 // verifyCertMatchesHost returns an error if the installed node certificate is not valid for host.
-func (m *nodeInstallation) verifyCertMatchesHost(host string) error {
-	pair, err := tlsfiles.ReadPair(m.configDirPath("tls", "node.crt"), m.configDirPath("tls", "node.key"))
+func (m *installedNode) verifyCertMatchesHost(host string) error {
+	pair, err := tlsfiles.ReadPair(m.pathInConfigDir("tls", "node.crt"), m.pathInConfigDir("tls", "node.key"))
 	if err != nil {
 		return err
 	}
 	if err := pair.Leaf.VerifyHostname(host); err != nil {
-		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.configDirPath("tls", "node.crt"), err)
+		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.pathInConfigDir("tls", "node.crt"), err)
 	}
 	return nil
 }
 
 // managedBySystemd reports whether systemd runs this node.
-func (m *nodeInstallation) managedBySystemd() bool {
+func (m *installedNode) managedBySystemd() bool {
 	_, err := os.Stat(systemdRunDir)
 	return err == nil && m.configFile == packagedConfigFile
 }
 
-func (m *nodeInstallation) runSystemctl(ctx context.Context, verb string) error {
+func (m *installedNode) runSystemctl(ctx context.Context, verb string) error {
 	cmd := exec.CommandContext(ctx, "systemctl", verb, systemdUnitName)
 	cmd.Stdout, cmd.Stderr = m.out, m.out
 	if err := cmd.Run(); err != nil {
@@ -134,7 +134,7 @@ func (m *nodeInstallation) runSystemctl(ctx context.Context, verb string) error 
 }
 
 // restart restarts the node through systemd, or else prints how to restart it by hand.
-func (m *nodeInstallation) restart(ctx context.Context) error {
+func (m *installedNode) restart(ctx context.Context) error {
 	if m.managedBySystemd() {
 		return m.runSystemctl(ctx, "restart")
 	}
@@ -144,7 +144,7 @@ func (m *nodeInstallation) restart(ctx context.Context) error {
 
 // stop stops the node through systemd. If systemd does not manage the node, the operator must have
 // stopped it already, and stop returns an error if the node appears to be running.
-func (m *nodeInstallation) stop(ctx context.Context) error {
+func (m *installedNode) stop(ctx context.Context) error {
 	if m.managedBySystemd() {
 		return m.runSystemctl(ctx, "stop")
 	}

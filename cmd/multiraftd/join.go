@@ -36,7 +36,7 @@ func joinCommand() *cobra.Command {
 	}
 	file := bindConfigFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		m, err := loadNodeInstallation(*file, cmd.OutOrStdout())
+		m, err := loadInstalledNode(*file, cmd.OutOrStdout())
 		if err != nil {
 			return err
 		}
@@ -58,7 +58,7 @@ func readJoinFile(r io.Reader) (join joinFile, err error) {
 	return join, nil
 }
 
-func (m *nodeInstallation) joinCluster(ctx context.Context, join joinFile) error {
+func (m *installedNode) joinCluster(ctx context.Context, join joinFile) error {
 	if m.acceptsRemotePeers() {
 		return usageErrorf("cannot join a cluster: this node already advertises the peer address %s to other machines. multiraftd join works only on a node that is not yet configured for remote connections", m.settings.Text("advertise-peer"))
 	}
@@ -98,20 +98,20 @@ func checkTCPReachable(ctx context.Context, address string) error {
 // installCert installs the CA certificate, node certificate and key that "multiraftd open" wrote to
 // the join file for this machine. If that file has no node certificate, or the node already has
 // one, installCert only checks that the existing certificate matches the host name.
-func (m *nodeInstallation) installCert(join joinFile) error {
-	cert, key := m.configDirPath("tls", "node.crt"), m.configDirPath("tls", "node.key")
+func (m *installedNode) installCert(join joinFile) error {
+	cert, key := m.pathInConfigDir("tls", "node.crt"), m.pathInConfigDir("tls", "node.key")
 	if join.NodeCertPEM == nil || pathExists(cert) {
 		return m.verifyCertMatchesHost(join.Host)
 	}
-	if err := os.MkdirAll(m.configDirPath("tls"), dirMode); err != nil {
+	if err := os.MkdirAll(m.pathInConfigDir("tls"), dirMode); err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(m.configDirPath("tls", "ca.crt"), join.CACertPEM, 0o644), issue.Pair{Cert: join.NodeCertPEM, Key: join.NodeKeyPEM}.Write(cert, key), copyFileOwner(m.dataDirParent(), key))
+	return errors.Join(os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), join.CACertPEM, 0o644), issue.Pair{Cert: join.NodeCertPEM, Key: join.NodeKeyPEM}.Write(cert, key), copyFileOwner(m.dataDirParent(), key))
 }
 
 // renameOldDataDir renames the node's data directory, if there is one. A node can join a cluster
 // only with an empty data directory.
-func (m *nodeInstallation) renameOldDataDir() error {
+func (m *installedNode) renameOldDataDir() error {
 	data := m.settings.Text("data-dir")
 	if !pathExists(data) {
 		return nil

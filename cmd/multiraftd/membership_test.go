@@ -40,9 +40,9 @@ func startClusterAndJoinNodes(t *testing.T, joiningNodes int, flags ...string) (
 	return c, ctx
 }
 
-// movePartitionToNodes123 moves partition 0 of topic "t" to nodes 1, 2 and 3. It gives tests a
-// known placement, because a new topic may or may not get a replica on the newly joined node 4.
-func movePartitionToNodes123(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+// movePartitionToFirstThreeNodes moves partition 0 of topic "t" to nodes 1, 2 and 3. It gives tests
+// a known placement, because a new topic may or may not get a replica on the newly joined node 4.
+func movePartitionToFirstThreeNodes(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "1,2,3")
 }
@@ -109,7 +109,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	c, ctx := startClusterAndJoinNodes(t, 1)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 4)
-	movePartitionToNodes123(ctx, t, c)
+	movePartitionToFirstThreeNodes(ctx, t, c)
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 500)
 	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
@@ -141,7 +141,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	mrctlCombinedOutput(ctx, t, c, "node", "can-stop", "1")
 	must(t, killNode(c, 1))
 	l.waitForMoreAcks(t, 500)
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "1")
 	must(t, c.WaitHealthy(ctx))
 	// Node 1 has been removed from the cluster, so it must refuse to start on its old data
@@ -183,7 +183,7 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 		must(t, c.Start(controller))
 		must(t, c.WaitHealthy(ctx))
 	}
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 // pickNewReplicaNodes picks three of the five nodes as a partition's new replicas, and returns them
@@ -207,7 +207,7 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 	c, ctx := startClusterAndJoinNodes(t, 1)
 	cl := openClusterClient(t, c)
 	mustCreateTopic(t, ctx, cl, "t", 1)
-	movePartitionToNodes123(ctx, t, c)
+	movePartitionToFirstThreeNodes(ctx, t, c)
 	must(t, killNode(c, 4))
 	to := pickNewReplicaNodes(replicaNodes(ctx, t, c, "t")[0], 5)
 	cmd := c.MrctlCommand(ctx, "partition", "move", "t", "0", "--to", to, "--timeout", "60s")
@@ -235,7 +235,7 @@ func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	t.Parallel()
 	c, ctx := startClusterAndJoinNodes(t, 1)
 	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", 1)
-	movePartitionToNodes123(ctx, t, c)
+	movePartitionToFirstThreeNodes(ctx, t, c)
 	must(t, killNode(c, 4))
 	before := replicaNodes(ctx, t, c, "t")[0]
 	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", pickNewReplicaNodes(before, 5), "--no-wait")
@@ -284,7 +284,7 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 		}
 		return err == nil
 	})
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 func TestWipedNodeRejoinsWithNewID(t *testing.T) {
@@ -321,7 +321,7 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 			t.Errorf("partition %d is on %v", p, nodes)
 		}
 	}
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 // A node that runs on an old copy of its data directory must be rejected on every start, because a
@@ -367,7 +367,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	must(t, c.Join(3, c.ClientAddr(1)))
 	waitForLogText(t, c, 3, "as node 4")
 	must(t, c.WaitHealthy(ctx))
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 func TestNodeRestartsWithNewAddress(t *testing.T) {

@@ -46,7 +46,7 @@ func remoteAccessCommand() *cobra.Command {
 				return usageErrorf("%q is not a valid host: want a host name or IP address, without a port", host)
 			}
 		}
-		m, err := loadNodeInstallation(*file, cmd.OutOrStdout())
+		m, err := loadInstalledNode(*file, cmd.OutOrStdout())
 		if err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func remoteAccessCommand() *cobra.Command {
 	return cmd
 }
 
-func (m *nodeInstallation) allowRemoteHostsToJoin(ctx context.Context, host string, newHosts []string) error {
+func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string, newHosts []string) error {
 	address, err := m.addrWithConfiguredPort(host, "peer-addr")
 	if err != nil {
 		return err
@@ -88,28 +88,28 @@ func (m *nodeInstallation) allowRemoteHostsToJoin(ctx context.Context, host stri
 
 // loadOrCreateCA returns this machine's CA, creating it if needed. It returns nil if the node uses
 // certificates from an external CA.
-func (m *nodeInstallation) loadOrCreateCA() (*issue.Authority, error) {
-	cert, key := m.configDirPath("ca", "ca.crt"), m.configDirPath("ca", "ca.key")
+func (m *installedNode) loadOrCreateCA() (*issue.Authority, error) {
+	cert, key := m.pathInConfigDir("ca", "ca.crt"), m.pathInConfigDir("ca", "ca.key")
 	if pathExists(key) {
 		return issue.OpenAuthority(cert, key)
 	}
-	if pathExists(m.configDirPath("tls", "ca.crt")) {
+	if pathExists(m.pathInConfigDir("tls", "ca.crt")) {
 		return nil, nil
 	}
 	ca, pair, err := issue.NewAuthority(daysFromNow(caValidityDays))
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(m.configDirPath("ca"), 0o700), os.MkdirAll(m.configDirPath("tls"), dirMode)); err != nil {
+	if err := errors.Join(os.MkdirAll(m.pathInConfigDir("ca"), 0o700), os.MkdirAll(m.pathInConfigDir("tls"), dirMode)); err != nil {
 		return nil, err
 	}
-	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.configDirPath("tls", "ca.crt"), pair.Cert, 0o644))
+	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), pair.Cert, 0o644))
 }
 
 // ensureNodeCert issues a node certificate for host. If the node already has a certificate, or uses
 // an external CA, ensureNodeCert only checks that the existing certificate matches host.
-func (m *nodeInstallation) ensureNodeCert(ca *issue.Authority, host string) error {
-	cert, key := m.configDirPath("tls", "node.crt"), m.configDirPath("tls", "node.key")
+func (m *installedNode) ensureNodeCert(ca *issue.Authority, host string) error {
+	cert, key := m.pathInConfigDir("tls", "node.crt"), m.pathInConfigDir("tls", "node.key")
 	if ca == nil || pathExists(cert) {
 		return m.verifyCertMatchesHost(host)
 	}
@@ -140,7 +140,7 @@ type joinFile struct {
 
 // writeJoinFile writes the file that the machine newHost needs to join the cluster. Only root can
 // read the file.
-func (m *nodeInstallation) writeJoinFile(ca *issue.Authority, newHost, clusterAddr string) error {
+func (m *installedNode) writeJoinFile(ca *issue.Authority, newHost, clusterAddr string) error {
 	join := joinFile{Host: newHost, ClusterAddr: clusterAddr}
 	if ca != nil {
 		// Node ID 0 gives a certificate that is not bound to a node ID. The new node gets its ID
@@ -150,7 +150,7 @@ func (m *nodeInstallation) writeJoinFile(ca *issue.Authority, newHost, clusterAd
 			return err
 		}
 		join.NodeCertPEM, join.NodeKeyPEM = pair.Cert, pair.Key
-		if join.CACertPEM, err = os.ReadFile(m.configDirPath("ca", "ca.crt")); err != nil {
+		if join.CACertPEM, err = os.ReadFile(m.pathInConfigDir("ca", "ca.crt")); err != nil {
 			return err
 		}
 	}
@@ -158,14 +158,14 @@ func (m *nodeInstallation) writeJoinFile(ca *issue.Authority, newHost, clusterAd
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(m.configDirPath("join"), 0o700); err != nil {
+	if err := os.MkdirAll(m.pathInConfigDir("join"), 0o700); err != nil {
 		return err
 	}
-	return os.WriteFile(m.configDirPath("join", newHost), append(text, '\n'), secretFileMode)
+	return os.WriteFile(m.pathInConfigDir("join", newHost), append(text, '\n'), secretFileMode)
 }
 
 // printNextSteps prints the commands that the operator should run next.
-func (m *nodeInstallation) printNextSteps(host string, newHosts []string) error {
+func (m *installedNode) printNextSteps(host string, newHosts []string) error {
 	if len(newHosts) == 0 {
 		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. To add the machine NAME to the cluster, run: %s\n", host, quote.Command("multiraftd open %s NAME", host))
 		return err
@@ -180,8 +180,8 @@ func (m *nodeInstallation) printNextSteps(host string, newHosts []string) error 
 
 // joinCommandLine returns a shell command that runs "multiraftd join" on newHost over ssh. The
 // private key travels on stdin, so it never appears on a command line.
-func (m *nodeInstallation) joinCommandLine(newHost string) string {
-	file := quote.Word(m.configDirPath("join", newHost))
+func (m *installedNode) joinCommandLine(newHost string) string {
+	file := quote.Word(m.pathInConfigDir("join", newHost))
 	if os.Getenv("SUDO_USER") != "" {
 		return quote.Command("sudo cat %s", file) + " | " + quote.Command("ssh %s sudo multiraftd join", newHost)
 	}

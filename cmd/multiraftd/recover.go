@@ -25,11 +25,11 @@ import (
 
 // recoverOptions holds the flags of "multiraftd recover".
 type recoverOptions struct {
-	dataDir                 string
-	localRecoveryReportPath string
-	peerRecoveryReportPaths []string
-	lostNodeIDs             []string
-	applyChanges            bool
+	dataDir          string
+	reportOutputPath string
+	peerReportPaths  []string
+	lostNodeIDs      []string
+	applyChanges     bool
 }
 
 func recoverCommand() *cobra.Command {
@@ -52,13 +52,13 @@ func recoverCommand() *cobra.Command {
   multiraftd recover --data-dir /var/lib/multiraftd/data --lost 2,3 --apply`,
 	}
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data `directory`")
-	cmd.Flags().StringVar(&o.localRecoveryReportPath, "report", "", "write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
-	cmd.Flags().StringSliceVar(&o.peerRecoveryReportPaths, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
+	cmd.Flags().StringVar(&o.reportOutputPath, "report", "", "write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
+	cmd.Flags().StringSliceVar(&o.peerReportPaths, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
 	cmd.Flags().StringSliceVar(&o.lostNodeIDs, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
 	cmd.Flags().BoolVar(&o.applyChanges, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")
 	cliutil.RequireFlags(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cliutil.ExpandHomeInPaths(&o.dataDir, &o.localRecoveryReportPath); err != nil {
+		if err := cliutil.ExpandHomeInPaths(&o.dataDir, &o.reportOutputPath); err != nil {
 			return err
 		}
 		return o.run(cmd.Context(), cmd.OutOrStdout())
@@ -71,7 +71,7 @@ func (o *recoverOptions) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	r := &recoveryRun{recoverOptions: o, out: out, reportPathByNode: map[raftcore.NodeID]string{}}
+	r := &disasterRecovery{recoverOptions: o, out: out, reportPathByNode: map[raftcore.NodeID]string{}}
 	if err := r.prepareRecoveryPlan(ctx, lost); err != nil || !o.applyChanges {
 		return err
 	}
@@ -96,7 +96,7 @@ func chownContentsToDirOwner(dir string) error {
 // prepareRecoveryPlan opens the data directory read-only and computes the disaster recovery plan.
 // In a dry run, it prints the plan. With --apply, it checks the preconditions and backs up the data
 // directory.
-func (r *recoveryRun) prepareRecoveryPlan(ctx context.Context, lostNodes []raftcore.NodeID) (err error) {
+func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []raftcore.NodeID) (err error) {
 	kv, err := node.OpenOffline(r.dataDir, false)
 	if err != nil {
 		return err
@@ -139,18 +139,18 @@ func parseNodeIDs(words []string) (nodes []raftcore.NodeID, err error) {
 // collectRecoveryReports returns the recovery reports of this node and of the nodes given in
 // --reports. A recovery report lists the replicas on a node's disk. If --report is set,
 // collectRecoveryReports also writes this node's report to that file.
-func (r *recoveryRun) collectRecoveryReports() (reports []*recovery.Report, err error) {
+func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report, err error) {
 	ownJSON, err := json.Marshal(r.localRecoveryReport)
 	if err != nil {
 		return nil, err
 	}
-	if r.localRecoveryReportPath != "" {
-		if err := os.WriteFile(r.localRecoveryReportPath, append(ownJSON, '\n'), 0o600); err != nil {
+	if r.reportOutputPath != "" {
+		if err := os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600); err != nil {
 			return nil, err
 		}
 	}
 	reports = append(reports, r.localRecoveryReport)
-	for _, file := range r.peerRecoveryReportPaths {
+	for _, file := range r.peerReportPaths {
 		other, err := readRecoveryReport(file)
 		if err != nil {
 			return nil, err
@@ -187,7 +187,7 @@ func readRecoveryReport(file string) (*recovery.Report, error) {
 
 // applyRecoveryPlan writes the changes of the disaster recovery plan to this node's store in one
 // atomic batch.
-func (r *recoveryRun) applyRecoveryPlan() (err error) {
+func (r *disasterRecovery) applyRecoveryPlan() (err error) {
 	if err := node.RaiseOffline(r.dataDir, raftcore.FeatureMinorityRecovery.Version()); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 // both receive offsets 3 to 7. The recovery then loses those records, and new records get the same
 // offsets. The reader must receive the new records, and an incremental backup on top of the old
 // backup must fail.
-func TestRecoveryReusesLostOffsets(t *testing.T) {
+func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)

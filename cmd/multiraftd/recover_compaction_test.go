@@ -17,7 +17,7 @@ import (
 // An incremental backup of a compacted topic must fail if a disaster recovery has lost records that
 // the previous backup contains. The test also lets a tombstone expire. That normally makes the
 // backup start over with a full copy, which must not hide the loss.
-func TestRecoveryStopsBackupOfCompactedTopic(t *testing.T) {
+func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)

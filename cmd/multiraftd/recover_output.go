@@ -23,8 +23,8 @@ import (
 // peerDownCheckTimeout limits the time spent checking that another node is down.
 const peerDownCheckTimeout = 2 * time.Second
 
-// recoveryRun holds the state of one run of "multiraftd recover".
-type recoveryRun struct {
+// disasterRecovery holds the state of one run of "multiraftd recover".
+type disasterRecovery struct {
 	*recoverOptions
 	out io.Writer
 	// reportPathByNode maps each other node to the path of its recovery report (a file that
@@ -39,7 +39,7 @@ func nowMillis() int64 { return time.Now().UnixMilli() }
 
 // checkRecoveryPreconditions returns an error if the disaster recovery is unsafe or might be
 // unnecessary. The check matters because a recovery cannot be undone.
-func (r *recoveryRun) checkRecoveryPreconditions(ctx context.Context) error {
+func (r *disasterRecovery) checkRecoveryPreconditions(ctx context.Context) error {
 	if slices.Contains(r.recoveryPlan.NonMemberNodes, r.localRecoveryReport.Node) {
 		return &node.DataError{Reason: fmt.Sprintf("node %d: %v; start a replacement node on an empty data directory", r.localRecoveryReport.Node, recovery.ErrNotMember)}
 	}
@@ -54,7 +54,7 @@ func (r *recoveryRun) checkRecoveryPreconditions(ctx context.Context) error {
 
 // checkPeersDown returns an error if another node of the cluster is still running. A node that has
 // already applied the same disaster recovery is allowed to run.
-func (r *recoveryRun) checkPeersDown(ctx context.Context) error {
+func (r *disasterRecovery) checkPeersDown(ctx context.Context) error {
 	var wait sync.WaitGroup
 	found := make([]error, len(r.recoveryPlan.SurvivingNodes)+len(r.recoveryPlan.DeclaredLostNodes))
 	for i, n := range append(r.recoveryPlan.SurvivingNodes[:len(r.recoveryPlan.SurvivingNodes):len(r.recoveryPlan.SurvivingNodes)], r.recoveryPlan.DeclaredLostNodes...) {
@@ -66,7 +66,7 @@ func (r *recoveryRun) checkPeersDown(ctx context.Context) error {
 	return errors.Join(found...)
 }
 
-func (r *recoveryRun) checkPeerDown(ctx context.Context, n recovery.Node) error {
+func (r *disasterRecovery) checkPeerDown(ctx context.Context, n recovery.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, peerDownCheckTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.PeerAddr)
@@ -81,7 +81,7 @@ func (r *recoveryRun) checkPeerDown(ctx context.Context, n recovery.Node) error 
 }
 
 // survivingPeerAddrs returns the peer addresses of the other surviving nodes in --bootstrap format.
-func (r *recoveryRun) survivingPeerAddrs() string {
+func (r *disasterRecovery) survivingPeerAddrs() string {
 	peers := map[raftcore.NodeID]string{}
 	for _, n := range r.recoveryPlan.SurvivingNodes {
 		if n.ID != r.localRecoveryReport.Node {
@@ -93,13 +93,13 @@ func (r *recoveryRun) survivingPeerAddrs() string {
 
 // printRecoveryPlan prints the result of a dry run: what survives, what would be lost and which
 // command to run next.
-func (r *recoveryRun) printRecoveryPlan() {
+func (r *disasterRecovery) printRecoveryPlan() {
 	fmt.Fprintf(r.out, "Cluster %s, data directory of node %d. This is a dry run: nothing was changed.\n\n", r.recoveryPlan.ClusterID, r.localRecoveryReport.Node)
 	r.printAffectedRaftGroups()
-	r.printOffsetResets()
+	r.printConsumerOffsetResets()
 	switch {
 	case len(r.recoveryPlan.NodesWithoutReport) > 0:
-		r.printMissingReportInstructions()
+		r.printHelpForMissingReports()
 	case len(r.recoveryPlan.GroupRecoveries) == 0:
 		fmt.Fprintf(r.out, "%s.\n", capitalize(recovery.ErrRecoveryNotNeeded.Error()))
 	default:
@@ -107,7 +107,7 @@ func (r *recoveryRun) printRecoveryPlan() {
 	}
 }
 
-func (r *recoveryRun) printAffectedRaftGroups() {
+func (r *disasterRecovery) printAffectedRaftGroups() {
 	if len(r.recoveryPlan.GroupRecoveries) == 0 {
 		return
 	}
@@ -151,7 +151,7 @@ func describeIntactRaftGroups(groups int) string {
 	return fmt.Sprintf("%d other Raft groups still have a majority of their replicas and are not changed.", groups)
 }
 
-func (r *recoveryRun) printOffsetResets() {
+func (r *disasterRecovery) printConsumerOffsetResets() {
 	for i := range r.recoveryPlan.ConsumerOffsetResets {
 		b := &r.recoveryPlan.ConsumerOffsetResets[i]
 		kind := "committed offset"
@@ -165,11 +165,11 @@ func (r *recoveryRun) printOffsetResets() {
 	}
 }
 
-// printMissingReportInstructions prints what the operator should do if --reports lacks the recovery
+// printHelpForMissingReports prints what the operator should do if --reports lacks the recovery
 // report of some nodes. A recovery report is a file that lists the replicas on a node's disk. The
 // output has one set of commands for nodes with readable disks, and another for nodes with lost
 // disks.
-func (r *recoveryRun) printMissingReportInstructions() {
+func (r *disasterRecovery) printHelpForMissingReports() {
 	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. For each of those nodes whose disk is still readable, stop the node, write its report and copy the report to this machine. To write the report, run on that node's machine:\n\n", formatNodes(r.recoveryPlan.NodesWithoutReport))
 	var files []string
 	for _, n := range r.recoveryPlan.NodesWithoutReport {
@@ -183,7 +183,7 @@ func (r *recoveryRun) printMissingReportInstructions() {
 }
 
 // printRecoveryResult prints the result of the recovery and the remaining steps.
-func (r *recoveryRun) printRecoveryResult() {
+func (r *disasterRecovery) printRecoveryResult() {
 	fmt.Fprintf(r.out, "Recovery %s was applied to node %d. The previous data is saved in %s: delete it once the cluster is healthy.\n\n", r.recoveryPlan.RecoveryNumber, r.localRecoveryReport.Node, r.dataDirBackupPath)
 	for _, n := range r.recoveryPlan.SurvivingNodes {
 		if n.ID != r.localRecoveryReport.Node {
@@ -195,7 +195,7 @@ func (r *recoveryRun) printRecoveryResult() {
 
 // printStartCommands prints the commands that start this node and the replacements of the lost
 // nodes.
-func (r *recoveryRun) printStartCommands() {
+func (r *disasterRecovery) printStartCommands() {
 	var self recovery.Node
 	var join string
 	for _, n := range r.recoveryPlan.SurvivingNodes {
@@ -231,7 +231,7 @@ func (r *recoveryRun) printStartCommands() {
 	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n", formatNodes(r.recoveryPlan.DeclaredLostNodes))
 }
 
-func (r *recoveryRun) printStartCommand(command string, envVars []string) {
+func (r *disasterRecovery) printStartCommand(command string, envVars []string) {
 	fmt.Fprintf(r.out, "    %s\n\n", command)
 	if len(envVars) > 0 {
 		fmt.Fprintf(r.out, "Secrets are not printed. Before you run that command, export these variables with the node's usual values: %s\n\n", strings.Join(envVars, ", "))
@@ -239,7 +239,7 @@ func (r *recoveryRun) printStartCommand(command string, envVars []string) {
 }
 
 // formatApplyCommand returns the "multiraftd recover --apply" command to run on the given node.
-func (r *recoveryRun) formatApplyCommand(dataDir string, runOnNode raftcore.NodeID, lostNodes []recovery.Node) string {
+func (r *disasterRecovery) formatApplyCommand(dataDir string, runOnNode raftcore.NodeID, lostNodes []recovery.Node) string {
 	words := []string{"multiraftd", "recover", "--data-dir", dataDir}
 	if files := r.peerReportFilesFor(runOnNode); len(files) > 0 {
 		words = append(words, "--reports", strings.Join(files, ","))
@@ -258,7 +258,7 @@ func (r *recoveryRun) formatApplyCommand(dataDir string, runOnNode raftcore.Node
 // the node runOnNode. That value lists the recovery report files of all other surviving nodes. For
 // the local node, the result has the paths that the operator gave. For any other node, it has
 // default names such as node-2.json.
-func (r *recoveryRun) peerReportFilesFor(runOnNode raftcore.NodeID) (files []string) {
+func (r *disasterRecovery) peerReportFilesFor(runOnNode raftcore.NodeID) (files []string) {
 	for _, n := range r.recoveryPlan.SurvivingNodes {
 		if n.ID == runOnNode {
 			continue

@@ -142,7 +142,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 			t.Errorf("node %d came back on its old disk and ended with %d, %v:\n%s", id, code, err, c.LogTail(id))
 		}
 	}
-	wantLostNodeRefusesStart(ctx, t, c)
+	wantExcludedNodeFailsToStart(ctx, t, c)
 
 	for _, id := range []int{4, 5} {
 		must(t, c.Start(id))
@@ -159,10 +159,10 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	appendRoundRobin(ctx, t, cl, "orders", "still", 2)
 }
 
-// wantLostNodeRefusesStart checks that node 2 refuses to start after a disaster recovery has
+// wantExcludedNodeFailsToStart checks that node 2 refuses to start after a disaster recovery has
 // excluded it from the cluster. It stops node 1 first, so that node 2 cannot learn of the recovery
 // from a peer.
-func wantLostNodeRefusesStart(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+func wantExcludedNodeFailsToStart(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	_, err := c.Stop(1)
 	must(t, errors.Join(err, c.Start(2)))

@@ -317,9 +317,9 @@ func (e mergedSettings) parenthesizedSource(key string) string {
 	return ""
 }
 
-// addSourceToError inserts a setting's source, such as a file and line, into an error message that
-// starts with the setting's flag name.
-func (e mergedSettings) addSourceToError(problem string) string {
+// addSettingSourceToError inserts a setting's source, such as a file and line, into an error
+// message that starts with the setting's flag name.
+func (e mergedSettings) addSettingSourceToError(problem string) string {
 	for _, s := range allSettings {
 		rest, ok := strings.CutPrefix(problem, "--"+s.name)
 		if ok && (strings.HasPrefix(rest, " ") || strings.HasPrefix(rest, ":")) {

@@ -166,7 +166,7 @@ func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 		return nil, append(problems, fmt.Sprintf("--log-format %q: want text or json", format))
 	}
 	if q, ok := w.(*stderrQueue); ok {
-		q.setDroppedNoticeFormat(format)
+		q.setDroppedLinesLogFormat(format)
 	}
 	return slog.New(handler), problems
 }

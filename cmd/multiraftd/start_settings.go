@@ -15,17 +15,17 @@ import (
 // commands. They contain no secrets.
 type startSettings struct {
 	Values map[string]string `json:"values"` // setting name to value; paths are absolute
-	// NamesFromConfigFile lists the settings that a start command can omit if it passes --config.
-	// They came from the configuration file, and their values do not depend on the working
-	// directory.
-	NamesFromConfigFile []string `json:"from_file,omitempty"`
-	// OmittedSecretNames lists the settings that were omitted from Values because they may contain
-	// a secret.
-	OmittedSecretNames []string `json:"secret,omitempty"`
+	// SettingsFromConfigFile lists the settings that a start command can omit if it passes
+	// --config. They came from the configuration file, and their values do not depend on the
+	// working directory.
+	SettingsFromConfigFile []string `json:"from_file,omitempty"`
+	// OmittedSecretSettings lists the settings that were omitted from Values because they may
+	// contain a secret.
+	OmittedSecretSettings []string `json:"secret,omitempty"`
 }
 
 // passwordSetting stands for the MULTIRAFT_PASSWORD environment variable in
-// startSettings.OmittedSecretNames. It is listed there if the node took its password from that
+// startSettings.OmittedSecretSettings. It is listed there if the node took its password from that
 // variable.
 const passwordSetting = "password"
 
@@ -45,17 +45,17 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 				return "", err
 			}
 		}
-		if text == v.text && v.source != flagSourceLabel(def.name) && !strings.HasPrefix(v.source, envSourceLabelPrefix) {
-			s.NamesFromConfigFile = append(s.NamesFromConfigFile, def.name)
+		if text == v.text && v.source != flagSourceLabel(def.name) && !strings.HasPrefix(v.source, envVarOriginPrefix) {
+			s.SettingsFromConfigFile = append(s.SettingsFromConfigFile, def.name)
 		}
 		if (def.name == "otlp-endpoint" || isURL) && urlMayContainSecret(text) {
-			s.OmittedSecretNames = append(s.OmittedSecretNames, def.name)
+			s.OmittedSecretSettings = append(s.OmittedSecretSettings, def.name)
 		} else {
 			s.Values[def.name] = text
 		}
 	}
 	if e.Text("user") != "" && e.Text("password-file") == "" {
-		s.OmittedSecretNames = append(s.OmittedSecretNames, passwordSetting)
+		s.OmittedSecretSettings = append(s.OmittedSecretSettings, passwordSetting)
 	}
 	text, err := json.Marshal(s)
 	return string(text), err
@@ -86,15 +86,15 @@ func (s *startSettings) restartCommand(dataDir string) (command string, envVars 
 	words := []string{"multiraftd", "start", "--data-dir", quote.Word(dataDir)}
 	omitted := []string{"data-dir", "config"}
 	if info, err := os.Stat(s.Values["config"]); err == nil && info.Mode().IsRegular() {
-		words, omitted = append(words, "--config", quote.Word(s.Values["config"])), append(omitted, s.NamesFromConfigFile...)
+		words, omitted = append(words, "--config", quote.Word(s.Values["config"])), append(omitted, s.SettingsFromConfigFile...)
 	}
 	return s.buildCommandLine(words, omitted, nil)
 }
 
-// perNodeSettingPlaceholders is used when "multiraftd recover" prints the start command for a
+// placeholderBySetting is used when "multiraftd recover" prints the start command for a
 // replacement node. It maps each setting that differs between nodes to the placeholder that is
 // printed instead of a value.
-var perNodeSettingPlaceholders = map[string]string{
+var placeholderBySetting = map[string]string{
 	"client-addr": "HOST:PORT", "peer-addr": "HOST:PORT", "http-addr": "HOST:PORT", "kafka-addr": "HOST:PORT",
 	"advertise-client": "HOST:PORT", "advertise-peer": "HOST:PORT", "advertise-kafka": "HOST:PORT", "rack": "RACK",
 	"client-tls-cert": "CERT_FILE", "client-tls-key": "KEY_FILE", "peer-tls-cert": "CERT_FILE", "peer-tls-key": "KEY_FILE",
@@ -103,7 +103,7 @@ var perNodeSettingPlaceholders = map[string]string{
 // replacementNodeCommand is like restartCommand, but for a new node that joins through joinAddr.
 // The command cannot use the configuration file, because that file describes the existing node.
 func (s *startSettings) replacementNodeCommand(joinAddr string) (command string, envVars []string) {
-	command, envVars = s.buildCommandLine([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, perNodeSettingPlaceholders)
+	command, envVars = s.buildCommandLine([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "bootstrap-or-join", "join"}, placeholderBySetting)
 	return command + " --join " + quote.Word(joinAddr), envVars
 }
 
@@ -116,7 +116,7 @@ func (s *startSettings) buildCommandLine(words, omitted []string, placeholders m
 		if slices.Contains(omitted, def.name) {
 			continue
 		}
-		if slices.Contains(s.OmittedSecretNames, def.name) {
+		if slices.Contains(s.OmittedSecretSettings, def.name) {
 			envVars = append(envVars, envVarName(def.name))
 		}
 		text, ok := s.Values[def.name]
@@ -138,7 +138,7 @@ func (s *startSettings) buildCommandLine(words, omitted []string, placeholders m
 			words = append(words, "--"+def.name, quote.Word(text))
 		}
 	}
-	if slices.Contains(s.OmittedSecretNames, passwordSetting) {
+	if slices.Contains(s.OmittedSecretSettings, passwordSetting) {
 		envVars = append(envVars, passwordEnv)
 	}
 	return strings.Join(words, " "), envVars

@@ -41,7 +41,7 @@ type stderrEntry struct {
 }
 
 func newStderrQueue(dest io.Writer) *stderrQueue {
-	q := &stderrQueue{dest: dest, writerDone: make(chan struct{}), formatDroppedLinesNotice: plainDroppedLinesNotice}
+	q := &stderrQueue{dest: dest, writerDone: make(chan struct{}), formatDroppedLinesNotice: formatPlainTextDropNotice}
 	q.nonEmpty = sync.NewCond(&q.mu)
 	go q.writeLoop()
 	return q
@@ -49,13 +49,13 @@ func newStderrQueue(dest io.Writer) *stderrQueue {
 
 const droppedLinesMessage = "log lines were dropped because stderr was not read"
 
-func plainDroppedLinesNotice(droppedLines uint64) []byte {
+func formatPlainTextDropNotice(droppedLines uint64) []byte {
 	return fmt.Appendf(nil, "multiraftd: %d %s\n", droppedLines, droppedLinesMessage)
 }
 
-// setDroppedNoticeFormat sets the log format, text or json, of the notice about dropped lines. The
-// notice is written at any log level.
-func (q *stderrQueue) setDroppedNoticeFormat(format string) {
+// setDroppedLinesLogFormat sets the log format, text or json, of the notice about dropped lines.
+// The notice is written at any log level.
+func (q *stderrQueue) setDroppedLinesLogFormat(format string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.formatDroppedLinesNotice = func(lost uint64) []byte {

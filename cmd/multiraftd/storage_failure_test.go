@@ -34,7 +34,7 @@ func TestStorageFailureIsLiveButNotReady(t *testing.T) {
 	must(t, <-ended)
 }
 
-func TestShutdownWaitSetting(t *testing.T) {
+func TestConfigValidatesShutdownWait(t *testing.T) {
 	for text, isValid := range map[string]bool{"0": true, "300s": true, "-1s": false, "soon": false} {
 		settings := defaultSettings()
 		settings["shutdown-wait"] = settingValue{text, sourceDefault}

@@ -155,7 +155,7 @@ func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 	must(t, killNode(c, leader))
 	must(t, c.Start(leader))
 	must(t, c.WaitHealthy(ctx))
-	wantPartitionZeroRecords(ctx, t, cl, "t", n)
+	wantRecordsInPartitionZero(ctx, t, cl, "t", n)
 }
 
 func TestTLSRejectsBadCertificates(t *testing.T) {
@@ -218,7 +218,7 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 			must(t, c.WaitHealthy(ctx))
 		})
 	}
-	wantPartitionZeroRecords(ctx, t, cl, "t", l.stopAndCountAcked(t))
+	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
 func TestTLSRotationWithoutRestart(t *testing.T) {

@@ -118,5 +118,5 @@ func TestClientsFailWhenClusterIsReplaced(t *testing.T) {
 	must(t, err)
 	producer.wantFailure(t, "WRONG_CLUSTER", first, second, "appended 10 records")
 	follower.wantFailure(t, "WRONG_CLUSTER", first, second)
-	wantPartitionZeroRecords(ctx, t, openClusterClient(t, c), "users", users)
+	wantRecordsInPartitionZero(ctx, t, openClusterClient(t, c), "users", users)
 }

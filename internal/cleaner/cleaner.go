@@ -54,21 +54,21 @@ type Config struct {
 
 // cleaner is the actor that runs log compaction, on one partition at a time.
 type cleaner struct {
-	cfg         Config
-	nowTicks    int
-	waitingJobs []queuedJob
-	currentPass *runningPass // nil if the cleaner is idle
-	// writeBudgetBytes is the token bucket that limits the write rate. Compaction pauses while the
-	// value is negative.
-	writeBudgetBytes int64
-	// extraCommandsPerStep sets how many compaction commands the cleaner proposes at once: up to 1
-	// + extraCommandsPerStep.
+	cfg               Config
+	nowTicks          int
+	queuedJobs        []queuedJob
+	currentCompaction *runningCompaction // nil if the cleaner is idle
+	// rateLimitBytesAvailable is the token bucket that limits the write rate. Compaction pauses
+	// while the value is negative.
+	rateLimitBytesAvailable int64
+	// extraCommandsPerProposal sets how many compaction commands the cleaner proposes at once: up
+	// to 1 + extraCommandsPerProposal.
 	//
 	// One command at a time disturbs client appends least, but is too slow if a busy leader takes
 	// long to commit each command. The cleaner therefore raises the number while it is waiting for
 	// commits and not for its rate limit.
-	extraCommandsPerStep int
-	stepScheduled        bool
+	extraCommandsPerProposal int
+	stepScheduled            bool
 }
 
 // queuedJob is a request to compact one partition, which waits until the cleaner is free.
@@ -78,20 +78,21 @@ type queuedJob struct {
 	queuedAtTick int
 }
 
-type runningPass struct {
+type runningCompaction struct {
 	queuedJob
 	pass *compaction.Pass
-	// proposedStep holds the compaction commands that the leader is replicating. It is nil if no
-	// commands are in flight.
-	proposedStep *compaction.StepResult
-	// stalledTicks counts the ticks for which the cleaner has been proposing compaction commands
-	// without getting any accepted. It is -1 if the cleaner is not waiting for an acceptance.
-	stalledTicks int
+	// stepAwaitingCommit holds the compaction commands that the leader is replicating. It is nil if
+	// no commands are in flight.
+	stepAwaitingCommit *compaction.StepResult
+	// ticksWaitingForCommit counts the ticks for which the cleaner has been proposing compaction
+	// commands without getting any accepted. It is -1 if the cleaner is not waiting for an
+	// acceptance.
+	ticksWaitingForCommit int
 }
 
-// runStepMessage is the message that the cleaner sends to itself to do the next small piece of
-// compaction work. Splitting the work lets the cleaner handle other messages in between.
-type runStepMessage struct{}
+// continueCompactionMessage is the message that the cleaner sends to itself to do the next small
+// piece of compaction work. Splitting the work lets the cleaner handle other messages in between.
+type continueCompactionMessage struct{}
 
 // Props returns the actor.Props with which a node's Router actor spawns the cleaner.
 func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
@@ -103,70 +104,70 @@ func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 func (c *cleaner) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *actors.CompactionJob:
-		c.enqueueIfDue(ctx, m)
+		c.enqueueIfCompactionDue(ctx, m)
 	case *actors.CompactionStored:
 		c.onCompactionResult(m)
 	case *actors.ClockTick:
 		c.tick()
-		c.abandonPassIfStalled(ctx)
-	case runStepMessage:
+		c.abandonCompactionIfStalled(ctx)
+	case continueCompactionMessage:
 		c.stepScheduled = false
-		c.step(ctx)
+		c.runCompactionStep(ctx)
 	default:
 		return
 	}
-	if c.currentPass != nil && c.currentPass.Canceled() {
-		c.currentPass = nil
+	if c.currentCompaction != nil && c.currentCompaction.Canceled() {
+		c.currentCompaction = nil
 	}
-	if c.canStep() && !c.stepScheduled {
+	if c.canRunCompactionStep() && !c.stepScheduled {
 		c.stepScheduled = true
-		ctx.Send(ctx.Self(), runStepMessage{})
+		ctx.Send(ctx.Self(), continueCompactionMessage{})
 	}
 }
 
-func (c *cleaner) canStep() bool {
-	if c.currentPass == nil {
-		return len(c.waitingJobs) > 0
+func (c *cleaner) canRunCompactionStep() bool {
+	if c.currentCompaction == nil {
+		return len(c.queuedJobs) > 0
 	}
-	return c.currentPass.proposedStep == nil && c.writeBudgetBytes >= 0
+	return c.currentCompaction.stepAwaitingCommit == nil && c.rateLimitBytesAvailable >= 0
 }
 
 func (c *cleaner) tick() {
 	c.nowTicks++
 	perTick := max(1, int64(float64(c.cfg.Limits.BytesPerSecond)*60/float64(c.cfg.TicksPerMinute)))
-	if c.currentPass != nil && c.currentPass.proposedStep != nil && c.writeBudgetBytes > 0 {
-		c.extraCommandsPerStep = min(c.extraCommandsPerStep+1, commandsInFlightMax-1)
-	} else if c.currentPass == nil || c.writeBudgetBytes < 0 {
-		c.extraCommandsPerStep = max(c.extraCommandsPerStep-1, 0)
+	if c.currentCompaction != nil && c.currentCompaction.stepAwaitingCommit != nil && c.rateLimitBytesAvailable > 0 {
+		c.extraCommandsPerProposal = min(c.extraCommandsPerProposal+1, commandsInFlightMax-1)
+	} else if c.currentCompaction == nil || c.rateLimitBytesAvailable < 0 {
+		c.extraCommandsPerProposal = max(c.extraCommandsPerProposal-1, 0)
 	}
-	c.writeBudgetBytes = min(c.writeBudgetBytes+perTick, perTick)
-	c.waitingJobs = slices.DeleteFunc(c.waitingJobs, func(j queuedJob) bool { return j.Canceled() })
-	due, oldestTick := len(c.waitingJobs), c.nowTicks
+	c.rateLimitBytesAvailable = min(c.rateLimitBytesAvailable+perTick, perTick)
+	c.queuedJobs = slices.DeleteFunc(c.queuedJobs, func(j queuedJob) bool { return j.Canceled() })
+	due, oldestTick := len(c.queuedJobs), c.nowTicks
 	if due > 0 {
-		oldestTick = c.waitingJobs[0].queuedAtTick
+		oldestTick = c.queuedJobs[0].queuedAtTick
 	}
-	if c.currentPass != nil {
-		due, oldestTick = due+1, min(oldestTick, c.currentPass.queuedAtTick)
+	if c.currentCompaction != nil {
+		due, oldestTick = due+1, min(oldestTick, c.currentCompaction.queuedAtTick)
 	}
 	c.cfg.Counters.PartitionsDue.Store(int64(due))
 	c.cfg.Counters.DelaySeconds.Store(int64((c.nowTicks - oldestTick) * 60 / c.cfg.TicksPerMinute))
 }
 
-// abandonPassIfStalled fails the running compaction job if none of its commands has been committed
-// for a minute and other jobs are waiting. Otherwise one stuck partition would block the compaction
-// of all others.
-func (c *cleaner) abandonPassIfStalled(ctx actor.Context) {
-	r := c.currentPass
-	if r == nil || r.stalledTicks < 0 {
+// abandonCompactionIfStalled fails the running compaction job if none of its commands has been
+// committed for a minute and other jobs are waiting. Otherwise one stuck partition would block the
+// compaction of all others.
+func (c *cleaner) abandonCompactionIfStalled(ctx actor.Context) {
+	r := c.currentCompaction
+	if r == nil || r.ticksWaitingForCommit < 0 {
 		return
 	}
-	if r.stalledTicks++; r.stalledTicks > c.cfg.TicksPerMinute && len(c.waitingJobs) > 0 {
-		c.currentPass = nil
+	if r.ticksWaitingForCommit++; r.ticksWaitingForCommit > c.cfg.TicksPerMinute && len(c.queuedJobs) > 0 {
+		c.currentCompaction = nil
 		c.failJob(ctx, r.queuedJob, errStalled)
 	}
 }
 
-func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
+func (c *cleaner) enqueueIfCompactionDue(ctx actor.Context, job *actors.CompactionJob) {
 	j := queuedJob{CompactionJob: job, queuedAtTick: c.nowTicks}
 	err := c.withPartitionView(job, func(s *compaction.Source) (err error) {
 		j.plan, err = job.Policy.Plan(s, job.NowMillis)
@@ -176,7 +177,7 @@ func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
 	case err != nil:
 		c.failJob(ctx, j, err)
 	case j.plan.Due:
-		c.waitingJobs = append(c.waitingJobs, j)
+		c.queuedJobs = append(c.queuedJobs, j)
 	default:
 		job.Finish(j.plan.RecheckAtMillis)
 	}
@@ -187,50 +188,50 @@ func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
 // none, it picks the partition with the highest share of uncompacted bytes (Kafka's dirty ratio).
 func (c *cleaner) takeMostUrgentJob() queuedJob {
 	best := 0
-	for i, j := range c.waitingJobs {
+	for i, j := range c.queuedJobs {
 		if j.plan.Overdue || c.nowTicks-j.queuedAtTick >= jobWaitMinutesMax*c.cfg.TicksPerMinute {
 			best = i
 			break
 		}
-		if j.plan.DirtyRatio > c.waitingJobs[best].plan.DirtyRatio {
+		if j.plan.DirtyRatio > c.queuedJobs[best].plan.DirtyRatio {
 			best = i
 		}
 	}
-	j := c.waitingJobs[best]
-	c.waitingJobs = slices.Delete(c.waitingJobs, best, best+1)
+	j := c.queuedJobs[best]
+	c.queuedJobs = slices.Delete(c.queuedJobs, best, best+1)
 	return j
 }
 
-// startPass starts compacting the partition of the most urgent job. It first recomputes which
-// offsets to compact, because the partition may have grown while the job waited.
-func (c *cleaner) startPass(ctx actor.Context) {
+// startNextCompaction starts compacting the partition of the most urgent job. It first recomputes
+// which offsets to compact, because the partition may have grown while the job waited.
+func (c *cleaner) startNextCompaction(ctx actor.Context) {
 	j := c.takeMostUrgentJob()
 	err := c.withPartitionView(j.CompactionJob, func(s *compaction.Source) (err error) {
 		if j.plan, err = j.Policy.Plan(s, j.NowMillis); err == nil && j.plan.Due {
-			c.currentPass = &runningPass{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits), stalledTicks: -1}
+			c.currentCompaction = &runningCompaction{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits), ticksWaitingForCommit: -1}
 		}
 		return err
 	})
 	if err != nil {
-		c.currentPass = nil
+		c.currentCompaction = nil
 		c.failJob(ctx, j, err)
 	} else if !j.plan.Due {
 		j.Finish(j.plan.RecheckAtMillis)
 	}
 }
 
-func (c *cleaner) step(ctx actor.Context) {
-	if !c.canStep() {
+func (c *cleaner) runCompactionStep(ctx actor.Context) {
+	if !c.canRunCompactionStep() {
 		return
 	}
-	r := c.currentPass
+	r := c.currentCompaction
 	if r == nil {
-		c.startPass(ctx)
+		c.startNextCompaction(ctx)
 		return
 	}
 	var step compaction.StepResult
 	err := c.withPartitionView(r.CompactionJob, func(s *compaction.Source) (err error) {
-		step, err = r.pass.Step(s, 1+c.extraCommandsPerStep)
+		step, err = r.pass.Step(s, 1+c.extraCommandsPerProposal)
 		return err
 	})
 	c.cfg.Counters.BytesRead.Add(uint64(step.BytesRead))
@@ -238,38 +239,38 @@ func (c *cleaner) step(ctx actor.Context) {
 		err = errNoSpace
 	}
 	if err != nil {
-		c.currentPass = nil
+		c.currentCompaction = nil
 		c.failJob(ctx, r.queuedJob, err)
 	} else if len(step.Commands) > 0 {
-		c.propose(ctx, &step)
+		c.proposeCompactionCommands(ctx, &step)
 	}
 }
 
-func (c *cleaner) propose(ctx actor.Context, step *compaction.StepResult) {
-	m := &actors.ProposeCompaction{Job: c.currentPass.CompactionJob, Cleaner: ctx.Self()}
+func (c *cleaner) proposeCompactionCommands(ctx actor.Context, step *compaction.StepResult) {
+	m := &actors.ProposeCompaction{Job: c.currentCompaction.CompactionJob, Cleaner: ctx.Self()}
 	for _, command := range step.Commands {
 		m.Payloads = append(m.Payloads, command.Payload)
-		c.writeBudgetBytes -= int64(len(command.Payload))
+		c.rateLimitBytesAvailable -= int64(len(command.Payload))
 	}
-	c.currentPass.proposedStep, c.currentPass.stalledTicks = step, max(c.currentPass.stalledTicks, 0)
+	c.currentCompaction.stepAwaitingCommit, c.currentCompaction.ticksWaitingForCommit = step, max(c.currentCompaction.ticksWaitingForCommit, 0)
 	ctx.Send(m.Job.Replica, m)
 }
 
 func (c *cleaner) onCompactionResult(m *actors.CompactionStored) {
-	r := c.currentPass
+	r := c.currentCompaction
 	if r == nil || r.CompactionJob != m.Job {
 		return
 	}
-	for _, command := range r.proposedStep.Commands[:m.AcceptedCommands] {
+	for _, command := range r.stepAwaitingCommit.Commands[:m.AcceptedCommands] {
 		c.cfg.Counters.BytesWritten.Add(uint64(len(command.Payload)))
 		c.cfg.Counters.RecordsRemoved.Add(uint64(command.RecordsRemoved))
 	}
 	if r.pass.Advance(m.AcceptedCommands); m.AcceptedCommands > 0 {
-		r.stalledTicks = -1
+		r.ticksWaitingForCommit = -1
 	}
-	if r.proposedStep = nil; r.pass.Finished() {
+	if r.stepAwaitingCommit = nil; r.pass.Finished() {
 		c.cfg.Counters.Passes.Add(1)
-		c.currentPass = nil
+		c.currentCompaction = nil
 		r.Finish(0)
 	}
 }
@@ -277,7 +278,7 @@ func (c *cleaner) onCompactionResult(m *actors.CompactionStored) {
 // failJob ends a compaction job after an error. If the error shows that stored data is corrupt,
 // failJob also notifies the replica that was being compacted.
 func (c *cleaner) failJob(ctx actor.Context, job queuedJob, err error) {
-	if job.Canceled() || errors.Is(err, compaction.ErrInterrupted) {
+	if job.Canceled() || errors.Is(err, compaction.ErrConcurrentCompaction) {
 		job.Finish(0)
 		return
 	}
@@ -298,7 +299,7 @@ func (c *cleaner) withPartitionView(job *actors.CompactionJob, f func(*compactio
 	if err != nil {
 		return err
 	}
-	s, err := compaction.OpenSource(v, job.Group)
+	s, err := compaction.OpenPartitionReader(v, job.Group)
 	if err == nil {
 		err = f(s)
 	}

@@ -19,9 +19,9 @@ func TestCleanerCompactsOnlyWhenDue(t *testing.T) {
 	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{2}) {
 		t.Errorf("compacted the groups %v, want only group 2", got)
 	}
-	f.wantFinished(due, 0)
-	f.wantFinished(tooYoung, nowMillis+2000)
-	f.wantPassAndFailureCounts(1, 0)
+	f.wantJobFinished(due, 0)
+	f.wantJobFinished(tooYoung, nowMillis+2000)
+	f.wantCompactionCounts(1, 0)
 	if c := &f.counters; c.RecordsRemoved.Load() != 2 || c.BytesRead.Load() < 4*valueBytes || c.BytesWritten.Load()/valueBytes != 2 {
 		t.Errorf("removed %d records, read %d bytes and wrote %d, want 2 of 4 records removed", c.RecordsRemoved.Load(), c.BytesRead.Load(), c.BytesWritten.Load())
 	}
@@ -68,20 +68,20 @@ func TestCleanerLimitsWriteRate(t *testing.T) {
 		}
 		f.advanceSeconds(1)
 	}
-	f.wantPassAndFailureCounts(1, 0)
+	f.wantCompactionCounts(1, 0)
 }
 
-func TestCleanerReportsDuePartitionsAndDelay(t *testing.T) {
+func TestCleanerExportsBacklogMetrics(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
 	f.deliver(f.newJob(2, "a"))
 	f.advanceSeconds(5)
 	f.deliver(f.newJob(3, "a"))
 	f.advanceSeconds(2)
-	f.wantGauges(2, 7)
+	f.wantBacklogGauges(2, 7)
 	f.runAllCompactions()
 	f.advanceSeconds(1)
-	f.wantGauges(0, 0)
+	f.wantBacklogGauges(0, 0)
 }
 
 // When the disk is full, a compaction must fail as soon as it has to write records. Commands that
@@ -95,8 +95,8 @@ func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
 	f.deliver(job)
 	f.advanceSeconds(90)
 	f.runAllCompactions()
-	f.wantPassAndFailureCounts(0, 1)
-	f.wantFinished(job, nowMillis+91_000+retryDelayMillis)
+	f.wantCompactionCounts(0, 1)
+	f.wantJobFinished(job, nowMillis+91_000+retryDelayMillis)
 	if removed, written := f.counters.RecordsRemoved.Load(), f.counters.BytesWritten.Load(); removed == 0 || written >= valueBytes {
 		t.Errorf("removed %d records and wrote %d bytes, want some removed and none written", removed, written)
 	}
@@ -104,7 +104,7 @@ func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
 	f.deliver(f.newJob(2, ""))
 	f.advanceSeconds(1)
 	f.runAllCompactions()
-	f.wantPassAndFailureCounts(1, 1)
+	f.wantCompactionCounts(1, 1)
 }
 
 func TestCleanerDropsCanceledJobs(t *testing.T) {
@@ -116,13 +116,13 @@ func TestCleanerDropsCanceledJobs(t *testing.T) {
 	running.Cancel()
 	waiting.Cancel()
 	f.advanceSeconds(2)
-	f.wantGauges(1, 2)
+	f.wantBacklogGauges(1, 2)
 	// A late response for the canceled job must not affect the job that is running now.
 	f.deliver(lateResponse)
 	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{4}) {
 		t.Errorf("compacted the groups %v, want only group 4", got)
 	}
-	f.wantPassAndFailureCounts(1, 0)
+	f.wantCompactionCounts(1, 0)
 }
 
 func TestCleanerAbandonsJobThatCannotCommit(t *testing.T) {
@@ -134,7 +134,7 @@ func TestCleanerAbandonsJobThatCannotCommit(t *testing.T) {
 	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{3}) {
 		t.Errorf("compacted the groups %v, want only group 3", got)
 	}
-	f.wantPassAndFailureCounts(1, 1)
+	f.wantCompactionCounts(1, 1)
 }
 
 func TestCleanerRetriesRejectedCommand(t *testing.T) {
@@ -146,7 +146,7 @@ func TestCleanerRetriesRejectedCommand(t *testing.T) {
 	f.advanceSeconds(1)
 	f.deliver(&actors.CompactionStored{Job: job})
 	f.runAllCompactions()
-	f.wantPassAndFailureCounts(1, 0)
+	f.wantCompactionCounts(1, 0)
 	if removed := f.counters.RecordsRemoved.Load(); removed != 1 {
 		t.Errorf("counted %d removed records, want 1", removed)
 	}
@@ -162,8 +162,8 @@ func TestCleanerFinishesInterruptedJob(t *testing.T) {
 	f.applyProposal(f.takeProposal())
 	f.advanceSeconds(1)
 	f.deliver(&actors.CompactionStored{Job: job})
-	f.wantFinished(job, 0)
-	f.wantPassAndFailureCounts(0, 0)
+	f.wantJobFinished(job, 0)
+	f.wantCompactionCounts(0, 0)
 }
 
 func TestCleanerContinuesAfterReadError(t *testing.T) {
@@ -176,14 +176,14 @@ func TestCleanerContinuesAfterReadError(t *testing.T) {
 		f.viewErr = err
 		f.applyProposals()
 		f.deliver(inPlanning)
-		f.wantFinished(inPass, nowMillis+1000+retryDelayMillis)
-		f.wantFinished(inPlanning, nowMillis+retryDelayMillis)
+		f.wantJobFinished(inPass, nowMillis+1000+retryDelayMillis)
+		f.wantJobFinished(inPlanning, nowMillis+retryDelayMillis)
 		if reported := len(f.corruptions) == 2; reported != errors.Is(err, store.ErrDamaged) {
 			t.Errorf("%v: %d reports of corruption", err, len(f.corruptions))
 		}
 		f.viewErr = nil
 		f.deliver(f.newJob(2, ""))
 		f.runAllCompactions()
-		f.wantPassAndFailureCounts(1, 2)
+		f.wantCompactionCounts(1, 2)
 	}
 }

@@ -32,7 +32,7 @@ type fixture struct {
 	t        *testing.T
 	cleaner  *cleaner
 	counters actors.CompactionCounters
-	replicas map[raftcore.GroupID]*replica
+	replicas map[raftcore.GroupID]*testReplica
 
 	diskIsFull bool
 	viewErr    error // if set, View fails
@@ -42,15 +42,15 @@ type fixture struct {
 	corruptions []*actors.CorruptionDetected
 }
 
-type replica struct {
-	log     *store.Log
-	machine *partition.StateMachine
+type testReplica struct {
+	log          *store.Log
+	stateMachine *partition.StateMachine
 }
 
 // newFixture returns a fixture with a new cleaner. The cleaner writes only one record batch into
 // each pack (a Raft entry of compacted records).
 func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
-	f := &fixture{t: t, KV: store.NewMem(), replicas: map[raftcore.GroupID]*replica{}}
+	f := &fixture{t: t, KV: store.NewMem(), replicas: map[raftcore.GroupID]*testReplica{}}
 	f.cleaner = &cleaner{cfg: Config{
 		Log: f, HasDiskSpace: func([]raftcore.NodeID) bool { return !f.diskIsFull }, Limits: Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
 		TicksPerMinute: ticksPerMinute, Counters: &f.counters, Logger: slog.New(slog.DiscardHandler),
@@ -93,17 +93,17 @@ func (f *fixture) advanceSeconds(seconds int) {
 	}
 }
 
-// apply appends one entry to the log of a partition and applies it.
-func (f *fixture) apply(g raftcore.GroupID, payload []byte) raftcore.Verdict {
+// appendAndApplyEntry appends one entry to the log of a partition and applies it.
+func (f *fixture) appendAndApplyEntry(g raftcore.GroupID, payload []byte) raftcore.Verdict {
 	r := f.replicas[g]
 	state := r.log.AppliedState().Clone()
 	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: 2}
 	e := raftcore.Entry{Time: nowMillis, Version: raftcore.LatestSupportedVersion, Payloads: [][]byte{payload}}
 	var b store.Batch
 	r.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
-	outcomes := r.machine.Apply(at, &e, &b)
+	outcomes := r.stateMachine.Apply(at, &e, &b)
 	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.LatestSupportedVersion
-	r.log.PutAppliedStateKeepingEntries(&b, state, r.machine.TakeHeldEntries())
+	r.log.PutAppliedStateKeepingEntries(&b, state, r.stateMachine.TakeEntriesToRetain())
 	testkit.Must(f.t, f.Commit(&b, true))
 	return outcomes[0].Verdict
 }
@@ -119,7 +119,7 @@ func (f *fixture) createPartition(g raftcore.GroupID) {
 	machine, err := partition.Open(v, store.StateMachineKeyPrefix(g, 1), partition.Limits{})
 	testkit.Must(f.t, err)
 	testkit.Must(f.t, v.Close())
-	f.replicas[g] = &replica{log, machine}
+	f.replicas[g] = &testReplica{log, machine}
 }
 
 // newJob appends one record to partition g for each byte of keys, using that byte as the record's
@@ -132,7 +132,7 @@ func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob 
 	for _, key := range []byte(keys) {
 		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Key: []byte{key}, Value: make([]byte, valueBytes)}})
 		testkit.Must(f.t, err)
-		if v := f.apply(g, batch); v != raftcore.Accepted {
+		if v := f.appendAndApplyEntry(g, batch); v != raftcore.Accepted {
 			f.t.Fatalf("an append got the verdict %v", v)
 		}
 	}
@@ -154,7 +154,7 @@ func (f *fixture) takeProposal() *actors.ProposeCompaction {
 func (f *fixture) applyProposal(p *actors.ProposeCompaction) *actors.CompactionStored {
 	response := &actors.CompactionStored{Job: p.Job}
 	for _, payload := range p.Payloads {
-		if f.apply(p.Job.Group, payload) == raftcore.Accepted {
+		if f.appendAndApplyEntry(p.Job.Group, payload) == raftcore.Accepted {
 			response.AcceptedCommands++
 		}
 	}
@@ -185,21 +185,21 @@ func (f *fixture) runAllCompactions() (groups []raftcore.GroupID) {
 	return groups
 }
 
-func (f *fixture) wantFinished(job *actors.CompactionJob, wantRecheckAtMillis int64) {
+func (f *fixture) wantJobFinished(job *actors.CompactionJob, wantRecheckAtMillis int64) {
 	f.t.Helper()
 	if at, finished := job.Result(); !finished || at != wantRecheckAtMillis {
 		f.t.Errorf("group %d: finished is %v with a recheck at %d, want a recheck at %d", job.Group, finished, at, wantRecheckAtMillis)
 	}
 }
 
-func (f *fixture) wantPassAndFailureCounts(passes, failures uint64) {
+func (f *fixture) wantCompactionCounts(passes, failures uint64) {
 	f.t.Helper()
 	if p, n := f.counters.Passes.Load(), f.counters.Failures.Load(); p != passes || n != failures {
 		f.t.Errorf("%d passes and %d failures, want %d and %d", p, n, passes, failures)
 	}
 }
 
-func (f *fixture) wantGauges(partitionsDue, delaySeconds int64) {
+func (f *fixture) wantBacklogGauges(partitionsDue, delaySeconds int64) {
 	f.t.Helper()
 	if due, delay := f.counters.PartitionsDue.Load(), f.counters.DelaySeconds.Load(); due != partitionsDue || delay != delaySeconds {
 		f.t.Errorf("%d partitions are due with a delay of %d s, want %d and %d s", due, delay, partitionsDue, delaySeconds)

@@ -66,7 +66,7 @@ func (l *leaderPlanner) balanceLeaders() {
 			leaders[id] = 0
 		}
 	}
-	excluded := l.excludeNonKafkaNodes(leaders)
+	excluded := l.excludeNodesWithoutKafka(leaders)
 	l.raftGroupsByLeaderNode, l.leadersPerNodeMax = map[raftcore.NodeID][]raftcore.GroupID{}, math.MaxInt
 	for _, g := range slices.Sorted(maps.Keys(c.leaderReports)) {
 		if report := c.leaderReport(g); report != nil {
@@ -84,7 +84,7 @@ func (l *leaderPlanner) balanceLeaders() {
 		l.limitTransfersWhileRebalancing(len(leaders))
 	}
 	for range c.cfg.Plan.Balance {
-		if !l.moveLeaderToKafkaNode(excluded, leaders) && !l.rebalanceOneLeader(leaders) {
+		if !l.moveLeaderToNodeWithKafka(excluded, leaders) && !l.rebalanceOneLeader(leaders) {
 			return
 		}
 	}
@@ -107,10 +107,10 @@ func (l *leaderPlanner) limitTransfersWhileRebalancing(eligibleNodes int) {
 	}
 }
 
-// excludeNonKafkaNodes deletes the nodes without a Kafka address from the leaders map and returns
-// them. These nodes make poor leaders, because Kafka clients, unlike gRPC clients, must connect to
-// the leader directly. If no node has a Kafka address, the function deletes nothing.
-func (l *leaderPlanner) excludeNonKafkaNodes(leaders map[raftcore.NodeID]int) (excluded []raftcore.NodeID) {
+// excludeNodesWithoutKafka deletes the nodes without a Kafka address from the leaders map and
+// returns them. These nodes make poor leaders, because Kafka clients, unlike gRPC clients, must
+// connect to the leader directly. If no node has a Kafka address, the function deletes nothing.
+func (l *leaderPlanner) excludeNodesWithoutKafka(leaders map[raftcore.NodeID]int) (excluded []raftcore.NodeID) {
 	for _, id := range slices.Sorted(maps.Keys(leaders)) {
 		if n, _ := l.clusterMetadata.Node(id); len(n.GetKafkaAddrs()) == 0 {
 			excluded = append(excluded, id)
@@ -125,11 +125,11 @@ func (l *leaderPlanner) excludeNonKafkaNodes(leaders map[raftcore.NodeID]int) (e
 	return excluded
 }
 
-// moveLeaderToKafkaNode moves one leadership to a node that Kafka clients can reach. excluded lists
-// the nodes without a Kafka address, and leaders holds the leader count of each possible
+// moveLeaderToNodeWithKafka moves one leadership to a node that Kafka clients can reach. excluded
+// lists the nodes without a Kafka address, and leaders holds the leader count of each possible
 // destination. The destination with the fewest leaders is tried first. The result reports whether a
 // transfer was requested.
-func (l *leaderPlanner) moveLeaderToKafkaNode(excluded []raftcore.NodeID, leaders map[raftcore.NodeID]int) bool {
+func (l *leaderPlanner) moveLeaderToNodeWithKafka(excluded []raftcore.NodeID, leaders map[raftcore.NodeID]int) bool {
 	nodes := sortByLeaderCount(leaders)
 	for _, from := range excluded {
 		for _, to := range slices.Backward(nodes) {

@@ -17,13 +17,13 @@ import (
 
 // Limits of the controller. actors.PlanLimits can override the limits on one planning round.
 const (
-	plansPerElectionTimeout         = 2
-	concurrentMovesMax              = 8
-	commandsPerPlanMax              = 32
-	deletionConfirmationsPerPlanMax = 256
-	leaderTransfersPerPlanMax       = 32
-	balancingTransfersPerPlanMax    = 4
-	healthFindingsMax               = 50
+	plansPerElectionTimeout       = 2
+	concurrentMovesMax            = 8
+	commandsPerPlanMax            = 32
+	replicaDeletionAcksPerPlanMax = 256
+	leaderTransfersPerPlanMax     = 32
+	balancingTransfersPerPlanMax  = 4
+	healthFindingsMax             = 50
 	// A new controller collects node status reports for this many election timeouts before it acts.
 	warmupElectionTimeouts = 2
 	// A node's status report is ignored once it is this many election timeouts old.
@@ -32,7 +32,7 @@ const (
 	proposalExpiryElectionTimeouts = 10
 	// Before the controller moves a leader replica off a draining node, it waits up to this many
 	// election timeouts for the leadership to be transferred.
-	drainTransferElectionTimeouts = 3
+	drainWaitElectionTimeouts = 3
 	// A follower that has lagged for this many election timeouts causes a health warning.
 	lagWarningElectionTimeouts = 5
 	raftGroupsPerReportMax     = 1000
@@ -41,7 +41,7 @@ const (
 func withDefaultLimits(l actors.PlanLimits) actors.PlanLimits {
 	return actors.PlanLimits{
 		TargetsOpen: cmp.Or(l.TargetsOpen, concurrentMovesMax), Commands: cmp.Or(l.Commands, commandsPerPlanMax),
-		Confirmations: cmp.Or(l.Confirmations, deletionConfirmationsPerPlanMax), Transfers: cmp.Or(l.Transfers, leaderTransfersPerPlanMax),
+		Confirmations: cmp.Or(l.Confirmations, replicaDeletionAcksPerPlanMax), Transfers: cmp.Or(l.Transfers, leaderTransfersPerPlanMax),
 		Balance: cmp.Or(l.Balance, balancingTransfersPerPlanMax),
 	}
 }
@@ -73,13 +73,13 @@ type controller struct {
 	// lastLeaderChangeTick holds, for each Raft group, the tick at which the controller last
 	// observed or requested a leader change.
 	lastLeaderChangeTick map[raftcore.GroupID]int
-	// drainTransferStartTick holds, for each Raft group, the tick at which its leader on a draining
+	// leaderDrainStartTick holds, for each Raft group, the tick at which its leader on a draining
 	// node was first asked to transfer leadership.
-	drainTransferStartTick map[raftcore.GroupID]int
-	// lastDiskFullPurgeTick is the tick at which deleted topics were last purged to free disk
+	leaderDrainStartTick map[raftcore.GroupID]int
+	// lastEmergencyPurgeTick is the tick at which deleted topics were last purged to free disk
 	// space, or 0.
-	lastDiskFullPurgeTick int
-	rebalancing           rebalanceState
+	lastEmergencyPurgeTick int
+	rebalancing            rebalanceState
 }
 
 type replicaKey struct {
@@ -102,9 +102,9 @@ type groupLeaderReport struct {
 	leaderTransferTarget raftcore.NodeID
 	// laggingSinceTick maps a lagging replica's ID to the tick at which its lag was first reported.
 	laggingSinceTick map[uint64]int
-	// corruptLeaderTransferCount counts the leadership transfers that were requested because the
+	// transfersDueToCorruption counts the leadership transfers that were requested because the
 	// leader's data is corrupt.
-	corruptLeaderTransferCount int
+	transfersDueToCorruption int
 	*raftv1.LedGroup
 }
 
@@ -123,8 +123,8 @@ type proposalReplyForwarder struct {
 	command       *metav1.Command
 }
 
-// Proposed implements actors.ProposeReply.
-func (v *proposalReplyForwarder) Proposed(r actors.ProposeResult) {
+// OnProposalResult implements actors.ProposeReply.
+func (v *proposalReplyForwarder) OnProposalResult(r actors.ProposeResult) {
 	v.rootContext.Send(v.controllerPID, &proposalResult{v.term, v.command, r})
 }
 
@@ -187,9 +187,9 @@ func (w *ClusterTick) metadataLeaderTerm() uint64 {
 // metadata Raft group. Term 0 means that the node is not the leader, and deactivates the
 // controller.
 func (c *controller) resetForTerm(term uint64) {
-	c.metadataLeaderTerm, c.termStartTick, c.pendingProposalCount, c.lastDiskFullPurgeTick = term, c.nowTicks, 0, 0
+	c.metadataLeaderTerm, c.termStartTick, c.pendingProposalCount, c.lastEmergencyPurgeTick = term, c.nowTicks, 0, 0
 	c.nodeReports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupLeaderReport{}
-	c.failedReplicas, c.lastLeaderChangeTick, c.drainTransferStartTick = map[replicaKey]replicaFailure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
+	c.failedReplicas, c.lastLeaderChangeTick, c.leaderDrainStartTick = map[replicaKey]replicaFailure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
 	c.rebalancing = rebalanceState{}
 	c.publishHealthFindings(nil)
@@ -205,7 +205,7 @@ func (c *controller) pruneDeletedGroups() {
 	}
 	maps.DeleteFunc(c.leaderReports, func(g raftcore.GroupID, _ *groupLeaderReport) bool { return deleted(g) })
 	maps.DeleteFunc(c.lastLeaderChangeTick, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
-	maps.DeleteFunc(c.drainTransferStartTick, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
+	maps.DeleteFunc(c.leaderDrainStartTick, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
 	maps.DeleteFunc(c.failedReplicas, func(k replicaKey, _ replicaFailure) bool {
 		return k.group != raftcore.MetadataGroup && c.nodeOfReplica(k) == 0
 	})
@@ -231,9 +231,9 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 		if before != nil && before.GetTerm() > g.GetTerm() {
 			continue
 		}
-		report := &groupLeaderReport{receivedTick: c.nowTicks, leaderNode: from, LedGroup: g, laggingSinceTick: before.computeLagStartTicks(g, c.nowTicks)}
+		report := &groupLeaderReport{receivedTick: c.nowTicks, leaderNode: from, LedGroup: g, laggingSinceTick: before.lagStartTickByReplica(g, c.nowTicks)}
 		if before != nil && before.leaderNode == from {
-			report.leaderTransferTarget, report.corruptLeaderTransferCount = before.leaderTransferTarget, before.corruptLeaderTransferCount
+			report.leaderTransferTarget, report.transfersDueToCorruption = before.leaderTransferTarget, before.transfersDueToCorruption
 		} else if before != nil {
 			c.lastLeaderChangeTick[id] = c.nowTicks
 		}
@@ -243,10 +243,10 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 	c.recordCorruptReplicas(from, rep)
 }
 
-// computeLagStartTicks returns the tick at which each lagging replica was first reported as
+// lagStartTickByReplica returns the tick at which each lagging replica was first reported as
 // lagging, by replica ID. It compares the leader's new report, g, with its previous report, n,
 // which may be nil.
-func (n *groupLeaderReport) computeLagStartTicks(g *raftv1.LedGroup, now int) map[uint64]int {
+func (n *groupLeaderReport) lagStartTickByReplica(g *raftv1.LedGroup, now int) map[uint64]int {
 	if len(g.GetLagging()) == 0 {
 		return nil
 	}
@@ -290,8 +290,8 @@ func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
 		ctx.Send(c.latestClusterTick.MetadataReplicaPID, &actors.Propose{Payload: payload, Reply: &proposalReplyForwarder{ctx.ActorSystem().Root, ctx.Self(), c.metadataLeaderTerm, command}})
 	}
-	if p.versionToFinalize > 0 {
-		ctx.Send(ctx.Parent(), &UpgradeClusterVersionRequest{Version: p.versionToFinalize})
+	if p.clusterVersionToFinalize > 0 {
+		ctx.Send(ctx.Parent(), &UpgradeClusterVersionRequest{Version: p.clusterVersionToFinalize})
 	}
 	for _, ask := range p.leaderTransfers {
 		c.lastLeaderChangeTick[ask.Group] = c.nowTicks

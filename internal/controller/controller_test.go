@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestControllerActsOnlyAsLeaderAfterWarmup(t *testing.T) {
+func TestControllerWaitsForLeadershipAndWarmup(t *testing.T) {
 	r := newTestCluster(t, 50, "", "", "", "")
 	r.isMetadataLeader = false
 	r.createTopic("t", 1, 3)
@@ -320,7 +320,7 @@ func TestLeaderBalancingRespectsCooldown(t *testing.T) {
 	}
 }
 
-func TestBalanceCountsPendingTransfers(t *testing.T) {
+func TestLeaderBalancingCountsPendingTransfers(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	for _, g := range r.createTopic("t", 24, 3) {
 		r.groups[g].leader = 1
@@ -343,7 +343,7 @@ func TestBalanceCountsPendingTransfers(t *testing.T) {
 	}
 }
 
-func TestHealthFindingForPersistentLag(t *testing.T) {
+func TestHealthCheckWarnsOfPersistentLag(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.createTopic("t", 1, 3)
 	r.groups[2].laggingReplicas = []uint64{2}
@@ -455,7 +455,7 @@ func TestMetadataVoterSelection(t *testing.T) {
 	}
 }
 
-func TestBalancePrefersNodesServingKafka(t *testing.T) {
+func TestLeaderBalancingPrefersNodesWithKafka(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	groups := r.createTopic("t", 12, 3)
 	for _, id := range []uint64{1, 2} {

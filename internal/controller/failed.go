@@ -29,7 +29,7 @@ func (c *controller) recordFailedReplicas(from raftcore.NodeID, rep *raftv1.Node
 		}
 		c.failedReplicas[k], named[k] = replicaFailure{known.firstReportedTick, c.nowTicks, cmp.Or(f.GetDamage(), known.corruptFile)}, true
 	}
-	round := c.ticksToReportAllReplicas(len(rep.GetFailed()), int(rep.GetFailedCount()))
+	round := c.ticksToListAllFailedReplicas(len(rep.GetFailed()), int(rep.GetFailedCount()))
 	for k, f := range c.failedReplicas { // entries are independent: the order does not matter
 		if c.nodeOfReplica(k) == from && !named[k] && c.nowTicks-f.lastReportedTick >= round {
 			delete(c.failedReplicas, k)
@@ -37,10 +37,10 @@ func (c *controller) recordFailedReplicas(from raftcore.NodeID, rep *raftv1.Node
 	}
 }
 
-// ticksToReportAllReplicas returns how many ticks a node needs to list all its failed or corrupt
-// replicas. total is the number of those replicas, and perReport is how many fit in one status
-// report. The result is 0 if one report lists them all.
-func (c *controller) ticksToReportAllReplicas(perReport, total int) int {
+// ticksToListAllFailedReplicas returns how many ticks a node needs to list all its failed or
+// corrupt replicas. total is the number of those replicas, and perReport is how many fit in one
+// status report. The result is 0 if one report lists them all.
+func (c *controller) ticksToListAllFailedReplicas(perReport, total int) int {
 	if perReport == 0 || perReport >= total {
 		return 0
 	}

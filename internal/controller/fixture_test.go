@@ -133,7 +133,7 @@ func (r *testCluster) handleProposal(m *actors.Propose) {
 	case *metav1.Command_GroupSettled:
 		r.controllerActionLog = append(r.controllerActionLog, fmt.Sprintf("settled %d %v", c.GroupSettled.GetGroupId(), out.Verdict))
 	}
-	m.Reply.Proposed(actors.ProposeResult{Outcome: out})
+	m.Reply.OnProposalResult(actors.ProposeResult{Outcome: out})
 }
 
 func (r *testCluster) handleTransferRequest(m *LeaderTransferRequest) {

@@ -36,7 +36,7 @@ func (c *controller) recordCorruptReplicas(from raftcore.NodeID, rep *raftv1.Nod
 		}
 		c.corruptReplicas[k], named[k] = replicaCorruption{from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing()}, true
 	}
-	round := c.ticksToReportAllReplicas(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
+	round := c.ticksToListAllFailedReplicas(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
 	for k, r := range c.corruptReplicas { // entries are independent: the order does not matter
 		if r.node == from && !named[k] && c.nowTicks-r.lastReportedTick >= round {
 			delete(c.corruptReplicas, k)
@@ -140,7 +140,7 @@ const transferRetryElectionTimeouts = 2
 func (h *corruptReplicaPlanner) moveLeadershipToHealthyVoter(report *groupLeaderReport, healthy []uint64) {
 	last, moved := h.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
 	if len(healthy) > 0 && (!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {
-		h.requestLeaderTransfer(report, raftcore.ReplicaID(healthy[report.corruptLeaderTransferCount%len(healthy)]))
-		report.corruptLeaderTransferCount++
+		h.requestLeaderTransfer(report, raftcore.ReplicaID(healthy[report.transfersDueToCorruption%len(healthy)]))
+		report.transfersDueToCorruption++
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // A learner that is slow to catch up causes a health warning, unless automatic rebalancing started
 // the replica move.
-func TestHealthCheckIgnoresRebalancingLearnerLag(t *testing.T) {
+func TestNoLagWarningForLearnerOfAutomaticMove(t *testing.T) {
 	for reason, want := range map[metav1.MoveReason]int{metav1.MoveReason_MOVE_REASON_DISK: 0, metav1.MoveReason_MOVE_REASON_UNSPECIFIED: 1} { // order does not matter
 		r := newTestCluster(t, 0, "", "", "", "")
 		r.createTopic("t", 1, 3)

@@ -21,9 +21,9 @@ type planningRound struct {
 	topicPurgePlanner
 	rebalancePlanner
 
-	// versionToFinalize is the new cluster version that this node should save on disk to finalize
-	// an upgrade. It is 0 if no upgrade is due.
-	versionToFinalize raftcore.Version
+	// clusterVersionToFinalize is the new cluster version that this node should save on disk to
+	// finalize an upgrade. It is 0 if no upgrade is due.
+	clusterVersionToFinalize raftcore.Version
 }
 
 // sharedPlannerState holds the inputs and outputs that all planners share.
@@ -42,9 +42,9 @@ type sharedPlannerState struct {
 	leaderTransfers         []LeaderTransferRequest
 }
 
-// shareStateWithPlanners gives each planner that is embedded in p a pointer to
+// initPlanners gives each planner that is embedded in p a pointer to
 // p.sharedPlannerState, so that all planners read and update the same state.
-func (p *planningRound) shareStateWithPlanners() {
+func (p *planningRound) initPlanners() {
 	b := &p.sharedPlannerState
 	p.metadataVoterPlanner.sharedPlannerState = b
 	p.replicaCountPlanner.sharedPlannerState = b
@@ -63,7 +63,7 @@ type unmovableReplicas struct {
 
 func newPlanningRound(c *controller) *planningRound {
 	p := new(planningRound)
-	p.shareStateWithPlanners()
+	p.initPlanners()
 	p.controller, p.clusterMetadata, p.replicasPerNode, p.unmovableReplicasByNode = c, c.latestClusterTick.ClusterMetadata, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*unmovableReplicas{}
 	p.racks = metadata.NewRackLayout(p.clusterMetadata.Nodes())
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
@@ -74,7 +74,7 @@ func newPlanningRound(c *controller) *planningRound {
 			}
 			voters = g.Open.Voters
 			if g.Open.Automatic() {
-				p.runningMoves = append(p.runningMoves, c.describeAutomaticMove(g))
+				p.runningMoves = append(p.runningMoves, c.runningRebalanceMove(g))
 			}
 		}
 		for _, m := range voters {
@@ -193,18 +193,18 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 func (p *planningRound) moveLeaderOffDrainingNode(g metadata.Group) bool {
 	c, report := p.controller, p.controller.leaderReport(g.ID)
 	if report == nil || !p.isDraining(report.leaderNode) {
-		delete(c.drainTransferStartTick, g.ID)
+		delete(c.leaderDrainStartTick, g.ID)
 		return false
 	}
 	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node != report.leaderNode && c.isAlive(m.Node) }) {
 		return false
 	}
-	first, ok := c.drainTransferStartTick[g.ID]
+	first, ok := c.leaderDrainStartTick[g.ID]
 	if !ok {
 		first = c.nowTicks
-		c.drainTransferStartTick[g.ID] = first
+		c.leaderDrainStartTick[g.ID] = first
 	}
-	if c.nowTicks-first >= drainTransferElectionTimeouts*c.cfg.ElectionTicks {
+	if c.nowTicks-first >= drainWaitElectionTimeouts*c.cfg.ElectionTicks {
 		return false
 	}
 	if last, ok := c.lastLeaderChangeTick[g.ID]; !ok || c.nowTicks-last >= c.cfg.ElectionTicks || first == c.nowTicks {

@@ -11,9 +11,9 @@ import (
 
 const (
 	purgesPerPlanMax = 8
-	// diskFullPurgeBytes is how much soft-deleted topic data is purged at a time when a disk is
+	// emergencyPurgeBytes is how much soft-deleted topic data is purged at a time when a disk is
 	// nearly full. The next purge waits half a minute, because the space is not freed immediately.
-	diskFullPurgeBytes = 1 << 30
+	emergencyPurgeBytes = 1 << 30
 )
 
 // topicPurgePlanner permanently deletes soft-deleted topics. It purges a topic when the period in
@@ -24,7 +24,7 @@ type topicPurgePlanner struct{ *sharedPlannerState }
 func (p *topicPurgePlanner) planDeletedTopicPurges() {
 	oldestFirst := slices.SortedFunc(slices.Values(p.clusterMetadata.Deleted()), metadata.CompareDeletionTime)
 	p.purgeExpiredTopics(oldestFirst)
-	if p.controller.nowTicks-p.controller.lastDiskFullPurgeTick >= p.controller.cfg.MinuteTicks/2 || p.controller.lastDiskFullPurgeTick == 0 {
+	if p.controller.nowTicks-p.controller.lastEmergencyPurgeTick >= p.controller.cfg.MinuteTicks/2 || p.controller.lastEmergencyPurgeTick == 0 {
 		p.purgeToFreeDiskSpace(oldestFirst)
 	}
 }
@@ -64,7 +64,7 @@ func (p *topicPurgePlanner) purgeToFreeDiskSpace(oldestFirst []*metav1.DeletedTo
 	}
 	var bytes uint64
 	for _, d := range oldestFirst {
-		if bytes >= diskFullPurgeBytes {
+		if bytes >= emergencyPurgeBytes {
 			return
 		}
 		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool { return slices.ContainsFunc(metadata.PlacedReplicas(g), full) })
@@ -73,7 +73,7 @@ func (p *topicPurgePlanner) purgeToFreeDiskSpace(oldestFirst []*metav1.DeletedTo
 		}
 		p.proposeTopicPurge(d)
 		bytes += d.GetRecordBytes()
-		p.controller.lastDiskFullPurgeTick = p.controller.nowTicks
+		p.controller.lastEmergencyPurgeTick = p.controller.nowTicks
 		p.controller.cfg.Logger.Warn("disk is nearly full; purging a deleted topic to free space, so the topic can no longer be undeleted",
 			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", formatDeletionTime(d), "bytes", d.GetRecordBytes())
 	}

@@ -78,7 +78,7 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 		} else {
 			elsewhere = append(elsewhere, name)
 		}
-		r.softDeleteTopic(name, int64(i+1), diskFullPurgeBytes)
+		r.softDeleteTopic(name, int64(i+1), emergencyPurgeBytes)
 	}
 	if len(there) < 3 || len(elsewhere) == 0 {
 		t.Fatalf("on node 3 are %v, elsewhere %v: this proves nothing", there, elsewhere)

@@ -10,9 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 )
 
-// movesReservedForReplacement is how many of the allowed concurrent replica moves are reserved for
+// movesReservedForFailedNodes is how many of the allowed concurrent replica moves are reserved for
 // replacing failed nodes. Rebalancing may not use them, so it cannot delay such a replacement.
-const movesReservedForReplacement = 2
+const movesReservedForFailedNodes = 2
 
 // replanAfterElectionTimeouts is the interval, in election timeouts, at which the controller
 // recomputes its rebalancing plan.
@@ -47,7 +47,7 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 	// reason, because the moves could overlap.
 	if !slices.ContainsFunc(r.metadataCommands, isReplicaMoveCommand) {
 		if c.nowTicks >= state.nextPlanTick {
-			state.plannedMoves = rebalance.Plan(r.racks, r.describeNodes(), r.describeGroups())
+			state.plannedMoves = rebalance.Plan(r.racks, r.nodesForRebalancing(), r.raftGroupsForRebalancing())
 			state.nextPlanTick = c.nowTicks + replanAfterElectionTimeouts*c.cfg.ElectionTicks
 			state.isBalanced = state.isBalanced || len(state.plannedMoves)+len(r.runningMoves) == 0
 		}
@@ -65,23 +65,23 @@ func isReplicaMoveCommand(c *metav1.Command) bool {
 	return c.GetSetTarget() != nil || c.GetReplaceReplica() != nil
 }
 
-// describeNodes converts the cluster's nodes to the form that rebalance.Plan takes as input. It
-// omits nodes that are down or draining.
-func (r *rebalancePlanner) describeNodes() (nodes []rebalance.Node) {
+// nodesForRebalancing converts the cluster's nodes to the form that rebalance.Plan takes as input.
+// It omits nodes that are down or draining.
+func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 	c := r.controller
 	arriving, leaving := map[raftcore.NodeID]uint64{}, map[raftcore.NodeID]uint64{}
 	for _, m := range r.runningMoves {
 		arriving[m.To] += m.Bytes
 		leaving[m.From] += m.Bytes
 	}
-	for _, m := range c.rebalancing.recentMoves {
+	for _, m := range c.rebalancing.recentlyCompletedMoves {
 		leaving[m.From] += m.Bytes
 	}
-	for _, n := range c.rebalancing.nodes {
+	for _, n := range c.rebalancing.nodeStates {
 		if n.down || n.draining {
 			continue
 		}
-		node := rebalance.Node{ID: n.id, PendingFreeBytes: leaving[n.id], RefusesReplicas: true}
+		node := rebalance.Node{ID: n.id, BytesToBeFreed: leaving[n.id], RefusesReplicas: true}
 		if latest := c.nodeReports[n.id]; latest != nil {
 			rep := latest.report
 			node.DiskBytes, node.RefusesReplicas = rep.GetDiskBytes(), rep.GetDiskFull() || rep.GetDiskStalled()
@@ -92,7 +92,7 @@ func (r *rebalancePlanner) describeNodes() (nodes []rebalance.Node) {
 	return nodes
 }
 
-func (r *rebalancePlanner) describeGroups() (groups []rebalance.Group) {
+func (r *rebalancePlanner) raftGroupsForRebalancing() (groups []rebalance.Group) {
 	r.clusterMetadata.Groups(func(g metadata.Group) bool {
 		fixed := g.Pinned || g.Moving && !g.Open.Automatic() || !g.Moving && !r.isReadyToMove(g)
 		groups = append(groups, rebalance.Group{ID: g.ID, Nodes: g.DesiredNodes(), ReplicaBytes: r.controller.replicaBytes(g.ID), Immovable: fixed})
@@ -122,7 +122,7 @@ func (r *rebalancePlanner) startPlannedMoves() {
 	var waiting []rebalance.Move
 	visited := map[raftcore.GroupID]bool{}
 	for i, m := range state.plannedMoves {
-		if r.movesInProgressCount >= max(1, limits.TargetsOpen-movesReservedForReplacement) || len(r.metadataCommands) >= limits.Commands {
+		if r.movesInProgressCount >= max(1, limits.TargetsOpen-movesReservedForFailedNodes) || len(r.metadataCommands) >= limits.Commands {
 			waiting = append(waiting, state.plannedMoves[i:]...)
 			break
 		}
@@ -186,8 +186,8 @@ func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 	return true
 }
 
-// describeAutomaticMove describes the replica move that rebalancing is running for Raft group g.
-func (c *controller) describeAutomaticMove(g metadata.Group) rebalance.Move {
+// runningRebalanceMove describes the replica move that rebalancing is running for Raft group g.
+func (c *controller) runningRebalanceMove(g metadata.Group) rebalance.Move {
 	return rebalance.Move{
 		Group: g.ID, From: firstMemberNotIn(g.Open.Voters, g.Current).Node, To: firstMemberNotIn(g.Current, g.Open.Voters).Node,
 		Bytes: c.replicaBytes(g.ID), Reason: g.Open.Reason,
@@ -228,9 +228,9 @@ func (c *controller) recordFinishedMoves(running []rebalance.Move) {
 		}
 		if g, _ := c.latestClusterTick.ClusterMetadata.Group(id); slices.Contains(g.DesiredNodes(), m.To) {
 			state.completedMoveCount, state.movedBytes = state.completedMoveCount+1, state.movedBytes+m.Bytes
-			state.recentMoves = append(state.recentMoves, completedMove{m, c.nowTicks})
+			state.recentlyCompletedMoves = append(state.recentlyCompletedMoves, completedMove{m, c.nowTicks})
 		}
 	}
 	state.runningMoves = stillRunning
-	state.recentMoves = slices.DeleteFunc(state.recentMoves, func(m completedMove) bool { return c.nowTicks-m.completedTick >= c.cfg.RebalanceAfterTicks })
+	state.recentlyCompletedMoves = slices.DeleteFunc(state.recentlyCompletedMoves, func(m completedMove) bool { return c.nowTicks-m.completedTick >= c.cfg.RebalanceAfterTicks })
 }

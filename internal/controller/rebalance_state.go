@@ -22,8 +22,8 @@ const nodeDownAfterElectionTimeouts = 10
 // start only after no node has joined, restarted or gone down for a while. A newly elected
 // controller has an empty state, so that wait starts over.
 type rebalanceState struct {
-	// nodes holds the condition of each node at the last tick, sorted by node ID.
-	nodes []nodeCondition
+	// nodeStates holds the condition of each node at the last tick, sorted by node ID.
+	nodeStates []observedNodeState
 	// lastNodeChangeTick is the tick at which the condition of any node last changed.
 	lastNodeChangeTick int
 
@@ -32,9 +32,9 @@ type rebalanceState struct {
 	plannedMoves []rebalance.Move
 	nextPlanTick int
 	runningMoves map[raftcore.GroupID]rebalance.Move
-	// recentMoves lists the completed replica moves whose source node may not have freed the
-	// replica's disk space yet.
-	recentMoves []completedMove
+	// recentlyCompletedMoves lists the completed replica moves whose source node may not have freed
+	// the replica's disk space yet.
+	recentlyCompletedMoves []completedMove
 
 	// isBalanced is true if a rebalancing plan found nothing to move, and no move has started
 	// since.
@@ -43,10 +43,10 @@ type rebalanceState struct {
 	movedBytes         uint64
 }
 
-// nodeCondition holds the properties of a node that the controller watches for changes. Rebalancing
-// starts only after they have been unchanged for a while on all nodes. Without that wait, a rolling
-// restart or a flapping availability zone would move data back and forth.
-type nodeCondition struct {
+// observedNodeState holds the properties of a node that the controller watches for changes.
+// Rebalancing starts only after they have been unchanged for a while on all nodes. Without that
+// wait, a rolling restart or a flapping availability zone would move data back and forth.
+type observedNodeState struct {
 	id                raftcore.NodeID
 	rack              string
 	processStartCount uint64
@@ -69,13 +69,13 @@ func (s *rebalanceState) recordStartedMove(m rebalance.Move) {
 // after all nodes have been stable for a while. A node changes if it joins, leaves, restarts, goes
 // down or comes back, or if its rack or drain state changes.
 func (c *controller) trackNodeChanges() {
-	var nodes []nodeCondition
+	var nodes []observedNodeState
 	for _, n := range c.latestClusterTick.ClusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		nodes = append(nodes, nodeCondition{id, n.GetRack(), n.GetStartNumber(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, c.isDown(id)})
+		nodes = append(nodes, observedNodeState{id, n.GetRack(), n.GetStartNumber(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, c.isDown(id)})
 	}
-	if s := &c.rebalancing; !slices.Equal(nodes, s.nodes) {
-		s.nodes, s.lastNodeChangeTick, s.nextPlanTick = nodes, c.nowTicks, c.nowTicks
+	if s := &c.rebalancing; !slices.Equal(nodes, s.nodeStates) {
+		s.nodeStates, s.lastNodeChangeTick, s.nextPlanTick = nodes, c.nowTicks, c.nowTicks
 	}
 }
 
@@ -90,7 +90,7 @@ func (c *controller) ticksUntilRebalanceAllowed() int {
 // brieflyUnreachableNodes returns the nodes that have sent no message recently or are stopping, but
 // do not count as down yet.
 func (c *controller) brieflyUnreachableNodes() (nodes []raftcore.NodeID) {
-	for _, n := range c.rebalancing.nodes {
+	for _, n := range c.rebalancing.nodeStates {
 		if !n.down && (!c.isAlive(n.id) || slices.Contains(c.latestClusterTick.StoppingNodes, n.id)) {
 			nodes = append(nodes, n.id)
 		}

@@ -155,7 +155,7 @@ func TestRebalancingLimitsMovesAndCancelsStalled(t *testing.T) {
 	r.tick(testRebalanceAfterTicks - 10)
 	r.blockReplicaMoves = true
 	r.tick(50)
-	if running := r.healthFindings.Rebalancing.Load().Running; len(running) != concurrentMovesMax-movesReservedForReplacement {
+	if running := r.healthFindings.Rebalancing.Load().Running; len(running) != concurrentMovesMax-movesReservedForFailedNodes {
 		t.Fatalf("running moves: %+v", running)
 	}
 	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
@@ -173,7 +173,7 @@ func TestRackDiversityIsRestoredAfterOutage(t *testing.T) {
 	countExposed := func() (count int) {
 		for _, g := range groups {
 			nodes, _ := r.replicaNodesOf(g)
-			if _, exposed := r.rackLayout().CriticalRack(nodes); exposed {
+			if _, exposed := r.rackLayout().RackWithMostVoters(nodes); exposed {
 				count++
 			}
 		}
@@ -209,7 +209,7 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 		r := newRebalancingCluster(t, 0, c.first...)
 		r.joinNodes(c.later...)
 		r.tick(testRebalanceAfterTicks + 100)
-		if rack, exposed := r.rackLayout().CriticalRack(r.metadataVoters); exposed || len(r.metadataVoters) != c.voters {
+		if rack, exposed := r.rackLayout().RackWithMostVoters(r.metadataVoters); exposed || len(r.metadataVoters) != c.voters {
 			t.Errorf("racks %v then %v: the voters are %v, most of them in rack %s", c.first, c.later, r.metadataVoters, rack)
 		}
 	}
@@ -218,7 +218,7 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 // The metadata Raft group must grow to five voters if its three voters are all in one rack and
 // rebalancing is off. With rebalancing on, it could stay at three voters and spread them over the
 // racks.
-func TestMetadataVotersGrowToFiveIfNotRebalancing(t *testing.T) {
+func TestFiveMetadataVotersWhenRebalancingOff(t *testing.T) {
 	r := newRebalancingCluster(t, 0, "a", "a", "a")
 	r.setRebalancing(false)
 	r.joinNodes("b", "c")

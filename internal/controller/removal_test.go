@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestReplicaDeletionNeedsNodeReport(t *testing.T) {
+func TestReplicaDeletionAwaitsNodeConfirmation(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 4, 3)
 	r.tick(40)

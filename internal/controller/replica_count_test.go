@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestResizeFollowsReplicationFactor(t *testing.T) {
+func TestReplicaSetFollowsReplicationFactor(t *testing.T) {
 	r := newTestCluster(t, 0, "a", "b", "a", "c")
 	groups := r.createTopic("t", 20, 2)
 	r.tick(40)
@@ -57,7 +57,7 @@ func TestManualReplicaPlacementIsKept(t *testing.T) {
 	r.wantReplicasOn(2, 1, 2, 3)
 }
 
-func TestResizeShrinksOnlyToHealthyReplicas(t *testing.T) {
+func TestReplicaSetShrinksOnlyToHealthyReplicas(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.createTopic("t", 1, 3)
 	r.tick(40)
@@ -71,7 +71,7 @@ func TestResizeShrinksOnlyToHealthyReplicas(t *testing.T) {
 	r.wantReplicasOn(2, 1, 3)
 }
 
-func TestResizeGrowsOnlyOntoAvailableNodes(t *testing.T) {
+func TestReplicaSetGrowsOnlyOntoAvailableNodes(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.createTopic("t", 1, 1)
 	r.tick(40)

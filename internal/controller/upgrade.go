@@ -18,14 +18,14 @@ func (p *planningRound) planClusterVersionUpgrade() {
 		p.metadataCommands = append(p.metadataCommands, metadata.NewRaiseVersionCommand(own, p.controller.cfg.Cluster))
 		return
 	}
-	if known, _ := p.clusterMetadata.KnownByAll(); known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 && p.shortestTimeOnCurrentVersion() >= p.controller.cfg.RaiseAfter {
-		p.versionToFinalize = known
+	if known, _ := p.clusterMetadata.KnownByAll(); known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 && p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {
+		p.clusterVersionToFinalize = known
 	}
 }
 
-// shortestTimeOnCurrentVersion returns the shortest time that any node has been running its current
+// timeSinceLastNodeUpgrade returns the shortest time that any node has been running its current
 // multiraftd version. It returns 0 if a node has no recent status report.
-func (p *planningRound) shortestTimeOnCurrentVersion() time.Duration {
+func (p *planningRound) timeSinceLastNodeUpgrade() time.Duration {
 	least := time.Duration(1<<63 - 1)
 	for _, n := range p.clusterMetadata.Nodes() {
 		seconds := p.controller.recentNodeReport(raftcore.NodeID(n.GetNodeId())).GetKnownSeconds()

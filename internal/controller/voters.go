@@ -31,7 +31,7 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 	if sameSet(current, next) {
 		next = v.spreadVotersOverRacks(current)
 	}
-	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.nonVoterMayBeRestarting(current) {
+	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.spareNodeMayBeRestarting(current) {
 		return
 	}
 	// Normally, start a voter change only after the previous one has finished. Do not wait if the
@@ -53,7 +53,7 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 //   - A voter that is only briefly unreachable stays, because it has the data.
 func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
 	keep := slices.DeleteFunc(slices.Clone(current), v.shouldRemoveVoter)
-	spare := v.eligibleNonVoters(current)
+	spare := v.nodesEligibleAsNewVoters(current)
 	all := len(keep) + len(spare)
 	want := largestOddUpTo(all, v.votersMax(current))
 	if all < 3 {
@@ -99,7 +99,7 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 //   - Losing one rack would cost the current voters their quorum, and rebalancing is off. Nothing
 //     would spread three voters over the racks, so they may grow to five.
 func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
-	_, exposed := v.racks.CriticalRack(current)
+	_, exposed := v.racks.RackWithMostVoters(current)
 	staysAtThree := len(current) <= 3 && (!exposed || metadata.RebalancingEnabled(v.clusterMetadata))
 	if v.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) && (staysAtThree || v.canMoveVoters(current)) {
 		return v.racks.MetadataVotersMax()
@@ -122,7 +122,7 @@ func (v *metadataVoterPlanner) isMetadataReplicaCaughtUp(n raftcore.NodeID) bool
 // diversity. If the loss of one rack would cost the Raft group its quorum, it replaces one voter in
 // that rack with a node in another rack. It never replaces this node, which is the leader.
 func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) []raftcore.NodeID {
-	rack, exposed := v.racks.CriticalRack(current)
+	rack, exposed := v.racks.RackWithMostVoters(current)
 	if !exposed || !v.racks.AllNodesHaveRacks() || !v.canMoveVoters(current) {
 		return current
 	}
@@ -130,7 +130,7 @@ func (v *metadataVoterPlanner) spreadVotersOverRacks(current []raftcore.NodeID) 
 		if v.rackOf(from) != rack || from == v.controller.cfg.Node {
 			continue
 		}
-		spare := slices.DeleteFunc(v.eligibleNonVoters(current), func(to raftcore.NodeID) bool {
+		spare := slices.DeleteFunc(v.nodesEligibleAsNewVoters(current), func(to raftcore.NodeID) bool {
 			return v.racks.RackSpreadGain(current, from, to) <= 0 || !v.isMetadataReplicaCaughtUp(to)
 		})
 		if len(spare) > 0 {
@@ -152,25 +152,25 @@ func (v *metadataVoterPlanner) shouldRemoveVoter(n raftcore.NodeID) bool {
 	return v.isDraining(n) || after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
 }
 
-// newVoterWaitElectionTimeouts is how many election timeouts the controller waits for an
+// spareNodeWaitElectionTimeouts is how many election timeouts the controller waits for an
 // unreachable node that could replace a draining voter of the metadata Raft group. After that time,
 // the controller removes the draining voter without a replacement.
-const newVoterWaitElectionTimeouts = 10
+const spareNodeWaitElectionTimeouts = 10
 
-// nonVoterMayBeRestarting reports whether a node that could become a voter of the metadata Raft
+// spareNodeMayBeRestarting reports whether a node that could become a voter of the metadata Raft
 // group may only be restarting, because it was reachable recently. The controller waits for such a
 // node to replace a departing voter. Otherwise only two voters would remain, and they could not
 // tolerate any failure.
-func (v *metadataVoterPlanner) nonVoterMayBeRestarting(current []raftcore.NodeID) bool {
+func (v *metadataVoterPlanner) spareNodeMayBeRestarting(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.clusterMetadata.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
-		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.controller.latestClusterTick.TicksSinceLastMessage[id] < newVoterWaitElectionTimeouts*v.controller.cfg.ElectionTicks
+		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.controller.latestClusterTick.TicksSinceLastMessage[id] < spareNodeWaitElectionTimeouts*v.controller.cfg.ElectionTicks
 	})
 }
 
-// eligibleNonVoters returns the nodes that could be added as voters of the metadata Raft group, in
-// ascending order.
-func (v *metadataVoterPlanner) eligibleNonVoters(current []raftcore.NodeID) (spare []raftcore.NodeID) {
+// nodesEligibleAsNewVoters returns the nodes that could be added as voters of the metadata Raft
+// group, in ascending order.
+func (v *metadataVoterPlanner) nodesEligibleAsNewVoters(current []raftcore.NodeID) (spare []raftcore.NodeID) {
 	for _, n := range v.clusterMetadata.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if !slices.Contains(current, id) && v.controller.isAlive(id) && v.controller.recentNodeReport(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {

@@ -52,7 +52,7 @@ func Word(s string) string {
 	}
 	switch {
 	case Printable(s) != s:
-		return `"$(printf '` + printfFormat(s) + `')"`
+		return `"$(printf '` + escapeForShellPrintf(s) + `')"`
 	// Quote a word that starts with "=", because zsh would expand it to the path of a program.
 	case s == "" || s[0] == '=' || strings.ContainsFunc(s, needsQuotes):
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
@@ -68,9 +68,9 @@ func isASCIILetterOrDigit(r rune) bool {
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
 }
 
-// printfFormat returns a format for the shell's printf that prints s. It escapes every byte that
-// printf or the shell might interpret, including a leading "-".
-func printfFormat(s string) string {
+// escapeForShellPrintf returns a format for the shell's printf that prints s. It escapes every byte
+// that printf or the shell might interpret, including a leading "-".
+func escapeForShellPrintf(s string) string {
 	var b strings.Builder
 	for i, c := range []byte(s) {
 		if isASCIILetterOrDigit(rune(c)) || strings.IndexByte(" _.:/", c) >= 0 || c == '-' && i > 0 {
@@ -85,13 +85,13 @@ func printfFormat(s string) string {
 // Printable replaces control characters, line breaks, invisible formatting characters and invalid
 // UTF-8 in s with Go escapes such as \n and \x1b. The result cannot control a terminal or add lines
 // or columns to a table.
-func Printable(s string) string { return escapeExcept(s, "") }
+func Printable(s string) string { return escapeUnprintable(s, "") }
 
 // PrintableLines is like [Printable], but keeps newlines and tabs. Use it for text that is already
 // laid out.
-func PrintableLines(s string) string { return escapeExcept(s, "\n\t") }
+func PrintableLines(s string) string { return escapeUnprintable(s, "\n\t") }
 
-func escapeExcept(s, kept string) string {
+func escapeUnprintable(s, kept string) string {
 	var b strings.Builder
 	b.Grow(len(s))
 	for s != "" {

@@ -24,7 +24,7 @@ func parseInShell(t *testing.T, shell, line string) []string {
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
 
-func TestWordRoundTripsThroughShell(t *testing.T) {
+func TestQuotedWordRoundTripsThroughShell(t *testing.T) {
 	var words []string
 	for _, name := range hardToQuoteNames {
 		words = append(words, Word(name))
@@ -39,7 +39,7 @@ func TestWordRoundTripsThroughShell(t *testing.T) {
 // The quoted form of a name such as "billing\n" must never evaluate to "billing" in a shell,
 // because a command would then act on the wrong object. The risk arises because Word can emit
 // $(printf ...), from which a shell drops NUL bytes and trailing newlines.
-func TestWordKeepsSimilarNamesDistinct(t *testing.T) {
+func TestQuotingKeepsSimilarNamesDistinct(t *testing.T) {
 	for _, name := range []string{"billing\n", "billing\n\n", "billing\x00", "bill\x00ing", "billing\x00\n"} {
 		if got := parseInShell(t, "sh", Word(name)); len(got) != 1 || got[0] == "billing" {
 			t.Errorf("sh reads %q as %q", name, got)

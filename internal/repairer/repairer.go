@@ -75,11 +75,11 @@ type repairer struct {
 // groupRepairProgress is the repair progress of one Raft group that has corrupt entries.
 type groupRepairProgress struct {
 	corruptFile string
-	// keyGeneration identifies the version of the replica's storage in which the latest corrupt
+	// storageKeyVersion identifies the version of the replica's storage in which the latest corrupt
 	// entry was found. The number is part of the replica's storage keys, and changes when the
 	// replica installs a snapshot.
-	keyGeneration                    uint64
-	entriesToRepair, entriesRepaired int
+	storageKeyVersion                        uint64
+	unrepairedEntryCount, repairedEntryCount int
 	// stallTimerStartTick starts the timer that detects a stalled repair. The timer expires after
 	// repairStallElectionTimeouts election timeouts. It restarts whenever an entry is repaired or a
 	// peer fails to respond.
@@ -114,7 +114,7 @@ func (r *repairer) Receive(ctx actor.Context) {
 		}
 		for _, e := range m.Envelopes {
 			if e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST {
-				r.serveEntryRequest(m.From, e)
+				r.sendEntryCopiesToPeer(m.From, e)
 			} else {
 				r.handleEntryResponse(ctx, m.From, e)
 			}
@@ -150,12 +150,12 @@ func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 			g = &groupRepairProgress{}
 			r.progressByGroup[ref.Group] = g
 		}
-		if g.entriesToRepair == 0 || g.keyGeneration != ref.KeyGeneration {
-			g.corruptFile, g.keyGeneration, g.stallTimerStartTick = m.Corruption.File, ref.KeyGeneration, r.nowTicks
+		if g.unrepairedEntryCount == 0 || g.storageKeyVersion != ref.KeyGeneration {
+			g.corruptFile, g.storageKeyVersion, g.stallTimerStartTick = m.Corruption.File, ref.KeyGeneration, r.nowTicks
 			r.cfg.Logger.Error("replica is corrupt; repairing its log entries from other nodes",
 				"group", ref.Group, "index", ref.Index, "file", m.Corruption.File, "err", m.Corruption)
 		}
-		g.entriesToRepair++
+		g.unrepairedEntryCount++
 		r.corruptEntries[ref] = true
 		r.entriesToRequest = append(r.entriesToRequest, ref)
 	}
@@ -207,11 +207,11 @@ func (r *repairer) retryLater(ref store.EntryRef) {
 	r.pendingRetries = append(r.pendingRetries, entryRequest{EntryRef: ref, deadlineTick: r.nowTicks + r.cfg.ElectionTimeoutTicks})
 }
 
-// serveEntryRequest sends intact copies of a Raft log entry to a peer whose own copy is corrupt.
-// This node may have written the entry to disk more than once, so there can be several copies. Each
-// goes in its own response, because two may not fit in one message. An empty response marks the
-// end.
-func (r *repairer) serveEntryRequest(to raftcore.NodeID, req *raftv1.Envelope) {
+// sendEntryCopiesToPeer sends intact copies of a Raft log entry to a peer whose own copy is
+// corrupt. This node may have written the entry to disk more than once, so there can be several
+// copies. Each goes in its own response, because two may not fit in one message. An empty response
+// marks the end.
+func (r *repairer) sendEntryCopiesToPeer(to raftcore.NodeID, req *raftv1.Envelope) {
 	respond := func(entries ...*raftv1.LogEntry) {
 		r.cfg.Sender.Send(to, &raftv1.Envelope{GroupId: req.GetGroupId(), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE, Index: req.GetIndex(), Entries: entries})
 	}
@@ -254,7 +254,7 @@ func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, 
 		return
 	}
 	r.cfg.Counters.EntriesRepaired.Add(1)
-	r.progressByGroup[q.Group].entriesRepaired++
+	r.progressByGroup[q.Group].repairedEntryCount++
 	r.inFlightRequests = slices.Delete(r.inFlightRequests, i, i+1)
 	r.finishEntryRepair(ctx, q.EntryRef)
 }
@@ -264,11 +264,11 @@ func (r *repairer) finishEntryRepair(ctx actor.Context, ref store.EntryRef) {
 	delete(r.corruptEntries, ref)
 	g := r.progressByGroup[ref.Group]
 	g.stallTimerStartTick = r.nowTicks
-	if g.entriesToRepair--; g.entriesToRepair > 0 {
+	if g.unrepairedEntryCount--; g.unrepairedEntryCount > 0 {
 		return
 	}
 	delete(r.progressByGroup, ref.Group)
-	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries", "group", ref.Group, "repaired_entries", g.entriesRepaired)
+	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries", "group", ref.Group, "repaired_entries", g.repairedEntryCount)
 	r.sendRepairStatus(ctx, ref.Group)
 }
 
@@ -293,7 +293,7 @@ func (r *repairer) tick(ctx actor.Context) {
 func (r *repairer) sendRepairStatus(ctx actor.Context, id raftcore.GroupID) {
 	status := &actors.RepairStatus{Group: id}
 	if g := r.progressByGroup[id]; g != nil {
-		status.State, status.File, status.Generation = actors.Repairing, g.corruptFile, g.keyGeneration
+		status.State, status.File, status.Generation = actors.Repairing, g.corruptFile, g.storageKeyVersion
 		if r.nowTicks-g.stallTimerStartTick >= repairStallElectionTimeouts*r.cfg.ElectionTimeoutTicks {
 			status.State = actors.RepairStalled
 		}

@@ -45,9 +45,9 @@ func passwordFields(required bool, hint string) []formField {
 		{Name: "password_again", Label: "Repeat the password", Type: "password", Required: required}}
 }
 
-// submittedPasswordKeys derives the SCRAM credentials of the password in a submitted form. It
+// scramKeysFromForm derives the SCRAM credentials of the password in a submitted form. It
 // returns nil for an empty password.
-func submittedPasswordKeys(r *http.Request) (all []*multiraftv1.PasswordKeys, err error) {
+func scramKeysFromForm(r *http.Request) (all []*multiraftv1.PasswordKeys, err error) {
 	password := r.PostFormValue("password")
 	switch {
 	case password != r.PostFormValue("password_again"):
@@ -73,7 +73,7 @@ func createUserForm(*http.Request, *visitor) (*formPage, error) {
 }
 
 func (a userAndACLPages) createUser(r *http.Request, v *visitor) (string, error) {
-	keys, err := submittedPasswordKeys(r)
+	keys, err := scramKeysFromForm(r)
 	if err != nil {
 		return "", err
 	}
@@ -93,7 +93,7 @@ func setPasswordForm(r *http.Request, v *visitor) (*formPage, error) {
 }
 
 func (a userAndACLPages) setPassword(r *http.Request, v *visitor) (string, error) {
-	keys, err := submittedPasswordKeys(r)
+	keys, err := scramKeysFromForm(r)
 	if err != nil {
 		return "", err
 	}

@@ -26,9 +26,9 @@ func formValues(pairs ...string) url.Values {
 	return form
 }
 
-// wantPage requests a page and returns its body. It fails the test unless the response has the
-// given status and contains the given text.
-func (r *consoleFixture) wantPage(status int, text, path string, form url.Values, headers ...string) string {
+// assertPageContains requests a page and returns its body. It fails the test unless the response
+// has the given status and contains the given text.
+func (r *consoleFixture) assertPageContains(status int, text, path string, form url.Values, headers ...string) string {
 	r.Helper()
 	code, page := r.requestPage(path, form, headers...)
 	if code != status || !strings.Contains(html.UnescapeString(page), text) {
@@ -75,30 +75,30 @@ func TestConsoleAdminActions(t *testing.T) {
 func checkUntrustedFormsRejected(r *consoleFixture) {
 	const remote = "X-Forwarded-For: 192.0.2.1"
 	for _, path := range []string{"/edit-setting", "/add-partitions", "/delete-topic", "/undelete-topic", "/delete-group", "/create-user", "/set-password", "/delete-user", "/add-acl", "/remove-acl"} {
-		r.wantPage(403, "own host", path, nil, remote)
-		r.wantPage(403, "own host", path, formValues(), remote)
-		r.wantPage(403, "cross-origin", path, formValues(), "Sec-Fetch-Site: cross-site")
+		r.assertPageContains(403, "own host", path, nil, remote)
+		r.assertPageContains(403, "own host", path, formValues(), remote)
+		r.assertPageContains(403, "cross-origin", path, formValues(), "Sec-Fetch-Site: cross-site")
 	}
 	for _, path := range []string{"/tail", "/users", "/acls", "/deleted"} {
-		r.wantPage(403, "own host", path, nil, remote)
+		r.assertPageContains(403, "own host", path, nil, remote)
 	}
-	r.wantPage(403, "7091:ADDRESS:PORT HOST", "/users", nil, "Host: a;b")
-	r.wantPage(400, "larger than the limit", "/append", formValues("value", strings.Repeat("x", 1<<20)))
+	r.assertPageContains(403, "7091:ADDRESS:PORT HOST", "/users", nil, "Host: a;b")
+	r.assertPageContains(400, "larger than the limit", "/append", formValues("value", strings.Repeat("x", 1<<20)))
 }
 
 func checkSettings(r *consoleFixture) {
 	topic := fmt.Sprint("name=tuned&topic_id=", r.createTopic("tuned"))
-	r.wantPage(200, "segment.bytes", "/settings?name=tuned", nil)
+	r.assertPageContains(200, "segment.bytes", "/settings?name=tuned", nil)
 	edit := "/edit-setting?" + topic + "&setting="
-	r.wantPage(400, `value="brotli"`, edit+"compression.type", formValues("value", "brotli"))
-	r.wantPage(400, "no topic setting", edit+"nope", formValues("reset", "1"))
-	r.wantPage(200, "<b>zstd</b>", edit+"compression.type", formValues("value", " zstd"))
-	r.wantPage(200, "producer <small>default", edit+"compression.type", formValues("value", "zstd", "reset", "1"))
-	r.wantPage(400, "type the name", edit+"retention.ms", formValues("value", "5000"))
-	r.wantPage(200, "<b>60000</b>", edit+"retention.ms", formValues("value", "60000", "confirm", "tuned"))
-	r.wantPage(400, "type the name", "/add-partitions?"+topic, formValues("partitions", "3"))
-	r.wantPage(400, "already has 1 partition", "/add-partitions?"+topic, formValues("partitions", "1", "confirm", "tuned"))
-	r.wantPage(200, "partitions were added", "/add-partitions?"+topic, formValues("partitions", "2", "confirm", "tuned"))
+	r.assertPageContains(400, `value="brotli"`, edit+"compression.type", formValues("value", "brotli"))
+	r.assertPageContains(400, "no topic setting", edit+"nope", formValues("reset", "1"))
+	r.assertPageContains(200, "<b>zstd</b>", edit+"compression.type", formValues("value", " zstd"))
+	r.assertPageContains(200, "producer <small>default", edit+"compression.type", formValues("value", "zstd", "reset", "1"))
+	r.assertPageContains(400, "type the name", edit+"retention.ms", formValues("value", "5000"))
+	r.assertPageContains(200, "<b>60000</b>", edit+"retention.ms", formValues("value", "60000", "confirm", "tuned"))
+	r.assertPageContains(400, "type the name", "/add-partitions?"+topic, formValues("partitions", "3"))
+	r.assertPageContains(400, "already has 1 partition", "/add-partitions?"+topic, formValues("partitions", "1", "confirm", "tuned"))
+	r.assertPageContains(200, "partitions were added", "/add-partitions?"+topic, formValues("partitions", "2", "confirm", "tuned"))
 	if d := r.describeTopic("tuned"); d.GetRetentionMs() != 60000 || len(d.GetPartitions()) != 2 {
 		r.Errorf("got %v, want a retention of 60 s and 2 partitions", d)
 	}
@@ -107,16 +107,16 @@ func checkSettings(r *consoleFixture) {
 func checkDeleteAndUndelete(r *consoleFixture) {
 	id := r.createTopic("doomed", "kept")
 	topic, confirm := fmt.Sprint("?name=doomed&topic_id=", id), formValues("confirm", " doomed ", "partitions", "2", "setting", "retention.ms", "value", "1", "node", "1")
-	r.wantPage(400, "topic_id", "/delete-topic?name=doomed", confirm)
-	r.wantPage(400, "type the name", "/delete-topic"+topic, formValues("confirm", "Doomed"))
-	r.wantPage(200, "Undelete", "/delete-topic"+topic, confirm)
+	r.assertPageContains(400, "topic_id", "/delete-topic?name=doomed", confirm)
+	r.assertPageContains(400, "type the name", "/delete-topic"+topic, formValues("confirm", "Doomed"))
+	r.assertPageContains(200, "Undelete", "/delete-topic"+topic, confirm)
 	recreated := r.createTopic("doomed")
 	for _, path := range []string{"/delete-topic", "/add-partitions", "/edit-setting", "/append", "/lead"} {
-		r.wantPage(400, "re-created", path+topic, confirm)
+		r.assertPageContains(400, "re-created", path+topic, confirm)
 	}
-	r.wantPage(400, "re-created", "/tail"+topic, nil)
-	r.wantPage(409, "already exists", "/undelete-topic"+topic, formValues())
-	r.wantPage(200, "kept", "/undelete-topic"+topic, formValues("new_name", "saved"))
+	r.assertPageContains(400, "re-created", "/tail"+topic, nil)
+	r.assertPageContains(409, "already exists", "/undelete-topic"+topic, formValues())
+	r.assertPageContains(200, "kept", "/undelete-topic"+topic, formValues("new_name", "saved"))
 	if r.describeTopic("doomed").GetTopicId() != recreated || r.describeTopic("saved").GetTopicId() != id {
 		r.Error("the re-created or the undeleted topic has the wrong ID")
 	}
@@ -131,39 +131,39 @@ func checkConsumerGroup(r *consoleFixture) {
 	must(r, r.client.CommitOffsets(r.ctx, group, &multiraftv1.OffsetToCommit{TopicId: id, Partition: 1}))
 	r.awaitPageContains("/groups", "7 records")
 	name := url.QueryEscape(group)
-	page := r.wantPage(200, "partition 1 of", "/reset?topic=consumed&to=latest&partition=1&group="+name, nil)
+	page := r.assertPageContains(200, "partition 1 of", "/reset?topic=consumed&to=latest&partition=1&group="+name, nil)
 	if got := findAll(`name="to" value="(.*?)"`, page); !slices.Equal(got, []string{"1:7"}) {
 		r.Errorf("the preview resets %v, want only 1:7", got)
 	}
-	r.wantPage(400, "type the name", "/delete-group?name="+name, formValues("confirm", "team"))
-	r.wantPage(200, "was deleted", "/delete-group?name="+name, formValues("confirm", "team a;b"))
-	r.wantPage(404, "", "/group?name="+name, nil)
+	r.assertPageContains(400, "type the name", "/delete-group?name="+name, formValues("confirm", "team"))
+	r.assertPageContains(200, "was deleted", "/delete-group?name="+name, formValues("confirm", "team a;b"))
+	r.assertPageContains(404, "", "/group?name="+name, nil)
 }
 
 func checkUsersAndACLs(r *consoleFixture) {
-	if page := r.wantPage(400, "do not match", "/create-user", formValues("name", "eve", "password", "s3cret", "password_again", "other")); strings.Contains(page, "s3cret") {
+	if page := r.assertPageContains(400, "do not match", "/create-user", formValues("name", "eve", "password", "s3cret", "password_again", "other")); strings.Contains(page, "s3cret") {
 		r.Error("the page repeats the password")
 	}
-	r.wantPage(200, ">eve<", "/create-user", formValues("name", "eve ", "password", "a", "password_again", "a"))
-	r.wantPage(400, "is empty", "/set-password?name=eve", formValues())
-	r.wantPage(200, "was changed", "/set-password?name=eve", formValues("password", "b", "password_again", "b"))
+	r.assertPageContains(200, ">eve<", "/create-user", formValues("name", "eve ", "password", "a", "password_again", "a"))
+	r.assertPageContains(400, "is empty", "/set-password?name=eve", formValues())
+	r.assertPageContains(200, "was changed", "/set-password?name=eve", formValues("password", "b", "password_again", "b"))
 	rule := formValues("principal", "User:eve", "permission", "Deny", "operation", "read", "kind", "topic", "resource", "a", "pattern", "prefix")
-	r.wantPage(400, "allow or deny", "/add-acl", rule)
-	r.wantPage(400, "no resource name", "/add-acl", formValues("principal", "User:eve", "permission", "allow", "operation", "all", "kind", "cluster", "resource", "a", "pattern", "literal"))
+	r.assertPageContains(400, "allow or deny", "/add-acl", rule)
+	r.assertPageContains(400, "no resource name", "/add-acl", formValues("principal", "User:eve", "permission", "allow", "operation", "all", "kind", "cluster", "resource", "a", "pattern", "literal"))
 	rule.Set("permission", "deny")
-	remove := findAll(`href="(/remove-acl.*?)"`, r.wantPage(200, "was added", "/add-acl", rule))[0]
-	r.wantPage(200, "exists already", "/add-acl", rule)
+	remove := findAll(`href="(/remove-acl.*?)"`, r.assertPageContains(200, "was added", "/add-acl", rule))[0]
+	r.assertPageContains(200, "exists already", "/add-acl", rule)
 	rule.Set("permission", "allow")
-	r.wantPage(200, "was added", "/add-acl", rule)
-	r.wantPage(400, "type the name", remove, formValues())
-	r.wantPage(200, "was removed", remove, formValues("confirm", "User:eve"))
-	r.wantPage(400, "does not exist", remove, formValues("confirm", "User:eve"))
+	r.assertPageContains(200, "was added", "/add-acl", rule)
+	r.assertPageContains(400, "type the name", remove, formValues())
+	r.assertPageContains(200, "was removed", remove, formValues("confirm", "User:eve"))
+	r.assertPageContains(400, "does not exist", remove, formValues("confirm", "User:eve"))
 	left, err := r.client.ListRules(r.ctx, "")
 	if must(r, err); len(left) != 1 || left[0].GetDeny() || !left[0].GetPrefixed() {
 		r.Errorf("got ACLs %v, want only the allow ACL", left)
 	}
-	r.wantPage(400, "type the name", "/delete-user?name=eve", formValues("confirm", "ev"))
-	r.wantPage(200, "no users yet", "/delete-user?name=eve", formValues("confirm", "eve"))
+	r.assertPageContains(400, "type the name", "/delete-user?name=eve", formValues("confirm", "ev"))
+	r.assertPageContains(200, "no users yet", "/delete-user?name=eve", formValues("confirm", "eve"))
 }
 
 func checkAppend(r *consoleFixture) {
@@ -173,9 +173,9 @@ func checkAppend(r *consoleFixture) {
 	for partitioner.Of([]byte(key), 3) != 2 {
 		key += "a"
 	}
-	r.wantPage(200, "in partition 2", "/append", formValues("name", "keyed", "partition", "", "key", key, "value", "one\r\ntwo"))
-	r.wantPage(200, "one\ntwo", "/record?topic=keyed&partition=2&offset=0", nil)
-	r.wantPage(200, "in partition 0", "/append", formValues("name", "keyed", "partition", "0", "key", key))
+	r.assertPageContains(200, "in partition 2", "/append", formValues("name", "keyed", "partition", "", "key", key, "value", "one\r\ntwo"))
+	r.assertPageContains(200, "one\ntwo", "/record?topic=keyed&partition=2&offset=0", nil)
+	r.assertPageContains(200, "in partition 0", "/append", formValues("name", "keyed", "partition", "0", "key", key))
 }
 
 const recordIDPattern = `id="record-(.*?)"`
@@ -198,7 +198,7 @@ func checkPaging(r *consoleFixture) {
 	r.awaitPageContains("/topic?name=paged", "<dd>60</dd>")
 	walk := func(path, rel string) (ids []string) {
 		for next := []string{path}; len(next) > 0; {
-			page := r.wantPage(200, "Stored (UTC)", next[0], nil)
+			page := r.assertPageContains(200, "Stored (UTC)", next[0], nil)
 			if strings.Contains(page, "<time>1970") {
 				r.Fatal("the column shows the record's timestamp instead of its storage time")
 			}
@@ -213,7 +213,7 @@ func checkPaging(r *consoleFixture) {
 	if got := walk("/topic?name=paged", "prev"); !slices.Equal(got, want) {
 		r.Errorf("newest first: got %v, want %v", got, want)
 	}
-	r.wantPage(200, "link is invalid", "/topic?name=paged&before=1.2.3.4", nil)
+	r.assertPageContains(200, "link is invalid", "/topic?name=paged&before=1.2.3.4", nil)
 }
 
 // checkCompactedTopic creates a compacted topic, and browses its records once their offsets have
@@ -222,27 +222,27 @@ func checkCompactedTopic(r *consoleFixture) {
 	create := func(days string) url.Values {
 		return formValues("name", "keys", "request", "keys", "partitions", "1", "replicas", "1", "cleanup", "compact", "days", days)
 	}
-	r.wantPage(400, "ignores the retention", "/create", create("7"))
-	r.wantPage(200, "latest record per key", "/create", create(""))
+	r.assertPageContains(400, "ignores the retention", "/create", create("7"))
+	r.assertPageContains(200, "latest record per key", "/create", create(""))
 	var records []client.Record
 	for _, key := range "abbaca" {
 		records = append(records, client.Record{Key: []byte{byte(key)}, Value: []byte("v")})
 	}
 	_, err := r.client.AppendOnce(r.ctx, "keys", 0, records...)
 	must(r, err)
-	r.wantPage(200, "<b>1</b>", fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=", r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
+	r.assertPageContains(200, "<b>1</b>", fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=", r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
 	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")
-	if got, want := findAll(recordIDPattern, r.wantPage(200, "", "/topic?name=keys&partition=0&from=1", nil)), []string{"0-2", "0-4", "0-5"}; !slices.Equal(got, want) {
+	if got, want := findAll(recordIDPattern, r.assertPageContains(200, "", "/topic?name=keys&partition=0&from=1", nil)), []string{"0-2", "0-4", "0-5"}; !slices.Equal(got, want) {
 		r.Errorf("from an offset in a gap: got %v, want %v", got, want)
 	}
-	r.wantPage(400, "no record at offset 3", "/record?name=keys&offset=3", nil)
+	r.assertPageContains(400, "no record at offset 3", "/record?name=keys&offset=3", nil)
 }
 
 func checkLiveTail(r *consoleFixture) {
 	r.createTopic("tailed", "first")
 	next := "/tail?name=tailed"
 	poll := func() (page string) {
-		page = r.wantPage(200, "Live tail", next, nil)
+		page = r.assertPageContains(200, "Live tail", next, nil)
 		next = findAll(`data-next="(.*?)"`, page)[0]
 		return page
 	}

@@ -14,19 +14,19 @@ type visitor struct {
 	ctx        context.Context // carries the user's identity into service calls
 	caller     access.Caller
 	authorizer *access.Gate
-	// canSeeAllResources is true if the visitor may see all topics and consumer groups.
-	canSeeAllResources bool
-	// canReadRecordsAndModify is true if the visitor may read records and make changes, subject to
+	// canListAllResources is true if the visitor may see all topics and consumer groups.
+	canListAllResources bool
+	// hasDataAndAdminAccess is true if the visitor may read records and make changes, subject to
 	// ACLs if authorization is enabled.
-	canReadRecordsAndModify bool
+	hasDataAndAdminAccess bool
 }
 
 func (v *visitor) canSeeTopic(name string) bool {
-	return v.canSeeAllResources || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Topic, Name: name})
+	return v.canListAllResources || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Topic, Name: name})
 }
 
 func (v *visitor) canSeeConsumerGroup(name string) bool {
-	return v.canSeeAllResources || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Group, Name: name})
+	return v.canListAllResources || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Group, Name: name})
 }
 
 // errRemoteBrowserDenied is returned to a visitor from another host while authorization is
@@ -44,13 +44,13 @@ func (c *Console) authenticate(r *http.Request) (*visitor, error) {
 	// While authorization is disabled, ignore authentication errors: the browser may send a
 	// password for a user that has not been created yet.
 	if !c.cfg.Gate.On() {
-		v.canSeeAllResources, v.canReadRecordsAndModify = true, c.cfg.Near(r, who) == nil
+		v.canListAllResources, v.hasDataAndAdminAccess = true, c.cfg.Near(r, who) == nil
 		return v, nil
 	}
 	if err == nil && who.User == "" && who.Node == 0 {
 		err = errLoginRequired
 	}
-	v.canSeeAllResources, v.canReadRecordsAndModify = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil, true
+	v.canListAllResources, v.hasDataAndAdminAccess = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil, true
 	return v, err
 }
 

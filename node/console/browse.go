@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	pageReadTimeout     = 5 * time.Second        // timeout for all reads of one page
-	remoteOffsetTimeout = 500 * time.Millisecond // timeout for asking other nodes for end offsets
-	tailRecordsMax      = 100                    // most records that one poll of the live tail page returns
+	pageReadTimeout          = 5 * time.Second        // timeout for all reads of one page
+	remoteOffsetQueryTimeout = 500 * time.Millisecond // timeout for asking other nodes for end offsets
+	recordsPerTailPollMax    = 100                    // most records that one poll of the live tail page returns
 )
 
 var errNoReplicaStatus = errors.New("no replica of the partition has reported its offsets")
@@ -40,7 +40,7 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	if len(remote) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, remoteOffsetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, remoteOffsetQueryTimeout)
 	defer cancel()
 	resp, err := t.console.logClient.Describe(ctx, req)
 	if err != nil {
@@ -51,31 +51,31 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	for _, info := range resp.GetPartitions() {
 		if p := remote[info.GetPartition()]; p != nil {
 			p.Start, p.End, p.HasStatus = info.GetLogStart(), info.GetHighWatermark(), true
-			p.unstableOffsets = info.GetHighWatermark() - info.CommittedEnd()
+			p.lastStableOffsetLag = info.GetHighWatermark() - info.CommittedEnd()
 		}
 	}
 }
 
-// partitionsUpToStableOffset refreshes the partitions' offsets, and returns a copy in which each
+// clampToLastStableOffset refreshes the partitions' offsets, and returns a copy in which each
 // partition ends at its last stable offset. Records beyond that offset cannot be read until an open
 // transaction ends. Ending there keeps the link to the next page from skipping those records.
-func (t topicReader) partitionsUpToStableOffset(ctx context.Context, partitions []partitionStatus) []partitionStatus {
+func (t topicReader) clampToLastStableOffset(ctx context.Context, partitions []partitionStatus) []partitionStatus {
 	t.refreshRemoteOffsets(ctx, partitions)
 	partitions = slices.Clone(partitions)
 	for i := range partitions {
-		partitions[i].End -= partitions[i].unstableOffsets
+		partitions[i].End -= partitions[i].lastStableOffsetLag
 	}
 	return partitions
 }
 
-// newSource returns a source of the partition's records in [low, high).
-func (t topicReader) newSource(p *partitionStatus, low, high int64, backward bool) *recordSource {
+// newRecordSource returns a source of the partition's records in [low, high).
+func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backward bool) *recordSource {
 	// averageBytes is the estimated size of one record. It only sets how much is read at a time, so
 	// it does not need to be exact.
 	averageBytes := max(1, p.Bytes/max(p.End-p.Start, 1))
-	s := &recordSource{backward: backward, low: max(low, p.Start), high: min(high, p.End), position: low, readLimit: int(max(1, pageBytesMax/averageBytes))}
+	s := &recordSource{backward: backward, unreadStartOffset: max(low, p.Start), unreadEndOffset: min(high, p.End), boundaryOffset: low, recordsPerReadMax: int(max(1, pageBytesMax/averageBytes))}
 	if backward {
-		s.position = high
+		s.boundaryOffset = high
 	}
 	if !p.HasStatus {
 		s.err = errNoReplicaStatus
@@ -120,13 +120,13 @@ func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionSt
 	return cursor, errs
 }
 
-// browse reads one page of records into f.
+// readRecordPage reads one page of records into f.
 //
 // The first page starts at the position that the user entered, and lists records oldest first. If
 // the user entered no position, it lists the newest records first. A request for a later page has a
 // "before" or "after" parameter with a cursor (one offset per partition). browse then reads the
 // records before or after that cursor.
-func (t topicReader) browse(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
+func (t topicReader) readRecordPage(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()
 	newestFirst, link := at.kind == atNewest, cmp.Or(r.FormValue("before"), r.FormValue("after"))
@@ -142,9 +142,9 @@ func (t topicReader) browse(r *http.Request, partitions []partitionStatus, at of
 	sources := make([]*recordSource, len(partitions))
 	for i := range partitions {
 		if p := &partitions[i]; backward {
-			sources[i] = t.newSource(p, p.Start, begin[i], true)
+			sources[i] = t.newRecordSource(p, p.Start, begin[i], true)
 		} else {
-			sources[i] = t.newSource(p, begin[i], p.End, false)
+			sources[i] = t.newRecordSource(p, begin[i], p.End, false)
 		}
 		sources[i].err = cmp.Or(sources[i].err, errs[i])
 	}
@@ -176,7 +176,7 @@ func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offse
 		if s.err != nil {
 			f.addReadProblem(p.PartitionNumber, s.err)
 		}
-		older[i], newer[i] = min(begin[i], s.position), max(begin[i], s.position)
+		older[i], newer[i] = min(begin[i], s.boundaryOffset), max(begin[i], s.boundaryOffset)
 		if s.backward {
 			hasOlder, hasNewer = hasOlder || s.hasMore(), hasNewer || newer[i] < p.End
 		} else {
@@ -236,24 +236,24 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		return nil, err
 	}
 	defer done()
-	topicReader{c, t}.tail(v.ctx, partitions, after, r.FormValue("after") != "", &p)
+	topicReader{c, t}.fillLiveTailPage(v.ctx, partitions, after, r.FormValue("after") != "", &p)
 	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
 }
 
-// tail fills the live tail page, which shows records as they arrive. It reads the newest records
-// beyond the offsets in the cursor. isPoll is false when the page is first loaded, and true for the
-// later requests that poll for new records.
-func (t topicReader) tail(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
+// fillLiveTailPage fills the live tail page, which shows records as they arrive. It reads the
+// newest records beyond the offsets in the cursor. isPoll is false when the page is first loaded,
+// and true for the later requests that poll for new records.
+func (t topicReader) fillLiveTailPage(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
 	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 	defer cancel()
-	partitions = t.partitionsUpToStableOffset(ctx, partitions)
+	partitions = t.clampToLastStableOffset(ctx, partitions)
 	sources := make([]*recordSource, len(partitions))
 	for i := range partitions {
-		sources[i] = t.newSource(&partitions[i], after[i], partitions[i].End, true)
+		sources[i] = t.newRecordSource(&partitions[i], after[i], partitions[i].End, true)
 	}
 	limit := recordsPerPageMax
 	if isPoll {
-		limit = tailRecordsMax
+		limit = recordsPerTailPollMax
 	}
 	page.Records = mergeRecords(ctx, sources, limit)
 	// next is the cursor for the next poll. A partition that could not be read keeps its old

@@ -9,9 +9,9 @@ import (
 const (
 	// refreshInterval is how old a cached result must be before a page view refreshes it.
 	refreshInterval = 4 * time.Second
-	// refreshPauseToQueryTimeRatio keeps slow queries from running often. The pause between two
+	// slowQueryBackoffFactor keeps slow queries from running often. The pause between two
 	// refreshes is at least this many times the duration of the last refresh.
-	refreshPauseToQueryTimeRatio = 10
+	slowQueryBackoffFactor = 10
 	// refreshIntervalMax caps the pause between two refreshes, however slow the query is.
 	refreshIntervalMax = 15 * time.Second
 	// cacheIdleTimeout is how long an unused result stays cached.
@@ -58,7 +58,7 @@ func (k *resultCache[T]) refreshIfStale(c *Console) pendingRefresh {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lastUsedAt = time.Now()
-	wait := min(max(refreshInterval, refreshPauseToQueryTimeRatio*k.fetchDuration), refreshIntervalMax)
+	wait := min(max(refreshInterval, slowQueryBackoffFactor*k.fetchDuration), refreshIntervalMax)
 	if k.fetchDone == nil && time.Since(k.lastFetchAt) >= wait && c.runInBackground(func() { k.fetchAndStore(c.ctx) }) {
 		k.fetchDone = make(chan struct{})
 	}

@@ -61,7 +61,7 @@ func New(cfg Config) *Console {
 	c.ctx, c.stop = context.WithCancel(access.ContextWithoutCaller(context.Background()))
 	c.healthCache.fetch, c.statsCache.fetch, c.consumerLagCache.fetch = c.fetchHealth, c.fetchClusterStats, c.fetchConsumerLags
 	c.handler = c.routes()
-	c.runInBackground(c.historyAndExpiryLoop)
+	c.runInBackground(c.housekeepingLoop)
 	return c
 }
 
@@ -88,9 +88,9 @@ func (c *Console) Close() {
 // ServeHTTP implements http.Handler.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.handler.ServeHTTP(w, r) }
 
-// historyAndExpiryLoop periodically records cluster events and append rates, and drops cached
+// housekeepingLoop periodically records cluster events and append rates, and drops cached
 // results that no page has used recently.
-func (c *Console) historyAndExpiryLoop() {
+func (c *Console) housekeepingLoop() {
 	t := time.NewTicker(sampleInterval)
 	defer t.Stop()
 	for {

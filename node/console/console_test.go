@@ -105,7 +105,7 @@ func TestHomePageShowsClusterState(t *testing.T) {
 	r.awaitPageContains("/?q=nothing", "No topic name contains “nothing”")
 }
 
-func TestDataAccessIsLocalOnlyWithoutACLs(t *testing.T) {
+func TestRemoteDataAccessDeniedWithoutAuth(t *testing.T) {
 	t.Parallel()
 	here, open := newFixture(t, func(*node.Config) {}), newFixture(t, func(c *node.Config) { c.HTTPOpen = true })
 	form := url.Values{"name": {"orders"}, "value": {"by hand"}}

@@ -100,9 +100,9 @@ func checkConfirmation(r *http.Request, name string) error {
 // pageURL returns a URL with a query of name and value pairs. It omits empty values.
 func pageURL(path string, pairs ...any) string { return path + "?" + string(encodeQuery(pairs...)) }
 
-// noticeTexts maps each value of the query parameter "done" to the message that confirms an action.
-// The messages are fixed, so that a crafted link cannot put other text on a page.
-var noticeTexts = map[string]string{
+// successMessages maps each value of the query parameter "done" to the message that confirms an
+// action. The messages are fixed, so that a crafted link cannot put other text on a page.
+var successMessages = map[string]string{
 	"appended":          "The record was appended.",
 	"setting-changed":   "The setting was changed.",
 	"partitions-added":  "The partitions were added.",

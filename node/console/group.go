@@ -34,7 +34,7 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	if err != nil {
 		return nil, err
 	}
-	g := consumerGroupPage{DescribeConsumerGroupResponse: resp, StateName: consumerGroupStateNames[resp.GetState()], CanModify: v.canReadRecordsAndModify, OffsetsWereReset: r.FormValue("done") != ""}
+	g := consumerGroupPage{DescribeConsumerGroupResponse: resp, StateName: consumerGroupStateNames[resp.GetState()], CanModify: v.hasDataAndAdminAccess, OffsetsWereReset: r.FormValue("done") != ""}
 	var all []consumerPosition
 	for _, p := range resp.GetPositions() {
 		all = append(all, consumerPosition{p})

@@ -26,7 +26,7 @@ type consumerGroupLag struct {
 
 // describeLagCause describes why a consumer group lags in a topic.
 func describeLagCause(t *multiraftv1.TopicLag) string {
-	if t.GetLagMs() < normalLagMsMax {
+	if t.GetLagMs() < caughtUpLagMsMax {
 		return "the consumer is keeping up"
 	}
 	return lagCauseTexts[t.GetCause()]

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	sampleInterval = 10 * time.Second
-	eventsMax      = 50
-	rateSamplesMax = 60 // append rate samples kept: 10 minutes
+	sampleInterval  = 10 * time.Second
+	storedEventsMax = 50
+	rateSamplesMax  = 60 // append rate samples kept: 10 minutes
 	// Two samples yield a rate only if the time between them is within these bounds.
 	timeBetweenSamplesMin = 3 * time.Second
 	timeBetweenSamplesMax = time.Minute
@@ -72,7 +72,7 @@ func (c *Console) updateActivityHistory(now time.Time) {
 
 func (l *activityHistory) addEvent(at time.Time, isProblem bool, format string, args ...any) {
 	l.events = append(l.events, clusterEvent{at, fmt.Sprintf(format, args...), isProblem})
-	l.events = slices.Clone(l.events[max(0, len(l.events)-eventsMax):])
+	l.events = slices.Clone(l.events[max(0, len(l.events)-storedEventsMax):])
 }
 
 // recordNodeChanges records nodes that joined, left, restarted or changed reachability.

@@ -17,9 +17,9 @@ const (
 	rowsPerPageMax                = 25
 	laggingConsumerGroupsShownMax = 5 // lagging consumer groups shown on the home page or a topic page
 	eventsShownMax                = 8
-	// normalLagMsMax is the consumer lag, in milliseconds, below which a consumer group counts as
+	// caughtUpLagMsMax is the consumer lag, in milliseconds, below which a consumer group counts as
 	// caught up. Some lag is normal, because consumers commit only periodically.
-	normalLagMsMax = 10_000
+	caughtUpLagMsMax = 10_000
 )
 
 // homePage is the template data of the overview page.
@@ -45,8 +45,8 @@ type laggingConsumerGroup struct {
 
 func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	awaitRefreshes(r.Context(), c.healthCache.refreshIfStale(c), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
-	h := homePage{CanSeeAll: v.canSeeAllResources, Health: c.healthCache.lastResult(), Stats: c.statsCache.lastResult(), Groups: c.consumerLagCache.lastResult(), CreateTopicForm: c.defaultTopicForm()}
-	if v.canSeeAllResources {
+	h := homePage{CanSeeAll: v.canListAllResources, Health: c.healthCache.lastResult(), Stats: c.statsCache.lastResult(), Groups: c.consumerLagCache.lastResult(), CreateTopicForm: c.defaultTopicForm()}
+	if v.canListAllResources {
 		var rates []float64
 		h.Events, rates = c.history.copyEventsAndRates()
 		h.Events, h.AppendRateChart = h.Events[:min(len(h.Events), eventsShownMax)], newRateChart(rates)
@@ -66,7 +66,7 @@ func (s *consumerLags) mostLaggingConsumerGroups(v *visitor) (all []laggingConsu
 	for _, g := range s.Groups {
 		switch {
 		case !v.canSeeConsumerGroup(g.GetGroup()):
-		case g.GetLagMs() < normalLagMsMax:
+		case g.GetLagMs() < caughtUpLagMsMax:
 			caughtUp++
 		case len(all) < laggingConsumerGroupsShownMax:
 			all = append(all, summarizeLag(g, v))

@@ -48,27 +48,30 @@ type rangeReader func(ctx context.Context, from, to int64, limit int) ([]display
 // recordSource yields the records of one partition in an offset range, forward or backward. Offsets
 // may have gaps of any size.
 type recordSource struct {
-	read      rangeReader
-	backward  bool
-	low, high int64           // the offsets in [low, high) have not been read yet
-	buffered  []displayRecord // read but not yet returned by takeNextRecord, in reading order
-	// position is the offset at which the next page continues. Reading forward, it is one past the
-	// last record that takeNextRecord returned. Reading backward, it is that record's offset.
-	position  int64
-	readLimit int // maximum number of records per read
-	err       error
+	read                               rangeReader
+	backward                           bool
+	unreadStartOffset, unreadEndOffset int64           // the offsets in [low, high) have not been read yet
+	buffered                           []displayRecord // read but not yet returned by takeNextRecord, in reading order
+	// boundaryOffset is the offset at which the next page continues. Reading forward, it is one
+	// past the last record that takeNextRecord returned. Reading backward, it is that record's
+	// offset.
+	boundaryOffset    int64
+	recordsPerReadMax int // maximum number of records per read
+	err               error
 }
 
 // hasMore reports whether records may remain.
-func (s *recordSource) hasMore() bool { return len(s.buffered) > 0 || s.low < s.high }
+func (s *recordSource) hasMore() bool {
+	return len(s.buffered) > 0 || s.unreadStartOffset < s.unreadEndOffset
+}
 
 // fillBuffer reads up to count records into the buffer, if the buffer is empty. After a read error,
 // fillBuffer does nothing.
 func (s *recordSource) fillBuffer(ctx context.Context, count int) {
-	if len(s.buffered) > 0 || s.low >= s.high || s.err != nil {
+	if len(s.buffered) > 0 || s.unreadStartOffset >= s.unreadEndOffset || s.err != nil {
 		return
 	}
-	if count = min(count, s.readLimit); s.backward {
+	if count = min(count, s.recordsPerReadMax); s.backward {
 		s.err = s.fillBackward(ctx, count)
 	} else {
 		s.err = s.fillForward(ctx, count)
@@ -76,12 +79,12 @@ func (s *recordSource) fillBuffer(ctx context.Context, count int) {
 }
 
 func (s *recordSource) fillForward(ctx context.Context, count int) error {
-	records, err := s.read(ctx, s.low, s.high, count)
+	records, err := s.read(ctx, s.unreadStartOffset, s.unreadEndOffset, count)
 	if err != nil {
 		return err
 	}
-	if s.buffered, s.low = records, s.high; len(records) == count {
-		s.low = records[count-1].Offset + 1
+	if s.buffered, s.unreadStartOffset = records, s.unreadEndOffset; len(records) == count {
+		s.unreadStartOffset = records[count-1].Offset + 1
 	}
 	return nil
 }
@@ -92,21 +95,21 @@ func (s *recordSource) fillForward(ctx context.Context, count int) error {
 // window has more than count records, it tries a smaller one. The number of reads is logarithmic in
 // the size of a gap.
 func (s *recordSource) fillBackward(ctx context.Context, count int) error {
-	for floor, window := s.low, int64(count); floor < s.high; {
-		window = min(window, s.high-floor)
-		records, err := s.read(ctx, s.high-window, s.high, count+1)
+	for floor, window := s.unreadStartOffset, int64(count); floor < s.unreadEndOffset; {
+		window = min(window, s.unreadEndOffset-floor)
+		records, err := s.read(ctx, s.unreadEndOffset-window, s.unreadEndOffset, count+1)
 		switch {
 		case err != nil:
 			return err
 		case len(records) > count:
 			floor = records[count].Offset
-			window = max(1, (s.high-floor)/2)
+			window = max(1, (s.unreadEndOffset-floor)/2)
 		case len(records) > 0:
 			slices.Reverse(records)
-			s.buffered, s.high = records, s.high-window
+			s.buffered, s.unreadEndOffset = records, s.unreadEndOffset-window
 			return nil
 		default:
-			s.high -= window
+			s.unreadEndOffset -= window
 			window *= 2
 		}
 	}
@@ -115,8 +118,8 @@ func (s *recordSource) fillBackward(ctx context.Context, count int) error {
 
 func (s *recordSource) takeNextRecord() displayRecord {
 	r := s.buffered[0]
-	if s.buffered, s.position = s.buffered[1:], r.Offset; !s.backward {
-		s.position++
+	if s.buffered, s.boundaryOffset = s.buffered[1:], r.Offset; !s.backward {
+		s.boundaryOffset++
 	}
 	return r
 }
@@ -146,7 +149,7 @@ func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page
 			break
 		}
 		page = append(page, next.takeNextRecord())
-		bytes += page[len(page)-1].bytes
+		bytes += page[len(page)-1].sizeBytes
 	}
 	return page
 }

@@ -15,9 +15,9 @@ import (
 
 // newSliceRecordSource returns a source that reads the records in [low, high) from a slice.
 func newSliceRecordSource(log []displayRecord, low, high int64, backward bool) *recordSource {
-	s := &recordSource{backward: backward, low: low, high: high, position: low, readLimit: math.MaxInt}
+	s := &recordSource{backward: backward, unreadStartOffset: low, unreadEndOffset: high, boundaryOffset: low, recordsPerReadMax: math.MaxInt}
 	if backward {
-		s.position = high
+		s.boundaryOffset = high
 	}
 	s.read = func(_ context.Context, from, to int64, limit int) (found []displayRecord, _ error) {
 		for _, r := range log {
@@ -64,7 +64,7 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 					got = append(got, r.StoredMs)
 				}
 				for p, s := range sources {
-					cursor[p] = s.position
+					cursor[p] = s.boundaryOffset
 				}
 			}
 			if !slices.Equal(got, want) {
@@ -78,8 +78,8 @@ func TestMergeRecordsSurvivesFailedPartition(t *testing.T) {
 	failed := newSliceRecordSource(nil, 3, 9, true)
 	failed.read = func(context.Context, int64, int64, int) ([]displayRecord, error) { return nil, errors.New("down") }
 	page := mergeRecords(t.Context(), []*recordSource{failed, newSliceRecordSource([]displayRecord{{Offset: 4}}, 0, 5, true)}, recordsPerPageMax)
-	if len(page) != 1 || failed.err == nil || failed.position != 9 {
-		t.Errorf("got %d records, error %v and position %d; want 1 record, an error and position 9", len(page), failed.err, failed.position)
+	if len(page) != 1 || failed.err == nil || failed.boundaryOffset != 9 {
+		t.Errorf("got %d records, error %v and position %d; want 1 record, an error and position 9", len(page), failed.err, failed.boundaryOffset)
 	}
 }
 

@@ -63,7 +63,7 @@ func (f *recordQueryResults) addReadProblem(partition uint32, err error) {
 // browseOrSearchRecords browses or searches the records of a topic. If the visitor may not read the
 // topic, browseOrSearchRecords returns nil and the reason.
 func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.Topic, partitions []partitionStatus) (*recordQueryResults, string) {
-	if !v.canReadRecordsAndModify {
+	if !v.hasDataAndAdminAccess {
 		return nil, errRemoteBrowserDenied.Error()
 	}
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
@@ -97,10 +97,10 @@ func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.T
 	}
 	defer done()
 	reader := topicReader{c, t}
-	partitions = reader.partitionsUpToStableOffset(v.ctx, partitions)
+	partitions = reader.clampToLastStableOffset(v.ctx, partitions)
 	if f.Query != "" {
 		c.searchRecords(v, t, partitions, place, r.FormValue("on"), f)
-	} else if err := reader.browse(r, partitions, place, f); err != nil {
+	} else if err := reader.readRecordPage(r, partitions, place, f); err != nil {
 		f.Problems = append(f.Problems, err.Error())
 	}
 	return f, ""

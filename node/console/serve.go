@@ -81,7 +81,7 @@ func (c *Console) routes() http.Handler {
 		"POST /reset": c.serveOffsetResetCommit, "POST /create": c.serveCreateTopic, "POST /append": c.serveAppend, "POST /lead": c.serveTransferLeader,
 		"GET /tail": c.serveTail, "GET /deleted": topics.serveDeletedTopics, "GET /users": users.serveUsers, "GET /acls": users.serveACLs,
 	} {
-		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModifyAccess(act)))
+		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(act)))
 	}
 	// Map order does not matter.
 	for pattern, a := range map[string]formAction{
@@ -96,18 +96,18 @@ func (c *Console) routes() http.Handler {
 		"POST /add-acl":        {addACLForm, users.addACL},
 		"POST /remove-acl":     {removeACLForm, users.removeACL},
 	} {
-		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1), c.pageHandler(requireReadAndModifyAccess(a.serveForm)))
-		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModifyAccess(a.serveSubmission)))
+		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1), c.pageHandler(requireDataAndAdminAccess(a.serveForm)))
+		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(a.serveSubmission)))
 	}
 	return withCrossOriginProtection(mux)
 }
 
-// requireReadAndModifyAccess wraps a handler that reads records, users or ACLs, or makes changes.
+// requireDataAndAdminAccess wraps a handler that reads records, users or ACLs, or makes changes.
 // It rejects visitors who may only view the cluster's status: those on other hosts while
 // authorization is disabled.
-func requireReadAndModifyAccess(next pageFunc) pageFunc {
+func requireDataAndAdminAccess(next pageFunc) pageFunc {
 	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-		if !v.canReadRecordsAndModify {
+		if !v.hasDataAndAdminAccess {
 			return nil, errRemoteBrowserDenied
 		}
 		return next(w, r, v)
@@ -173,12 +173,12 @@ func shellSafeHost(host string) string {
 }
 
 func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *pageToRender) {
-	f := pageLayout{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.caller.User, CanModify: v.canReadRecordsAndModify, AutoRefresh: s.autoRefresh, Page: s.templateData}
+	f := pageLayout{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.caller.User, CanModify: v.hasDataAndAdminAccess, AutoRefresh: s.autoRefresh, Page: s.templateData}
 	if !c.cfg.Gate.On() {
 		f.User = ""
 	}
 	if s.httpStatus == 0 {
-		f.Notice = noticeTexts[r.URL.Query().Get("done")]
+		f.Notice = successMessages[r.URL.Query().Get("done")]
 	}
 	var b bytes.Buffer
 	if err := templates[s.templateName].Execute(&b, f); err != nil {

@@ -52,9 +52,9 @@ type partitionStatus struct {
 	// OldestTransaction is the oldest open transaction, which keeps the partition's last stable
 	// offset from advancing. It is nil if there is no such transaction.
 	OldestTransaction *multiraftv1.OldestTransaction
-	// unstableOffsets is how far the partition's last stable offset is behind its end offset. If
-	// this node has no replica of the partition, a cached status leaves the field 0.
-	unstableOffsets int64
+	// lastStableOffsetLag is how far the partition's last stable offset is behind its end offset.
+	// If this node has no replica of the partition, a cached status leaves the field 0.
+	lastStableOffsetLag int64
 	// BlockingID is the transactional ID of OldestTransaction. It is set only if the visitor has
 	// the Describe permission for that ID.
 	BlockingID string
@@ -172,7 +172,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 			p.Standing, p.HasStatus = findRaftGroupStatus(cached.raftGroupStatuses, id)
 			p.OldestTransaction = cached.oldestTransactions[id]
 		} else if p.OldestTransaction = c.cfg.Services.OldestTransaction(id); p.OldestTransaction != nil {
-			p.unstableOffsets = max(p.End-p.OldestTransaction.GetLastStableOffset(), 0)
+			p.lastStableOffsetLag = max(p.End-p.OldestTransaction.GetLastStableOffset(), 0)
 		}
 		for _, m := range metadata.RaftGroupOfPartition(placed).Current {
 			replica := replicaStatus{Node: m.Node}
@@ -283,7 +283,7 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 	if policy := r.FormValue("cleanup"); policy == metadata.CompactPolicy && days > 0 {
 		return usageError("the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
 	} else if policy != "" && policy != metadata.DeletePolicy {
-		settings = []*multiraftv1.TopicSetting{{Name: metadata.CleanupPolicy, Value: &policy}}
+		settings = []*multiraftv1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}}
 	}
 	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))
 	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:], Settings: settings,
@@ -352,7 +352,7 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	if err != nil {
 		return nil, err
 	}
-	if !v.canSeeAllResources {
+	if !v.canListAllResources {
 		// This visitor may not view the trace of the append, because that requires permission to
 		// see all resources. Return to the topic's page instead.
 		http.Redirect(w, r, pageURL("/topic", "name", t.GetName(), "done", "appended"), http.StatusSeeOther)

@@ -19,11 +19,11 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// After a topic has been changed, the console waits up to metadataWaitMax for the change to appear
-// in this node's copy of the cluster metadata.
+// After a topic has been changed, the console waits up to metadataUpdateTimeout for the change to
+// appear in this node's copy of the cluster metadata.
 const (
-	metadataWaitMax      = 2 * time.Second
-	metadataPollInterval = 5 * time.Millisecond
+	metadataUpdateTimeout = 2 * time.Second
+	metadataPollInterval  = 5 * time.Millisecond
 )
 
 // topicAdminPages serves the pages and forms that change a topic.
@@ -31,10 +31,10 @@ type topicAdminPages struct{ console *Console }
 
 // awaitTopicChange waits until this node's copy of the cluster metadata reflects a change to the
 // topic with the given ID, so that the next page shows the change. It polls isApplied with the
-// topic, or with nil if the topic does not exist. It gives up after metadataWaitMax.
+// topic, or with nil if the topic does not exist. It gives up after metadataUpdateTimeout.
 func (c *Console) awaitTopicChange(ctx context.Context, id uint64, isApplied func(*metav1.Topic) bool) {
 	defer c.statsCache.invalidate()
-	ctx, cancel := context.WithTimeout(ctx, metadataWaitMax)
+	ctx, cancel := context.WithTimeout(ctx, metadataUpdateTimeout)
 	defer cancel()
 	poll := time.NewTicker(metadataPollInterval)
 	defer poll.Stop()
@@ -50,9 +50,9 @@ func (c *Console) awaitTopicChange(ctx context.Context, id uint64, isApplied fun
 	}
 }
 
-// topicToChange returns the topic that a submitted form changes. The form must include the topic's
+// topicFromForm returns the topic that a submitted form changes. The form must include the topic's
 // ID.
-func (a topicAdminPages) topicToChange(r *http.Request, v *visitor) (*metav1.Topic, error) {
+func (a topicAdminPages) topicFromForm(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	if _, err := parseFormInt(r, "topic_id", 1, math.MaxInt64); err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settin
 		s := &settings.KafkaTopicSettings[i]
 		row := settingRow{Setting: s, DefaultValue: s.Default(properties)}
 		row.Value, row.IsSet = s.EffectiveValue(properties)
-		if v.canReadRecordsAndModify && (s.Support != settings.Unsupported || row.IsSet) {
+		if v.hasDataAndAdminAccess && (s.Support != settings.Unsupported || row.IsSet) {
 			row.EditURL = topicURL("/edit-setting", t, "setting", s.Name)
 		}
 		if s.IsListed(properties) {
@@ -128,7 +128,7 @@ func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v
 
 // settingCanDeleteRecords reports whether changing a setting can make the cluster delete records.
 func settingCanDeleteRecords(setting string) bool {
-	return slices.Contains([]string{settings.RetentionMs, settings.RetentionBytes, metadata.CleanupPolicy, compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs}, setting)
+	return slices.Contains([]string{settings.RetentionMs, settings.RetentionBytes, metadata.SettingCleanupPolicy, compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs}, setting)
 }
 
 func errUnknownSetting(name string) error {
@@ -159,7 +159,7 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 }
 
 func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error) {
-	t, err := a.topicToChange(r, v)
+	t, err := a.topicFromForm(r, v)
 	if err != nil {
 		return "", err
 	}
@@ -203,7 +203,7 @@ func (a topicAdminPages) addPartitionsForm(r *http.Request, v *visitor) (*formPa
 }
 
 func (a topicAdminPages) addPartitions(r *http.Request, v *visitor) (string, error) {
-	t, err := a.topicToChange(r, v)
+	t, err := a.topicFromForm(r, v)
 	if err != nil {
 		return "", err
 	}
@@ -240,7 +240,7 @@ func (a topicAdminPages) deleteTopicForm(r *http.Request, v *visitor) (*formPage
 }
 
 func (a topicAdminPages) deleteTopic(r *http.Request, v *visitor) (string, error) {
-	t, err := a.topicToChange(r, v)
+	t, err := a.topicFromForm(r, v)
 	if err != nil {
 		return "", err
 	}

@@ -97,7 +97,7 @@ type displayRecord struct {
 	Value          displayValue
 	Headers        []displayHeader
 	OmittedHeaders int
-	bytes          int // size of the whole record
+	sizeBytes      int // size of the whole record
 }
 
 type displayHeader struct {
@@ -107,7 +107,7 @@ type displayHeader struct {
 
 func formatRecord(partition uint32, r *storedRecord) displayRecord {
 	s := displayRecord{Partition: partition, Offset: r.Offset, StoredMs: r.storedAtMs, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value),
-		OmittedHeaders: max(0, len(r.Headers)-headersShownMax), bytes: r.Bytes()}
+		OmittedHeaders: max(0, len(r.Headers)-headersShownMax), sizeBytes: r.Bytes()}
 	for _, h := range r.Headers[:len(r.Headers)-s.OmittedHeaders] {
 		value := formatValue(h.Value)
 		value.Expanded = "" // a header shows only its preview

@@ -68,11 +68,11 @@ func gunzip(compressed []byte, bytesMax int64) (body []byte, err error) {
 }
 
 // The time limit for receiving a request body is uploadTimeout, plus one second for every
-// uploadBytesPerSecond bytes received. Without a limit, a stalled upload would hold one of the
+// uploadBytesPerSecondMin bytes received. Without a limit, a stalled upload would hold one of the
 // concurrentAppendsMax slots forever.
 const (
-	uploadTimeout        = 30 * time.Second
-	uploadBytesPerSecond = 32 << 10
+	uploadTimeout           = 30 * time.Second
+	uploadBytesPerSecondMin = 32 << 10
 )
 
 // readBody reads a request body of at most bodyBytesMax bytes.
@@ -84,7 +84,7 @@ func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]
 		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return nil, err
 		}
-		if _, err := io.CopyN(body, from, uploadBytesPerSecond); err == io.EOF {
+		if _, err := io.CopyN(body, from, uploadBytesPerSecondMin); err == io.EOF {
 			// The body is complete, so clear the read deadline. If it expired later, net/http would
 			// cancel the request's context while the append is running. Clearing fails only on a
 			// closed connection.

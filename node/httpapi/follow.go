@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	streamPartitionsMax = 64 // partitions that one request may stream
+	partitionsPerStreamMax = 64 // partitions that one request may stream
 	// keepAliveInterval is the time between two keep-alive comments on the event stream. Writing
 	// them detects a disconnected client.
 	keepAliveInterval      = 15 * time.Second
@@ -70,9 +70,9 @@ func (h *Handler) serveEventStream(w http.ResponseWriter, r *http.Request, param
 }
 
 func checkStreamPartitionLimit(t *multiraftv1.DescribeResponse, partitions int) error {
-	if partitions > streamPartitionsMax {
+	if partitions > partitionsPerStreamMax {
 		return status.Errorf(codes.InvalidArgument, "cannot stream topic %s: the topic has %d partitions, but one request can stream "+
-			"at most %d; select a partition, for example with partition=0", t.GetName(), partitions, streamPartitionsMax)
+			"at most %d; select a partition, for example with partition=0", t.GetName(), partitions, partitionsPerStreamMax)
 	}
 	return nil
 }

@@ -16,9 +16,9 @@ func TestReadCompactedTopic(t *testing.T) {
 		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}})
 	must(t, err)
 	const path = "/v1/topics/c/records"
-	s.wantResponse("POST", path, "v", http.StatusBadRequest, "has no key")
-	s.wantResponse("POST", path+"?key=empty", "old", http.StatusOK, `"offset":0`)
-	s.wantResponse("POST", path+"?key=empty", "", http.StatusOK, `"offset":1`)
+	s.assertResponse("POST", path, "v", http.StatusBadRequest, "has no key")
+	s.assertResponse("POST", path+"?key=empty", "old", http.StatusOK, `"offset":0`)
+	s.assertResponse("POST", path+"?key=empty", "", http.StatusOK, `"offset":1`)
 	_, err = s.client.AppendOnce(ctx, "c", 0, client.Record{Key: []byte("deleted"), Value: []byte("old")}, client.Record{Key: []byte("deleted")})
 	must(t, err)
 	testkit.Eventually(t, "the topic is compacted", func() bool {

@@ -65,7 +65,7 @@ func (s *httpAPIFixture) sendHTTPRequest(method, path, body string, header ...st
 	return resp.StatusCode, strings.TrimSuffix(string(text), "\n")
 }
 
-func (s *httpAPIFixture) wantResponse(method, path, body string, code int, part string, header ...string) {
+func (s *httpAPIFixture) assertResponse(method, path, body string, code int, part string, header ...string) {
 	s.t.Helper()
 	if got, text := s.sendHTTPRequest(method, path, body, header...); got != code || !strings.Contains(text, part) {
 		s.t.Errorf("%s %s: %d %s, want %d with %q", method, path, got, text, code, part)
@@ -75,9 +75,9 @@ func (s *httpAPIFixture) wantResponse(method, path, body string, code int, part 
 func TestCurlAppendsAndReads(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
-	s.wantResponse("POST", "/v1/topics/t/records?partition=0", "hello", 200, `{"partition":0,"offset":1,"count":1}`)
-	s.wantResponse("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200, `{"partition":0,"offset":2,"count":2}`)
-	s.wantResponse("GET", "/v1/topics", "", 200, `{"name":"t","partitions":2,"replicas":1}`)
+	s.assertResponse("POST", "/v1/topics/t/records?partition=0", "hello", 200, `{"partition":0,"offset":1,"count":1}`)
+	s.assertResponse("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200, `{"partition":0,"offset":2,"count":2}`)
+	s.assertResponse("GET", "/v1/topics", "", 200, `{"name":"t","partitions":2,"replicas":1}`)
 	for query, want := range map[string]string{
 		"partition=0":                 "first of 0,hello,a,b",
 		"":                            "first of 0,hello,a,b,first of 1",
@@ -106,18 +106,18 @@ func TestCurlAppendsAndReads(t *testing.T) {
 	}
 }
 
-func TestInvalidRequestsExplainError(t *testing.T) {
+func TestInvalidRequestsGetHelpfulErrors(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
-	s.wantResponse("GET", "/v1/topics/none/records", "", 404, "none")
-	s.wantResponse("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
-	s.wantResponse("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
-	s.wantResponse("POST", "/v1/topics/t/records?split=lines", "", 400, "at least one line")
-	s.wantResponse("GET", "/v1/topics/t/records?from=yesterday", "", 400, `the starting point must be "start", "end", an offset`)
-	s.wantResponse("GET", "/v1/topics/t/records?limit=many", "", 400, "use a non-negative number")
-	s.wantResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
-	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
-	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
+	s.assertResponse("GET", "/v1/topics/none/records", "", 404, "none")
+	s.assertResponse("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
+	s.assertResponse("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
+	s.assertResponse("POST", "/v1/topics/t/records?split=lines", "", 400, "at least one line")
+	s.assertResponse("GET", "/v1/topics/t/records?from=yesterday", "", 400, `the starting point must be "start", "end", an offset`)
+	s.assertResponse("GET", "/v1/topics/t/records?limit=many", "", 400, "use a non-negative number")
+	s.assertResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
+	s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
+	s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
 	for _, query := range []string{"key=%zz", "key=a;b", "x=%", "key=a&key=b", "partition=0&partition=1", "split=lines&split=",
 		"partition=%0A", "header=a", "header=:b", "header=%FF:b", strings.Repeat("header=a:b&", 101)} {
 		if code, text := s.sendHTTPRequest("POST", "/v1/topics/t/records?"+query, "x"); code != 400 || strings.Contains(text, "\n") {
@@ -125,23 +125,23 @@ func TestInvalidRequestsExplainError(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe"} {
-		s.wantResponse("GET", "/v1/topics"+path, "", 400, "")
+		s.assertResponse("GET", "/v1/topics"+path, "", 400, "")
 	}
 	// The request must be rejected for exceeding the batch size limit. Each of its million lines
 	// would become a record with the 100 kB key, 100 GB in total.
-	s.wantResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000), strings.Repeat("\n", 1<<20), 400, "batch size limit")
+	s.assertResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000), strings.Repeat("\n", 1<<20), 400, "batch size limit")
 	valid := gzipped(t, "x")
 	for _, body := range []string{"", "plain text, not gzip", valid[:len(valid)-1], valid + "trailing bytes", valid[:len(valid)-8] + "checksum"} {
-		s.wantResponse("POST", "/v1/topics/t/records", body, 400, "invalid gzip data", "Content-Encoding", "gzip")
+		s.assertResponse("POST", "/v1/topics/t/records", body, 400, "invalid gzip data", "Content-Encoding", "gzip")
 	}
-	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat(gzipped(t, strings.Repeat("x", 1<<20)), 1000), 413, "8 MiB", "Content-Encoding", "gzip")
+	s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat(gzipped(t, strings.Repeat("x", 1<<20)), 1000), 413, "8 MiB", "Content-Encoding", "gzip")
 	for _, encoding := range []string{"br", "deflate", "gzip, gzip", "gzip, zstd"} {
-		s.wantResponse("POST", "/v1/topics/t/records", valid, 415, "unsupported Content-Encoding", "Content-Encoding", encoding)
+		s.assertResponse("POST", "/v1/topics/t/records", valid, 415, "unsupported Content-Encoding", "Content-Encoding", encoding)
 	}
 	if _, text := s.sendHTTPRequest("GET", "/v1/topics/t/records?from=1", ""); text != "" {
 		t.Errorf("a rejected request stored %.100s", text)
 	}
-	s.wantResponse("PUT", "/v1/topics/t/records", "", 405, "")
+	s.assertResponse("PUT", "/v1/topics/t/records", "", 405, "")
 }
 
 // A request from localhost must still be rejected if a browser sent it on behalf of another web
@@ -149,9 +149,9 @@ func TestInvalidRequestsExplainError(t *testing.T) {
 func TestCrossSiteRequestsAreRejected(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
-	s.wantResponse("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
-	s.wantResponse("GET", "/v1/topics", "", 403, "use localhost", "Host", "elsewhere.example")
-	s.wantResponse("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
+	s.assertResponse("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
+	s.assertResponse("GET", "/v1/topics", "", 403, "use localhost", "Host", "elsewhere.example")
+	s.assertResponse("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
 }
 
 // readServerSentEvents opens an event stream that resumes after lastEventID. Once the stream is
@@ -178,13 +178,13 @@ func (s *httpAPIFixture) readServerSentEvents(count int, lastEventID string, aft
 	return ids, data
 }
 
-func TestFollowResumesFromLastEventID(t *testing.T) {
+func TestEventStreamResumesFromLastEventID(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
 	add := func(values ...string) func() {
 		return func() {
 			for _, v := range values {
-				s.wantResponse("POST", "/v1/topics/t/records?partition=1", v, 200, "offset")
+				s.assertResponse("POST", "/v1/topics/t/records?partition=1", v, 200, "offset")
 			}
 		}
 	}
@@ -198,7 +198,7 @@ func TestFollowResumesFromLastEventID(t *testing.T) {
 
 // An event stream must include new partitions, whether they are added while it is open or before it
 // resumes.
-func TestFollowAddedPartitions(t *testing.T) {
+func TestEventStreamIncludesNewPartitions(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
 	ids, data := s.readServerSentEvents(1, "1,1", func() {
@@ -211,7 +211,7 @@ func TestFollowAddedPartitions(t *testing.T) {
 	if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") || resumed != data {
 		t.Errorf("open: %v %s; resumed: %v %s", ids, data, again, resumed)
 	}
-	s.wantResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "offset", "Last-Event-ID", "99,1,1")
+	s.assertResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "offset", "Last-Event-ID", "99,1,1")
 }
 
 func TestAppendRejectsIncompleteBody(t *testing.T) {
@@ -249,10 +249,10 @@ func TestAppendDecodesBodyAndHeaders(t *testing.T) {
 		{"split=lines&header=a:b:c&header=a:&header=n:%FF", "", "x\ny",
 			`"value":"y","headers":[{"key":"a","value":"b:c"},{"key":"a","value":""},{"key":"n","value_base64":"/w=="}]}`},
 	} {
-		s.wantResponse("POST", "/v1/topics/t/records?partition=0&"+c.query, c.body, 200, "offset", "Content-Encoding", c.encoding)
-		s.wantResponse("GET", "/v1/topics/t/records?partition=0&from=-1", "", 200, c.want)
+		s.assertResponse("POST", "/v1/topics/t/records?partition=0&"+c.query, c.body, 200, "offset", "Content-Encoding", c.encoding)
+		s.assertResponse("GET", "/v1/topics/t/records?partition=0&from=-1", "", 200, c.want)
 	}
-	s.wantResponse("GET", "/v1/topics/t/records?follow=True&from=start&limit=1", "", 200, "data: ")
+	s.assertResponse("GET", "/v1/topics/t/records?follow=True&from=start&limit=1", "", 200, "data: ")
 }
 
 // A POST with split=lines and very many lines must succeed on every node. That includes a follower,
@@ -269,6 +269,6 @@ func TestAppendManyLinesOnEveryNode(t *testing.T) {
 			code, _ := s.sendHTTPRequest("POST", "/v1/topics/t/records", "x")
 			return code == 200
 		})
-		s.wantResponse("POST", "/v1/topics/t/records?split=lines", strings.Repeat("y\n", 200_000), 200, `"count":200000`)
+		s.assertResponse("POST", "/v1/topics/t/records?split=lines", strings.Repeat("y\n", 200_000), 200, `"count":200000`)
 	}
 }

@@ -36,11 +36,11 @@ import (
 
 // exportRequest is a request that a fake collector has received.
 type exportRequest struct {
-	grpcOrHTTPPath string // "grpc", or the HTTP path
-	headers        map[string][]string
-	compressed     bool
-	hasClientCert  bool // the client presented a certificate
-	spans          []*tracepb.ResourceSpans
+	receivedVia   string // "grpc", or the HTTP path
+	headers       map[string][]string
+	compressed    bool
+	hasClientCert bool // the client presented a certificate
+	spans         []*tracepb.ResourceSpans
 }
 
 // fakeCollectors receives spans over gRPC, HTTP and HTTPS.
@@ -97,7 +97,7 @@ func (c *fakeCollectors) Export(ctx context.Context, req *coltrace.ExportTraceSe
 	c.mu.Lock()
 	compressed := c.lastGRPCCompression == "gzip"
 	c.mu.Unlock()
-	c.recordRequest(exportRequest{grpcOrHTTPPath: "grpc", headers: md, spans: req.GetResourceSpans(), compressed: compressed})
+	c.recordRequest(exportRequest{receivedVia: "grpc", headers: md, spans: req.GetResourceSpans(), compressed: compressed})
 	return new(coltrace.ExportTraceServiceResponse), nil
 }
 
@@ -136,7 +136,7 @@ func (c *fakeCollectors) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	c.recordRequest(exportRequest{grpcOrHTTPPath: r.URL.Path, headers: r.Header, compressed: compressed, spans: req.GetResourceSpans(), hasClientCert: r.TLS != nil && len(r.TLS.PeerCertificates) > 0})
+	c.recordRequest(exportRequest{receivedVia: r.URL.Path, headers: r.Header, compressed: compressed, spans: req.GetResourceSpans(), hasClientCert: r.TLS != nil && len(r.TLS.PeerCertificates) > 0})
 	w.Header().Set("Content-Type", "application/x-protobuf")
 }
 
@@ -205,7 +205,7 @@ var (
 )
 
 func wasReceivedVia(want string) func(exportRequest) bool {
-	return func(e exportRequest) bool { return e.grpcOrHTTPPath == want }
+	return func(e exportRequest) bool { return e.receivedVia == want }
 }
 
 func hasServiceName(want string) func(exportRequest) bool {
@@ -243,7 +243,7 @@ var envVarTestCases = map[string]struct {
 		return slices.Equal(e.headers["Who"], []string{"me"})
 	}},
 	"COMPRESSION":                {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.compressed }},
-	"COMPRESSION of gRPC":        {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.grpcOrHTTPPath == "grpc" && e.compressed }},
+	"COMPRESSION of gRPC":        {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.receivedVia == "grpc" && e.compressed }},
 	"TRACES_COMPRESSION":         {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION": "none"}, func(e exportRequest) bool { return !e.compressed }},
 	"TIMEOUT":                    {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_TIMEOUT": "0"}, wasReceivedVia("/v1/traces")},
 	"SERVICE_NAME":               {grpcEnv, map[string]string{"OTEL_SERVICE_NAME": "mine", "OTEL_RESOURCE_ATTRIBUTES": "service.name=other"}, hasServiceName("mine")},
@@ -297,7 +297,7 @@ func TestEnvInvalidValueIgnoredWithWarning(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := startCollectors(t)
 			got, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: v})
-			if len(got) != 1 || got[0].grpcOrHTTPPath != "grpc" || len(got[0].firstSpan().GetLinks()) != 2 || len(got[0].firstSpan().GetAttributes()) != 2 {
+			if len(got) != 1 || got[0].receivedVia != "grpc" || len(got[0].firstSpan().GetLinks()) != 2 || len(got[0].firstSpan().GetAttributes()) != 2 {
 				t.Errorf("got %+v", got)
 			}
 			if !strings.Contains(log, "level=WARN") && !strings.Contains(log, "level=ERROR") {
@@ -316,7 +316,7 @@ func TestLogOmitsInvalidHeaderValue(t *testing.T) {
 	}
 }
 
-func TestEndpointGetsTracesPath(t *testing.T) {
+func TestEndpointURLGetsDefaultTracesPath(t *testing.T) {
 	for setting, want := range map[string]string{
 		"h:4318": "http://h:4318/v1/traces", "https://h:4318/all": "https://h:4318/all/v1/traces", "http://h:4318/v1/traces": "http://h:4318/v1/traces",
 	} {

@@ -15,13 +15,13 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// rareTracesPerSecondMax limits the tracing of rare operations, such as elections. When 10,000 Raft
-// groups lose their leader together, an operator needs a few traces, not 10,000.
-const rareTracesPerSecondMax = 20
+// rareOpsTracedPerSecondMax limits the tracing of rare operations, such as elections. When 10,000
+// Raft groups lose their leader together, an operator needs a few traces, not 10,000.
+const rareOpsTracedPerSecondMax = 20
 
-// rareOperationSpans lists the spans of rare operations. They are sampled regardless of the
+// rareOperationSpanNames lists the spans of rare operations. They are sampled regardless of the
 // sampling ratio, up to a rate limit.
-var rareOperationSpans = map[string]bool{
+var rareOperationSpanNames = map[string]bool{
 	trace.SpanElection: true, trace.SpanMembership: true, trace.SpanMove: true, trace.SpanSnapshot: true, trace.SpanTransfer: true,
 }
 
@@ -56,9 +56,10 @@ type Tracer struct {
 	readsRecordHeaders bool
 	recentTraces       *Ring
 	exporter           *exporter // nil if export is disabled
-	// These fields rate-limit the tracing of rare operations, such as elections. rareOpsUnixSecond
-	// is the current one-second window, and rareOpsThisSecond counts the operations in it.
-	rareOpsUnixSecond, rareOpsThisSecond atomic.Int64
+	// These fields rate-limit the tracing of rare operations, such as elections.
+	// rateLimitWindowSecond is the current one-second window, and rareOpsThisSecond counts the
+	// operations in it.
+	rateLimitWindowSecond, rareOpsThisSecond atomic.Int64
 }
 
 // New returns a tracer. It does not connect to the collector yet.
@@ -104,7 +105,7 @@ func putLittleEndian(to []byte, v uint64) {
 
 func (t *Tracer) shouldSample(name string) bool {
 	switch {
-	case rareOperationSpans[name]:
+	case rareOperationSpanNames[name]:
 		return t.sampleRareOperation(time.Now().Unix())
 	case t.sampleAll:
 		return true
@@ -114,13 +115,13 @@ func (t *Tracer) shouldSample(name string) bool {
 }
 
 // sampleRareOperation reports whether to trace a rare operation, such as an election. It admits
-// rareTracesPerSecondMax operations per second; now is in Unix seconds. A race at the start of a
+// rareOpsTracedPerSecondMax operations per second; now is in Unix seconds. A race at the start of a
 // second may admit one extra trace.
 func (t *Tracer) sampleRareOperation(now int64) bool {
-	if last := t.rareOpsUnixSecond.Load(); last != now && t.rareOpsUnixSecond.CompareAndSwap(last, now) {
+	if last := t.rateLimitWindowSecond.Load(); last != now && t.rateLimitWindowSecond.CompareAndSwap(last, now) {
 		t.rareOpsThisSecond.Store(0)
 	}
-	return t.rareOpsThisSecond.Add(1) <= rareTracesPerSecondMax
+	return t.rareOpsThisSecond.Add(1) <= rareOpsTracedPerSecondMax
 }
 
 // Ended implements trace.Sink.

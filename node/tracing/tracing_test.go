@@ -34,7 +34,7 @@ func newTracer(t *testing.T, c Config) *Tracer {
 
 var testParentSpanContext = trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{2}}
 
-func TestSamplingRatioAppliesOnlyToRootAppends(t *testing.T) {
+func TestRatioSamplesOnlyAppendsWithoutParent(t *testing.T) {
 	const tries = 20_000
 	for ratio, bounds := range map[float64][2]int{0: {0, 0}, 0.01: {100, 320}, 0.5: {9_500, 10_500}, 1: {tries, tries}} {
 		tr, n := newTracer(t, Config{Ratio: ratio}), 0
@@ -76,7 +76,7 @@ func TestRareOperationsAreRateLimited(t *testing.T) {
 			n++
 		}
 	}
-	if n != rareTracesPerSecondMax || !tr.sampleRareOperation(8) {
+	if n != rareOpsTracedPerSecondMax || !tr.sampleRareOperation(8) {
 		t.Errorf("%d sampled in a second", n)
 	}
 }

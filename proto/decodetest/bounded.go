@@ -10,9 +10,9 @@ import (
 // decoded.
 const PerByte = 256
 
-// baseAllocBytesMax is the number of bytes that a decoder may allocate regardless of the
+// fixedAllocAllowanceBytes is the number of bytes that a decoder may allocate regardless of the
 // input size. The allowance is needed because the runtime's allocation counter is coarse.
-const baseAllocBytesMax = 4 << 20
+const fixedAllocAllowanceBytes = 4 << 20
 
 // Bounded runs f, which decodes n bytes of input, and fails the test if f allocates more than
 // perByte bytes per input byte. Most callers pass PerByte.
@@ -23,7 +23,7 @@ func Bounded(t testing.TB, n, perByte int, f func()) {
 	before := sample[0].Value.Uint64()
 	f()
 	metrics.Read(sample)
-	if got := sample[0].Value.Uint64() - before; got > uint64(baseAllocBytesMax+perByte*n) {
+	if got := sample[0].Value.Uint64() - before; got > uint64(fixedAllocAllowanceBytes+perByte*n) {
 		t.Errorf("decoding %d bytes of input allocated %d bytes, which exceeds the limit", n, got)
 	}
 }

@@ -7,33 +7,33 @@ import (
 	"pgregory.net/rapid"
 )
 
-func testStartID(b byte) []byte { return bytes.Repeat([]byte{b}, IDBytes) }
+func testStartupID(b byte) []byte { return bytes.Repeat([]byte{b}, IDBytes) }
 
-// newStartWithHistory simulates one node startup for each of ids, and returns the last Start.
-func newStartWithHistory(ids ...byte) (s Start) {
+// simulateStartups simulates one node startup for each of ids, and returns the last Start.
+func simulateStartups(ids ...byte) (s Start) {
 	for _, b := range ids {
-		s = s.Next(testStartID(b))
+		s = s.Next(testStartupID(b))
 	}
 	return s
 }
 
-func TestStartDetectsCopiedDataDir(t *testing.T) {
+func TestStartupIDsDetectCopiedDataDir(t *testing.T) {
 	for _, row := range []struct {
 		what            string
 		known, claim    Start
 		forked, follows bool
 	}{
-		{"the same start", newStartWithHistory(1, 2), newStartWithHistory(1, 2), false, true},
-		{"the next one", newStartWithHistory(1, 2), newStartWithHistory(1, 2, 3), false, true},
-		{"some starts later", newStartWithHistory(1, 2), newStartWithHistory(1, 2, 3, 4, 5), false, true},
-		{"a copy started once, like the original", newStartWithHistory(1, 2, 3), newStartWithHistory(1, 2, 9), true, false},
-		{"a copy started more often", newStartWithHistory(1, 2, 3), newStartWithHistory(1, 2, 8, 9), true, false},
-		{"a copy with fewer starts is detected by its start count", newStartWithHistory(1, 2, 3), newStartWithHistory(1, 2), false, false},
-		{"a copy made during the current start is undetectable", newStartWithHistory(1, 2), newStartWithHistory(1, 2, 9), false, true},
-		{"nothing is known", Start{Number: 2}, newStartWithHistory(1, 9), false, true},
-		{"nothing is shown", newStartWithHistory(1, 2), Start{Number: 5, ID: testStartID(9)}, false, false},
-		{"so much later that it could not show it", newStartWithHistory(1, 2), Start{Number: 3 + EarlierMax, ID: testStartID(9)}, false, true},
-		{"no id at all, as the header of a unary call of an old node", newStartWithHistory(1, 2), Start{Number: 2}, false, false},
+		{"the same start", simulateStartups(1, 2), simulateStartups(1, 2), false, true},
+		{"the next one", simulateStartups(1, 2), simulateStartups(1, 2, 3), false, true},
+		{"some starts later", simulateStartups(1, 2), simulateStartups(1, 2, 3, 4, 5), false, true},
+		{"a copy started once, like the original", simulateStartups(1, 2, 3), simulateStartups(1, 2, 9), true, false},
+		{"a copy started more often", simulateStartups(1, 2, 3), simulateStartups(1, 2, 8, 9), true, false},
+		{"a copy with fewer starts is detected by its start count", simulateStartups(1, 2, 3), simulateStartups(1, 2), false, false},
+		{"a copy made during the current start is undetectable", simulateStartups(1, 2), simulateStartups(1, 2, 9), false, true},
+		{"nothing is known", Start{Number: 2}, simulateStartups(1, 9), false, true},
+		{"nothing is shown", simulateStartups(1, 2), Start{Number: 5, ID: testStartupID(9)}, false, false},
+		{"so much later that it could not show it", simulateStartups(1, 2), Start{Number: 3 + EarlierMax, ID: testStartupID(9)}, false, true},
+		{"no id at all, as the header of a unary call of an old node", simulateStartups(1, 2), Start{Number: 2}, false, false},
 	} {
 		if forked, follows := row.claim.ForkedFrom(row.known), row.claim.Follows(row.known); forked != row.forked || follows != row.follows {
 			t.Errorf("%s: forked %v, follows %v", row.what, forked, follows)
@@ -41,10 +41,10 @@ func TestStartDetectsCopiedDataDir(t *testing.T) {
 	}
 }
 
-func TestStartHistoryIsBounded(t *testing.T) {
+func TestEarlierStartupIDsAreBounded(t *testing.T) {
 	s := Start{Number: 7} // a data directory from an older build has a start number but no IDs
 	for b := range byte(2*EarlierMax + 1) {
-		if s = s.Next(testStartID(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
+		if s = s.Next(testStartupID(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
 			t.Fatalf("start %d: %d earlier ones", s.Number, len(s.Earlier))
 		}
 	}
@@ -52,7 +52,7 @@ func TestStartHistoryIsBounded(t *testing.T) {
 		t.Errorf("start %d after %v to %v", s.Number, s.Earlier[0], s.Earlier[EarlierMax-1])
 	}
 	for what, bad := range map[string]Start{
-		"a short id": {ID: testStartID(1)[1:]}, "a short earlier id": {Earlier: [][]byte{testStartID(1), nil}}, "too many": {Earlier: append(s.Earlier, testStartID(1))},
+		"a short id": {ID: testStartupID(1)[1:]}, "a short earlier id": {Earlier: [][]byte{testStartupID(1), nil}}, "too many": {Earlier: append(s.Earlier, testStartupID(1))},
 	} {
 		if bad.Valid() {
 			t.Errorf("%s is valid", what)
@@ -60,14 +60,14 @@ func TestStartHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestStartDetectsRandomDataDirCopies simulates two copies of a data directory. They share a random
-// number of startups, and are then started independently.
-func TestStartDetectsRandomDataDirCopies(t *testing.T) {
+// TestStartupIDsDetectRandomDataDirCopies simulates two copies of a data directory. They share a
+// random number of startups, and are then started independently.
+func TestStartupIDsDetectRandomDataDirCopies(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		common := newStartWithHistory(rapid.SliceOfN(rapid.ByteRange(0, 99), 1, 80).Draw(t, "common")...)
+		common := simulateStartups(rapid.SliceOfN(rapid.ByteRange(0, 99), 1, 80).Draw(t, "common")...)
 		grow := func(s Start, label string, from, to byte) Start {
 			for _, b := range rapid.SliceOfN(rapid.ByteRange(from, to), 0, 100).Draw(t, label) {
-				s = s.Next(testStartID(b))
+				s = s.Next(testStartupID(b))
 			}
 			return s
 		}

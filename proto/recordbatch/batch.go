@@ -15,7 +15,7 @@ const recordBytesMin = 7
 // Byte offsets of the header fields.
 const (
 	baseOffsetAt      = 0
-	lengthAt          = 8
+	batchLengthAt     = 8
 	leaderEpochAt     = 12
 	magicAt           = 16
 	crcAt             = 17
@@ -26,7 +26,7 @@ const (
 	producerIDAt      = 43
 	producerEpochAt   = 51
 	baseSequenceAt    = 53
-	countAt           = 57
+	recordCountAt     = 57
 )
 
 const (
@@ -127,7 +127,7 @@ func parseHeader(b []byte, isStored bool) (Info, error) {
 	i := Info{
 		BaseOffset:      int64(binary.BigEndian.Uint64(b[baseOffsetAt:])),
 		LeaderEpoch:     int32(binary.BigEndian.Uint32(b[leaderEpochAt:])),
-		Count:           int(int32(binary.BigEndian.Uint32(b[countAt:]))),
+		Count:           int(int32(binary.BigEndian.Uint32(b[recordCountAt:]))),
 		LastOffsetDelta: int32(binary.BigEndian.Uint32(b[lastOffsetDeltaAt:])),
 		ProducerID:      int64(binary.BigEndian.Uint64(b[producerIDAt:])),
 		Epoch:           int16(binary.BigEndian.Uint16(b[producerEpochAt:])),
@@ -153,7 +153,7 @@ func checkBatchFraming(b []byte, isStored bool) error {
 	if b[magicAt] != magicV2 {
 		return malformedError("magic", "the batch has format version %d, but only version %d is supported", b[magicAt], magicV2)
 	}
-	if n := int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
+	if n := int64(int32(binary.BigEndian.Uint32(b[batchLengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
 		return malformedError("length", "header declares %d bytes, but the batch has %d", n, len(b))
 	}
 	allowed := uint16(logAppendTimeFlag)
@@ -188,13 +188,13 @@ func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 // Check verifies the header and checksum of the batch b. It does not parse the records, so it also
 // accepts compressed batches. Use it to detect corruption in a batch whose records have already
 // passed Validate. It allocates only on error.
-func Check(b []byte) (Info, error) { return check(b, false) }
+func Check(b []byte) (Info, error) { return checkHeaderAndChecksum(b, false) }
 
 // CheckStored is like Check, but for batches read from a partition. Like ParseStoredHeader, it also
 // accepts compacted batches, transactional batches and transaction markers.
-func CheckStored(b []byte) (Info, error) { return check(b, true) }
+func CheckStored(b []byte) (Info, error) { return checkHeaderAndChecksum(b, true) }
 
-func check(b []byte, isStored bool) (Info, error) {
+func checkHeaderAndChecksum(b []byte, isStored bool) (Info, error) {
 	info, err := parseHeader(b, isStored)
 	if err == nil && !checksumMatches(b) {
 		return Info{}, ErrCorrupt
@@ -214,7 +214,7 @@ func Size(b []byte) (int, bool) {
 	if len(b) < HeaderBytes {
 		return 0, false
 	}
-	n := int64(binary.BigEndian.Uint32(b[lengthAt:])) + leaderEpochAt
+	n := int64(binary.BigEndian.Uint32(b[batchLengthAt:])) + leaderEpochAt
 	return int(n), n >= HeaderBytes && n <= int64(len(b))
 }
 

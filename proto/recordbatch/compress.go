@@ -79,7 +79,7 @@ func Compress(b []byte, c Codec) ([]byte, error) {
 // modes: levels below 3, levels 3 to 5 (the default), and higher levels. Snappy has no levels.
 func CompressAtLevel(b []byte, c Codec, level int) ([]byte, error) {
 	if len(b) > InflatedBytesMax {
-		return nil, errInflatedTooLarge()
+		return nil, decompressedTooLargeError()
 	}
 	out := bytes.NewBuffer(make([]byte, 0, len(b)/2+HeaderBytes))
 	out.Write(b[:HeaderBytes])
@@ -92,7 +92,7 @@ func CompressAtLevel(b []byte, c Codec, level int) ([]byte, error) {
 // setCodecAndChecksum sets the codec of b and recomputes its length and checksum.
 func setCodecAndChecksum(b []byte, c Codec) []byte {
 	b[attributesAt+1] = b[attributesAt+1]&^compressionMask | byte(c)
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
+	binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], crc32cTable))
 	return b
 }
@@ -134,8 +134,8 @@ const lz4FastLevel = 9
 // These pools hold reusableCompressor values. gzipWriters has one pool per compression level;
 // index 0 is for the default level.
 var (
-	gzipWriters                    [gzip.BestCompression + 1]sync.Pool
-	lz4FastWriters, lz4HighWriters sync.Pool
+	gzipWriters                               [gzip.BestCompression + 1]sync.Pool
+	lz4FastWriters, lz4HighCompressionWriters sync.Pool
 )
 
 func compressGzip(out *bytes.Buffer, level int, records []byte) error {
@@ -150,7 +150,7 @@ func compressLZ4(out *bytes.Buffer, level int, records []byte) error {
 	if level != 0 && level != lz4FastLevel {
 		// Use the library's lowest high-compression level, which already tries 512 matches per
 		// position. Its higher levels gain little, and can be very slow on repetitive data.
-		writers, mode = &lz4HighWriters, lz4.Level1
+		writers, mode = &lz4HighCompressionWriters, lz4.Level1
 	}
 	return compressStream(out, writers, records, func() (reusableCompressor, error) {
 		w := lz4.NewWriter(nil)

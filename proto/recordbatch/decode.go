@@ -102,7 +102,7 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 
 // checkUncompressedBatch verifies the header and checksum, and rejects a compressed batch.
 func checkUncompressedBatch(b []byte, isStored bool) (Info, error) {
-	info, err := check(b, isStored)
+	info, err := checkHeaderAndChecksum(b, isStored)
 	if err != nil {
 		return Info{}, err
 	}
@@ -208,7 +208,7 @@ func (rec *partlyDecodedRecord) readHeaders() []Header {
 type recordReader struct {
 	fieldReader
 	previousOffsetDelta int64 // offset delta of the previous record, or -1
-	missingRecordCount  int64 // number of offsets in the batch that have no record
+	skippedOffsetCount  int64 // number of offsets in the batch that have no record
 }
 
 func newRecordReader(b []byte, info *Info) recordReader {
@@ -225,7 +225,7 @@ func (r *recordReader) checkRecord(rec *partlyDecodedRecord, i int) error {
 	if r.failed || rec.bodyReader.failed || len(rec.bodyReader.remainingBytes) != 0 {
 		return malformedError("records", "the size of record %d does not match its length field", i)
 	}
-	if rec.offsetDelta <= r.previousOffsetDelta || rec.offsetDelta > int64(i)+r.missingRecordCount {
+	if rec.offsetDelta <= r.previousOffsetDelta || rec.offsetDelta > int64(i)+r.skippedOffsetCount {
 		return malformedError("records", "record %d has unexpected offset delta %d", i, rec.offsetDelta)
 	}
 	r.previousOffsetDelta = rec.offsetDelta

@@ -85,13 +85,13 @@ func checkBatchSize(bytesMax int) error {
 
 func putHeader(b []byte, p Producer, count int, firstMillis, latestMillis int64) {
 	SetBase(b, 0, -1)
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
+	binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 	b[magicAt] = magicV2
 	binary.BigEndian.PutUint16(b[attributesAt:], 0)
 	binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], uint32(count-1))
 	binary.BigEndian.PutUint64(b[firstTimestampAt:], uint64(firstMillis))
 	binary.BigEndian.PutUint64(b[maxTimestampAt:], uint64(latestMillis))
-	binary.BigEndian.PutUint32(b[countAt:], uint32(count))
+	binary.BigEndian.PutUint32(b[recordCountAt:], uint32(count))
 	SetProducer(b, p)
 }
 

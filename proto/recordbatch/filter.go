@@ -82,6 +82,6 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 	}
 	binary.BigEndian.PutUint32(out[lastOffsetDeltaAt:], uint32(lastDelta))
 	binary.BigEndian.PutUint64(out[maxTimestampAt:], uint64(latest))
-	binary.BigEndian.PutUint32(out[countAt:], uint32(count))
+	binary.BigEndian.PutUint32(out[recordCountAt:], uint32(count))
 	return setCodecAndChecksum(out, Plain), nil
 }

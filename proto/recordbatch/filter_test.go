@@ -12,8 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/proto/decodetest"
 )
 
-// keyedBatch returns a batch at offset 100 whose records cover null and empty keys and values.
-func keyedBatch(t testing.TB) []byte {
+// batchWithNullAndEmptyFields returns a batch at offset 100 whose records cover null and empty keys
+// and values.
+func batchWithNullAndEmptyFields(t testing.TB) []byte {
 	b, err := Encode(nil, Producer{1, 2, 3}, []Record{
 		{Key: []byte("a"), Value: []byte("1"), TimestampMillis: 5},
 		{Key: []byte("a"), TimestampMillis: 9, Headers: []Header{{"h", nil}}},
@@ -28,14 +29,14 @@ func keyedBatch(t testing.TB) []byte {
 	return b
 }
 
-// keepByMask returns a filter that keeps a record if bit (offset % 8) of mask is set.
-func keepByMask(mask uint8) func(KeyedRecord) bool {
+// offsetMaskFilter returns a filter that keeps a record if bit (offset % 8) of mask is set.
+func offsetMaskFilter(mask uint8) func(KeyedRecord) bool {
 	return func(r KeyedRecord) bool { return mask>>(uint64(r.Offset)%8)&1 == 1 }
 }
 
 func TestKeysDistinguishesNullFromEmpty(t *testing.T) {
 	var got []KeyedRecord
-	err := Keys(keyedBatch(t), func(r KeyedRecord) bool { got = append(got, r); return true })
+	err := Keys(batchWithNullAndEmptyFields(t), func(r KeyedRecord) bool { got = append(got, r); return true })
 	want := []KeyedRecord{{100, []byte("a"), false}, {101, []byte("a"), true}, {102, nil, false}, {103, []byte{}, true}, {104, []byte("b"), false}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
@@ -44,7 +45,7 @@ func TestKeysDistinguishesNullFromEmpty(t *testing.T) {
 
 func TestFilterHandlesEverySubsetOfRecords(t *testing.T) {
 	for mask := range 256 {
-		checkFilter(t, keyedBatch(t), uint8(mask))
+		checkFilter(t, batchWithNullAndEmptyFields(t), uint8(mask))
 	}
 }
 
@@ -53,8 +54,8 @@ func TestFilterHandlesEverySubsetOfRecords(t *testing.T) {
 func checkFilter(t *testing.T, b []byte, mask uint8) {
 	original := slices.Clone(b)
 	all, err := Decode(b)
-	want := slices.DeleteFunc(slices.Clone(all), func(r Record) bool { return !keepByMask(mask)(KeyedRecord{Offset: r.Offset}) })
-	out, filterErr := Filter(b, keepByMask(mask))
+	want := slices.DeleteFunc(slices.Clone(all), func(r Record) bool { return !offsetMaskFilter(mask)(KeyedRecord{Offset: r.Offset}) })
+	out, filterErr := Filter(b, offsetMaskFilter(mask))
 	if err = errors.Join(err, filterErr); err != nil || !bytes.Equal(b, original) || (out == nil) != (len(want) == 0) {
 		t.Fatalf("mask %b: %x, %v", mask, out, err)
 	}
@@ -69,8 +70,8 @@ func checkFilter(t *testing.T, b []byte, mask uint8) {
 	}
 }
 
-func TestBatchWithGapsPassesOnlyStoredChecks(t *testing.T) {
-	b, err := Filter(keyedBatch(t), func(r KeyedRecord) bool { return r.Offset%2 == 1 })
+func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
+	b, err := Filter(batchWithNullAndEmptyFields(t), func(r KeyedRecord) bool { return r.Offset%2 == 1 })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,21 +103,21 @@ func TestBatchWithGapsPassesOnlyStoredChecks(t *testing.T) {
 // FuzzFilter checks that Keys and Filter accept the same batches as Decode, and that Filter keeps
 // exactly the selected records.
 func FuzzFilter(f *testing.F) {
-	sparse, err := Filter(keyedBatch(f), keepByMask(0b10100001))
+	sparse, err := Filter(batchWithNullAndEmptyFields(f), offsetMaskFilter(0b10100001))
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(keyedBatch(f), uint8(0b01010000))
+	f.Add(batchWithNullAndEmptyFields(f), uint8(0b01010000))
 	f.Add(sparse, uint8(0b10000000))
 	f.Fuzz(func(t *testing.T, b []byte, mask uint8) {
 		if b = slices.Clone(b); len(b) >= HeaderBytes {
-			binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
+			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			updateChecksum(b)
 		}
 		var keysErr, filterErr error
 		decodetest.Bounded(t, len(b), allocBytesPerInputByte, func() {
 			keysErr = Keys(b, func(KeyedRecord) bool { return true })
-			_, filterErr = Filter(b, keepByMask(mask))
+			_, filterErr = Filter(b, offsetMaskFilter(mask))
 		})
 		_, err := Decode(b)
 		if (keysErr == nil) != (err == nil) || (filterErr == nil) != (err == nil) {

@@ -32,7 +32,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte{}, true)
 	f.Fuzz(func(t *testing.T, b []byte, fixHeader bool) {
 		if b = slices.Clone(b); fixHeader && len(b) >= HeaderBytes {
-			binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
+			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			updateChecksum(b)
 		}
 		decodetest.Bounded(t, len(b), allocBytesPerInputByte, func() {
@@ -42,7 +42,7 @@ func FuzzDecode(f *testing.F) {
 			if (invalid == nil) != (decodeErr == nil && headerErr == nil) || invalid == nil && (headerErr != nil || info.Count != len(records)) {
 				t.Fatalf("Validate: %v, Decode: %v, %d records, ParseHeader: %+v, %v", invalid, decodeErr, len(records), info, headerErr)
 			}
-			checkTimesMatchesDecode(t, b, records, decodeErr)
+			checkTimestampsMatchDecode(t, b, records, decodeErr)
 			if invalid != nil {
 				checkWrapsOneSentinelError(t, invalid)
 				return
@@ -52,8 +52,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// checkTimesMatchesDecode checks that Times and Decode return the same offsets and timestamps.
-func checkTimesMatchesDecode(t *testing.T, b []byte, records []Record, decodeErr error) {
+// checkTimestampsMatchDecode checks that Times and Decode return the same offsets and timestamps.
+func checkTimestampsMatchDecode(t *testing.T, b []byte, records []Record, decodeErr error) {
 	n := 0
 	err := Times(b, func(offset, millis int64) bool {
 		if decodeErr == nil && (records[n].Offset != offset || records[n].TimestampMillis != millis) {

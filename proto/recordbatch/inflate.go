@@ -75,12 +75,12 @@ func copyWithSizeLimit(out *bytes.Buffer, r io.Reader) error {
 		return err
 	}
 	if out.Len() > InflatedBytesMax {
-		return errInflatedTooLarge()
+		return decompressedTooLargeError()
 	}
 	return nil
 }
 
-func errInflatedTooLarge() error {
+func decompressedTooLargeError() error {
 	return fmt.Errorf("%w: the uncompressed size exceeds %d bytes", ErrBatchTooLarge, InflatedBytesMax)
 }
 
@@ -110,7 +110,7 @@ func decompressZstd(out *bytes.Buffer, b []byte) error {
 	limit := InflatedBytesMax - out.Len()
 	plain, err := d.DecodeAll(b, buf[:0:limit+zstdBlockBytesMax])
 	if len(plain) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) {
-		return errInflatedTooLarge()
+		return decompressedTooLargeError()
 	}
 	out.Write(plain)
 	return err
@@ -153,7 +153,7 @@ func decompressSnappyBlock(out *bytes.Buffer, b []byte, decode snappyDecodeFunc)
 		return err
 	}
 	if n > InflatedBytesMax-out.Len() {
-		return errInflatedTooLarge()
+		return decompressedTooLargeError()
 	}
 	plain, err := decode(nil, b)
 	out.Write(plain)

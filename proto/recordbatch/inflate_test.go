@@ -46,13 +46,13 @@ func compressLikeKafkaClient(t testing.TB, b []byte, codec Codec) []byte {
 			t.Fatal(err)
 		}
 	}
-	return relabelCodec(out.Bytes(), codec)
+	return setCodecInHeader(out.Bytes(), codec)
 }
 
-// relabelCodec sets the codec of b and recomputes its length and checksum.
-func relabelCodec(b []byte, codec Codec) []byte {
+// setCodecInHeader sets the codec of b and recomputes its length and checksum.
+func setCodecInHeader(b []byte, codec Codec) []byte {
 	b[attributesAt+1] = byte(codec)
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
+	binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 	updateChecksum(b)
 	return b
 }
@@ -79,7 +79,7 @@ func TestInflateStrictRejectsS2(t *testing.T) {
 	block := s2.Encode(nil, b[HeaderBytes:])
 	xerial := slices.Concat(xerialMagic, []byte{0, 0, 0, 1, 0, 0, 0, 1}, binary.BigEndian.AppendUint32(nil, uint32(len(block))), block)
 	for _, records := range [][]byte{block, xerial} {
-		packed := relabelCodec(slices.Concat(b[:HeaderBytes], records), Snappy)
+		packed := setCodecInHeader(slices.Concat(b[:HeaderBytes], records), Snappy)
 		if _, err := InflateStrict(packed); !errors.Is(err, ErrMalformed) {
 			t.Errorf("InflateStrict of %x: %v, want ErrMalformed", records, err)
 		}
@@ -96,11 +96,11 @@ func TestInflateReadsXerialSnappy(t *testing.T) {
 		block := snappy.Encode(nil, piece)
 		stream = append(binary.BigEndian.AppendUint32(stream, uint32(len(block))), block...)
 	}
-	got, err := Inflate(relabelCodec(slices.Clone(stream), Snappy))
+	got, err := Inflate(setCodecInHeader(slices.Clone(stream), Snappy))
 	if err != nil || !bytes.Equal(got, b) {
 		t.Errorf("%v, %d bytes of %d", err, len(got), len(b))
 	}
-	if _, err := Inflate(relabelCodec(stream[:len(stream)-1], Snappy)); !errors.Is(err, ErrMalformed) {
+	if _, err := Inflate(setCodecInHeader(stream[:len(stream)-1], Snappy)); !errors.Is(err, ErrMalformed) {
 		t.Errorf("a stream that is cut: %v", err)
 	}
 }
@@ -131,7 +131,7 @@ func FuzzInflate(f *testing.F) {
 	}
 	f.Add(append(slices.Clone(xerialMagic), 0, 0, 0, 1, 0, 0, 0, 1, 255, 255, 255, 255), uint8(Snappy))
 	f.Fuzz(func(t *testing.T, records []byte, codec uint8) {
-		whole := relabelCodec(append(slices.Clone(b[:HeaderBytes]), records...), Codec(codec%(compressionCodecMax+1)))
+		whole := setCodecInHeader(append(slices.Clone(b[:HeaderBytes]), records...), Codec(codec%(compressionCodecMax+1)))
 		decodetest.Bounded(t, 4*InflatedBytesMax, 2, func() {
 			if got, err := Inflate(whole); err == nil && len(got) > InflatedBytesMax && codec%5 != 0 {
 				t.Errorf("%d bytes", len(got))

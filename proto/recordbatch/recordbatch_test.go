@@ -143,7 +143,7 @@ func updateChecksum(b []byte) {
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], crc32cTable))
 }
 
-func TestParseHeaderNamesInvalidField(t *testing.T) {
+func TestParseHeaderErrorNamesInvalidField(t *testing.T) {
 	put16 := func(at int, v uint16) func([]byte) []byte {
 		return func(b []byte) []byte { binary.BigEndian.PutUint16(b[at:], v); return b }
 	}
@@ -158,17 +158,17 @@ func TestParseHeaderNamesInvalidField(t *testing.T) {
 		{"shorter than a header", "length", func(b []byte) []byte { return b[:60] }},
 		{"cut", "length", func(b []byte) []byte { return b[:len(b)-1] }},
 		{"followed by something", "length", func(b []byte) []byte { return append(b, 0) }},
-		{"a negative length", "length", put32(lengthAt, 1<<31)},
+		{"a negative length", "length", put32(batchLengthAt, 1<<31)},
 		{"magic 1", "magic", func(b []byte) []byte { b[magicAt] = 1; return b }},
 		{"a codec that does not exist", "attributes", put16(attributesAt, 5)},
 		{"log append time with a codec that does not exist", "attributes", put16(attributesAt, 1<<3|5)},
 		{"transactional", "attributes", put16(attributesAt, 1<<4)},
 		{"control", "attributes", put16(attributesAt, 1<<5)},
 		{"a reserved bit", "attributes", put16(attributesAt, 1<<15)},
-		{"count other than last delta + 1", "record count", put32(countAt, 3)},
-		{"no records", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, math.MaxUint32)(put32(countAt, 0)(b)) }},
-		{"more records than bytes", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, 999)(put32(countAt, 1000)(b)) }},
-		{"a negative count", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, 1<<31)(put32(countAt, 1<<31+1)(b)) }},
+		{"count other than last delta + 1", "record count", put32(recordCountAt, 3)},
+		{"no records", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, math.MaxUint32)(put32(recordCountAt, 0)(b)) }},
+		{"more records than bytes", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, 999)(put32(recordCountAt, 1000)(b)) }},
+		{"a negative count", "record count", func(b []byte) []byte { return put32(lastOffsetDeltaAt, 1<<31)(put32(recordCountAt, 1<<31+1)(b)) }},
 		{"producer id -2", "producer id", func(b []byte) []byte {
 			return put32(producerIDAt, math.MaxUint32)(put32(producerIDAt+4, math.MaxUint32-1)(b))
 		}},

@@ -53,7 +53,7 @@ func FuzzToCreateTime(f *testing.F) {
 	f.Add(mustEncode(f, Producer{1, 2, 3}, thousandSmallRecords()[:40]...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if b = slices.Clone(b); len(b) >= HeaderBytes {
-			binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
+			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			b[attributesAt+1] &^= compressionMask
 			SetLogAppendTime(b, 777)
 		}

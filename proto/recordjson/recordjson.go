@@ -34,10 +34,10 @@ type jsonHeader struct {
 // omitempty would drop a nil interface.
 var jsonNull *string
 
-// encodeField converts a record's key or value to JSON. If b is nil or valid UTF-8, it returns JSON
-// null or a string as its first result. Otherwise it returns the base64 encoding of b as its second
-// result. The unused result is the zero value.
-func encodeField(b []byte) (any, string) {
+// encodeAsTextOrBase64 converts a record's key or value to JSON. If b is nil or valid UTF-8, it
+// returns JSON null or a string as its first result. Otherwise it returns the base64 encoding of b
+// as its second result. The unused result is the zero value.
+func encodeAsTextOrBase64(b []byte) (any, string) {
 	switch {
 	case b == nil:
 		return jsonNull, ""
@@ -50,12 +50,12 @@ func encodeField(b []byte) (any, string) {
 // Write writes r to w as one line of JSON.
 func Write(w io.Writer, partition uint32, r *recordbatch.Record) error {
 	j := jsonRecord{Partition: partition, Offset: r.Offset, Timestamp: r.TimestampMillis}
-	j.Key, j.KeyBase64 = encodeField(r.Key)
-	j.Value, j.ValueBase64 = encodeField(r.Value)
+	j.Key, j.KeyBase64 = encodeAsTextOrBase64(r.Key)
+	j.Value, j.ValueBase64 = encodeAsTextOrBase64(r.Value)
 	for _, h := range r.Headers {
 		var jh jsonHeader
-		jh.Key, jh.KeyBase64 = encodeField([]byte(h.Key))
-		jh.Value, jh.ValueBase64 = encodeField(h.Value)
+		jh.Key, jh.KeyBase64 = encodeAsTextOrBase64([]byte(h.Key))
+		jh.Value, jh.ValueBase64 = encodeAsTextOrBase64(h.Value)
 		j.Headers = append(j.Headers, jh)
 	}
 	enc := json.NewEncoder(w)

@@ -19,17 +19,17 @@ func naivePatternMatches(p Pattern, resource Resource) bool {
 }
 
 var (
-	principals = []string{"User:ada", "User:bob", AnyPrincipal}
-	hosts      = []string{AnyHost, "10.0.0.1", "10.0.0.2"}
-	names      = []string{"o", "orders", "orders.eu", "payments", AnyName}
-	kinds      = []Kind{Topic, Group, Cluster}
+	testPrincipals    = []string{"User:ada", "User:bob", AnyPrincipal}
+	testHosts         = []string{AnyHost, "10.0.0.1", "10.0.0.2"}
+	testResourceNames = []string{"o", "orders", "orders.eu", "payments", AnyName}
+	testResourceKinds = []Kind{Topic, Group, Cluster}
 )
 
 func drawRule(t *rapid.T) Rule {
-	name := rapid.SampledFrom(names).Draw(t, "name")
-	return Rule{Principal: rapid.SampledFrom(principals).Draw(t, "principal"), Host: rapid.SampledFrom(hosts).Draw(t, "host"),
-		Operation: rapid.SampledFrom(operationsByKind[Topic]).Draw(t, "operation"), Deny: rapid.IntRange(0, 3).Draw(t, "deny") == 0,
-		Pattern: Pattern{Resource{rapid.SampledFrom(kinds).Draw(t, "kind"), name}, name != AnyName && rapid.Bool().Draw(t, "prefixed")}}
+	name := rapid.SampledFrom(testResourceNames).Draw(t, "name")
+	return Rule{Principal: rapid.SampledFrom(testPrincipals).Draw(t, "principal"), Host: rapid.SampledFrom(testHosts).Draw(t, "host"),
+		Operation: rapid.SampledFrom(operationsByResourceType[Topic]).Draw(t, "operation"), Deny: rapid.IntRange(0, 3).Draw(t, "deny") == 0,
+		Pattern: Pattern{Resource{rapid.SampledFrom(testResourceKinds).Draw(t, "kind"), name}, name != AnyName && rapid.Bool().Draw(t, "prefixed")}}
 }
 
 // decideByLinearScan implements Decide as a linear scan, in any order and without an index.
@@ -42,7 +42,7 @@ func decideByLinearScan(rules map[Rule]bool, caller Caller, op Operation, resour
 			return false
 		}
 		includes := r.Operation == op || r.Operation == All
-		for _, more := range operationsImplying[op] {
+		for _, more := range impliedByOperations[op] {
 			includes = includes || r.Operation == more
 		}
 		allowed = allowed || !r.Deny && includes
@@ -67,9 +67,9 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 			}
 		}
 		checkRuleListMatchesModel(t, rules, model)
-		who := Caller{rapid.SampledFrom(principals[:2]).Draw(t, "who"), rapid.SampledFrom(hosts[1:]).Draw(t, "from")}
-		for _, kind := range kinds {
-			for _, op := range operationsByKind[Topic] {
+		who := Caller{rapid.SampledFrom(testPrincipals[:2]).Draw(t, "who"), rapid.SampledFrom(testHosts[1:]).Draw(t, "from")}
+		for _, kind := range testResourceKinds {
+			for _, op := range operationsByResourceType[Topic] {
 				checkDecisions(t, rules, model, who, op, kind)
 			}
 		}
@@ -144,7 +144,7 @@ func TestParseOperationAcceptsKafkaNames(t *testing.T) {
 	if op, ok := ParseOperation("fly"); ok {
 		t.Errorf("there is %v", op)
 	}
-	if kind, ok := ParseKind("TOPIC"); !ok || kind != Topic {
+	if kind, ok := ParseResourceType("TOPIC"); !ok || kind != Topic {
 		t.Errorf("TOPIC is %v", kind)
 	}
 }

@@ -19,12 +19,12 @@ func (r HostRange) contains(host string) bool {
 	return err == nil && r.prefix.Contains(addr.Unmap().WithZone(""))
 }
 
-// ParseStoredRange parses the host of a stored ACL that was created as a CIDR range. It returns the
-// zero value if host is not a CIDR range.
+// ParseStoredHostRange parses the host of a stored ACL that was created as a CIDR range. It returns
+// the zero value if host is not a CIDR range.
 //
 // Never change which strings this function accepts. It runs when a Raft entry with an ACL is
 // applied, and all builds must apply that entry in the same way.
-func ParseStoredRange(host string) HostRange {
+func ParseStoredHostRange(host string) HostRange {
 	prefix, err := netip.ParsePrefix(host)
 	if err != nil {
 		return HostRange{}

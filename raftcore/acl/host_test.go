@@ -37,8 +37,8 @@ func TestParseHostRejectsUnmatchableHosts(t *testing.T) {
 }
 
 // FuzzParseHost checks that parsing the canonical form of a host gives the same result again. It
-// also checks that ParseStoredRange, which a node uses to load a stored ACL, returns the same range
-// as ParseHost.
+// also checks that ParseStoredHostRange, which a node uses to load a stored ACL, returns the same
+// range as ParseHost.
 func FuzzParseHost(f *testing.F) {
 	for _, tt := range canonicalHosts {
 		f.Add(tt[0])
@@ -51,7 +51,7 @@ func FuzzParseHost(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, rangeAgain, err := ParseHost(canonical); err != nil || again != canonical || rangeAgain != r || ParseStoredRange(canonical) != r {
+		if again, rangeAgain, err := ParseHost(canonical); err != nil || again != canonical || rangeAgain != r || ParseStoredHostRange(canonical) != r {
 			t.Errorf("%q became %q, then %q: %v", host, canonical, again, err)
 		}
 		if client, err := ParseClientAddress(host); !r.IsSet() && host != AnyHost && (err != nil || client != canonical) {
@@ -60,7 +60,7 @@ func FuzzParseHost(f *testing.F) {
 	})
 }
 
-func TestDecideIgnoresRangeStoredAsText(t *testing.T) {
+func TestLegacyTextCIDRMatchesNoClient(t *testing.T) {
 	orders := Resource{Topic, "orders"}
 	for _, tt := range []struct {
 		host, client string
@@ -72,7 +72,7 @@ func TestDecideIgnoresRangeStoredAsText(t *testing.T) {
 	} {
 		inactive := Rule{Principal: "User:ada", Host: tt.host, Operation: Read, Pattern: Pattern{Resource: orders}}
 		active, caller := inactive, Caller{"User:ada", tt.client}
-		active.HostRange = ParseStoredRange(tt.host)
+		active.HostRange = ParseStoredHostRange(tt.host)
 		rules := New([]Rule{inactive})
 		if rules.Has(active) || rules.Decide(caller, Read, orders).Allowed {
 			t.Errorf("the inactive range %s matches %s", tt.host, tt.client)

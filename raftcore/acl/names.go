@@ -51,20 +51,20 @@ var operationNames = map[Operation]string{
 	DescribeConfigs: "describe-configs", AlterConfigs: "alter-configs", IdempotentWrite: "idempotent-write",
 }
 
-var kindNames = map[Kind]string{Topic: "topic", Group: "group", Cluster: "cluster", TransactionalID: "transactional-id"}
+var resourceTypeNames = map[Kind]string{Topic: "topic", Group: "group", Cluster: "cluster", TransactionalID: "transactional-id"}
 
 // String returns the operation's command-line name, or "" if it is unknown.
 func (o Operation) String() string { return operationNames[o] }
 
 // String returns the resource type's name on the command line, or "" if k is unknown.
-func (k Kind) String() string { return kindNames[k] }
+func (k Kind) String() string { return resourceTypeNames[k] }
 
 // ParseOperation looks up an operation by name. It ignores case, hyphens and underscores, because
 // Kafka tools write both DescribeConfigs and DESCRIBE_CONFIGS.
 func ParseOperation(name string) (Operation, bool) { return lookupByName(operationNames, name) }
 
-// ParseKind looks up a resource type by name, ignoring case.
-func ParseKind(name string) (Kind, bool) { return lookupByName(kindNames, name) }
+// ParseResourceType looks up a resource type by name, ignoring case.
+func ParseResourceType(name string) (Kind, bool) { return lookupByName(resourceTypeNames, name) }
 
 func lookupByName[T Operation | Kind](names map[T]string, name string) (T, bool) {
 	for n, known := range names { // order does not matter: names are unique
@@ -79,9 +79,9 @@ func normalizeName(name string) string {
 	return strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
 }
 
-// operationsByKind lists the valid operations for each resource type. An ACL for any other
+// operationsByResourceType lists the valid operations for each resource type. An ACL for any other
 // operation would never be checked.
-var operationsByKind = map[Kind][]Operation{
+var operationsByResourceType = map[Kind][]Operation{
 	Topic:   {All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs},
 	Group:   {All, Read, Delete, Describe},
 	Cluster: {All, Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite},
@@ -90,11 +90,11 @@ var operationsByKind = map[Kind][]Operation{
 }
 
 // Operations returns the valid operations for k in numeric order.
-func (k Kind) Operations() []Operation { return operationsByKind[k] }
+func (k Kind) Operations() []Operation { return operationsByResourceType[k] }
 
-// operationsImplying maps an operation to the operations that imply it. For example, permission
+// impliedByOperations maps an operation to the operations that imply it. For example, permission
 // to write to a topic implies permission to describe it.
-var operationsImplying = map[Operation][]Operation{
+var impliedByOperations = map[Operation][]Operation{
 	Describe:        {Read, Write, Delete, Alter},
 	DescribeConfigs: {AlterConfigs},
 }

@@ -116,7 +116,7 @@ func (r Rule) allows(caller Caller, op Operation) bool {
 	if r.Deny {
 		return false
 	}
-	for _, more := range operationsImplying[op] {
+	for _, more := range impliedByOperations[op] {
 		if r.appliesTo(caller, more) {
 			return true
 		}

@@ -46,7 +46,7 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	out := filteredBatch{StoredBatch: *b, firstTombstoneOffset: partition.NoTombstone}
 	plain, err := decompressBatch(b)
 	if err == nil {
-		plain, err = recordbatch.Filter(plain, func(r recordbatch.KeyedRecord) bool { return f.keeps(r, &out) })
+		plain, err = recordbatch.Filter(plain, func(r recordbatch.KeyedRecord) bool { return f.shouldKeepRecord(r, &out) })
 	}
 	switch out.uncompressedBytes = len(plain); {
 	case err != nil || out.removedRecordCount == 0:
@@ -60,11 +60,11 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	return out, wrapBatchError(b, err)
 }
 
-// keeps reports whether r survives compaction. It also updates the tombstone offsets and the count
-// of removed records in out.
-func (f *recordFilter) keeps(r recordbatch.KeyedRecord, out *filteredBatch) bool {
+// shouldKeepRecord reports whether r survives compaction. It also updates the tombstone offsets and
+// the count of removed records in out.
+func (f *recordFilter) shouldKeepRecord(r recordbatch.KeyedRecord, out *filteredBatch) bool {
 	switch offset := raftcore.Offset(r.Offset); {
-	case offset < f.logStart, r.Key != nil && f.keys.supersedes(r.Key, offset):
+	case offset < f.logStart, r.Key != nil && f.keys.hasLaterOffset(r.Key, offset):
 	case r.IsTombstone && offset < f.expiredTombstonesEnd:
 		out.removedTombstonesEnd = offset + 1
 	case r.IsTombstone:

@@ -61,7 +61,7 @@ func (f *fixture) commit(b *store.Batch) {
 
 func (f *fixture) withSource(use func(*Source)) {
 	v := must(f.kv.View())
-	use(must(OpenSource(v, testGroup)))
+	use(must(OpenPartitionReader(v, testGroup)))
 	if err := v.Close(); err != nil {
 		f.t.Fatal(err)
 	}
@@ -72,8 +72,8 @@ func (f *fixture) reopen() {
 	f.withSource(func(s *Source) { f.machine = must(partition.Open(s.view, testPrefix, partition.Limits{BlockRows: 3})) })
 }
 
-// apply appends and applies one Raft entry.
-func (f *fixture) apply(payloads ...[]byte) []raftcore.Outcome {
+// appendAndApplyEntry appends and applies one Raft entry.
+func (f *fixture) appendAndApplyEntry(payloads ...[]byte) []raftcore.Outcome {
 	state := f.log.AppliedState().Clone()
 	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: f.term}
 	e := raftcore.Entry{Time: f.nowMillis, Version: raftcore.LatestSupportedVersion, Payloads: payloads}
@@ -84,7 +84,7 @@ func (f *fixture) apply(payloads ...[]byte) []raftcore.Outcome {
 	if i := f.machine.Discarded(); i > state.LastTruncated.Index {
 		state.LastTruncated = raftcore.Position{Index: i, Term: must(f.log.Term(uint64(i)))}
 	}
-	f.log.PutAppliedStateKeepingEntries(&b, state, f.machine.TakeHeldEntries())
+	f.log.PutAppliedStateKeepingEntries(&b, state, f.machine.TakeEntriesToRetain())
 	f.commit(&b)
 	return outcomes
 }
@@ -92,7 +92,7 @@ func (f *fixture) apply(payloads ...[]byte) []raftcore.Outcome {
 // appendBatches appends one entry with the given encoded batches.
 func (f *fixture) appendBatches(batches ...[]byte) {
 	f.t.Helper()
-	for i, o := range f.apply(batches...) {
+	for i, o := range f.appendAndApplyEntry(batches...) {
 		if o.Verdict != raftcore.Accepted {
 			f.t.Fatalf("batch %d: %v", i, o)
 		}
@@ -134,19 +134,19 @@ func (f *fixture) startPass(p Policy) (pass *Pass) {
 	return pass
 }
 
-// step runs one step of a compaction pass and applies the resulting commands. It calls meanwhile()
-// before each command, so that a test can change the partition in between.
-func (f *fixture) step(pass *Pass, meanwhile func()) {
+// runCompactionStep runs one step of a compaction pass and applies the resulting commands. It calls
+// meanwhile() before each command, so that a test can change the partition in between.
+func (f *fixture) runCompactionStep(pass *Pass, meanwhile func()) {
 	f.t.Helper()
 	var step StepResult
 	f.withSource(func(s *Source) { step = must(pass.Step(s, 1+len(f.appendedRecords)%4)) })
 	accepted := 0
 	for i, c := range step.Commands {
 		meanwhile()
-		switch o := f.apply(c.Payload)[0]; {
+		switch o := f.appendAndApplyEntry(c.Payload)[0]; {
 		case o.Verdict == raftcore.Accepted && accepted == i:
 			accepted++
-		case o.Value != partition.ErrStaleReplacement:
+		case o.Value != partition.ErrStaleCompactionStep:
 			f.t.Fatalf("command %d of a step got %+v after %d were accepted", i, o, accepted)
 		}
 	}
@@ -158,7 +158,7 @@ func (f *fixture) compact(p Policy) (passes int) {
 	f.t.Helper()
 	for pass := f.startPass(p); pass != nil; pass = f.startPass(p) {
 		for !pass.Finished() {
-			f.step(pass, func() {})
+			f.runCompactionStep(pass, func() {})
 		}
 		if passes++; passes > len(f.appendedRecords)+2 {
 			f.t.Fatalf("a pass is still due after %d passes", passes)

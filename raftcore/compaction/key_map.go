@@ -17,8 +17,8 @@ import (
 type keyMapSlot struct {
 	hashHigh uint64
 	hashLow  uint32
-	// relativeOffset is the key's latest offset minus keyMap.originOffset. It is 0 in an empty
-	// slot.
+	// relativeOffset is the key's latest offset minus keyMap.relativeOffsetBase. It is 0 in an
+	// empty slot.
 	relativeOffset uint32
 }
 
@@ -40,10 +40,10 @@ type keyMap struct {
 	slots             []keyMapSlot
 	keyCount, keysMax int
 	// Offset that stored offsets are relative to: one less than the first offset added.
-	originOffset      raftcore.Offset
-	highSeed, lowSeed maphash.Seed
+	relativeOffsetBase raftcore.Offset
+	highSeed, lowSeed  maphash.Seed
 	// supersededBitset marks the records that have a later record with the same key. Bit i stands
-	// for offset originOffset+i. Offsets beyond the bitset are looked up in slots instead.
+	// for offset relativeOffsetBase+i. Offsets beyond the bitset are looked up in slots instead.
 	//
 	// The bitset is an optimization. Compaction visits records in offset order and so reads the
 	// bitset sequentially, whereas each lookup in slots costs a cache miss.
@@ -55,9 +55,9 @@ type keyMap struct {
 
 // hashedKey is the hash of a record's key, with the record's offset.
 type hashedKey struct {
-	high   uint64
-	low    uint32
-	offset raftcore.Offset
+	hashHigh uint64
+	hashLow  uint32
+	offset   raftcore.Offset
 }
 
 // newKeyMap returns a map for the given number of keys, or for as many as fit in bytesMax. It holds
@@ -73,7 +73,7 @@ func (m *keyMap) hash(key []byte, offset raftcore.Offset) hashedKey {
 }
 
 func (m *keyMap) firstProbeIndex(k hashedKey) uint64 {
-	i, _ := bits.Mul64(k.high, uint64(len(m.slots)))
+	i, _ := bits.Mul64(k.hashHigh, uint64(len(m.slots)))
 	return i
 }
 
@@ -83,15 +83,15 @@ func (m *keyMap) find(k hashedKey) *keyMapSlot {
 		if i == uint64(len(m.slots)) {
 			i = 0
 		}
-		if slot := &m.slots[i]; slot.relativeOffset == 0 || slot.hashHigh == k.high && slot.hashLow == k.low {
+		if slot := &m.slots[i]; slot.relativeOffset == 0 || slot.hashHigh == k.hashHigh && slot.hashLow == k.hashLow {
 			return slot
 		}
 	}
 }
 
 // putAll adds keys in order, and returns how many it added. It stops when the map is full, or when
-// an offset is too far from m.originOffset to fit in 32 bits. Each offset must be higher than all
-// earlier offsets.
+// an offset is too far from m.relativeOffsetBase to fit in 32 bits. Each offset must be higher than
+// all earlier offsets.
 func (m *keyMap) putAll(keys []hashedKey) int {
 	// Prefetch the slots of all keys. The loads do not depend on each other, so the CPU overlaps
 	// their cache misses.
@@ -110,30 +110,30 @@ func (m *keyMap) putAll(keys []hashedKey) int {
 
 func (m *keyMap) put(k hashedKey) bool {
 	if m.keyCount == 0 {
-		m.originOffset = k.offset - 1
+		m.relativeOffsetBase = k.offset - 1
 	}
 	slot := m.find(k)
 	switch {
-	case k.offset-m.originOffset > math.MaxUint32, slot.relativeOffset == 0 && m.keyCount == m.keysMax:
+	case k.offset-m.relativeOffsetBase > math.MaxUint32, slot.relativeOffset == 0 && m.keyCount == m.keysMax:
 		return false
 	case slot.relativeOffset == 0:
 		m.keyCount++
 	case int(slot.relativeOffset/8) < len(m.supersededBitset):
 		m.supersededBitset[slot.relativeOffset/8] |= 1 << (slot.relativeOffset % 8)
 	}
-	*slot = keyMapSlot{k.high, k.low, uint32(k.offset - m.originOffset)}
+	*slot = keyMapSlot{k.hashHigh, k.hashLow, uint32(k.offset - m.relativeOffsetBase)}
 	return true
 }
 
-// supersedes reports whether the record with the given key and offset is superseded, that is,
+// hasLaterOffset reports whether the record with the given key and offset is superseded, that is,
 // whether the map holds a later offset for the key.
-func (m *keyMap) supersedes(key []byte, offset raftcore.Offset) bool {
+func (m *keyMap) hasLaterOffset(key []byte, offset raftcore.Offset) bool {
 	if m.keyCount == 0 {
 		return false
 	}
-	if distance := offset - m.originOffset; offset > m.originOffset && int64(distance/8) < int64(len(m.supersededBitset)) {
+	if distance := offset - m.relativeOffsetBase; offset > m.relativeOffsetBase && int64(distance/8) < int64(len(m.supersededBitset)) {
 		return m.supersededBitset[distance/8]&(1<<(distance%8)) != 0
 	}
 	slot := m.find(m.hash(key, offset))
-	return slot.relativeOffset != 0 && m.originOffset+raftcore.Offset(slot.relativeOffset) > offset
+	return slot.relativeOffset != 0 && m.relativeOffsetBase+raftcore.Offset(slot.relativeOffset) > offset
 }

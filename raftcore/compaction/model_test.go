@@ -22,7 +22,7 @@ func TestCompactionMatchesModel(t *testing.T) {
 	t.Parallel()
 	for run := range uint64(testkit.QuickOrLong(60, 3000)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
-		m := &model{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng, policy: eagerPolicy}
+		m := &model{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng, policy: compactImmediatelyPolicy}
 		m.policy.MinLagMillis, m.policy.HeadBytes, m.policy.HeadMillis = rng.Int64N(2)*300, rng.Int64N(400), rng.Int64N(500)
 		var pass *Pass
 		for range 60 {
@@ -32,7 +32,7 @@ func TestCompactionMatchesModel(t *testing.T) {
 			if pass == nil {
 				m.applyRandomChange()
 			} else {
-				m.step(pass, m.applyRandomChange)
+				m.runCompactionStep(pass, m.applyRandomChange)
 			}
 			m.checkInvariants()
 		}
@@ -57,7 +57,7 @@ func (m *model) applyRandomChange() {
 	case n < 16:
 		m.appendBatches(m.randomBatch(), m.randomBatch())
 	case n < 19:
-		m.appendWithGaps()
+		m.appendWithOffsetGaps()
 	case n < 22:
 		m.term++
 		m.reopen()
@@ -79,9 +79,9 @@ func (m *model) randomBatch() []byte {
 	return must(recordbatch.Compress(must(recordbatch.Encode(nil, recordbatch.None, records)), recordbatch.Codec(m.rng.IntN(5)*m.rng.IntN(2))))
 }
 
-func (m *model) appendWithGaps() {
+func (m *model) appendWithOffsetGaps() {
 	b := must(recordbatch.Filter(must(recordbatch.Inflate(m.randomBatch())), func(r recordbatch.KeyedRecord) bool { return r.Offset != 1 }))
-	partition.MarkToKeepOffsets(b, m.machine.Summary().HighWatermark+raftcore.Offset(m.rng.Int64N(5)<<(33*m.rng.IntN(2))))
+	partition.MarkToKeepOriginalOffsets(b, m.machine.Summary().HighWatermark+raftcore.Offset(m.rng.Int64N(5)<<(33*m.rng.IntN(2))))
 	m.appendBatches(b)
 }
 
@@ -101,7 +101,7 @@ func (m *model) truncate() {
 	if !must(ok, err) {
 		return
 	}
-	if o := m.apply(t.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted {
+	if o := m.appendAndApplyEntry(t.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted {
 		m.t.Fatalf("truncation %+v: %v", t, o.Verdict)
 	}
 	if retention.Bytes > 0 && retention.Millis == 0 && m.machine.Bytes() < retention.Bytes {
@@ -141,8 +141,8 @@ func (m *model) checkInvariants() {
 	}
 	m.withSource(func(s *Source) {
 		m.checkTimestampSearch(s, served)
-		m.checkEpochEnd(s, served)
-		m.checkOnlyPacksSurviveTruncation(s)
+		m.checkLeaderEpochEndOffset(s, served)
+		m.checkEntriesKeptAfterTruncation(s)
 	})
 }
 
@@ -163,13 +163,13 @@ func (m *model) checkTimestampSearch(s *Source, served []storedRecord) {
 	compare(latest, got, ok, err)
 }
 
-// checkEpochEnd checks the end offset that the partition reports for a random leader epoch (Raft
-// term):
+// checkLeaderEpochEndOffset checks the end offset that the partition reports for a random leader
+// epoch (Raft term):
 //
 //   - Every record of that term or an earlier term must be before the end offset. Otherwise a
 //     consumer would conclude that the log was truncated.
 //   - No record of a later term that the partition still serves may be before the end offset.
-func (m *model) checkEpochEnd(s *Source, served []storedRecord) {
+func (m *model) checkLeaderEpochEndOffset(s *Source, served []storedRecord) {
 	term := 1 + m.rng.Uint64N(m.term)
 	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, term)
 	end = must(end, err)
@@ -179,10 +179,10 @@ func (m *model) checkEpochEnd(s *Source, served []storedRecord) {
 	}
 }
 
-// checkOnlyPacksSurviveTruncation checks which entries remain in storage after the Raft log is
+// checkEntriesKeptAfterTruncation checks which entries remain in storage after the Raft log is
 // truncated. Every pack (a Raft entry of compacted records) must remain, and no other truncated
 // entry may.
-func (m *model) checkOnlyPacksSurviveTruncation(s *Source) {
+func (m *model) checkEntriesKeptAfterTruncation(s *Source) {
 	isPack := map[raftcore.Index]bool{}
 	_, found, err := partition.FindPack(s.view, testPrefix, 0, func(p *partition.Pack) bool {
 		isPack[p.RaftIndex] = true

@@ -19,26 +19,27 @@ type Limits struct {
 	PackBytes int
 }
 
-// KeyMapBytesMax is the default memory limit of a compaction pass's key map (Limits.KeyMapBytes).
-const KeyMapBytesMax = 128 << 20
+// KeyMapBytesDefault is the default memory limit of a compaction pass's key map
+// (Limits.KeyMapBytes).
+const KeyMapBytesDefault = 128 << 20
 
 const (
-	packBytesDefault = 1 << 20
-	// packsReadPerStepMax limits how many bytes one step of a compaction pass reads, as a multiple
-	// of Limits.PackBytes. Limiting only a step's output would not be enough, because the output
-	// stays small when few records survive.
-	packsReadPerStepMax = 16
-	// keysPerPut is how many keys a compaction pass hands to keyMap.putAll in one call. putAll
-	// prefetches one hash table slot per key, and this many slots fit in the L1 cache.
-	keysPerPut = 128
+	compactedEntryBytesDefault = 1 << 20
+	// stepReadLimitMultiplier limits how many bytes one step of a compaction pass reads, as a
+	// multiple of Limits.PackBytes. Limiting only a step's output would not be enough, because the
+	// output stays small when few records survive.
+	stepReadLimitMultiplier = 16
+	// keyInsertBatchSize is how many keys a compaction pass hands to keyMap.putAll in one call.
+	// putAll prefetches one hash table slot per key, and this many slots fit in the L1 cache.
+	keyInsertBatchSize = 128
 )
 
 type passPhase uint8
 
 const (
-	phaseMapKeys passPhase = iota
-	phasePackBatches
-	phaseRewritePacks
+	phaseBuildKeyMap passPhase = iota
+	phaseCompactNewBatches
+	phaseRecompactOldEntries
 	phaseFinishing
 	phaseFinished
 )
@@ -49,34 +50,34 @@ const (
 type Pass struct {
 	// progress is the position of the compaction pass, assuming that the partition accepts all
 	// commands from the latest call to Step. If the partition refuses the i-th command, the pass
-	// resumes from progressIfRefused[i].
-	progress
-	progressIfRefused  []progress
-	hasAcceptedCommand bool
+	// resumes from progressBeforeCommand[i].
+	passProgress
+	progressBeforeCommand []passProgress
+	hasAcceptedCommand    bool
 
 	limits        Limits
 	filter        recordFilter
 	dirtyRangeEnd raftcore.Offset // end of the range to compact; lowered if the key map fills up
-	// oldPacksEnd is the offset at which the output of earlier compaction passes ends. That output
-	// is stored in packs (Raft entries of compacted records). Packs after this offset come from the
-	// current pass and need no more filtering.
-	oldPacksEnd       raftcore.Offset
-	proposedEndOffset raftcore.Offset // end offset of the range that the latest command replaces
+	// oldCompactedEntriesEnd is the offset at which the output of earlier compaction passes ends.
+	// That output is stored in packs (Raft entries of compacted records). Packs after this offset
+	// come from the current pass and need no more filtering.
+	oldCompactedEntriesEnd raftcore.Offset
+	proposedEndOffset      raftcore.Offset // end offset of the range that the latest command replaces
 
 	// leftoverBatches holds batches that the pass has read but that did not fit in the pack (a Raft
 	// entry of compacted records) that it built last. They start at proposedEndOffset.
 	leftoverBatches []partition.StoredBatch
 }
 
-type progress struct {
+type passProgress struct {
 	phase passPhase
-	// revision is the number of compaction commands that the partition will have applied after the
-	// latest command of this pass.
-	revision uint64
-	// cursor is the offset at which the current phase continues. In phaseMapKeys, it is the next
-	// record whose key goes into the key map. In phaseRewritePacks, it is the end of the last pack
-	// (a Raft entry of compacted records) that was checked.
-	cursor raftcore.Offset
+	// expectedRevision is the number of compaction commands that the partition will have applied
+	// after the latest command of this pass.
+	expectedRevision uint64
+	// resumeOffset is the offset at which the current phase continues. In phaseBuildKeyMap, it is
+	// the next record whose key goes into the key map. In phaseRecompactOldEntries, it is the end
+	// of the last pack (a Raft entry of compacted records) that was checked.
+	resumeOffset raftcore.Offset
 }
 
 // StepResult is the result of Pass.Step: the commands to propose, and how many bytes were read to
@@ -96,9 +97,9 @@ type Command struct {
 
 // NewPass starts a compaction pass over partition s according to plan, which must be due.
 func NewPass(s *Source, plan Plan, l Limits) *Pass {
-	l = Limits{KeyMapBytes: cmp.Or(l.KeyMapBytes, KeyMapBytesMax), PackBytes: cmp.Or(l.PackBytes, packBytesDefault)}
+	l = Limits{KeyMapBytes: cmp.Or(l.KeyMapBytes, KeyMapBytesDefault), PackBytes: cmp.Or(l.PackBytes, compactedEntryBytesDefault)}
 	return &Pass{
-		progress: progress{revision: s.Revision, cursor: s.DirtyStart()}, limits: l, dirtyRangeEnd: max(plan.Limit, s.CleanEnd), oldPacksEnd: s.PackedEnd,
+		passProgress: passProgress{expectedRevision: s.Revision, resumeOffset: s.DirtyStart()}, limits: l, dirtyRangeEnd: max(plan.Limit, s.CleanEnd), oldCompactedEntriesEnd: s.PackedEnd,
 		filter: recordFilter{keys: newKeyMap(int64(plan.Limit-s.DirtyStart()), l.KeyMapBytes), expiredTombstonesEnd: plan.ExpiredEnd},
 	}
 }
@@ -112,17 +113,17 @@ func (p *Pass) Finished() bool { return p.phase == phaseFinished }
 // A count is enough, because once a command is refused, so are all later ones. Each command is
 // valid only for the partition state that the previous command produces.
 func (p *Pass) Advance(accepted int) {
-	if accepted < len(p.progressIfRefused) {
-		p.progress = p.progressIfRefused[accepted]
+	if accepted < len(p.progressBeforeCommand) {
+		p.passProgress = p.progressBeforeCommand[accepted]
 	}
-	p.progressIfRefused, p.hasAcceptedCommand = p.progressIfRefused[:0], p.hasAcceptedCommand || accepted > 0
+	p.progressBeforeCommand, p.hasAcceptedCommand = p.progressBeforeCommand[:0], p.hasAcceptedCommand || accepted > 0
 }
 
 // Step does a limited amount of work on the current state of the partition, and returns at most
 // commandsMax commands.
 func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err error) {
-	if current.Revision != p.revision {
-		return StepResult{}, ErrInterrupted
+	if current.Revision != p.expectedRevision {
+		return StepResult{}, ErrConcurrentCompaction
 	}
 	// Return one command at a time until the partition has accepted a command of this pass.
 	//
@@ -144,18 +145,18 @@ func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err erro
 		if c.mustPropose {
 			step.Commands = append(step.Commands, c.command)
 			p.assumeCommandAccepted()
-			s.Revision, s.PackedEnd = p.revision, max(s.PackedEnd, p.proposedEndOffset)
+			s.Revision, s.PackedEnd = p.expectedRevision, max(s.PackedEnd, p.proposedEndOffset)
 		}
 	}
 	return step, nil
 }
 
 func (p *Pass) assumeCommandAccepted() {
-	p.progressIfRefused = append(p.progressIfRefused, p.progress)
-	p.revision++
+	p.progressBeforeCommand = append(p.progressBeforeCommand, p.passProgress)
+	p.expectedRevision++
 	switch p.phase {
-	case phaseRewritePacks:
-		p.cursor = p.proposedEndOffset
+	case phaseRecompactOldEntries:
+		p.resumeOffset = p.proposedEndOffset
 	case phaseFinishing:
 		p.phase = phaseFinished
 	}
@@ -164,20 +165,20 @@ func (p *Pass) assumeCommandAccepted() {
 // buildCommand does the next unit of work in the current phase of the pass. If that work produces a
 // command to propose, buildCommand encodes it in c and sets c.mustPropose.
 func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
-	p.filter.logStart, p.cursor = s.LogStart, max(p.cursor, s.LogStart)
-	if p.phase == phaseMapKeys && p.cursor >= p.dirtyRangeEnd {
-		p.phase, p.cursor = phasePackBatches, s.LogStart
+	p.filter.logStart, p.resumeOffset = s.LogStart, max(p.resumeOffset, s.LogStart)
+	if p.phase == phaseBuildKeyMap && p.resumeOffset >= p.dirtyRangeEnd {
+		p.phase, p.resumeOffset = phaseCompactNewBatches, s.LogStart
 	}
-	if p.phase == phasePackBatches && s.RowsStart() >= p.dirtyRangeEnd {
-		p.phase, p.leftoverBatches = phaseRewritePacks, nil
+	if p.phase == phaseCompactNewBatches && s.RowsStart() >= p.dirtyRangeEnd {
+		p.phase, p.leftoverBatches = phaseRecompactOldEntries, nil
 	}
 	switch p.phase {
-	case phaseMapKeys:
-		err = p.mapKeys(s, c)
-	case phasePackBatches:
-		err = p.packOldestBatches(s, c)
-	case phaseRewritePacks:
-		err = p.rewritePacks(s, c)
+	case phaseBuildKeyMap:
+		err = p.addNextBatchesToKeyMap(s, c)
+	case phaseCompactNewBatches:
+		err = p.compactOldestNewBatches(s, c)
+	case phaseRecompactOldEntries:
+		err = p.recompactOldEntries(s, c)
 	case phaseFinishing:
 		c.mustPropose, c.replacement.CleanEnd = true, p.dirtyRangeEnd
 	}
@@ -190,27 +191,27 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 	return err
 }
 
-// mapKeys reads the next batches and records the latest offset of each key in the key map. If the
-// map fills up, mapKeys lowers p.dirtyRangeEnd to the offset of the first record that did not fit.
-// That offset may be in the middle of a batch.
-func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
-	batches, err := partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
+// addNextBatchesToKeyMap reads the next batches and records the latest offset of each key in the
+// key map. If the map fills up, addNextBatchesToKeyMap lowers p.dirtyRangeEnd to the offset of the
+// first record that did not fit. That offset may be in the middle of a batch.
+func (p *Pass) addNextBatchesToKeyMap(s *Source, c *commandBuilder) error {
+	batches, err := partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, p.resumeOffset, p.limits.PackBytes)
 	if err == nil && len(batches) == 0 {
 		// No batch is left to read, so skip to the end of the range. The remaining offsets held
 		// only transaction markers and aborted batches, which an earlier compaction pass has
 		// removed.
-		p.cursor = p.dirtyRangeEnd
+		p.resumeOffset = p.dirtyRangeEnd
 	}
-	for i := 0; i < len(batches) && p.cursor < p.dirtyRangeEnd && err == nil; i++ {
+	for i := 0; i < len(batches) && p.resumeOffset < p.dirtyRangeEnd && err == nil; i++ {
 		b := &batches[i]
 		c.bytesRead += int64(len(b.Data))
-		err = wrapBatchError(b, p.mapBatchKeys(b))
-		p.cursor = b.EndOffset()
+		err = wrapBatchError(b, p.addBatchToKeyMap(b))
+		p.resumeOffset = b.EndOffset()
 	}
 	return err
 }
 
-func (p *Pass) mapBatchKeys(b *partition.StoredBatch) error {
+func (p *Pass) addBatchToKeyMap(b *partition.StoredBatch) error {
 	if !hasUserRecords(b) {
 		return nil
 	}
@@ -218,7 +219,7 @@ func (p *Pass) mapBatchKeys(b *partition.StoredBatch) error {
 	if err != nil {
 		return err
 	}
-	keys := make([]hashedKey, 0, keysPerPut)
+	keys := make([]hashedKey, 0, keyInsertBatchSize)
 	put := func() {
 		if added := p.filter.keys.putAll(keys); added < len(keys) {
 			p.dirtyRangeEnd = keys[added].offset
@@ -227,8 +228,8 @@ func (p *Pass) mapBatchKeys(b *partition.StoredBatch) error {
 	}
 	err = recordbatch.Keys(plain, func(r recordbatch.KeyedRecord) bool {
 		offset := raftcore.Offset(r.Offset)
-		if offset >= p.cursor && offset < p.dirtyRangeEnd && r.Key != nil {
-			if keys = append(keys, p.filter.keys.hash(r.Key, offset)); len(keys) == keysPerPut {
+		if offset >= p.resumeOffset && offset < p.dirtyRangeEnd && r.Key != nil {
+			if keys = append(keys, p.filter.keys.hash(r.Key, offset)); len(keys) == keyInsertBatchSize {
 				put()
 			}
 		}
@@ -238,9 +239,10 @@ func (p *Pass) mapBatchKeys(b *partition.StoredBatch) error {
 	return err
 }
 
-// packOldestBatches builds one new pack (a Raft entry of compacted records). It fills the pack with
-// the surviving records of the oldest batches that are still in their original Raft entries.
-func (p *Pass) packOldestBatches(s *Source, c *commandBuilder) (err error) {
+// compactOldestNewBatches builds one new pack (a Raft entry of compacted records). It fills the
+// pack with the surviving records of the oldest batches that are still in their original Raft
+// entries.
+func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error) {
 	r := &c.replacement
 	if r.From, r.To, c.mustPropose = s.RowsStart(), s.RowsStart(), true; r.From != p.proposedEndOffset {
 		p.leftoverBatches = nil
@@ -262,26 +264,26 @@ func (p *Pass) packOldestBatches(s *Source, c *commandBuilder) (err error) {
 	return nil
 }
 
-// rewritePacks compacts the next pack (a Raft entry of compacted records) that an earlier
+// recompactOldEntries compacts the next pack (a Raft entry of compacted records) that an earlier
 // compaction pass wrote. It rewrites the pack only if the pack loses a record or is small. The new
 // pack also absorbs as many of the following packs as fit.
-func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
+func (p *Pass) recompactOldEntries(s *Source, c *commandBuilder) error {
 	r, packBytes := &c.replacement, int64(p.limits.PackBytes)
-	pack, found, err := p.nextOldPack(s, p.cursor, p.mayLoseRecords)
+	pack, found, err := p.nextOldCompactedEntry(s, p.resumeOffset, p.mayRemoveRecordsFrom)
 	if err != nil || !found {
 		p.phase = phaseFinishing
 		return err
 	}
 	r.From = pack.BaseOffset
 	for {
-		if err := c.addPack(s, &pack, &p.filter); err != nil {
+		if err := c.addCompactedEntry(s, &pack, &p.filter); err != nil {
 			return err
 		}
 		r.To = pack.EndOffset
 		if c.mustPropose = c.mustPropose || c.command.RecordsRemoved > 0; !c.mustPropose && pack.UncompressedBytes >= packBytes/2 {
 			break
 		}
-		if pack, found, err = p.nextOldPack(s, r.To, nil); err != nil {
+		if pack, found, err = p.nextOldCompactedEntry(s, r.To, nil); err != nil {
 			return err
 		}
 		if !found || !r.Batches.HasRoomFor(pack.UncompressedBytes, packBytes) || c.bytesRead >= p.readBytesMax() {
@@ -290,31 +292,31 @@ func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 		c.mustPropose = true
 	}
 	if !c.mustPropose {
-		p.cursor = r.To
+		p.resumeOffset = r.To
 	}
 	return nil
 }
 
-// mayLoseRecords reports whether this compaction pass might remove records from a pack (a Raft
-// entry of compacted records), and must therefore read the pack. Any key in the key map might
+// mayRemoveRecordsFrom reports whether this compaction pass might remove records from a pack (a
+// Raft entry of compacted records), and must therefore read the pack. Any key in the key map might
 // supersede one of its records. If the key map is empty, only an expired tombstone can be removed.
-func (p *Pass) mayLoseRecords(pack *partition.Pack) bool {
-	return p.filter.keys.keyCount > 0 || pack.FirstTombstone < p.filter.expiredTombstonesEnd
+func (p *Pass) mayRemoveRecordsFrom(pack *partition.Pack) bool {
+	return p.filter.keys.keyCount > 0 || pack.FirstTombstoneOffset < p.filter.expiredTombstonesEnd
 }
 
-// nextOldPack finds the next pack (a Raft entry of compacted records) that this compaction pass
-// must check. It looks for the first pack that ends after the given offset and for which matches
-// returns true. It returns false if:
+// nextOldCompactedEntry finds the next pack (a Raft entry of compacted records) that this
+// compaction pass must check. It looks for the first pack that ends after the given offset and for
+// which matches returns true. It returns false if:
 //
 //   - There is no such pack.
 //   - This pass wrote the pack itself.
 //   - The pack starts at or after p.dirtyRangeEnd.
-func (p *Pass) nextOldPack(s *Source, from raftcore.Offset, matches func(*partition.Pack) bool) (partition.Pack, bool, error) {
+func (p *Pass) nextOldCompactedEntry(s *Source, from raftcore.Offset, matches func(*partition.Pack) bool) (partition.Pack, bool, error) {
 	pack, found, err := partition.FindPack(s.view, s.keyPrefix, from, matches)
-	return pack, found && pack.EndOffset <= p.oldPacksEnd && pack.BaseOffset < p.dirtyRangeEnd, err
+	return pack, found && pack.EndOffset <= p.oldCompactedEntriesEnd && pack.BaseOffset < p.dirtyRangeEnd, err
 }
 
-func (p *Pass) readBytesMax() int64 { return packsReadPerStepMax * int64(p.limits.PackBytes) }
+func (p *Pass) readBytesMax() int64 { return stepReadLimitMultiplier * int64(p.limits.PackBytes) }
 
 // commandBuilder accumulates the contents and statistics of one compaction command.
 type commandBuilder struct {
@@ -335,7 +337,7 @@ func (c *commandBuilder) add(original *partition.StoredBatch, kept *filteredBatc
 	}
 }
 
-func (c *commandBuilder) addPack(s *Source, pack *partition.Pack, filter *recordFilter) error {
+func (c *commandBuilder) addCompactedEntry(s *Source, pack *partition.Pack, filter *recordFilter) error {
 	batches, err := partition.ReadPack(s.entries, pack)
 	for i := range batches {
 		kept, err := filter.apply(&batches[i])

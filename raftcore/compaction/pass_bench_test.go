@@ -19,7 +19,7 @@ func BenchmarkPass(b *testing.B) {
 			for i := range records {
 				records[i] = recordbatch.Record{Key: fmt.Appendf(nil, "%08d", rng.IntN(keys)), Value: value}
 			}
-			f.apply(must(recordbatch.Encode(nil, recordbatch.None, records)))
+			f.appendAndApplyEntry(must(recordbatch.Encode(nil, recordbatch.None, records)))
 		}
 	}
 	update()
@@ -28,6 +28,6 @@ func BenchmarkPass(b *testing.B) {
 		update()
 		b.SetBytes(f.machine.Summary().RowBytes)
 		b.StartTimer()
-		f.compact(eagerPolicy)
+		f.compact(compactImmediatelyPolicy)
 	}
 }

@@ -9,32 +9,32 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// eagerPolicy is a policy that compacts even the newest records. Any uncompacted record makes a
-// compaction pass due.
-var eagerPolicy = Policy{Enabled: true, DeleteRetentionMillis: 1000, MaxLagMillis: math.MaxInt64}
+// compactImmediatelyPolicy is a policy that compacts even the newest records. Any uncompacted
+// record makes a compaction pass due.
+var compactImmediatelyPolicy = Policy{Enabled: true, DeleteRetentionMillis: 1000, MaxLagMillis: math.MaxInt64}
 
-func TestPassKeepsLatestValueAndKeylessRecords(t *testing.T) {
+func TestCompactionKeepsLatestAndKeylessRecords(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	f.appendKeyValues("a", "1", "-", "x", "", "1", "b", "1")
 	f.appendKeyValues("a", "2", "-", "-", "", "2")
-	f.compact(eagerPolicy)
+	f.compact(compactImmediatelyPolicy)
 	f.expectRecords("1:=x 3:b=1 4:a=2 5:= 6:=2")
 }
 
 // A tombstone's retention period starts when a compaction pass first processes the tombstone, not
 // when the tombstone was appended.
-func TestTombstoneRetentionStartsAtPass(t *testing.T) {
+func TestTombstoneRetentionStartsWhenCompacted(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	f.appendKeyValues("a", "1", "a", "-", "b", "1")
 	f.nowMillis += 5000
-	f.compact(eagerPolicy)
-	f.nowMillis += eagerPolicy.DeleteRetentionMillis - 1
-	f.compact(eagerPolicy)
+	f.compact(compactImmediatelyPolicy)
+	f.nowMillis += compactImmediatelyPolicy.DeleteRetentionMillis - 1
+	f.compact(compactImmediatelyPolicy)
 	f.expectRecords("1:a= 2:b=1")
 	f.nowMillis++
-	f.compact(eagerPolicy)
+	f.compact(compactImmediatelyPolicy)
 	f.expectRecords("2:b=1")
 	if s := f.machine.Summary(); s.PurgedEnd != 2 || s.LogStart != 0 || f.machine.HasTombstonesToExpire() {
 		t.Fatalf("summary %+v, want PurgedEnd 2, LogStart 0 and no tombstones", s)
@@ -45,20 +45,20 @@ func TestLastRecordStaysEvenIfExpiredTombstone(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	f.appendKeyValues("a", "1", "a", "-")
-	f.compact(eagerPolicy)
+	f.compact(compactImmediatelyPolicy)
 	f.nowMillis += 5000
-	if n := f.compact(eagerPolicy); n != 0 {
+	if n := f.compact(compactImmediatelyPolicy); n != 0 {
 		t.Fatalf("the last record made %d passes due", n)
 	}
 	f.expectRecords("1:a=")
 	f.appendKeyValues("b", "1")
-	f.compact(eagerPolicy)
+	f.compact(compactImmediatelyPolicy)
 	f.expectRecords("2:b=1")
 }
 
-func TestRecordWithinMinLagKeepsOlderRecords(t *testing.T) {
+func TestRecordYoungerThanMinLagSupersedesNothing(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), eagerPolicy
+	f, p := newFixture(t, Limits{}), compactImmediatelyPolicy
 	p.MinLagMillis = 100
 	f.appendKeyValues("a", "1", "a", "2")
 	f.nowMillis += 100
@@ -68,24 +68,24 @@ func TestRecordWithinMinLagKeepsOlderRecords(t *testing.T) {
 	f.expectRecords("1:a=2 2:a=3")
 }
 
-func TestFullKeyMapEndsPassInsideBatch(t *testing.T) {
+func TestCompactionStopsMidBatchWhenKeyMapFull(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{KeyMapBytes: 1})
 	f.appendKeyValues("a", "1", "b", "1", "a", "2", "b", "2")
-	if n := f.compact(eagerPolicy); n != 4 {
+	if n := f.compact(compactImmediatelyPolicy); n != 4 {
 		t.Fatalf("a map for one key took %d passes, want 4", n)
 	}
 	f.expectRecords("2:a=2 3:b=2")
 }
 
-func TestPassStopsAfterConcurrentPass(t *testing.T) {
+func TestCompactionStopsAfterConcurrentCompaction(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	f.appendKeyValues("a", "1", "a", "2")
-	pass := f.startPass(eagerPolicy)
-	f.compact(eagerPolicy)
+	pass := f.startPass(compactImmediatelyPolicy)
+	f.compact(compactImmediatelyPolicy)
 	f.withSource(func(s *Source) {
-		if _, err := pass.Step(s, 1); !errors.Is(err, ErrInterrupted) {
+		if _, err := pass.Step(s, 1); !errors.Is(err, ErrConcurrentCompaction) {
 			t.Fatalf("got %v, want ErrInterrupted", err)
 		}
 	})
@@ -95,7 +95,7 @@ func TestPassStopsAfterConcurrentPass(t *testing.T) {
 // commands, none of the new commands may take effect. In this test, the two leaders split the
 // records into packs (Raft entries of compacted records) at different offsets, so their commands
 // must not be mixed.
-func TestPassCommandsRefusedAfterStaleCommand(t *testing.T) {
+func TestOldLeaderCompactionInvalidatesNewCommands(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	for _, key := range []string{"a", "b", "c"} {
@@ -103,21 +103,21 @@ func TestPassCommandsRefusedAfterStaleCommand(t *testing.T) {
 	}
 	firstCommands := func(l Limits) (commands []Command) {
 		f.limits = l
-		for pass := f.startPass(eagerPolicy); len(commands) == 0; {
+		for pass := f.startPass(compactImmediatelyPolicy); len(commands) == 0; {
 			f.withSource(func(s *Source) { commands = must(pass.Step(s, 8)).Commands })
 		}
 		return commands
 	}
 	earlier, later := firstCommands(Limits{PackBytes: 200}), firstCommands(Limits{PackBytes: 100})
 	for _, c := range append(earlier[:1], later...) {
-		f.apply(c.Payload)
+		f.appendAndApplyEntry(c.Payload)
 	}
 	f.expectRecords("0:a=1 1:b=1 2:c=1")
 }
 
 func TestUndeleteRestartsTombstoneRetention(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), eagerPolicy
+	f, p := newFixture(t, Limits{}), compactImmediatelyPolicy
 	f.appendKeyValues("a", "-", "b", "1")
 	f.compact(p)
 	f.nowMillis += 5000
@@ -129,7 +129,7 @@ func TestUndeleteRestartsTombstoneRetention(t *testing.T) {
 	f.expectRecords("1:b=1")
 }
 
-func TestPlanHonorsHeadDirtyRatioAndMaxLag(t *testing.T) {
+func TestCompactionDueByAgeOrDirtyRatio(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})
 	p := Policy{Enabled: true, MaxLagMillis: 10_000, DirtyRatioMin: 0.5, HeadMillis: 1000, HeadBytes: 1 << 20}
@@ -153,19 +153,19 @@ func TestPlanHonorsHeadDirtyRatioAndMaxLag(t *testing.T) {
 // A compaction pass must finish even if no batch is left at the end of its range. To set this up,
 // an earlier pass removes an aborted batch and its abort marker from the end of the log, and is
 // then abandoned.
-func TestPassFinishesAfterRemovedTransaction(t *testing.T) {
+func TestCompactionFinishesWithNoBatchAtLogEnd(t *testing.T) {
 	t.Parallel()
 	f, p := newFixture(t, Limits{}), &modelProducer{transactionCount: 1}
 	f.appendKeyValues("a", "1")
 	aborted := must(recordbatch.Encode(nil, p.Producer, []recordbatch.Record{{Key: []byte("a")}}))
 	recordbatch.SetTransactional(aborted, true)
-	f.apply(p.transactionCommand(transaction.NotEnded), aborted, p.transactionCommand(transaction.Aborted))
-	for abandoned := f.startPass(eagerPolicy); f.machine.Summary().PackedEnd == 0; {
-		f.step(abandoned, func() {})
+	f.appendAndApplyEntry(p.transactionCommand(transaction.NotEnded), aborted, p.transactionCommand(transaction.Aborted))
+	for abandoned := f.startPass(compactImmediatelyPolicy); f.machine.Summary().PackedEnd == 0; {
+		f.runCompactionStep(abandoned, func() {})
 	}
-	pass := f.startPass(eagerPolicy)
+	pass := f.startPass(compactImmediatelyPolicy)
 	for steps := 0; !pass.Finished() && steps < 10; steps++ {
-		f.step(pass, func() {})
+		f.runCompactionStep(pass, func() {})
 	}
 	if s := f.machine.Summary(); s.CleanEnd != 3 {
 		t.Errorf("got %+v, want the clean end 3", s)

@@ -51,8 +51,8 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	// exempt from compaction, and under steady appends a few of them lose that exemption all the
 	// time. Without a delay, a partition with few keys would always be due for compaction. So wait
 	// until the compactable records span half of HeadMillis or, below, fill half of HeadBytes.
-	accumulated := plan.hasPassed(addMillis(addMillis(oldestMillis, max(p.MinLagMillis, p.HeadMillis)), p.HeadMillis/2), nowMillis)
-	overdue := plan.hasPassed(addMillis(oldestMillis, p.MaxLagMillis), nowMillis)
+	accumulated := plan.checkDeadline(addMillis(addMillis(oldestMillis, max(p.MinLagMillis, p.HeadMillis)), p.HeadMillis/2), nowMillis)
+	overdue := plan.checkDeadline(addMillis(oldestMillis, p.MaxLagMillis), nowMillis)
 	if plan.Limit, err = p.cleanableEnd(s, nowMillis); err != nil || plan.Limit <= s.DirtyStart() {
 		return err
 	}
@@ -88,8 +88,8 @@ func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, erro
 func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 	history, err := partition.LoadCompactionHistory(s.view, s.keyPrefix)
 	for _, pass := range history {
-		if plan.hasPassed(addMillis(max(pass.CompletedAtMillis, p.UndeletedMillis), p.DeleteRetentionMillis), nowMillis) {
-			plan.ExpiredEnd = pass.CleanEnd
+		if plan.checkDeadline(addMillis(max(pass.CompletedAtMillis, p.UndeletedMillis), p.DeleteRetentionMillis), nowMillis) {
+			plan.ExpiredEnd = pass.CleanedEndOffset
 		}
 	}
 	// Never remove the partition's last record, even if it is an expired tombstone. Some
@@ -98,14 +98,14 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 	if err != nil || plan.ExpiredEnd <= s.LogStart {
 		return err
 	}
-	_, found, err := partition.FindPack(s.view, s.keyPrefix, s.LogStart, func(p *partition.Pack) bool { return p.FirstTombstone < plan.ExpiredEnd })
+	_, found, err := partition.FindPack(s.view, s.keyPrefix, s.LogStart, func(p *partition.Pack) bool { return p.FirstTombstoneOffset < plan.ExpiredEnd })
 	plan.Due, plan.Overdue = plan.Due || found, plan.Overdue || found
 	return err
 }
 
-// hasPassed reports whether a deadline has passed. If it has not, hasPassed also makes sure that
-// p.RecheckAtMillis is no later than the deadline.
-func (p *Plan) hasPassed(deadlineMillis, nowMillis int64) bool {
+// checkDeadline reports whether a deadline has passed. If it has not, checkDeadline also makes sure
+// that p.RecheckAtMillis is no later than the deadline.
+func (p *Plan) checkDeadline(deadlineMillis, nowMillis int64) bool {
 	if deadlineMillis > nowMillis {
 		p.RecheckAtMillis = min(p.RecheckAtMillis, deadlineMillis)
 	}

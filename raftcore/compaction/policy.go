@@ -27,8 +27,8 @@ const (
 // Upper limits on the age and size of a partition's head. The head is the newest records, like
 // Kafka's active segment. It is not compacted, so that a consumer that keeps up sees every update.
 const (
-	headMillisMax = 10 * 60 * 1000
-	headBytesMax  = 64 << 20
+	uncompactedHeadMillisMax = 10 * 60 * 1000
+	uncompactedHeadBytesMax  = 64 << 20
 )
 
 // Policy holds the compaction settings of a topic. The zero value disables compaction.
@@ -61,12 +61,12 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 	}
 	p := Policy{
 		Enabled: true, DeleteRetentionMillis: intSetting(c, SettingDeleteRetentionMs, deleteRetentionMillisDefault), MinLagMillis: intSetting(c, SettingMinLagMs, 0),
-		MaxLagMillis: intSetting(c, SettingMaxLagMs, math.MaxInt64), DirtyRatioMin: dirtyRatioMinDefault, HeadBytes: min(intSetting(c, SettingSegmentBytes, headBytesMax), headBytesMax),
+		MaxLagMillis: intSetting(c, SettingMaxLagMs, math.MaxInt64), DirtyRatioMin: dirtyRatioMinDefault, HeadBytes: min(intSetting(c, SettingSegmentBytes, uncompactedHeadBytesMax), uncompactedHeadBytesMax),
 	}
 	// Keep HeadMillis at most half of MaxLagMillis. A compaction pass may skip records younger than
 	// HeadMillis, and a record older than MaxLagMillis forces a new pass. If the two were equal,
 	// each pass would force the next, and a busy partition would be compacted continuously.
-	p.HeadMillis = min(intSetting(c, SettingSegmentMs, headMillisMax), p.MaxLagMillis/2, headMillisMax)
+	p.HeadMillis = min(intSetting(c, SettingSegmentMs, uncompactedHeadMillisMax), p.MaxLagMillis/2, uncompactedHeadMillisMax)
 	value, _ := metadata.LookupSetting(c, SettingMinDirtyRatio)
 	if ratio, err := strconv.ParseFloat(value, 64); err == nil && ratio >= 0 {
 		p.DirtyRatioMin = ratio

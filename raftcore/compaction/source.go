@@ -16,9 +16,9 @@ type Source struct {
 	appliedIndex raftcore.Index
 }
 
-// OpenSource returns a Source that reads the partition with Raft group ID g. v is a read view of
-// the node's storage.
-func OpenSource(v store.View, g raftcore.GroupID) (*Source, error) {
+// OpenPartitionReader returns a Source that reads the partition with Raft group ID g. v is a read
+// view of the node's storage.
+func OpenPartitionReader(v store.View, g raftcore.GroupID) (*Source, error) {
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return nil, err

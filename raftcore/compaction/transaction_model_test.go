@@ -14,23 +14,24 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestTransactionsMatchModel interleaves transactions with plain appends, compaction, truncations
-// and restarts. After each step it compares all kinds of reads with the list of written records.
-func TestTransactionsMatchModel(t *testing.T) {
+// TestTransactionalReadsMatchReferenceModel interleaves transactions with plain appends,
+// compaction, truncations and restarts. After each step it compares all kinds of reads with the
+// list of written records.
+func TestTransactionalReadsMatchReferenceModel(t *testing.T) {
 	t.Parallel()
 	for run := range uint64(testkit.QuickOrLong(8, 100)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
 		m := &transactionModel{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng}
 		// Half of the test runs neither compact nor truncate. Aborted transactions then pile up,
 		// which tests reads that must load the index of aborted transactions in several pieces.
-		m.removesRecords = run%2 == 0
+		m.compactsAndTruncates = run%2 == 0
 		var pass *Pass
 		for step := range 120 {
-			if m.removesRecords && (pass == nil || pass.Finished()) && rng.IntN(8) == 0 {
-				pass = m.startPass(eagerPolicy)
+			if m.compactsAndTruncates && (pass == nil || pass.Finished()) && rng.IntN(8) == 0 {
+				pass = m.startPass(compactImmediatelyPolicy)
 			}
 			if m.applyRandomChange(); pass != nil && !pass.Finished() {
-				m.step(pass, m.applyRandomChange)
+				m.runCompactionStep(pass, m.applyRandomChange)
 			}
 			if step%4 == 3 {
 				m.withSource(m.checkAllReads)
@@ -42,10 +43,10 @@ func TestTransactionsMatchModel(t *testing.T) {
 
 type transactionModel struct {
 	*fixture
-	rng            *rand.Rand
-	removesRecords bool
-	producers      [5]modelProducer
-	records        []modelRecord // indexed by offset
+	rng                  *rand.Rand
+	compactsAndTruncates bool
+	producers            [5]modelProducer
+	records              []modelRecord // indexed by offset
 }
 
 type modelProducer struct {
@@ -73,19 +74,19 @@ func (m *transactionModel) applyRandomChange() {
 	case n < 2:
 		m.term++
 		m.reopen()
-	case n < 4 && m.removesRecords:
+	case n < 4 && m.compactsAndTruncates:
 		m.truncate()
 	default:
 		var payloads [][]byte
 		for range 1 + m.rng.IntN(6) {
 			payloads = append(payloads, m.randomPayload())
 		}
-		m.applyAll(payloads...)
+		m.applyPayloads(payloads...)
 	}
 }
 
-func (m *transactionModel) applyAll(payloads ...[]byte) {
-	for i, o := range m.apply(payloads...) {
+func (m *transactionModel) applyPayloads(payloads ...[]byte) {
+	for i, o := range m.appendAndApplyEntry(payloads...) {
 		if o.Verdict != raftcore.Accepted {
 			m.t.Fatalf("payload %d: %+v", i, o)
 		}
@@ -163,7 +164,7 @@ func (m *transactionModel) truncate() {
 		}
 	})
 	if must(ok, err) {
-		m.applyAll(t.AppendTo(nil))
+		m.applyPayloads(t.AppendTo(nil))
 	}
 }
 
@@ -176,7 +177,7 @@ func (m *transactionModel) checkAllReads(s *Source) {
 		m.t.Fatalf("got %+v, want the last stable offset %d and the high watermark %d", s.Summary, stable, len(m.records))
 	}
 	randomOptions := func(committedOnly bool) partition.ReadOptions {
-		return partition.ReadOptions{MaxBytes: 1 << m.rng.IntN(16), IndexRowsPerScan: m.rng.IntN(4), CommittedOnly: committedOnly, WithMarkers: m.rng.IntN(2) == 0}
+		return partition.ReadOptions{MaxBytes: 1 << m.rng.IntN(16), IndexRowsPerScan: m.rng.IntN(4), ReadCommitted: committedOnly, WithTransactionMarkers: m.rng.IntN(2) == 0}
 	}
 	from := s.LogStart + raftcore.Offset(m.rng.Int64N(int64(s.HighWatermark-s.LogStart)+1)*m.rng.Int64N(2))
 	m.checkRead(s, from, stable, randomOptions(true))
@@ -192,7 +193,7 @@ func (m *transactionModel) checkAllReads(s *Source) {
 func (m *transactionModel) checkRead(s *Source, from, end raftcore.Offset, opts partition.ReadOptions) (offsets []raftcore.Offset) {
 	for next := from; next < end; {
 		c := must(partition.Read(s.view, testPrefix, s.entries, next, opts))
-		if c.Next <= next || c.Next > end || opts.WithMarkers && len(c.Batches) == 0 {
+		if c.Next <= next || c.Next > end || opts.WithTransactionMarkers && len(c.Batches) == 0 {
 			m.t.Fatalf("a read of [%d, %d) with %+v returned %+v", next, end, opts, c)
 		}
 		for _, b := range c.Batches {
@@ -203,10 +204,10 @@ func (m *transactionModel) checkRead(s *Source, from, end raftcore.Offset, opts 
 	rest := offsets
 	for o := from; o < end; o++ {
 		r := &m.records[o]
-		isSelected := r.isCommittedData() || !r.isMarker && !opts.CommittedOnly
+		isSelected := r.isCommittedData() || !r.isMarker && !opts.ReadCommitted
 		if len(rest) > 0 && rest[0] == o && isSelected {
 			rest = rest[1:]
-		} else if isSelected && !m.mayBeCompacted(s, o) {
+		} else if isSelected && !m.compactionMayHaveRemoved(s, o) {
 			m.t.Fatalf("a read from %d with %+v omits offset %d; summary %+v", from, opts, o, s.Summary)
 		}
 	}
@@ -224,7 +225,7 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 			// A read that skips every offset in its range (for example, aborted records) returns a
 			// made-up commit marker. That marker is recognizable by its missing timestamp.
 			isSynthetic := info.MaxTimestamp == recordbatch.NoTimestamp
-			if !opts.WithMarkers || !isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
+			if !opts.WithTransactionMarkers || !isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
 				m.t.Fatalf("a read with %+v returns the marker %+v in place of %+v", opts, r, want)
 			}
 		case !bytes.Equal(r.Key, want.Key) || !bytes.Equal(r.Value, want.Value):
@@ -236,10 +237,10 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 	return offsets
 }
 
-// mayBeCompacted reports whether compaction is allowed to have removed the record at offset o.
-// Compaction may remove an aborted record, an expired tombstone, or a record that is followed by a
-// committed record with the same key.
-func (m *transactionModel) mayBeCompacted(s *Source, o raftcore.Offset) bool {
+// compactionMayHaveRemoved reports whether compaction is allowed to have removed the record at
+// offset o. Compaction may remove an aborted record, an expired tombstone, or a record that is
+// followed by a committed record with the same key.
+func (m *transactionModel) compactionMayHaveRemoved(s *Source, o raftcore.Offset) bool {
 	r := &m.records[o]
 	return o < s.PackedEnd && (r.result == transaction.Aborted || r.Value == nil && o < s.PurgedEnd ||
 		o < s.Horizon && slices.ContainsFunc(m.records[o+1:s.Horizon], func(later modelRecord) bool { return later.isCommittedData() && bytes.Equal(later.Key, r.Key) }))
@@ -270,13 +271,13 @@ func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Of
 func (m *transactionModel) finishAndCheckCompaction() {
 	for i := range m.producers {
 		if p := &m.producers[i]; p.openTransaction != nil {
-			m.applyAll(m.endTransaction(p, transaction.Aborted))
+			m.applyPayloads(m.endTransaction(p, transaction.Aborted))
 		}
 	}
 	m.withSource(m.checkAllReads)
-	for m.nowMillis++; m.plan(eagerPolicy).Due; {
-		for pass := m.startPass(eagerPolicy); !pass.Finished(); {
-			m.step(pass, func() {})
+	for m.nowMillis++; m.plan(compactImmediatelyPolicy).Due; {
+		for pass := m.startPass(compactImmediatelyPolicy); !pass.Finished(); {
+			m.runCompactionStep(pass, func() {})
 		}
 	}
 	m.withSource(m.checkAllReads)

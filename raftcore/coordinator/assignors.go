@@ -32,8 +32,8 @@ type partitionAssignment struct {
 // partitions. The topic has at least one subscriber.
 type topicAssignment struct {
 	Topic
-	subscribers     []int // member indexes, ascending
-	partitionOwners []int // for each partition, the owner's member index or noOwner
+	subscriberIndexes []int // member indexes, ascending
+	partitionOwners   []int // for each partition, the owner's member index or noOwner
 }
 
 const noOwner = -1
@@ -50,7 +50,7 @@ func newPartitionAssignment(subscriptions [][]Topic, current []partitionSet) *pa
 				p.topics = append(p.topics, topicAssignment{Topic: t, partitionOwners: slices.Repeat([]int{noOwner}, t.Partitions)})
 			}
 			of := &p.topics[at[t.ID]]
-			of.subscribers = append(of.subscribers, m)
+			of.subscriberIndexes = append(of.subscriberIndexes, m)
 		}
 	}
 	for m, partitions := range current {
@@ -90,7 +90,7 @@ func (p *partitionAssignment) targetAssignments() []partitionSet {
 func (p *partitionAssignment) assignRange() {
 	for i, t := range p.topics {
 		for n := range t.partitionOwners {
-			p.assign(i, n, t.subscribers[n*len(t.subscribers)/t.Partitions])
+			p.assign(i, n, t.subscriberIndexes[n*len(t.subscriberIndexes)/t.Partitions])
 		}
 	}
 }
@@ -101,7 +101,7 @@ func (p *partitionAssignment) assignUniform() {
 	for i, t := range p.topics {
 		for n, m := range t.partitionOwners {
 			if m == noOwner {
-				p.assign(i, n, p.leastLoadedMember(t.subscribers))
+				p.assign(i, n, p.leastLoadedMember(t.subscriberIndexes))
 			}
 		}
 	}
@@ -126,7 +126,7 @@ func (p *partitionAssignment) movePartitionToLeastLoaded(topic int) bool {
 			heaviest = n
 		}
 	}
-	to := p.leastLoadedMember(t.subscribers)
+	to := p.leastLoadedMember(t.subscriberIndexes)
 	if len(t.partitionOwners) == 0 || p.partitionsPerMember[t.partitionOwners[heaviest]]-p.partitionsPerMember[to] < 2 {
 		return false
 	}
@@ -139,6 +139,6 @@ func (p *partitionAssignment) leastLoadedMember(members []int) int {
 }
 
 func isSubscriber(t topicAssignment, m int) bool {
-	_, ok := slices.BinarySearch(t.subscribers, m)
+	_, ok := slices.BinarySearch(t.subscriberIndexes, m)
 	return ok
 }

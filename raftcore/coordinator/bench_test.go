@@ -52,7 +52,7 @@ func BenchmarkJoinAndLeaveLargeGroup(b *testing.B) {
 		id := fmt.Sprintf("more-%d", i)
 		r.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: id, SubscribedTopics: []string{"topic-1"}, RebalanceTimeoutMillis: 60_000, OwnedPartitions: []Partition{}, Reply: func(ConsumerHeartbeatResponse, error) {}})
 		r.completeProposals(nil)
-		r.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: id, MemberEpoch: LeaveEpoch, Reply: func(ConsumerHeartbeatResponse, error) {}})
+		r.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: id, MemberEpoch: MemberEpochLeave, Reply: func(ConsumerHeartbeatResponse, error) {}})
 		r.completeProposals(nil)
 	}
 }

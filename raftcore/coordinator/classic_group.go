@@ -46,15 +46,15 @@ type classicGroup struct {
 	delayingFirstRebalance  bool  // the initial rebalance is delayed so that more members can join
 	lastJoinMillis          int64 // time at which the last new member joined
 	assignmentWriteInFlight bool  // this generation's assignment is being written
-	// storingEmptyGeneration is true while a Raft write that records the consumer group as empty is
-	// in flight.
-	storingEmptyGeneration bool
+	// emptyStateWriteInFlight is true while a Raft write that records the consumer group as empty
+	// is in flight.
+	emptyStateWriteInFlight bool
 }
 
 // restoreFromGeneration resets g to its last stored generation.
 func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 	g.generation, g.protocolType = stored.GetNumber(), stored.GetProtocolType()
-	g.generationsToSkip = int64((g.coordinator.term-stored.GetTerm())%elapsedTermsModulus) * generationsPerTerm
+	g.generationsToSkip = int64((g.coordinator.term-stored.GetTerm())%generationSkipTermsModulus) * generationsSkippedPerTerm
 	if len(stored.GetMembers()) == 0 {
 		return
 	}
@@ -72,11 +72,11 @@ func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
 // have started generations that it never stored. Reusing their numbers would let stale requests
 // pass the generation check.
 //
-// The leader skips generationsPerTerm numbers for each Raft term that has begun since the consumer
-// group was last stored. It counts those terms modulo elapsedTermsModulus.
+// The leader skips generationsSkippedPerTerm numbers for each Raft term that has begun since the
+// consumer group was last stored. It counts those terms modulo generationSkipTermsModulus.
 const (
-	generationsPerTerm  = 1000
-	elapsedTermsModulus = 1_000_000
+	generationsSkippedPerTerm  = 1000
+	generationSkipTermsModulus = 1_000_000
 )
 
 // nextGeneration returns the next generation number. The first call after a Raft leader change
@@ -206,12 +206,12 @@ func (g *classicGroup) completeJoin() {
 		g.renewSession(m)
 		m.replyToJoinGroup(g.joinResponse(m), nil)
 	}
-	g.scheduleUnlessStateChanges(g.rebalanceTimeoutMillis(), g.evictMembersMissingSyncGroup)
+	g.scheduleUnlessStateChanges(g.rebalanceTimeoutMillis(), g.evictUnsyncedMembers)
 }
 
-// evictMembersMissingSyncGroup removes the members that joined but did not send SyncGroup in time,
+// evictUnsyncedMembers removes the members that joined but did not send SyncGroup in time,
 // and starts a new rebalance.
-func (g *classicGroup) evictMembersMissingSyncGroup() {
+func (g *classicGroup) evictUnsyncedMembers() {
 	if g.state != CompletingRebalance {
 		return
 	}
@@ -234,30 +234,30 @@ func (g *classicGroup) becomeEmpty() {
 const writeRetryBackoffMillis = 1000
 
 func (g *classicGroup) storeEmptyGeneration() {
-	g.storingEmptyGeneration = true
-	g.coordinator.proposeCommand(newStoreGenerationCommand(g.toGenerationRecord()), func(err error) {
-		g.storingEmptyGeneration = false
+	g.emptyStateWriteInFlight = true
+	g.coordinator.proposeCommand(newStoreGenerationCommand(g.toGenerationProto()), func(err error) {
+		g.emptyStateWriteInFlight = false
 		switch {
 		case g.state != Empty:
 		case err != nil:
 			g.scheduleUnlessStateChanges(writeRetryBackoffMillis, g.storeEmptyGeneration)
 		default:
-			g.unloadIfEmpty()
+			g.dropFromMemoryIfEmpty()
 		}
 	})
 }
 
-// unloadIfEmpty drops g from the Coordinator's memory if it has no members or pending joins. The
-// replicated StateMachine holds all state of an empty consumer group, so g can be loaded again
-// later.
-func (g *classicGroup) unloadIfEmpty() {
-	if g.state == Empty && len(g.pendingMemberIDs) == 0 && !g.storingEmptyGeneration {
+// dropFromMemoryIfEmpty drops g from the Coordinator's memory if it has no members or pending
+// joins. The replicated StateMachine holds all state of an empty consumer group, so g can be loaded
+// again later.
+func (g *classicGroup) dropFromMemoryIfEmpty() {
+	if g.state == Empty && len(g.pendingMemberIDs) == 0 && !g.emptyStateWriteInFlight {
 		delete(g.coordinator.classicGroups, g.id)
 	}
 }
 
-// toGenerationRecord converts g to the protobuf message that is replicated through Raft.
-func (g *classicGroup) toGenerationRecord() *coordinatorv1.Generation {
+// toGenerationProto converts g to the protobuf message that is replicated through Raft.
+func (g *classicGroup) toGenerationProto() *coordinatorv1.Generation {
 	r := &coordinatorv1.Generation{Group: g.id, Number: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leaderID}
 	for _, m := range g.members {
 		r.Members = append(r.Members, m.Member)

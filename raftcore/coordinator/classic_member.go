@@ -123,7 +123,7 @@ func (g *classicGroup) scheduleSessionExpiry(m *classicMember) {
 	})
 }
 
-func (r *HeartbeatRequest) serve(c *Coordinator) {
+func (r *HeartbeatRequest) serveOnCoordinator(c *Coordinator) {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
@@ -137,7 +137,7 @@ func (r *HeartbeatRequest) serve(c *Coordinator) {
 	r.Reply(err)
 }
 
-func (r *LeaveRequest) serve(c *Coordinator) {
+func (r *LeaveRequest) serveOnCoordinator(c *Coordinator) {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
@@ -158,7 +158,7 @@ func (g *classicGroup) handleLeaveGroup(identity MemberIdentity) error {
 	if g.pendingMemberIDs[identity.MemberID] {
 		delete(g.pendingMemberIDs, identity.MemberID)
 		g.maybeCompleteJoin()
-		g.unloadIfEmpty()
+		g.dropFromMemoryIfEmpty()
 		return nil
 	}
 	m := g.memberByInstanceID(identity.InstanceID)

@@ -42,8 +42,8 @@ func newServerAssignedMember(stored *coordinatorv1.Consumer) *serverAssignedMemb
 	return m
 }
 
-// toConsumerRecord converts m to the protobuf message that is replicated through Raft.
-func (m *serverAssignedMember) toConsumerRecord() *coordinatorv1.Consumer {
+// toProto converts m to the protobuf message that is replicated through Raft.
+func (m *serverAssignedMember) toProto() *coordinatorv1.Consumer {
 	r := proto.CloneOf(m.Consumer)
 	r.Epoch, r.Reads, r.Revoked, r.Target = m.epoch, m.assignmentEpochByPartition.toProto(m.assignedPartitions), m.assignmentEpochByPartition.toProto(m.partitionsPendingRevocation), m.targetAssignment.toProto()
 	return r

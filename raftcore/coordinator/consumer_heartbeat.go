@@ -12,7 +12,7 @@ import (
 // rebalanceTimeoutMillisDefault applies to a member that does not specify a rebalance timeout.
 const rebalanceTimeoutMillisDefault = 5 * 60_000
 
-func (r *ConsumerHeartbeatRequest) serve(c *Coordinator) {
+func (r *ConsumerHeartbeatRequest) serveOnCoordinator(c *Coordinator) {
 	g := c.serverAssignedGroups[r.Group]
 	switch {
 	case !isValidGroupID(r.Group):
@@ -21,7 +21,7 @@ func (r *ConsumerHeartbeatRequest) serve(c *Coordinator) {
 		r.Refuse(ErrUnsupportedAssignor)
 	case g != nil:
 		g.enqueue(r)
-	case r.MemberEpoch != JoinEpoch:
+	case r.MemberEpoch != MemberEpochJoin:
 		r.Refuse(ErrUnknownMember)
 	case len(c.classicGroups)+len(c.serverAssignedGroups) >= c.limits.Groups:
 		r.Refuse(ErrLimitReached)
@@ -39,14 +39,14 @@ func (r *ConsumerHeartbeatRequest) serve(c *Coordinator) {
 
 func (r *ConsumerHeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	r.MemberID = cmp.Or(r.MemberID, r.GeneratedMemberID)
-	if r.MemberEpoch == JoinEpoch {
+	if r.MemberEpoch == MemberEpochJoin {
 		return g.handleJoin(r)
 	}
 	m, err := g.findMember(r.MemberID, r.InstanceID)
 	switch {
 	case err != nil:
 		return nil, err
-	case r.MemberEpoch == StaticLeaveEpoch && m.GetInstance() != "":
+	case r.MemberEpoch == MemberEpochStaticLeave && m.GetInstance() != "":
 		g.handleStaticMemberLeave(m)
 		return nil, nil
 	case r.MemberEpoch < 0:
@@ -69,7 +69,7 @@ func (g *serverAssignedGroup) handleStaticMemberLeave(m *serverAssignedMember) {
 	m.Consumer.Away, m.revocationDeadlineMillis, g.dirtyMemberIDs[m.GetId()] = true, 0, true
 }
 
-// handleJoin handles a heartbeat with which a member joins (member epoch JoinEpoch).
+// handleJoin handles a heartbeat with which a member joins (member epoch MemberEpochJoin).
 //
 // An existing member may join again, if it missed the response to its first join or has given up
 // all its partitions. It gets its assignment again, with a new member epoch. The new epoch makes

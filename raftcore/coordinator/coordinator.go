@@ -53,7 +53,7 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 }
 
 // Serve handles a request. The reply may be sent after Serve returns.
-func (c *Coordinator) Serve(r Request) { r.serve(c) }
+func (c *Coordinator) Serve(r Request) { r.serveOnCoordinator(c) }
 
 // AdvanceClock advances the coordinator's clock, runs the timers that are due, and reassigns
 // partitions if the topics have changed.

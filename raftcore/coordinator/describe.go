@@ -7,19 +7,21 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *DescribeGroupRequest) serve(c *Coordinator) { r.Reply(c.describeGroup(r.Group), nil) }
+func (r *DescribeGroupRequest) serveOnCoordinator(c *Coordinator) {
+	r.Reply(c.describeGroup(r.Group), nil)
+}
 
-func (c *Coordinator) describeGroup(id string) Description {
+func (c *Coordinator) describeGroup(id string) GroupDescription {
 	g, s := c.classicGroups[id], c.stateMachine.groups[id]
 	switch {
 	case c.serverAssignedGroups[id] != nil:
 		return c.serverAssignedGroups[id].describe()
 	case g == nil && s == nil:
-		return Description{Group: id, State: Dead}
+		return GroupDescription{Group: id, State: Dead}
 	case g == nil:
-		return Description{Group: id, State: Empty, ProtocolType: s.generation.GetProtocolType(), UsesServerSideAssignment: s.generation.GetBalanced(), GroupEpoch: s.generation.GetNumber()}
+		return GroupDescription{Group: id, State: Empty, ProtocolType: s.generation.GetProtocolType(), UsesServerSideAssignment: s.generation.GetBalanced(), GroupEpoch: s.generation.GetNumber()}
 	}
-	d := Description{Group: id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol}
+	d := GroupDescription{Group: id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol}
 	for _, m := range g.members {
 		d.Members = append(d.Members, m.describe(g.protocol))
 	}
@@ -27,12 +29,12 @@ func (c *Coordinator) describeGroup(id string) Description {
 }
 
 // describe describes the stored state of g. It omits pending changes, which may still fail.
-func (g *serverAssignedGroup) describe() Description {
+func (g *serverAssignedGroup) describe() GroupDescription {
 	s := g.coordinator.stateMachine.groups[g.id]
 	if s == nil {
-		return Description{Group: g.id, State: Dead}
+		return GroupDescription{Group: g.id, State: Dead}
 	}
-	d := Description{Group: g.id, State: Empty, ProtocolType: consumerProtocolType, Protocol: s.generation.GetProtocol(), UsesServerSideAssignment: true, GroupEpoch: s.generation.GetNumber()}
+	d := GroupDescription{Group: g.id, State: Empty, ProtocolType: consumerProtocolType, Protocol: s.generation.GetProtocol(), UsesServerSideAssignment: true, GroupEpoch: s.generation.GetNumber()}
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := s.consumers[id]
 		d.ServerAssignedMembers = append(d.ServerAssignedMembers, m)
@@ -65,7 +67,7 @@ func (m *classicMember) describe(protocol string) *coordinatorv1.Member {
 	return d
 }
 
-func (r *ListGroupsRequest) serve(c *Coordinator) {
+func (r *ListGroupsRequest) serveOnCoordinator(c *Coordinator) {
 	ids := maps.Clone(c.stateMachine.groups)
 	for id := range c.classicGroups { // builds a set, so order does not matter
 		ids[id] = nil
@@ -73,14 +75,14 @@ func (r *ListGroupsRequest) serve(c *Coordinator) {
 	for id := range c.serverAssignedGroups { // builds a set, so order does not matter
 		ids[id] = nil
 	}
-	all := make([]Description, 0, len(ids))
+	all := make([]GroupDescription, 0, len(ids))
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		all = append(all, c.describeGroup(id))
 	}
 	r.Reply(all, nil)
 }
 
-func (r *DeleteGroupRequest) serve(c *Coordinator) {
+func (r *DeleteGroupRequest) serveOnCoordinator(c *Coordinator) {
 	g := c.classicGroups[r.Group]
 	switch {
 	case len(c.stateMachine.pendingOffsets.byGroup[r.Group]) > 0:
@@ -97,8 +99,8 @@ func (r *DeleteGroupRequest) serve(c *Coordinator) {
 		// The consumer group is empty and may be deleted. Clients that were given a member ID but
 		// have not joined with it do not count as members, so discard their IDs.
 		clear(g.pendingMemberIDs)
-		g.unloadIfEmpty()
-		if c.stateMachine.groups[r.Group] == nil && !g.storingEmptyGeneration {
+		g.dropFromMemoryIfEmpty()
+		if c.stateMachine.groups[r.Group] == nil && !g.emptyStateWriteInFlight {
 			r.Reply(nil)
 			return
 		}

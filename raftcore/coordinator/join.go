@@ -7,7 +7,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *JoinRequest) serve(c *Coordinator) {
+func (r *JoinRequest) serveOnCoordinator(c *Coordinator) {
 	if err := c.validateJoin(r); err != nil {
 		r.Refuse(err)
 		return
@@ -27,7 +27,7 @@ func (r *JoinRequest) serve(c *Coordinator) {
 		g = c.loadClassicGroup(r.Group)
 	}
 	g.handleJoinGroup(r)
-	g.unloadIfEmpty() // a refused join must not leave an empty group in memory
+	g.dropFromMemoryIfEmpty() // a refused join must not leave an empty group in memory
 }
 
 func (c *Coordinator) validateJoin(r *JoinRequest) error {
@@ -110,7 +110,7 @@ func (g *classicGroup) issueMemberID(r *JoinRequest) {
 		if g.pendingMemberIDs[r.GeneratedMemberID] {
 			delete(g.pendingMemberIDs, r.GeneratedMemberID)
 			g.maybeCompleteJoin()
-			g.unloadIfEmpty()
+			g.dropFromMemoryIfEmpty()
 		}
 	})
 	r.Reply(JoinResponse{MemberID: r.GeneratedMemberID}, ErrMemberIDRequired)
@@ -164,7 +164,7 @@ func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 	}
 	m.joinGroupCallback = r.Reply
 	seq := g.stateTransitionCount
-	g.coordinator.proposeCommand(newStoreGenerationCommand(g.toGenerationRecord()), func(err error) {
+	g.coordinator.proposeCommand(newStoreGenerationCommand(g.toGenerationProto()), func(err error) {
 		switch {
 		// Do not reply here. Either the member was removed, or a newer rebalance has started and
 		// will respond to its JoinGroup.

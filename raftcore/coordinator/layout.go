@@ -18,15 +18,15 @@ import (
 // partition, so neither state machine can mistake the other's keys for its own. Each stored value
 // is a format version byte followed by a protobuf message.
 const (
-	coordinatorFlagKeySpace = 64 // marks the Raft group as a coordinator; written at creation
-	groupKeySpace           = 65 // key: consumer group ID; value: the latest generation
-	offsetKeySpace          = 66 // key: group ID length, group ID, topic ID, partition
-	memberKeySpace          = 67 // key: group ID length, group ID, member ID
+	coordinatorMarkerKeySpace = 64 // marks the Raft group as a coordinator; written at creation
+	groupKeySpace             = 65 // key: consumer group ID; value: the latest generation
+	offsetKeySpace            = 66 // key: group ID length, group ID, topic ID, partition
+	memberKeySpace            = 67 // key: group ID length, group ID, member ID
 
 	// These key spaces require raftcore.FeatureTransactions.
-	transactionKeySpace       = 68 // key: transactional ID; see package transaction
-	offsetTransactionKeySpace = 69 // key: producer ID; see package transaction
-	pendingOffsetKeySpace     = 70 // key: group ID length, group ID, topic ID, partition
+	transactionKeySpace             = 68 // key: transactional ID; see package transaction
+	offsetCommitTransactionKeySpace = 69 // key: producer ID; see package transaction
+	pendingOffsetKeySpace           = 70 // key: group ID length, group ID, topic ID, partition
 
 	formatVersion = 1
 
@@ -36,13 +36,13 @@ const (
 // PutInitialState marks a new Raft group as a consumer group coordinator. b is the batch that
 // creates the Raft group.
 func PutInitialState(b *store.Batch, prefix []byte) {
-	b.Set(coordinatorFlagKey(prefix), []byte{formatVersion})
+	b.Set(coordinatorMarkerKey(prefix), []byte{formatVersion})
 }
 
 // IsCoordinator reports whether the Raft group stored under prefix is a consumer group coordinator.
 // It returns false for a replica that has not received its first snapshot yet.
 func IsCoordinator(v store.View, prefix []byte) (bool, error) {
-	_, err := v.Get(coordinatorFlagKey(prefix))
+	_, err := v.Get(coordinatorMarkerKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
 	}
@@ -54,12 +54,12 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	m := &StateMachine{keyPrefix: slices.Clone(prefix), groups: map[string]*storedGroup{}}
 	var errIDs, errOffsets error
 	m.transactions, errIDs = transaction.LoadCoordinatorState(v, append(slices.Clone(prefix), transactionKeySpace))
-	m.offsetTransactions, errOffsets = transaction.LoadParticipantState(v, append(slices.Clone(prefix), offsetTransactionKeySpace))
+	m.offsetCommitTransactions, errOffsets = transaction.LoadParticipantState(v, append(slices.Clone(prefix), offsetCommitTransactionKeySpace))
 	err := errors.Join(errIDs, errOffsets)
 	if errors.Is(err, transaction.ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return m, errors.Join(err, m.loadKeySpace(v, groupKeySpace, m.loadGroup), m.loadKeySpace(v, memberKeySpace, m.loadConsumerRecord),
+	return m, errors.Join(err, m.loadKeySpace(v, groupKeySpace, m.loadGroup), m.loadKeySpace(v, memberKeySpace, m.loadServerAssignedMember),
 		m.loadKeySpace(v, offsetKeySpace, m.loadCommittedOffset), m.loadKeySpace(v, pendingOffsetKeySpace, m.loadPendingOffsets))
 }
 
@@ -101,11 +101,11 @@ func (m *StateMachine) loadCommittedOffset(key, value []byte) error {
 	if !isValidGroupID(group) || !slices.Equal(offsetKey(nil, group, partitionOf(o))[1:], key) {
 		return fmt.Errorf("%w: committed offset %v is stored under an invalid key", ErrCorrupt, o)
 	}
-	m.putOffset(group, o)
+	m.setOffsetInMemory(group, o)
 	return nil
 }
 
-func (m *StateMachine) loadConsumerRecord(key, value []byte) error {
+func (m *StateMachine) loadServerAssignedMember(key, value []byte) error {
 	c := new(coordinatorv1.Consumer)
 	if err := decodeStoredMessage(value, c); err != nil {
 		return err
@@ -141,8 +141,8 @@ func putProtoMessage(b *store.Batch, key []byte, msg proto.Message) {
 	b.Set(key, value)
 }
 
-func coordinatorFlagKey(prefix []byte) []byte {
-	return append(slices.Clone(prefix), coordinatorFlagKeySpace)
+func coordinatorMarkerKey(prefix []byte) []byte {
+	return append(slices.Clone(prefix), coordinatorMarkerKeySpace)
 }
 
 func (m *StateMachine) groupKey(id string) []byte {

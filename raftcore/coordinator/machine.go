@@ -19,9 +19,9 @@ type StateMachine struct {
 	groups               map[string]*storedGroup
 	committedOffsetCount int // number of committed offsets in all consumer groups
 
-	transactions       *transaction.CoordinatorState
-	offsetTransactions *transaction.ParticipantState
-	pendingOffsets     pendingOffsets
+	transactions             *transaction.CoordinatorState
+	offsetCommitTransactions *transaction.ParticipantState
+	pendingOffsets           pendingOffsets
 }
 
 // storedGroup is the replicated state of one consumer group. Its protobuf messages are shared with
@@ -66,7 +66,7 @@ func (m *StateMachine) applyCommand(payload []byte, term uint64, e *raftcore.Ent
 	case *coordinatorv1.Command_Commit:
 		accepted = m.applyOffsetCommit(op.Commit, e.Time, b)
 	case *coordinatorv1.Command_Generation:
-		accepted = m.applyGeneration(op.Generation, term, e.Time, b)
+		accepted = m.applyClassicGeneration(op.Generation, term, e.Time, b)
 	case *coordinatorv1.Command_Forget:
 		accepted = m.applyGroupOrOffsetDeletion(op.Forget, b)
 	case *coordinatorv1.Command_Consumers:
@@ -99,7 +99,7 @@ func (m *StateMachine) applyOffsetCommit(c *coordinatorv1.Commit, now int64, b *
 
 func (m *StateMachine) storeOffset(group string, o *coordinatorv1.Committed, now int64, b *store.Batch) {
 	o.TimeMs = now
-	m.putOffset(group, o)
+	m.setOffsetInMemory(group, o)
 	putProtoMessage(b, m.offsetKey(group, partitionOf(o)), o)
 }
 
@@ -113,7 +113,7 @@ func (m *StateMachine) getOrCreateGroup(id string) *storedGroup {
 	return g
 }
 
-func (m *StateMachine) putOffset(group string, o *coordinatorv1.Committed) {
+func (m *StateMachine) setOffsetInMemory(group string, o *coordinatorv1.Committed) {
 	g, p := m.getOrCreateGroup(group), partitionOf(o)
 	if g.offsets[p] == nil {
 		m.committedOffsetCount++
@@ -121,7 +121,7 @@ func (m *StateMachine) putOffset(group string, o *coordinatorv1.Committed) {
 	g.offsets[p] = o
 }
 
-func (m *StateMachine) applyGeneration(next *coordinatorv1.Generation, term uint64, now int64, b *store.Batch) bool {
+func (m *StateMachine) applyClassicGeneration(next *coordinatorv1.Generation, term uint64, now int64, b *store.Batch) bool {
 	id := next.GetGroup()
 	if g := m.groups[id]; !isValidGroupID(id) || g != nil && len(g.consumers) > 0 {
 		return false

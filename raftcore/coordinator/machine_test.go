@@ -80,13 +80,13 @@ func FuzzOpen(f *testing.F) {
 	f.Add(offsetKey(nil, "g", Partition{1, 2}), []byte{formatVersion, 8, 1, 16, 2})
 	f.Add(pendingOffsetKey(nil, groupPartition{group: "g"}), []byte{formatVersion, 10, 1, 'g', 18, 2, 18, 0})
 	f.Add([]byte{transactionKeySpace, 'i'}, []byte{formatVersion, 10, 1, 'i', 18, 0})
-	f.Add([]byte{offsetTransactionKeySpace, 1}, []byte{formatVersion})
+	f.Add([]byte{offsetCommitTransactionKeySpace, 1}, []byte{formatVersion})
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		r := newFixture(t)
 		var b store.Batch
 		b.Set(append(store.StateMachineKeyPrefix(7, 1), key...), value)
 		r.commitBatch(&b)
-		decodetest.Bounded(t, len(key)+len(value), allocBytesPerStoredByteMax, func() {
+		decodetest.Bounded(t, len(key)+len(value), decodeMemoryFactorMax, func() {
 			if _, err := r.openStateMachine(); err != nil && !errors.Is(err, ErrCorrupt) {
 				t.Errorf("got %v", err)
 			}
@@ -94,7 +94,7 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-const allocBytesPerStoredByteMax = 300
+const decodeMemoryFactorMax = 300
 
 // FuzzClassicGroupConversion stores a classic group with an arbitrary subscription and assignment.
 // It then sends a KIP-848 heartbeat and a classic JoinGroup. Both must get a reply, and the stored
@@ -131,7 +131,7 @@ func FuzzSubscriptionPattern(f *testing.F) {
 		f.Add(pattern)
 	}
 	f.Fuzz(func(t *testing.T, pattern string) {
-		decodetest.Bounded(t, patternInstructionsMax, allocBytesPerRegexpInstruction, func() {
+		decodetest.Bounded(t, patternInstructionsMax, bytesPerRegexpInstruction, func() {
 			if re, err := CompilePattern(pattern); err == nil {
 				re.MatchString("orders-eu")
 			}
@@ -139,4 +139,4 @@ func FuzzSubscriptionPattern(f *testing.F) {
 	})
 }
 
-const allocBytesPerRegexpInstruction = 2000
+const bytesPerRegexpInstruction = 2000

@@ -111,9 +111,9 @@ func (c *Coordinator) encodeAssignment(partitions partitionSet) []byte {
 	return consumerprotocol.AppendAssignment(nil, all)
 }
 
-// maybeConvertToClassic converts g back to a classic group if all its members use the classic
+// maybeConvertToClassicGroup converts g back to a classic group if all its members use the classic
 // protocol.
-func (g *serverAssignedGroup) maybeConvertToClassic() {
+func (g *serverAssignedGroup) maybeConvertToClassicGroup() {
 	for _, m := range g.members { // checks all members, so order does not matter
 		if m.GetClassic() == nil {
 			return
@@ -132,16 +132,16 @@ func (g *serverAssignedGroup) maybeConvertToClassic() {
 	g.propose(&coordinatorv1.Consumers{Generation: next, Follows: g.coordinator.stateMachine.membershipRevision(g.id), Gone: ids}, func(err error) {
 		// A failure needs no handling, because the next client request retries the conversion to a
 		// classic group.
-		if err == nil && g.isLoadedInCoordinator() {
+		if err == nil && g.isStillActive() {
 			g.discardMembers()
-			g.reopenAsClassic()
+			g.reloadAsClassicGroup()
 		}
 	})
 }
 
-// reopenAsClassic replaces g with a classic group that is loaded from the StateMachine. The new
-// group serves the requests in g's queue.
-func (g *serverAssignedGroup) reopenAsClassic() {
+// reloadAsClassicGroup replaces g with a classic group that is loaded from the StateMachine. The
+// new group serves the requests in g's queue.
+func (g *serverAssignedGroup) reloadAsClassicGroup() {
 	waiting := g.queuedRequests
 	g.queuedRequests = nil
 	delete(g.coordinator.serverAssignedGroups, g.id)

@@ -8,7 +8,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *OffsetCommitRequest) serve(c *Coordinator) {
+func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 	offsets, err := c.selectOffsetsToCommit(r)
 	if err != nil || len(offsets) == 0 {
 		r.Reply(err)
@@ -162,7 +162,7 @@ func (g *serverAssignedGroup) isInAnyTargetAssignment(p Partition) bool {
 	return false
 }
 
-func (r *OffsetFetchRequest) serve(c *Coordinator) {
+func (r *OffsetFetchRequest) serveOnCoordinator(c *Coordinator) {
 	if g := c.serverAssignedGroups[r.Group]; g != nil && r.MemberID != "" {
 		m, err := g.findMember(r.MemberID, "")
 		if err == nil && r.MemberEpoch > m.epoch {
@@ -173,8 +173,8 @@ func (r *OffsetFetchRequest) serve(c *Coordinator) {
 			return
 		}
 	}
-	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.WithholdFromMemberID] != nil {
-		g.members[r.WithholdFromMemberID].withheldPartitions = c.stateMachine.pendingOffsets.partitionsOf(r.Group, r.Partitions)
+	if g := c.serverAssignedGroups[r.Group]; g != nil && g.members[r.MemberAwaitingStableOffsets] != nil {
+		g.members[r.MemberAwaitingStableOffsets].withheldPartitions = c.stateMachine.pendingOffsets.partitionsOf(r.Group, r.Partitions)
 	}
 	offsets := c.stateMachine.committedOffsets(r.Group, r.Partitions)
 	if r.RequireStable {
@@ -220,7 +220,7 @@ func (m *StateMachine) committedOffsets(group string, wanted []Partition) (found
 	return found
 }
 
-func (r *DeleteOffsetsRequest) serve(c *Coordinator) {
+func (r *DeleteOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 	switch {
 	case c.stateMachine.groups[r.Group] != nil:
 		c.deleteOffsets(r.Group, r.Partitions, r.Reply)
@@ -255,9 +255,9 @@ func (c *Coordinator) proposeDeletion(f *coordinatorv1.Forget, onDone func(error
 	})
 }
 
-// groupsExpiredPerCallMax limits how many consumer groups one call of ExpireOffsets changes. The
+// expiryBatchGroupsMax limits how many consumer groups one call of ExpireOffsets changes. The
 // next call handles the rest.
-const groupsExpiredPerCallMax = 1000
+const expiryBatchGroupsMax = 1000
 
 // ExpireOffsets deletes the committed offsets of deleted topics. It also deletes the consumer
 // groups that have been unused for OffsetRetentionMillis. nowMillis is the current time according
@@ -273,22 +273,22 @@ func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic u
 	proposed := 0
 	for _, id := range slices.Sorted(maps.Keys(c.stateMachine.groups)) {
 		s := c.stateMachine.groups[id]
-		if proposed == groupsExpiredPerCallMax {
+		if proposed == expiryBatchGroupsMax {
 			return
 		}
 		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && len(c.stateMachine.pendingOffsets.byGroup[id]) == 0 && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
-		} else if gone := s.partitionsOfTopics(isTopicDeleted); len(gone) > 0 {
+		} else if gone := s.committedPartitionsInTopics(isTopicDeleted); len(gone) > 0 {
 			c.deleteOffsets(id, gone, ignoreResult)
 			proposed++
 		}
 	}
 }
 
-// partitionsOfTopics returns the sorted partitions in which the consumer group has a committed
-// offset. It includes only topics for which match returns true.
-func (s *storedGroup) partitionsOfTopics(match func(topic uint64) bool) (found []Partition) {
+// committedPartitionsInTopics returns the sorted partitions in which the consumer group has a
+// committed offset. It includes only topics for which match returns true.
+func (s *storedGroup) committedPartitionsInTopics(match func(topic uint64) bool) (found []Partition) {
 	for p := range s.offsets { // sorted below, so map order does not matter
 		if match(p.TopicID) {
 			found = append(found, p)

@@ -88,7 +88,7 @@ func (m *StateMachine) ForEachPendingOffset(f func(group string, o *coordinatorv
 	for _, group := range slices.Sorted(maps.Keys(m.pendingOffsets.byGroup)) {
 		for _, p := range m.pendingOffsets.partitionsOf(group, nil) {
 			for _, e := range m.pendingOffsets.entries(groupPartition{group, p}) {
-				f(group, e.GetOffset(), m.offsetTransactions.Open(e.GetProducerId()).GetCommand().GetProducer())
+				f(group, e.GetOffset(), m.offsetCommitTransactions.Open(e.GetProducerId()).GetCommand().GetProducer())
 			}
 		}
 	}
@@ -97,10 +97,10 @@ func (m *StateMachine) ForEachPendingOffset(f func(group string, o *coordinatorv
 // Transactions returns the state of the transactional IDs that this Raft group coordinates.
 func (m *StateMachine) Transactions() *transaction.CoordinatorState { return m.transactions }
 
-// OffsetTransactions returns the state of the transactions that commit consumer offsets at this
-// coordinator.
-func (m *StateMachine) OffsetTransactions() *transaction.ParticipantState {
-	return m.offsetTransactions
+// OffsetCommitTransactions returns the state of the transactions that commit consumer offsets at
+// this coordinator.
+func (m *StateMachine) OffsetCommitTransactions() *transaction.ParticipantState {
+	return m.offsetCommitTransactions
 }
 
 // applyTransactionCommand applies one of the commands that require raftcore.FeatureTransactions.
@@ -112,9 +112,9 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.Command, term ui
 		m.transactions.ApplyRecovery(c.RecoverTransactions, now)
 		return raftcore.Outcome{}
 	case *coordinatorv1.Command_Participant:
-		o, effect := m.offsetTransactions.Apply(c.Participant, now, b)
+		o, effect := m.offsetCommitTransactions.Apply(c.Participant, now, b)
 		if effect.Closed != nil {
-			m.endPendingOffsets(c.Participant.GetProducer().GetId(), effect.Committed, now, b)
+			m.commitOrAbortPendingOffsets(c.Participant.GetProducer().GetId(), effect.Committed, now, b)
 		}
 		return o
 	case *coordinatorv1.Command_TransactionalCommit:
@@ -128,8 +128,8 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 	switch {
 	case !isValidGroupID(group):
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
-	case !m.offsetTransactions.Accepts(producer):
-		return raftcore.Outcome{Verdict: raftcore.Refused, Value: transaction.ErrNotBegun}
+	case !m.offsetCommitTransactions.Accepts(producer):
+		return raftcore.Outcome{Verdict: raftcore.Refused, Value: transaction.ErrTransactionNotOpen}
 	}
 	// If the command lists a partition several times, only its last offset counts. Iterate backward
 	// and skip the earlier ones. Writing them would be costly, because one database value holds the
@@ -147,8 +147,8 @@ func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCo
 	return raftcore.Outcome{}
 }
 
-// endPendingOffsets commits or discards the offsets of a producer's transaction.
-func (m *StateMachine) endPendingOffsets(producerID int64, commit bool, now int64, b *store.Batch) {
+// commitOrAbortPendingOffsets commits or discards the offsets of a producer's transaction.
+func (m *StateMachine) commitOrAbortPendingOffsets(producerID int64, commit bool, now int64, b *store.Batch) {
 	for _, at := range slices.SortedFunc(maps.Keys(m.pendingOffsets.byProducerID[producerID]), func(a, b groupPartition) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), comparePartitions(a.Partition, b.Partition))
 	}) {
@@ -190,7 +190,7 @@ func (m *StateMachine) loadPendingOffsets(key, value []byte) error {
 	var at groupPartition
 	for _, e := range p.GetEntries() {
 		at = groupPartition{p.GetGroup(), partitionOf(e.GetOffset())}
-		if e.GetOffset() == nil || m.offsetTransactions.Open(e.GetProducerId()) == nil || !slices.Equal(pendingOffsetKey(nil, at)[1:], key) {
+		if e.GetOffset() == nil || m.offsetCommitTransactions.Open(e.GetProducerId()) == nil || !slices.Equal(pendingOffsetKey(nil, at)[1:], key) {
 			return fmt.Errorf("%w: pending offset %v has an invalid key or no open transaction", ErrCorrupt, e)
 		}
 	}

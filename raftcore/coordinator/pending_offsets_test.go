@@ -39,8 +39,9 @@ func (r *fixture) commitOffsetAsProducer(producerID, offset int64) (err error) {
 	return err
 }
 
-// wantOffsets restarts the replica, and checks the committed offsets of consumer group "g".
-func (r *fixture) wantOffsets(want string, isStable bool) {
+// checkOffsetsAfterRestart restarts the replica, and checks the committed offsets of consumer group
+// "g".
+func (r *fixture) checkOffsetsAfterRestart(want string, isStable bool) {
 	r.t.Helper()
 	r.reopenStateMachine()
 	r.startNewTerm()
@@ -63,7 +64,7 @@ func (r *fixture) wantOffsets(want string, isStable bool) {
 	}
 }
 
-func TestPendingOffsetsApplyInLogOrder(t *testing.T) {
+func TestTxnOffsetCommitsApplyInLogOrder(t *testing.T) {
 	type commit struct{ producerID, offset int64 }
 	const committed, aborted = transaction.Committed, transaction.Aborted
 	for name, c := range map[string]struct { // the order does not matter
@@ -89,22 +90,22 @@ func TestPendingOffsetsApplyInLogOrder(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			r.wantOffsets(c.before, c.isStableBeforeEnds)
+			r.checkOffsetsAfterRestart(c.before, c.isStableBeforeEnds)
 			r.applyCommands(beginOrEndTransactionCmd(t, 2, c.result2), beginOrEndTransactionCmd(t, 1, c.result1))
 			if r.machine.pendingOffsets.count != 0 {
 				t.Errorf("%d offsets are still pending", r.machine.pendingOffsets.count)
 			}
-			r.wantOffsets(c.want, true)
+			r.checkOffsetsAfterRestart(c.want, true)
 		})
 	}
 }
 
-func TestPendingOffsetsNeedOpenTransaction(t *testing.T) {
+func TestTxnOffsetCommitNeedsOpenTransaction(t *testing.T) {
 	r := newTransactionFixture(t)
 	if err := r.commitOffsetAsProducer(3, 5); !errors.Is(err, ErrWriteNotConfirmed) {
 		t.Errorf("got %v, want ErrWriteNotConfirmed", err)
 	}
-	r.wantOffsets("", true)
+	r.checkOffsetsAfterRestart("", true)
 	r = newFixture(t)
 	r.clusterVersion = raftcore.Version7
 	if o := r.applyCommands(beginOrEndTransactionCmd(t, 1, transaction.NotEnded)); o[0].Verdict != raftcore.Invalid {
@@ -112,7 +113,7 @@ func TestPendingOffsetsNeedOpenTransaction(t *testing.T) {
 	}
 }
 
-func TestPendingOffsetsPreventGroupDeletion(t *testing.T) {
+func TestOpenTransactionBlocksGroupDeletion(t *testing.T) {
 	r := newTransactionFixture(t)
 	var deleteErr error
 	if err := errors.Join(r.commitOffsetAsProducer(0, 1), r.commitOffsetAsProducer(1, 5)); err != nil {
@@ -121,12 +122,12 @@ func TestPendingOffsetsPreventGroupDeletion(t *testing.T) {
 	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: func(err error) { deleteErr = err }})
 	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
 	if r.applyCommands(forget); !errors.Is(deleteErr, ErrGroupNotEmpty) {
-		t.Errorf("got %v, want ErrNotEmpty", deleteErr)
+		t.Errorf("got %v, want ErrGroupNotEmpty", deleteErr)
 	}
-	r.wantOffsets("1", false)
+	r.checkOffsetsAfterRestart("1", false)
 }
 
-func TestRepeatedPendingOffsetIsWrittenOnce(t *testing.T) {
+func TestTxnOffsetCommitWritesPartitionOnce(t *testing.T) {
 	r, b := newTransactionFixture(t), new(store.Batch)
 	offsets := []*coordinatorv1.Committed{{TopicId: 1, Offset: 4}, {TopicId: 1, Offset: 5}}
 	r.machine.applyTransactionalCommit(&coordinatorv1.TransactionalCommit{Producer: &coordinatorv1.ProducerIdentity{Id: 1}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: offsets}}, b)
@@ -135,7 +136,7 @@ func TestRepeatedPendingOffsetIsWrittenOnce(t *testing.T) {
 	}
 }
 
-func TestPendingOffsetsCountTowardGroupLimit(t *testing.T) {
+func TestTxnOffsetCommitCountsTowardGroupLimit(t *testing.T) {
 	r := newTransactionFixture(t)
 	r.coordinator.limits.Groups = 1
 	if err := errors.Join(r.commitOffsetAsProducer(1, 5), r.commitOffsetAsProducer(2, 6)); err != nil {
@@ -158,7 +159,7 @@ func FuzzTransactionCommand(f *testing.F) {
 		Id: "id", SpareProducerId: new(int64(1)), Operation: &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{}}}}}),
 		encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_RecoverTransactions{RecoverTransactions: &coordinatorv1.RecoverTransactions{CoordinatorTruncated: true}}}))
 	summarize := func(m *StateMachine) string {
-		s := fmt.Sprint(m.pendingOffsets.count, m.committedOffsetCount, m.transactions.All(), m.offsetTransactions.AllOpen())
+		s := fmt.Sprint(m.pendingOffsets.count, m.committedOffsetCount, m.transactions.All(), m.offsetCommitTransactions.AllOpen())
 		m.ForEachPendingOffset(func(group string, o *coordinatorv1.Committed, p *coordinatorv1.ProducerIdentity) {
 			s += fmt.Sprint(group, o, p)
 		})

@@ -10,7 +10,7 @@ import (
 type Request interface {
 	// Refuse replies with an error.
 	Refuse(error)
-	serve(*Coordinator)
+	serveOnCoordinator(*Coordinator)
 }
 
 // JoinRequest is Kafka's JoinGroup request. It is answered once all members have joined.
@@ -75,12 +75,12 @@ type HeartbeatRequest struct {
 
 // Special values of ConsumerHeartbeatRequest.MemberEpoch.
 const (
-	JoinEpoch = 0
-	// LeaveEpoch removes the member from the group.
-	LeaveEpoch = -1
-	// StaticLeaveEpoch means that a static member leaves temporarily. The next member that joins
-	// with the same group.instance.id gets its partitions.
-	StaticLeaveEpoch = -2
+	MemberEpochJoin = 0
+	// MemberEpochLeave removes the member from the group.
+	MemberEpochLeave = -1
+	// MemberEpochStaticLeave means that a static member leaves temporarily. The next member that
+	// joins with the same group.instance.id gets its partitions.
+	MemberEpochStaticLeave = -2
 )
 
 // ConsumerHeartbeatRequest is Kafka's ConsumerGroupHeartbeat request (KIP-848). A member uses it to
@@ -89,9 +89,9 @@ type ConsumerHeartbeatRequest struct {
 	Group string
 	// MemberID is the client-generated member ID. If it is empty, GeneratedMemberID is used.
 	MemberID, GeneratedMemberID, InstanceID string
-	// MemberEpoch is the last member epoch that the client received, or one of JoinEpoch,
-	// LeaveEpoch and StaticLeaveEpoch. A member that sends JoinEpoch owns no partitions. A
-	// member that sends an outdated epoch gets its assignment again.
+	// MemberEpoch is the last member epoch that the client received, or one of MemberEpochJoin,
+	// MemberEpochLeave and MemberEpochStaticLeave. A member that sends MemberEpochJoin owns no
+	// partitions. A member that sends an outdated epoch gets its assignment again.
 	MemberEpoch                int32
 	ClientID, ClientHost, Rack string
 	// RebalanceTimeoutMillis is how long the member may take to release partitions; 0 means
@@ -169,23 +169,23 @@ type OffsetFetchRequest struct {
 	// partition and OnUnstableOffset is nil, the request fails with ErrUnstableOffsets.
 	RequireStable    bool
 	OnUnstableOffset func(Partition)
-	// WithholdFromMemberID optionally names a member of a KIP-848 consumer group. Set it when
-	// withholding partitions from that member's assignment because an open transaction may still
-	// change their offsets. If this request finds such a partition, the consumer group is reported
-	// as Reconciling instead of Stable. That lasts until a later request for the same member finds
-	// none.
-	WithholdFromMemberID string
-	Reply                func([]*coordinatorv1.Committed, error)
+	// MemberAwaitingStableOffsets optionally names a member of a KIP-848 consumer group. Set it
+	// when withholding partitions from that member's assignment because an open transaction may
+	// still change their offsets. If this request finds such a partition, the consumer group is
+	// reported as Reconciling instead of Stable. That lasts until a later request for the same
+	// member finds none.
+	MemberAwaitingStableOffsets string
+	Reply                       func([]*coordinatorv1.Committed, error)
 }
 
 // DescribeGroupRequest asks for the state and members of a consumer group.
 type DescribeGroupRequest struct {
 	Group string
-	Reply func(Description, error)
+	Reply func(GroupDescription, error)
 }
 
-// Description is the state of a consumer group. Members are listed in join order.
-type Description struct {
+// GroupDescription is the state of a consumer group. Members are listed in join order.
+type GroupDescription struct {
 	Group                  string
 	State                  GroupState
 	ProtocolType, Protocol string
@@ -202,7 +202,9 @@ type Description struct {
 }
 
 // ListGroupsRequest asks for the descriptions of all consumer groups, sorted by ID.
-type ListGroupsRequest struct{ Reply func([]Description, error) }
+type ListGroupsRequest struct {
+	Reply func([]GroupDescription, error)
+}
 
 // DeleteGroupRequest deletes a consumer group that has no members, and its committed offsets.
 type DeleteGroupRequest struct {
@@ -240,7 +242,7 @@ func (r *OffsetCommitRequest) Refuse(err error) { r.Reply(err) }
 func (r *OffsetFetchRequest) Refuse(err error) { r.Reply(nil, err) }
 
 // Refuse implements Request.
-func (r *DescribeGroupRequest) Refuse(err error) { r.Reply(Description{}, err) }
+func (r *DescribeGroupRequest) Refuse(err error) { r.Reply(GroupDescription{}, err) }
 
 // Refuse implements Request.
 func (r *ListGroupsRequest) Refuse(err error) { r.Reply(nil, err) }

@@ -13,9 +13,9 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// TestCoordinatorScripts runs the scripts in testdata, in which clients send requests to the
-// coordinator of group "g". Clients remember the member ID and generation that they received, and
-// "id=" or "generation=" overrides them. The commands are:
+// TestCoordinatorDataDrivenScenarios runs the scripts in testdata, in which clients send requests
+// to the coordinator of group "g". Clients remember the member ID and generation that they
+// received, and "id=" or "generation=" overrides them. The commands are:
 //
 //	join CLIENT [wants=TOPIC] [keeps] [asks] [instance=NAME] [protocols=(range,sticky)]
 //	            [says=TEXT] [session=MS] [rebalance=MS] [anew]
@@ -32,7 +32,7 @@ import (
 //	hold | store | lose  holds back later proposals | applies them | fails them
 //	lead                 elects a new leader, which starts from the applied state
 //	restart              reopens the machine from the store
-func TestCoordinatorScripts(t *testing.T) {
+func TestCoordinatorDataDrivenScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/conversations", func(t *testing.T, path string) {
 		c := &scriptRunner{fixture: newFixture(t), clients: map[string]*scriptClient{}, topicIDs: map[string]uint64{}}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -46,7 +46,8 @@ func TestCoordinatorScripts(t *testing.T) {
 	})
 }
 
-// scriptRunner executes the commands of one test script from testdata (see TestCoordinatorScripts).
+// scriptRunner executes the commands of one test script from testdata (see
+// TestCoordinatorDataDrivenScenarios).
 type scriptRunner struct {
 	*fixture
 	clients         map[string]*scriptClient
@@ -123,9 +124,9 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 			}
 		}})
 	case "describe":
-		c.coordinator.Serve(&DescribeGroupRequest{Group: "g", Reply: func(g Description, err error) { c.printGroup(g) }})
+		c.coordinator.Serve(&DescribeGroupRequest{Group: "g", Reply: func(g GroupDescription, err error) { c.printGroup(g) }})
 	case "list":
-		c.coordinator.Serve(&ListGroupsRequest{Reply: func(all []Description, err error) {
+		c.coordinator.Serve(&ListGroupsRequest{Reply: func(all []GroupDescription, err error) {
 			for _, g := range all {
 				c.printGroup(g)
 			}
@@ -144,7 +145,7 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 	}
 }
 
-func (c *scriptRunner) printGroup(g Description) {
+func (c *scriptRunner) printGroup(g GroupDescription) {
 	c.printf("%s is %s, %s by %q", g.Group, g.State, g.ProtocolType, g.Protocol)
 	for _, m := range g.ServerAssignedMembers {
 		c.printf("  %s instance %q epoch %d reads%s, revoked%s, target%s", m.GetId(), m.GetInstance(), m.GetEpoch(), c.formatPartitions(partitionSetFromProto(m.GetReads())), c.formatPartitions(partitionSetFromProto(m.GetRevoked())), c.formatPartitions(partitionSetFromProto(m.GetTarget())))

@@ -174,7 +174,7 @@ func (g *serverAssignedGroup) storeMemberChanges(onDone func(error)) {
 	}
 	command := g.buildMemberChangesCommand()
 	if proto.Size(command) > g.coordinator.limits.GenerationBytes {
-		g.rollBackUnstoredChanges()
+		g.rollBackUncommittedChanges()
 		onDone(ErrLimitReached)
 		g.handleWriteResult(ErrLimitReached)
 		return
@@ -186,17 +186,17 @@ func (g *serverAssignedGroup) storeMemberChanges(onDone func(error)) {
 func (g *serverAssignedGroup) propose(command *coordinatorv1.Consumers, onDone func(error)) {
 	g.writeInFlight = true
 	g.coordinator.proposeCommand(&coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: command}}, func(err error) {
-		if g.writeInFlight = false; err != nil && g.isLoadedInCoordinator() {
-			g.rollBackUnstoredChanges()
+		if g.writeInFlight = false; err != nil && g.isStillActive() {
+			g.rollBackUncommittedChanges()
 		}
 		onDone(err)
 		g.handleWriteResult(err)
 	})
 }
 
-// isLoadedInCoordinator reports whether g is still in use. It is false after the Raft term has
+// isStillActive reports whether g is still in use. It is false after the Raft term has
 // ended or the consumer group has returned to the classic protocol.
-func (g *serverAssignedGroup) isLoadedInCoordinator() bool {
+func (g *serverAssignedGroup) isStillActive() bool {
 	return g.coordinator.serverAssignedGroups[g.id] == g
 }
 
@@ -208,7 +208,7 @@ func (g *serverAssignedGroup) isLoadedInCoordinator() bool {
 //   - After a successful write, convert g back to the classic protocol if possible.
 func (g *serverAssignedGroup) handleWriteResult(err error) {
 	switch {
-	case !g.isLoadedInCoordinator() || g.writeInFlight:
+	case !g.isStillActive() || g.writeInFlight:
 	case len(g.queuedRequests) > 0:
 		g.serveQueuedRequests()
 	case len(g.members) == 0:
@@ -216,7 +216,7 @@ func (g *serverAssignedGroup) handleWriteResult(err error) {
 		// group without members.
 		delete(g.coordinator.serverAssignedGroups, g.id)
 	case err == nil:
-		g.maybeConvertToClassic()
+		g.maybeConvertToClassicGroup()
 	}
 }
 
@@ -228,7 +228,7 @@ func (g *serverAssignedGroup) buildMemberChangesCommand() *coordinatorv1.Consume
 	}
 	for _, id := range slices.Sorted(maps.Keys(g.dirtyMemberIDs)) {
 		if m := g.members[id]; m != nil {
-			m.Consumer = m.toConsumerRecord()
+			m.Consumer = m.toProto()
 			c.Changed = append(c.Changed, m.Consumer)
 		} else {
 			c.Gone = append(c.Gone, id)
@@ -237,13 +237,13 @@ func (g *serverAssignedGroup) buildMemberChangesCommand() *coordinatorv1.Consume
 	return c
 }
 
-// rollBackUnstoredChanges resets g to its state in the StateMachine, discarding the membership
+// rollBackUncommittedChanges resets g to its state in the StateMachine, discarding the membership
 // changes that were not committed through Raft.
-func (g *serverAssignedGroup) rollBackUnstoredChanges() {
+func (g *serverAssignedGroup) rollBackUncommittedChanges() {
 	before := g.members
 	g.discardMembers()
 	if s := g.coordinator.stateMachine.groups[g.id]; s != nil && len(s.generation.GetMembers()) > 0 {
-		g.reopenAsClassic()
+		g.reloadAsClassicGroup()
 		return
 	}
 	g.restoreFromStoredState(before)

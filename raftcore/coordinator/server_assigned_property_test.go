@@ -28,10 +28,10 @@ type consumerGroupSim struct {
 	delayedRequests   []func() // requests to deliver again later
 	faultsDisabled    bool
 	ownerChangeCounts map[Partition]int64 // how many times each partition has got a new owner
-	// lastCommittingOwner holds, for each partition, the number of the latest owner whose offset
-	// commit was acknowledged. A partition's owners are numbered in sequence, using
+	// lastCommitterByPartition holds, for each partition, the number of the latest owner whose
+	// offset commit was acknowledged. A partition's owners are numbered in sequence, using
 	// ownerChangeCounts.
-	lastCommittingOwner map[Partition]int64
+	lastCommitterByPartition map[Partition]int64
 }
 
 // simMember is the client-side state of a simulated group member.
@@ -44,9 +44,9 @@ type simMember struct {
 	// ownedPartitions holds the partitions being read. The member releases revoked ones after a
 	// delay.
 	ownedPartitions             partitionSet
-	ownerNumberByPartition      map[Partition]int64
+	ownershipSeqByPartition     map[Partition]int64
 	epochWhenReadingBegan       int32 // member epoch in which the member last started reading
-	releaseRevokedAtMillis      int64
+	partitionReleaseTimeMillis  int64
 	nextRequestAtMillis         int64
 	lastSuccessfulRequestMillis int64 // send time of the last request that succeeded
 	awaitingSyncGroup           bool  // joined by the classic protocol and has not synced yet
@@ -60,7 +60,7 @@ const (
 )
 
 func newConsumerGroupSim(t *testing.T, seed uint64) *consumerGroupSim {
-	c := &consumerGroupSim{fixture: newFixture(t), rnd: rand.New(rand.NewPCG(seed, 1)), topics: &testTopics{all: []Topic{{1, "t", 5}, {2, "u", 2}}}, ownerChangeCounts: map[Partition]int64{}, lastCommittingOwner: map[Partition]int64{}}
+	c := &consumerGroupSim{fixture: newFixture(t), rnd: rand.New(rand.NewPCG(seed, 1)), topics: &testTopics{all: []Topic{{1, "t", 5}, {2, "u", 2}}}, ownerChangeCounts: map[Partition]int64{}, lastCommitterByPartition: map[Partition]int64{}}
 	c.fixture.topics = func() Topics { return c.topics }
 	c.fixture.startNewTerm()
 	return c
@@ -72,7 +72,7 @@ func (c *consumerGroupSim) shouldInjectFault(n int) bool {
 
 func (c *consumerGroupSim) addMember() {
 	c.memberIDsIssued++
-	s := &simMember{sim: c, usesClassicProtocol: c.rnd.IntN(3) == 0, lastSuccessfulRequestMillis: c.simTimeMillis, ownerNumberByPartition: map[Partition]int64{}}
+	s := &simMember{sim: c, usesClassicProtocol: c.rnd.IntN(3) == 0, lastSuccessfulRequestMillis: c.simTimeMillis, ownershipSeqByPartition: map[Partition]int64{}}
 	s.takeNewMemberID()
 	c.members = append(c.members, s)
 }
@@ -153,7 +153,7 @@ func (c *consumerGroupSim) checkExclusiveOwnership() {
 func (c *consumerGroupSim) checkCommittedOffsets() {
 	c.t.Helper()
 	for _, o := range c.machine.committedOffsets("g", nil) {
-		if latest := c.lastCommittingOwner[partitionOf(o)]; o.GetOffset() < latest {
+		if latest := c.lastCommitterByPartition[partitionOf(o)]; o.GetOffset() < latest {
 			c.t.Fatalf("at %d reader %d of %v undoes what reader %d has committed", c.simTimeMillis, o.GetOffset(), partitionOf(o), latest)
 		}
 	}
@@ -168,7 +168,7 @@ func (c *consumerGroupSim) countOwnedPartitions() (n int) {
 }
 
 func (s *simMember) runClientTick() {
-	if len(s.ownedPartitions.without(s.assignedPartitions)) > 0 && s.sim.simTimeMillis >= s.releaseRevokedAtMillis {
+	if len(s.ownedPartitions.without(s.assignedPartitions)) > 0 && s.sim.simTimeMillis >= s.partitionReleaseTimeMillis {
 		s.ownedPartitions = s.ownedPartitions.intersect(s.assignedPartitions)
 	}
 	if s.sim.simTimeMillis-s.lastSuccessfulRequestMillis > s.requestTimeoutMillis() { // the coordinator may have evicted the member
@@ -180,7 +180,7 @@ func (s *simMember) runClientTick() {
 	}
 	if !s.awaitingResponse && s.sim.simTimeMillis >= s.nextRequestAtMillis {
 		s.nextRequestAtMillis = s.sim.simTimeMillis + 1000
-		s.sendGroupProtocolRequest()
+		s.sendNextGroupRequest()
 	}
 }
 
@@ -201,14 +201,14 @@ func (s *simMember) commitOffsets() {
 	c := s.sim
 	r := &OffsetCommitRequest{Group: "g", Generation: s.memberEpoch, MemberID: s.id}
 	for _, p := range s.ownedPartitions {
-		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex, Offset: s.ownerNumberByPartition[p]})
+		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.PartitionIndex, Offset: s.ownershipSeqByPartition[p]})
 	}
 	r.Reply = func(err error) {
 		if err != nil {
 			return
 		}
 		for _, o := range r.Offsets {
-			c.lastCommittingOwner[partitionOf(o)] = max(c.lastCommittingOwner[partitionOf(o)], o.GetOffset())
+			c.lastCommitterByPartition[partitionOf(o)] = max(c.lastCommitterByPartition[partitionOf(o)], o.GetOffset())
 		}
 		c.checkCommittedOffsets()
 	}
@@ -244,7 +244,7 @@ func (s *simMember) sendWithFaults(serve func(answer func(err error, then func()
 	})
 }
 
-func (s *simMember) sendGroupProtocolRequest() {
+func (s *simMember) sendNextGroupRequest() {
 	if s.usesClassicProtocol {
 		s.sendClassicRequest()
 		return
@@ -274,7 +274,7 @@ func (s *simMember) handleAssignment(a ConsumerHeartbeatResponse, err error) {
 	case err == nil:
 		if s.memberEpoch = a.MemberEpoch; a.Assignment != nil {
 			s.assignedPartitions = a.Assignment
-			s.releaseRevokedAtMillis = s.sim.simTimeMillis + s.sim.rnd.Int64N(3000)
+			s.partitionReleaseTimeMillis = s.sim.simTimeMillis + s.sim.rnd.Int64N(3000)
 			s.startConsumingAssignment()
 		}
 	}
@@ -287,7 +287,7 @@ func (s *simMember) startConsumingAssignment() {
 	for _, p := range s.assignedPartitions.without(s.ownedPartitions) {
 		if !s.usesClassicProtocol || s.memberEpoch != s.epochWhenReadingBegan {
 			s.sim.ownerChangeCounts[p]++
-			s.ownerNumberByPartition[p] = s.sim.ownerChangeCounts[p]
+			s.ownershipSeqByPartition[p] = s.sim.ownerChangeCounts[p]
 		}
 	}
 	s.ownedPartitions, s.epochWhenReadingBegan = s.ownedPartitions.union(s.assignedPartitions), s.memberEpoch
@@ -387,7 +387,7 @@ func (s *simMember) leaveGroup() {
 		s.sim.coordinator.Serve(&LeaveRequest{Group: "g", Members: []MemberIdentity{{MemberID: s.id}}, Reply: func([]error, error) {}})
 		return
 	}
-	s.sim.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: s.id, MemberEpoch: LeaveEpoch, Reply: func(ConsumerHeartbeatResponse, error) {}})
+	s.sim.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: s.id, MemberEpoch: MemberEpochLeave, Reply: func(ConsumerHeartbeatResponse, error) {}})
 }
 
 func TestAssignmentIsExclusiveAndConverges(t *testing.T) {

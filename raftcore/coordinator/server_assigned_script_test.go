@@ -71,7 +71,7 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 		r.OwnedPartitions = append([]Partition{}, x.assignedPartitions...)
 	}
 	// A command has at most one of these words, so map order does not matter.
-	for word, epoch := range map[string]int32{"joins": JoinEpoch, "leaves": LeaveEpoch, "pauses": StaticLeaveEpoch} {
+	for word, epoch := range map[string]int32{"joins": MemberEpochJoin, "leaves": MemberEpochLeave, "pauses": MemberEpochStaticLeave} {
 		if d.HasArg(word) {
 			r.MemberEpoch = epoch
 		}

@@ -27,14 +27,14 @@ type GroupOffsetsResponse struct {
 
 // GroupOffsets holds a consumer group's description and its committed offsets.
 type GroupOffsets struct {
-	Description
+	GroupDescription
 	CommittedOffsets []*coordinatorv1.Committed
 }
 
 // Refuse implements Request.
 func (r *GroupOffsetsRequest) Refuse(err error) { r.Reply(GroupOffsetsResponse{}, err) }
 
-func (r *GroupOffsetsRequest) serve(c *Coordinator) {
+func (r *GroupOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 	ids := slices.Collect(maps.Keys(c.classicGroups))
 	for id := range c.stateMachine.groups { // sorted below, so map order does not matter
 		if c.classicGroups[id] == nil {

@@ -6,7 +6,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *SyncRequest) serve(c *Coordinator) {
+func (r *SyncRequest) serveOnCoordinator(c *Coordinator) {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
@@ -41,7 +41,7 @@ func (g *classicGroup) syncGroupResponse(m *classicMember) SyncResponse {
 // storeAssignment replicates the assignment that the consumer group leader computed. Members
 // receive it only after it is committed, so that it survives a change of Raft leader.
 func (g *classicGroup) storeAssignment(assignmentByMember map[string][]byte) {
-	next := g.toGenerationRecord()
+	next := g.toGenerationProto()
 	for i, m := range g.members {
 		next.Members[i] = proto.CloneOf(m.Member)
 		next.Members[i].Assignment = assignmentByMember[m.GetId()]

@@ -5,15 +5,15 @@ import (
 	"testing"
 )
 
-// topicHidingFilter is a TopicFilter that rejects one topic.
-type topicHidingFilter string
+// excludeTopicFilter is a TopicFilter that rejects one topic.
+type excludeTopicFilter string
 
-func (h topicHidingFilter) Allows(topic string) bool { return topic != string(h) }
+func (h excludeTopicFilter) Allows(topic string) bool { return topic != string(h) }
 
 // Topic filters (the ACL checks for pattern subscriptions) are not replicated, so a new Raft leader
 // lacks them until the members' next heartbeats. In the meantime it must neither change the
 // assignment nor reveal a topic that a filter hides.
-func TestTopicFilterAcrossLeaderChange(t *testing.T) {
+func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	r := newFixture(t)
 	topics := &testTopics{[]Topic{{1, "open", 2}, {2, "secret", 5}}}
 	r.topics = func() Topics { return topics }
@@ -32,13 +32,13 @@ func TestTopicFilterAcrossLeaderChange(t *testing.T) {
 		return last[member].Assignment
 	}
 	for range 3 {
-		heartbeat("a", topicHidingFilter("secret"))
-		heartbeat("b", topicHidingFilter("secret"))
+		heartbeat("a", excludeTopicFilter("secret"))
+		heartbeat("b", excludeTopicFilter("secret"))
 	}
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
-	a, b := heartbeat("a", topicHidingFilter("secret")), heartbeat("b", topicHidingFilter("secret"))
+	a, b := heartbeat("a", excludeTopicFilter("secret")), heartbeat("b", excludeTopicFilter("secret"))
 	if _, _, rebalances := r.coordinator.GroupStats(); rebalances != 0 || !slices.Equal(a, []Partition{{1, 0}}) || !slices.Equal(b, []Partition{{1, 1}}) {
 		t.Errorf("after a leader change: %d rebalances, assignments %v and %v", rebalances, a, b)
 	}
@@ -48,7 +48,7 @@ func TestTopicFilterAcrossLeaderChange(t *testing.T) {
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
-	if a := heartbeat("a", topicHidingFilter("secret")); slices.ContainsFunc(a, func(p Partition) bool { return p.TopicID == 2 }) {
+	if a := heartbeat("a", excludeTopicFilter("secret")); slices.ContainsFunc(a, func(p Partition) bool { return p.TopicID == 2 }) {
 		t.Errorf("a is assigned a hidden topic that b reads: %v", a)
 	}
 }

@@ -97,10 +97,10 @@ func matchingTopics(pattern string, topics Topics) (all []Topic) {
 
 // subscriptionResolver resolves the subscriptions of a consumer group's members to existing topics.
 type subscriptionResolver struct {
-	topics                  Topics
-	targetTopicIDs          map[uint64]bool    // the topics in the members' current target assignments
-	matchingTopicsByPattern map[string][]Topic // caches the topics that match each pattern
-	allowedTopicsByPattern  map[patternAndFilter][]Topic
+	topics                   Topics
+	targetAssignmentTopicIDs map[uint64]bool    // the topics in the members' current target assignments
+	matchingTopicsByPattern  map[string][]Topic // caches the topics that match each pattern
+	allowedTopicsByPattern   map[patternAndFilter][]Topic
 }
 
 type patternAndFilter struct {
@@ -112,7 +112,7 @@ func newSubscriptionResolver(topics Topics, members map[string]*serverAssignedMe
 	w := &subscriptionResolver{topics, map[uint64]bool{}, map[string][]Topic{}, map[patternAndFilter][]Topic{}}
 	for _, m := range members { // builds a set, so order does not matter
 		for _, p := range m.targetAssignment {
-			w.targetTopicIDs[p.TopicID] = true
+			w.targetAssignmentTopicIDs[p.TopicID] = true
 		}
 	}
 	return w
@@ -148,7 +148,7 @@ func (w *subscriptionResolver) resolvePattern(p patternAndFilter) []Topic {
 	}
 	var allowed []Topic
 	for _, t := range w.matchingTopicsByPattern[p.pattern] {
-		if p.filter == nil && w.targetTopicIDs[t.ID] || p.filter != nil && p.filter.Allows(t.Name) {
+		if p.filter == nil && w.targetAssignmentTopicIDs[t.ID] || p.filter != nil && p.filter.Allows(t.Name) {
 			allowed = append(allowed, t)
 		}
 	}

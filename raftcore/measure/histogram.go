@@ -7,13 +7,13 @@ const bucketCount = 20
 
 // Inclusive upper bounds of the buckets. Durations are in nanoseconds.
 var (
-	durationBounds = [bucketCount]uint64{
+	durationBucketBounds = [bucketCount]uint64{
 		10e3, 25e3, 50e3, 100e3, 250e3, 500e3, 1e6, 2.5e6, 5e6, 10e6, 25e6, 50e6, 100e6, 250e6, 500e6, 1e9, 2.5e9, 5e9, 10e9, 30e9,
 	}
-	countBounds = [bucketCount]uint64{
+	countBucketBounds = [bucketCount]uint64{
 		1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 256, 512, 1024, 4096, 16384, 65536,
 	}
-	byteBounds = [bucketCount]uint64{
+	sizeBucketBounds = [bucketCount]uint64{
 		64, 128, 256, 512, 1 << 10, 2 << 10, 4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10, 512 << 10,
 		1 << 20, 2 << 20, 4 << 20, 8 << 20, 16 << 20, 32 << 20,
 	}
@@ -75,26 +75,26 @@ func (d *Durations) Observe(nanos int64) { d.ObserveN(nanos, 1) }
 
 // ObserveN records the same duration n times.
 func (d *Durations) ObserveN(nanos int64, n int) {
-	d.buckets.record(&durationBounds, uint64(max(0, nanos)), uint64(max(0, n)))
+	d.buckets.record(&durationBucketBounds, uint64(max(0, nanos)), uint64(max(0, n)))
 }
 
 // Read returns a snapshot of the histogram.
-func (d *Durations) Read() Reading { return d.buckets.snapshot("s", &durationBounds, 1e9) }
+func (d *Durations) Read() Reading { return d.buckets.snapshot("s", &durationBucketBounds, 1e9) }
 
 // Counts is a histogram of item counts, such as batch sizes.
 type Counts struct{ buckets histogramBuckets }
 
 // Observe records one count.
-func (c *Counts) Observe(n int) { c.buckets.record(&countBounds, uint64(max(0, n)), 1) }
+func (c *Counts) Observe(n int) { c.buckets.record(&countBucketBounds, uint64(max(0, n)), 1) }
 
 // Read returns a snapshot of the histogram.
-func (c *Counts) Read() Reading { return c.buckets.snapshot("", &countBounds, 1) }
+func (c *Counts) Read() Reading { return c.buckets.snapshot("", &countBucketBounds, 1) }
 
 // Bytes is a histogram of sizes in bytes.
 type Bytes struct{ buckets histogramBuckets }
 
 // Observe records one size.
-func (b *Bytes) Observe(n int) { b.buckets.record(&byteBounds, uint64(max(0, n)), 1) }
+func (b *Bytes) Observe(n int) { b.buckets.record(&sizeBucketBounds, uint64(max(0, n)), 1) }
 
 // Read returns a snapshot of the histogram.
-func (b *Bytes) Read() Reading { return b.buckets.snapshot("By", &byteBounds, 1) }
+func (b *Bytes) Read() Reading { return b.buckets.snapshot("By", &sizeBucketBounds, 1) }

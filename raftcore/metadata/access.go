@@ -98,7 +98,7 @@ func RuleFromProto(r *metav1.Rule) acl.Rule {
 	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 	if r.GetHostIsRange() {
-		rule.HostRange = acl.ParseStoredRange(rule.Host)
+		rule.HostRange = acl.ParseStoredHostRange(rule.Host)
 	}
 	return rule
 }

@@ -27,8 +27,8 @@ func NormalizeNewRule(r acl.Rule) (acl.Rule, error) {
 	return r, cmp.Or(checkPrincipalCanMatch(r.Principal), checkPatternCanMatch(r.Pattern))
 }
 
-// WhyRuleNeverMatches returns the reason why a stored ACL never matches, or "" if the ACL works.
-func WhyRuleNeverMatches(r acl.Rule) string {
+// ReasonACLNeverMatches returns the reason why a stored ACL never matches, or "" if the ACL works.
+func ReasonACLNeverMatches(r acl.Rule) string {
 	normalized, err := NormalizeNewRule(r)
 	var invalid *InvalidError
 	switch {

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// TestUnmatchableACLsStillLoad covers ACLs that can never match a request. WhyRuleNeverMatches must
-// detect each kind. The state machine must still store and load them, because earlier builds
+// TestUnmatchableACLsStillLoad covers ACLs that can never match a request. ReasonACLNeverMatches
+// must detect each kind. The state machine must still store and load them, because earlier builds
 // accepted them.
 func TestUnmatchableACLsStillLoad(t *testing.T) {
 	w := newAccessControlFixture(t)
@@ -43,7 +43,7 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 		{"User:ada", acl.Topic, "t", false, "0:0:0:0:0:0:0:1", "canonical form, ::1"},
 	} {
 		r := acl.Rule{Principal: tt.principal, Host: tt.host, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: tt.kind, Name: tt.name}, Prefixed: tt.prefixed}}
-		if why := WhyRuleNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
+		if why := ReasonACLNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
 			t.Errorf("%q: got %q, want %q", r, why, tt.why)
 		}
 		w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{RuleToProto(r)}}))

@@ -47,9 +47,9 @@ func (a AutoCreateBlocks) search(name string) (int, bool) {
 	return slices.BinarySearchFunc(a.Listed, name, func(b *metav1.AutoCreateBlock, name string) int { return strings.Compare(b.GetName(), name) })
 }
 
-// overflowRecordName takes the place of a topic name in the database record that stores
+// blocklistOverflowKeyName takes the place of a topic name in the database record that stores
 // AutoCreateBlocks.Overflowed. No real topic can have this name.
-const overflowRecordName = ""
+const blocklistOverflowKeyName = ""
 
 func (t *machineState) autoCreateBlockKey(name string) []byte {
 	return t.storeKey(autoCreateBlockKeySpace, []byte(name))
@@ -92,7 +92,7 @@ func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *stor
 		case next.Overflowed:
 			continue
 		default:
-			next.Overflowed, block = true, &metav1.AutoCreateBlock{Name: overflowRecordName}
+			next.Overflowed, block = true, &metav1.AutoCreateBlock{Name: blocklistOverflowKeyName}
 		}
 		putProtoMessage(b, m.autoCreateBlockKey(block.GetName()), block)
 		changed = true
@@ -113,7 +113,7 @@ func (m *topicCommandHandler) unblockAutoCreate(c *metav1.UnblockAutoCreate, b *
 		for _, block := range before.Listed {
 			b.Delete(m.autoCreateBlockKey(block.GetName()))
 		}
-		b.Delete(m.autoCreateBlockKey(overflowRecordName))
+		b.Delete(m.autoCreateBlockKey(blocklistOverflowKeyName))
 		m.state = withAutoCreateBlocks(m.state, AutoCreateBlocks{})
 	case before.Lists(c.GetName()):
 		m.removeAutoCreateBlock(c.GetName(), b)
@@ -158,7 +158,7 @@ func (m *stateLoader) loadAutoCreateBlock(name string, value []byte) error {
 	switch {
 	case block.GetName() != name:
 		return corruptErrorf("the auto-creation block of topic %.80q is stored under the wrong database key, %.80q", block.GetName(), name)
-	case name == overflowRecordName:
+	case name == blocklistOverflowKeyName:
 		blocks.Overflowed = true
 	default:
 		blocks.Listed = append(blocks.Listed, block)

@@ -30,9 +30,9 @@ func autoCreateTopicCmd(name string) []byte {
 		Name: name, Partitions: 1, Replicas: 1, RequestId: fmt.Appendf(nil, "%16s", name), AutoCreate: true}}})
 }
 
-// wantBlockedNames checks the list of topic names that must not be auto-created, before and after a
-// restart.
-func (w *fixture) wantBlockedNames(want ...string) {
+// checkAutoCreateBlocklist checks the list of topic names that must not be auto-created, before and
+// after a restart.
+func (w *fixture) checkAutoCreateBlocklist(want ...string) {
 	w.t.Helper()
 	for range 2 {
 		var got []string
@@ -53,26 +53,26 @@ func TestAutoCreateBlockLifecycle(t *testing.T) {
 	w.mustApplyCommand(createTopicCmd(2, "undeleted", 1, 1))
 	w.mustApplyCommand(softDeleteCmd(2, 1))
 	w.mustApplyCommand(blockAutoCreateCmd("why", "unblocked", "exists", "created", "undeleted"))
-	w.wantBlockedNames("created", "unblocked", "undeleted")
+	w.checkAutoCreateBlocklist("created", "unblocked", "undeleted")
 	mustBeRejected(t, w.applyCommand(autoCreateTopicCmd("created")))
 	// A failed creation leaves the name blocked.
 	mustBeRejected(t, w.applyCommand(createTopicCmd(3, "created", 1, 2)))
 	w.mustApplyCommand(autoCreateTopicCmd("other"))
-	w.wantBlockedNames("created", "unblocked", "undeleted")
+	w.checkAutoCreateBlocklist("created", "unblocked", "undeleted")
 
 	w.mustApplyCommand(createTopicCmd(3, "created", 1, 1))
 	w.mustApplyCommand(undeleteCmd(2, ""))
-	w.wantBlockedNames("unblocked")
+	w.checkAutoCreateBlocklist("unblocked")
 	if removed := w.mustApplyCommand(unblockAutoCreateCmd("unblocked")); removed != 1 {
 		t.Errorf("removed %v names, want 1", removed)
 	}
-	w.wantBlockedNames()
+	w.checkAutoCreateBlocklist()
 	w.mustApplyCommand(autoCreateTopicCmd("unblocked"))
 }
 
 // When the list of names that must not be auto-created is full, the listed names must stay blocked,
 // and a new name must be blocked too.
-func TestAutoCreateBlockOverflow(t *testing.T) {
+func TestFullAutoCreateBlocklistBlocksAllNames(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	w.entryClusterVersion = raftcore.Version8
 	var names []string
@@ -86,11 +86,11 @@ func TestAutoCreateBlockOverflow(t *testing.T) {
 	w.mustApplyCommand(autoCreateTopicCmd("before"))
 	w.mustApplyCommand(blockAutoCreateCmd("why", "unlisted"))
 	w.mustApplyCommand(unblockAutoCreateCmd(names[0]))
-	w.wantBlockedNames(names[1:]...)
+	w.checkAutoCreateBlocklist(names[1:]...)
 	mustBeRejected(t, w.applyCommand(autoCreateTopicCmd("unlisted")))
 	w.mustApplyCommand(createTopicCmd(1, "explicit", 1, 1))
 	w.mustApplyCommand(unblockAutoCreateCmd(""))
-	w.wantBlockedNames()
+	w.checkAutoCreateBlocklist()
 	w.mustApplyCommand(autoCreateTopicCmd("unlisted"))
 }
 
@@ -106,7 +106,7 @@ func TestAutoCreateBlockRejectsBadCommands(t *testing.T) {
 	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd("why", "t", "")))
 	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd(strings.Repeat("x", AutoCreateBlockReasonBytesMax+1), "t")))
 	mustBeRejected(t, w.applyCommand(blockAutoCreateCmd("why", slices.Repeat([]string{"t"}, AutoCreateBlocksPerCommandMax+1)...)))
-	w.wantBlockedNames()
+	w.checkAutoCreateBlocklist()
 }
 
 func TestAutoCreateBlockSurvivesRecovery(t *testing.T) {
@@ -115,7 +115,7 @@ func TestAutoCreateBlockSurvivesRecovery(t *testing.T) {
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	w.mustApplyCommand(blockAutoCreateCmd("why", "blocked"))
 	w.mustApplyCommand(disasterRecoveryCmd(2, 3))
-	w.wantBlockedNames("blocked")
+	w.checkAutoCreateBlocklist("blocked")
 }
 
 // FuzzOpenAutoCreateBlock stores an arbitrary value as the record that blocks a topic's

@@ -8,9 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// TestCompactionFlagFollowsPolicyAndVersion alters one topic step by step, and checks whether
+// TestAlterTopicTurnsCompactionOnAndOff alters one topic step by step, and checks whether
 // compaction is enabled after each step. A rejected step must leave the topic unchanged.
-func TestCompactionFlagFollowsPolicyAndVersion(t *testing.T) {
+func TestAlterTopicTurnsCompactionOnAndOff(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
 	w.mustApplyCommand(createTopicCmd(1, "t", 1, 1))
 	const v7, v8 = raftcore.Version7, raftcore.Version8

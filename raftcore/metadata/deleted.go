@@ -94,10 +94,10 @@ func (s *State) Waits(g raftcore.GroupID) bool {
 	})
 }
 
-// findDeletedTopicNeedingNode returns the name of a deleted topic that could no longer be undeleted
+// deletedTopicDependingOnNode returns the name of a deleted topic that could no longer be undeleted
 // if the node were removed. That is the case if one of the topic's partitions would lose its
 // quorum.
-func (s *State) findDeletedTopicNeedingNode(node uint64) (topic string, ok bool) {
+func (s *State) deletedTopicDependingOnNode(node uint64) (topic string, ok bool) {
 	for _, d := range s.deletedTopics {
 		for _, p := range d.GetTopic().GetPartitions() {
 			left, here := 0, false
@@ -168,7 +168,7 @@ func (m *topicCommandHandler) setDeletionTime(c *metav1.DateDeletion, b *store.B
 func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Batch) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok {
-		return m.outcomeIfNothingToUndelete(c)
+		return m.undeleteMissingTopicOutcome(c)
 	}
 	t := shallowCopyTopic(d.GetTopic())
 	t.Name, t.UndeletedMs = cmp.Or(c.GetName(), t.GetName()), c.GetTimeMs()
@@ -195,11 +195,11 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 	return raftcore.Outcome{Value: t}
 }
 
-// outcomeIfNothingToUndelete returns the outcome of an undelete command for a topic that is not
+// undeleteMissingTopicOutcome returns the outcome of an undelete command for a topic that is not
 // among the deleted topics. If the topic already exists under the requested name, the command is a
 // retry and the outcome is raftcore.Duplicate. Otherwise the command is refused with
 // ErrUnknownDeletedTopic.
-func (m *topicCommandHandler) outcomeIfNothingToUndelete(c *metav1.UndeleteTopic) raftcore.Outcome {
+func (m *topicCommandHandler) undeleteMissingTopicOutcome(c *metav1.UndeleteTopic) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if ok && (c.GetName() == "" || c.GetName() == t.GetName()) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}

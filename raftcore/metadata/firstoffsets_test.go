@@ -60,14 +60,14 @@ func TestInitialOffsetsRejectInvalidValues(t *testing.T) {
 	for _, offsets := range [][]int64{{1, 2, 3}, {-1, 0}} {
 		damaged := proto.Clone(topic).(*metav1.Topic)
 		damaged.FirstOffsets = offsets
-		w.writeTopicToStore(damaged)
+		w.writeTopicToDatabase(damaged)
 		if _, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("a topic that begins at %d opens: %v", offsets, err)
 		}
 	}
 }
 
-func (w *fixture) writeTopicToStore(t *metav1.Topic) {
+func (w *fixture) writeTopicToDatabase(t *metav1.Topic) {
 	w.t.Helper()
 	var b store.Batch
 	putProtoMessage(&b, w.machine.storeKeyForIDs(topicKeySpace, t.GetTopicId()), t)

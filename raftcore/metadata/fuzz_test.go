@@ -67,7 +67,7 @@ func (x *fuzzRunner) nextFuzzedCommand() []byte {
 		return softDeleteCmd(group%5, int64(node%3))
 	case 13:
 		if node == 0 {
-			return topicDeletionCmdFromByte(group%5, x.nextByte())
+			return randomDeletedTopicCmd(group%5, x.nextByte())
 		}
 		return undeleteCmd(group%5, "abcd"[:x.nextByte()%5])
 	case 11:
@@ -269,7 +269,7 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 	}
 }
 
-var validName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
+var validTopicNameRegexp = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 
 // FuzzValidateTopic checks that a topic is valid exactly if Kafka accepts its name and its counts
 // are within the limits, and that errors are short and name the invalid field.
@@ -281,7 +281,7 @@ func FuzzValidateTopic(f *testing.F) {
 	f.Add("a", uint32(PartitionsMax+1), uint32(math.MaxUint32))
 	f.Fuzz(func(t *testing.T, name string, partitions, replicas uint32) {
 		err := ValidateTopic(name, partitions, replicas)
-		good := validName.MatchString(name) && name != "." && name != ".."
+		good := validTopicNameRegexp.MatchString(name) && name != "." && name != ".."
 		want := good && partitions >= 1 && partitions <= PartitionsMax && replicas >= 1 && replicas <= ReplicasMax
 		var e *InvalidError
 		if (err == nil) != want || err != nil && (!errors.As(err, &e) || (e.Field == "name") == good) {

@@ -370,7 +370,7 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	case 15:
 		return undeleteCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.StringMatching("[a-e]?").Draw(t, "name"))
 	case 16:
-		return topicDeletionCmdFromByte(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Byte().Draw(t, "what"))
+		return randomDeletedTopicCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Byte().Draw(t, "what"))
 	case 11, 12:
 		return changeUsersAndACLsCmd(&metav1.ChangeAccess{Revision: revisionFromByte(some.Draw(t, "revision")), Users: []*metav1.User{userFromByte(some.Draw(t, "user"))},
 			Gone: userNamesFromByte(some.Draw(t, "gone")), Rules: aclsFromByte(some.Draw(t, "rules")), Lifted: aclsFromByte(some.Draw(t, "lifted"))})
@@ -401,9 +401,9 @@ func drawRandomUpdateCmd(t *rapid.T) []byte {
 	}
 }
 
-// topicDeletionCmdFromByte uses a random byte to choose one of three commands: set a deleted
+// randomDeletedTopicCmd uses a random byte to choose one of three commands: set a deleted
 // topic's deletion time, set the undelete period, or purge a deleted topic.
-func topicDeletionCmdFromByte(topic uint64, choice byte) []byte {
+func randomDeletedTopicCmd(topic uint64, choice byte) []byte {
 	at := int64(choice % 3)
 	switch choice % 4 {
 	case 0:

@@ -140,7 +140,7 @@ func (m *nodeCommandHandler) joinNode(n *metav1.Node, b *store.Batch) raftcore.O
 }
 
 func (m *nodeCommandHandler) setNodeState(c *metav1.SetNodeState, b *store.Batch) raftcore.Outcome {
-	known, err := m.lookupUnremovedNode(c.GetNodeId())
+	known, err := m.lookupCurrentNode(c.GetNodeId())
 	if err != nil {
 		return refusedOutcome(err)
 	}
@@ -156,8 +156,8 @@ func (m *nodeCommandHandler) setNodeState(c *metav1.SetNodeState, b *store.Batch
 	return raftcore.Outcome{Value: n}
 }
 
-// lookupUnremovedNode returns the node with this ID, or an error if it is unknown or was removed.
-func (m *nodeCommandHandler) lookupUnremovedNode(id uint64) (*metav1.Node, error) {
+// lookupCurrentNode returns the node with this ID, or an error if it is unknown or was removed.
+func (m *nodeCommandHandler) lookupCurrentNode(id uint64) (*metav1.Node, error) {
 	if n, ok := m.state.Node(raftcore.NodeID(id)); ok {
 		return n, nil
 	}
@@ -173,7 +173,7 @@ func (m *nodeCommandHandler) removeNode(c *metav1.RemoveNode, b *store.Batch) ra
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	_, err := m.lookupUnremovedNode(id)
+	_, err := m.lookupCurrentNode(id)
 	if err == nil {
 		err = m.validateRemoveNode(c)
 	}
@@ -238,7 +238,7 @@ func (m *nodeCommandHandler) validateRemoveNode(c *metav1.RemoveNode) error {
 			}
 		}
 	}
-	if deleted, needed := m.state.findDeletedTopicNeedingNode(c.GetNodeId()); votes || replicas > 0 || needed {
+	if deleted, needed := m.state.deletedTopicDependingOnNode(c.GetNodeId()); votes || replicas > 0 || needed {
 		return &NodeInUseError{Node: id, ReplicaCount: replicas, IsMetadataVoter: votes, DeletedTopic: deleted}
 	}
 	return nil

@@ -21,7 +21,7 @@ const initialProducerIDMax = 1 << 52
 // producer that still has an ID from the old cluster must not collide with a new producer.
 func NewAllocateProducerIDsCommand(count uint32, v raftcore.Version, cluster string) *metav1.Command {
 	c := &metav1.AllocateProducers{Count: count}
-	if v.Has(raftcore.FeatureClusterProducerIDs) {
+	if v.Has(raftcore.FeaturePerClusterProducerIDs) {
 		c.FirstId = 1 + int64(xxhash.Sum64String("producers of "+cluster)%initialProducerIDMax)
 	}
 	return &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: c}}
@@ -32,7 +32,7 @@ func (m *StateMachine) allocateProducerIDs(c *metav1.AllocateProducers, entryVer
 	if count < 1 || count > ProducerIDsPerCommandMax {
 		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
 	}
-	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) {
+	if entryVersion.Has(raftcore.FeaturePerClusterProducerIDs) {
 		// FirstId is used only inside this version check. Older builds ignore the field, and all
 		// builds must apply an entry in the same way.
 		if c.GetFirstId() > initialProducerIDMax {

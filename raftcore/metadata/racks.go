@@ -57,9 +57,10 @@ func (l RackLayout) CountInRack(nodes []raftcore.NodeID, rack string) (count int
 	return count
 }
 
-// CriticalRack returns the rack with the most voters, and reports whether the Raft group would lose
-// its majority without that rack. In a tie, it returns the rack that comes first in voters.
-func (l RackLayout) CriticalRack(voters []raftcore.NodeID) (rack string, critical bool) {
+// RackWithMostVoters returns the rack with the most voters, and reports whether the Raft group
+// would lose its majority without that rack. In a tie, it returns the rack that comes first in
+// voters.
+func (l RackLayout) RackWithMostVoters(voters []raftcore.NodeID) (rack string, critical bool) {
 	most := 0
 	for _, n := range voters {
 		if count := l.CountInRack(voters, l.rackByNode[n]); count > most {
@@ -79,11 +80,11 @@ func (l RackLayout) RackSpreadGain(voters []raftcore.NodeID, from, to raftcore.N
 	return l.CountInRack(voters, l.rackByNode[from]) - l.CountInRack(voters, l.rackByNode[to]) - 1
 }
 
-// CanRelieveCriticalRack reports whether the voters would lose their majority if one rack failed,
+// CanImproveRackTolerance reports whether the voters would lose their majority if one rack failed,
 // and moving one voter from that rack to a non-draining node would spread them more evenly. It
 // always returns false if some non-draining node has no rack.
-func (l RackLayout) CanRelieveCriticalRack(voters []raftcore.NodeID) bool {
-	rack, critical := l.CriticalRack(voters)
+func (l RackLayout) CanImproveRackTolerance(voters []raftcore.NodeID) bool {
+	rack, critical := l.RackWithMostVoters(voters)
 	if !critical || !l.AllNodesHaveRacks() {
 		return false
 	}

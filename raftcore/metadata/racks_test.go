@@ -23,7 +23,7 @@ func layoutOf(letters string) RackLayout {
 	return NewRackLayout(nodes)
 }
 
-func TestCriticalRackDetectionAndRepair(t *testing.T) {
+func TestRackLayoutDetectsMajorityInOneRack(t *testing.T) {
 	for _, c := range []struct {
 		racks      string
 		voters     []raftcore.NodeID
@@ -44,11 +44,11 @@ func TestCriticalRackDetectionAndRepair(t *testing.T) {
 		{"---", []raftcore.NodeID{1, 2, 3}, "", false},
 	} {
 		layout := layoutOf(c.racks)
-		rack, critical := layout.CriticalRack(c.voters)
+		rack, critical := layout.RackWithMostVoters(c.voters)
 		if !critical {
 			rack = "none"
 		}
-		if repairable := layout.CanRelieveCriticalRack(c.voters); rack != c.critical || repairable != c.repairable {
+		if repairable := layout.CanImproveRackTolerance(c.voters); rack != c.critical || repairable != c.repairable {
 			t.Errorf("racks %s, voters %v: critical rack %q, repairable %v; want %q, %v", c.racks, c.voters, rack, repairable, c.critical, c.repairable)
 		}
 	}

@@ -16,10 +16,10 @@ import (
 // off until an operator turns it on.
 func RebalancingEnabled(s *State) bool { return s.clusterSettings.GetRebalancing() }
 
-// RebalancingEverEnabled reports whether automatic replica rebalancing has ever been switched on or
-// off. It is false only if the setting was never made, as in an upgraded cluster whose operator has
-// not opted in.
-func RebalancingEverEnabled(s *State) bool {
+// RebalancingWasConfigured reports whether automatic replica rebalancing has ever been switched on
+// or off. It is false only if the setting was never made, as in an upgraded cluster whose operator
+// has not opted in.
+func RebalancingWasConfigured(s *State) bool {
 	return s.clusterSettings != nil && s.clusterSettings.Rebalancing != nil
 }
 

@@ -31,8 +31,8 @@ func newFixtureWithRebalancing(t *testing.T) *fixture {
 	return w
 }
 
-// wantPinned checks whether Raft group 2 is pinned, before and after a restart.
-func (w *fixture) wantPinned(want bool) {
+// checkPartitionPinned checks whether Raft group 2 is pinned, before and after a restart.
+func (w *fixture) checkPartitionPinned(want bool) {
 	w.t.Helper()
 	for range 2 {
 		if got := w.partitionRaftGroup().Pinned; got != want {
@@ -61,7 +61,7 @@ func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
 			t.Errorf("%s: rebalancing is %v, want %v", c.name, got, c.want)
 		}
 		w.applyCommand(setRebalancingCmd(false))
-		if got := RebalancingEverEnabled(w.machine.State()); got != c.want {
+		if got := RebalancingWasConfigured(w.machine.State()); got != c.want {
 			t.Errorf("%s: after a pause, RebalancingEverEnabled is %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -86,9 +86,9 @@ func TestOperatorMoveOverridesAutomaticMove(t *testing.T) {
 	for _, nodes := range [][]uint64{{1, 2, 5}, {1, 2, 4}} {
 		w := newFixtureWithRebalancing(t)
 		w.mustApplyCommand(automaticMoveCmd(2, 1, 2, 4))
-		w.wantPinned(false)
+		w.checkPartitionPinned(false)
 		w.mustApplyCommand(operatorMoveCmd(2, nodes...))
-		w.wantPinned(true)
+		w.checkPartitionPinned(true)
 		if open := w.partitionRaftGroup().Open; open.Automatic() || !slices.Contains(open.Nodes(), raftcore.NodeID(nodes[2])) {
 			t.Errorf("after a move to %v the target is %+v", nodes, open)
 		}
@@ -105,10 +105,10 @@ func TestLateCancelDoesNotUndoOperatorMove(t *testing.T) {
 		GroupId: 2, Voters: []uint64{1, 2, 3}, Supersede: true, ExpectedTargetId: w.partitionRaftGroup().Open.ID}}})
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 5))
 	mustBeRejected(t, w.applyCommand(cancel))
-	w.wantPinned(true)
+	w.checkPartitionPinned(true)
 }
 
-func TestPinLifecycle(t *testing.T) {
+func TestPartitionPinningAndUnpinning(t *testing.T) {
 	w := newFixtureWithRebalancing(t)
 	settle := func() { w.mustApplyCommand(replicaMoveCompletedCmd(2, w.partitionRaftGroup().Open.ID)) }
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4))
@@ -117,7 +117,7 @@ func TestPinLifecycle(t *testing.T) {
 	settle()
 	w.mustApplyCommand(softDeleteCmd(1, 1))
 	w.mustApplyCommand(undeleteCmd(1, ""))
-	w.wantPinned(true)
+	w.checkPartitionPinned(true)
 	if err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 5))); !errors.Is(err, ErrAutomaticMoveDisabled) {
 		t.Errorf("an automatic move of a pinned partition: %v", err)
 	}
@@ -127,20 +127,20 @@ func TestPinLifecycle(t *testing.T) {
 	if count := w.mustApplyCommand(unpinCmd(1, nil)); count != 1 {
 		t.Errorf("unpinned %v partitions, want 1", count)
 	}
-	w.wantPinned(false)
+	w.checkPartitionPinned(false)
 
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 5))
 	settle()
 	// A move by the controller, not by an operator, unpins the partition.
 	w.mustApplyCommand(moveReplicasCmd(2, 1, 2))
-	w.wantPinned(false)
+	w.checkPartitionPinned(false)
 }
 
-func TestMoveBeforeVersion8DoesNotPin(t *testing.T) {
+func TestPartitionPinningRequiresVersion8(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	w.entryClusterVersion = raftcore.Version7
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4))
-	w.wantPinned(false)
+	w.checkPartitionPinned(false)
 	for _, o := range w.applyCommands(setRebalancingCmd(true), unpinCmd(1, nil)) {
 		if o.Verdict != raftcore.Invalid {
 			t.Errorf("at cluster version 7, the verdict is %v", o.Verdict)

@@ -51,14 +51,14 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 	if slices.Contains(c.GetLost(), c.GetVoter()) {
 		return invalidFieldErrorf("voter", "node %d is listed as lost, so disaster recovery cannot make it the only voter of the metadata Raft group", c.GetVoter())
 	}
-	if _, err := m.nodeCommandHandler.lookupUnremovedNode(c.GetVoter()); err != nil && !m.nodeCommandHandler.isMetadataVoter(c.GetVoter()) {
+	if _, err := m.nodeCommandHandler.lookupCurrentNode(c.GetVoter()); err != nil && !m.nodeCommandHandler.isMetadataVoter(c.GetVoter()) {
 		return err
 	}
 	for _, g := range c.GetGroups() {
 		if m.state.partition(raftcore.GroupID(g.GetGroupId())) == nil {
 			return fmt.Errorf("%w: %d", ErrUnknownRaftGroup, g.GetGroupId())
 		}
-		if _, err := m.nodeCommandHandler.lookupUnremovedNode(g.GetReplica().GetNodeId()); err != nil {
+		if _, err := m.nodeCommandHandler.lookupCurrentNode(g.GetReplica().GetNodeId()); err != nil {
 			return err
 		}
 	}
@@ -70,12 +70,12 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 // collide with an old one on a surviving disk, or a partition could mistake a new producer for an
 // old one.
 const (
-	// recoverySkippedIDs is how far a disaster recovery advances each of four ID counters: those
+	// idsToSkipOnRecovery is how far a disaster recovery advances each of four ID counters: those
 	// for topics, Raft groups, producers and replica moves.
-	recoverySkippedIDs = 1 << 20
-	// recoverySkippedReplicaIDs is how many replica IDs a partition skips after a disaster
+	idsToSkipOnRecovery = 1 << 20
+	// replicaIDsToSkipOnRecovery is how many replica IDs a partition skips after a disaster
 	// recovery. The partition skips them when its replicas next change.
-	recoverySkippedReplicaIDs = 1000
+	replicaIDsToSkipOnRecovery = 1000
 )
 
 // skipIDsAfterRecovery advances the ID allocators past any IDs that lost nodes may have allocated
@@ -86,7 +86,7 @@ const (
 // ID.
 func (t *machineState) skipIDsAfterRecovery() {
 	a := t.state.idAllocators
-	a.Topic, a.Group, a.Producer, a.Target = a.Topic+recoverySkippedIDs, a.Group+recoverySkippedIDs, a.Producer+recoverySkippedIDs, a.Target+recoverySkippedIDs
+	a.Topic, a.Group, a.Producer, a.Target = a.Topic+idsToSkipOnRecovery, a.Group+idsToSkipOnRecovery, a.Producer+idsToSkipOnRecovery, a.Target+idsToSkipOnRecovery
 	t.state = withIDAllocators(t.state, a)
 }
 
@@ -98,7 +98,7 @@ func (t *machineState) withIDsSkippedAfterRecovery(p *metav1.Partition) *metav1.
 		return p
 	}
 	next := proto.CloneOf(p)
-	next.TargetId, next.NextReplicaId = t.state.idAllocators.Target, nextReplicaID(p)+recoverySkippedReplicaIDs
+	next.TargetId, next.NextReplicaId = t.state.idAllocators.Target, nextReplicaID(p)+replicaIDsToSkipOnRecovery
 	return next
 }
 

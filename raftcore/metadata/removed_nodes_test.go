@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func removeNodeDropOldestCmd(node uint64) []byte {
+func removeNodeEvictingOldestCmd(node uint64) []byte {
 	return encodeCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: true, Forget: true}}})
 }
 
@@ -33,7 +33,7 @@ func newFixtureWithRemovedNodes(t *testing.T) (w *fixture, last uint64) {
 	return w, last - 1
 }
 
-func TestRemovedNodeRejectedAfterRecordDropped(t *testing.T) {
+func TestRemovedNodeRejectedAfterListOverflow(t *testing.T) {
 	w, last := newFixtureWithRemovedNodes(t)
 	w.mustApplyCommand(joinNodeCmd("one more"))
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(last+1, true))); !errors.Is(err, ErrClusterLimitReached) {
@@ -41,10 +41,10 @@ func TestRemovedNodeRejectedAfterRecordDropped(t *testing.T) {
 	}
 	// The list of removed nodes is full, so this removal evicts the record with the lowest node ID,
 	// which is node 4.
-	w.mustApplyCommand(removeNodeDropOldestCmd(last + 1))
+	w.mustApplyCommand(removeNodeEvictingOldestCmd(last + 1))
 	// Node 1 has a lower ID than every node in the full list of removed nodes, so its own record is
 	// evicted immediately.
-	w.mustApplyCommand(removeNodeDropOldestCmd(1))
+	w.mustApplyCommand(removeNodeEvictingOldestCmd(1))
 	for range 2 {
 		s := w.machine.State()
 		if len(s.removedNodes) != RemovedNodeHistoryMax {
@@ -57,7 +57,7 @@ func TestRemovedNodeRejectedAfterRecordDropped(t *testing.T) {
 			if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: uint64(id), StoreId: "s", StartNumber: 9}))); !errors.Is(err, ErrNodeRemoved) {
 				t.Errorf("node %d registers: %v", id, err)
 			}
-			if o := w.applyCommand(removeNodeDropOldestCmd(uint64(id))); o.Verdict != raftcore.Duplicate {
+			if o := w.applyCommand(removeNodeEvictingOldestCmd(uint64(id))); o.Verdict != raftcore.Duplicate {
 				t.Errorf("node %d is removed again: %v", id, o.Verdict)
 			}
 		}

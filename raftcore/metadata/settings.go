@@ -19,11 +19,11 @@ import (
 
 // Kafka setting names and values that several packages use.
 const (
-	CleanupPolicy  = "cleanup.policy"
-	CompactPolicy  = "compact"
-	DeletePolicy   = "delete"
-	RetentionMs    = "retention.ms"
-	RetentionBytes = "retention.bytes"
+	SettingCleanupPolicy  = "cleanup.policy"
+	CompactPolicy         = "compact"
+	DeletePolicy          = "delete"
+	SettingRetentionMs    = "retention.ms"
+	SettingRetentionBytes = "retention.bytes"
 )
 
 // LookupSetting returns the value of a topic setting and whether it is set.
@@ -42,7 +42,7 @@ type CleanupPolicies struct{ Compact, Delete bool }
 // CleanupPolicyOf returns the cleanup policy of a topic with config c, which may be nil. The policy
 // "compact" alone does not turn compaction on: c.Compacting must be set too.
 func CleanupPolicyOf(c *metav1.TopicConfig) CleanupPolicies {
-	value, set := LookupSetting(c, CleanupPolicy)
+	value, set := LookupSetting(c, SettingCleanupPolicy)
 	items := strings.Split(value, ",")
 	return CleanupPolicies{Compact: slices.Contains(items, CompactPolicy), Delete: !set || slices.Contains(items, DeletePolicy)}
 }
@@ -66,14 +66,14 @@ func isCompactedAfterAlter(before, after *metav1.TopicConfig, c *metav1.AlterTop
 
 // validateCleanupPolicy checks a topic's cleanup policy against its other settings.
 func validateCleanupPolicy(c *metav1.TopicConfig, entryVersion raftcore.Version) error {
-	policy, _ := LookupSetting(c, CleanupPolicy)
+	policy, _ := LookupSetting(c, SettingCleanupPolicy)
 	switch supported := entryVersion.Has(raftcore.FeatureCompaction); {
 	case !supported && policy == CompactPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0):
-		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactPolicy)
+		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", SettingCleanupPolicy, CompactPolicy)
 	case c.GetCompacting() && !supported:
 		return invalidFieldErrorf("compacting", "cluster version %d does not support log compaction; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	case c.GetCompacting() && !CleanupPolicyOf(c).Compact:
-		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s", CleanupPolicy, CompactPolicy)
+		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s", SettingCleanupPolicy, CompactPolicy)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func MergeSettings(settings, changes []*metav1.TopicSetting) []*metav1.TopicSett
 }
 
 // ParseRetentionLimit converts the text of Kafka's retention.ms or retention.bytes setting to a
-// value for the RetentionMs or RetentionBytes field:
+// value for the SettingRetentionMs or SettingRetentionBytes field:
 //
 //   - A negative number, which means unlimited in Kafka, becomes 0, which means unlimited in those
 //     fields.
@@ -111,20 +111,20 @@ func ParseRetentionLimit(value string) int64 {
 	return max(1, n)
 }
 
-// copyRetentionToKafkaSettings copies the fields RetentionMs and RetentionBytes of c into the Kafka
-// settings retention.ms and retention.bytes, if c has those settings. A topic stores its retention
-// in both forms, and a command may have changed only the fields.
+// copyRetentionToKafkaSettings copies the fields SettingRetentionMs and SettingRetentionBytes of c
+// into the Kafka settings retention.ms and retention.bytes, if c has those settings. A topic stores
+// its retention in both forms, and a command may have changed only the fields.
 func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	for i, s := range c.GetSettings() {
 		n := c.GetRetentionMs()
 		switch s.GetName() {
-		case RetentionMs:
-		case RetentionBytes:
+		case SettingRetentionMs:
+		case SettingRetentionBytes:
 			n = c.GetRetentionBytes()
 		default:
 			continue
 		}
-		if entryVersion.Has(raftcore.FeatureAllTopicSettings) && ParseRetentionLimit(s.GetValue()) == n {
+		if entryVersion.Has(raftcore.FeatureExtendedTopicSettings) && ParseRetentionLimit(s.GetValue()) == n {
 			// The setting already parses to n, so keep the user's text. The text can differ from n:
 			// "0" parses to 1, because an n of 0 means unlimited.
 			continue
@@ -137,13 +137,13 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 	}
 }
 
-// addIgnoredRetentionSettings copies the fields RetentionMs and RetentionBytes into the matching
-// Kafka settings, if the topic's cleanup policy does not include "delete". It does not overwrite an
-// existing setting.
+// preserveInactiveRetention copies the fields SettingRetentionMs and SettingRetentionBytes into the
+// matching Kafka settings, if the topic's cleanup policy does not include "delete". It does not
+// overwrite an existing setting.
 //
 // Such a topic ignores its retention limits, and the gRPC API then reports them only through the
 // Kafka settings. Without the copy, a backup of the topic would lose the limits.
-func addIgnoredRetentionSettings(c *metav1.TopicConfig, entryVersion raftcore.Version) {
+func preserveInactiveRetention(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	if !entryVersion.Has(raftcore.FeatureCompaction) || CleanupPolicyOf(c).Delete {
 		return
 	}
@@ -152,8 +152,8 @@ func addIgnoredRetentionSettings(c *metav1.TopicConfig, entryVersion raftcore.Ve
 			c.Settings = MergeSettings(c.GetSettings(), []*metav1.TopicSetting{{Name: name, Value: new(strconv.FormatInt(limit, 10))}})
 		}
 	}
-	mark(RetentionMs, c.GetRetentionMs())
-	mark(RetentionBytes, c.GetRetentionBytes())
+	mark(SettingRetentionMs, c.GetRetentionMs())
+	mark(SettingRetentionBytes, c.GetRetentionBytes())
 }
 
 // checkSettingsSupported rejects topic settings if the cluster version (entryVersion) lacks

@@ -81,7 +81,7 @@ func (m *placementCommandHandler) setMetadataVoters(nodes []uint64, b *store.Bat
 	before := m.state.metadataVoters
 	if before != nil {
 		for _, n := range nodes {
-			known, err := m.nodeHandler.lookupUnremovedNode(n)
+			known, err := m.nodeHandler.lookupCurrentNode(n)
 			switch stays := m.nodeHandler.isMetadataVoter(n); {
 			case err != nil && !stays:
 				// Reject a new voter that is not a registered node. An existing voter is exempt,
@@ -119,7 +119,7 @@ func validateVoters(nodes []uint64, votersMax int) error {
 // validateNodeForReplica checks that a node may keep its replica of partition p, or may get a new
 // one.
 func (m *placementCommandHandler) validateNodeForReplica(p *metav1.Partition, node uint64) error {
-	if _, err := m.nodeHandler.lookupUnremovedNode(node); err != nil {
+	if _, err := m.nodeHandler.lookupCurrentNode(node); err != nil {
 		return err
 	}
 	if newestReplicaOn(p, node) != nil {
@@ -130,7 +130,7 @@ func (m *placementCommandHandler) validateNodeForReplica(p *metav1.Partition, no
 
 // validateNewReplica checks that a node may get a new replica of p.
 func (m *placementCommandHandler) validateNewReplica(p *metav1.Partition, node uint64) error {
-	n, err := m.nodeHandler.lookupUnremovedNode(node)
+	n, err := m.nodeHandler.lookupCurrentNode(node)
 	if err != nil {
 		return err
 	}

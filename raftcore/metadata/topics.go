@@ -76,7 +76,7 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 		next.Config.RetentionBytes = c.GetRetentionBytes()
 	}
 	copyRetentionToKafkaSettings(next.Config, entryVersion)
-	addIgnoredRetentionSettings(next.Config, entryVersion)
+	preserveInactiveRetention(next.Config, entryVersion)
 	next.Config.Compacting = isCompactedAfterAlter(t.GetConfig(), next.Config, c, entryVersion)
 	if err := validateTopicConfig(next.Config, entryVersion); err != nil {
 		return refusedOutcome(err)

@@ -103,5 +103,5 @@ func (m *StateMachine) loadClusterVersion(v store.View) error {
 // cluster cannot have used more topic IDs than Raft group IDs. From version 3 on, topic IDs start
 // at a cluster-specific number, so any value is accepted.
 func (t *machineState) isNextTopicIDValid(a Allocators) bool {
-	return t.state.clusterVersion.Has(raftcore.FeatureVersionedState) || a.Topic-initialIDAllocators.Topic <= uint64(a.Group-initialIDAllocators.Group)
+	return t.state.clusterVersion.Has(raftcore.FeatureStoredClusterVersion) || a.Topic-initialIDAllocators.Topic <= uint64(a.Group-initialIDAllocators.Group)
 }

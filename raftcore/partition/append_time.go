@@ -25,7 +25,7 @@ func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src Raf
 	if err != nil || end > b.firstIndexedOffset() {
 		return end, err
 	}
-	if end = b.logStart; !b.hasPackedRange() {
+	if end = b.logStart; !b.hasCompactedRange() {
 		return end, nil
 	}
 	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
@@ -38,7 +38,7 @@ func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src Raf
 		return end, err
 	}
 	batches, err := ReadPack(src, &p)
-	for i := 0; i < len(batches) && batches[i].AppendMillis < millis; i++ {
+	for i := 0; i < len(batches) && batches[i].AppendTimeMillis < millis; i++ {
 		end = max(end, batches[i].EndOffset())
 	}
 	return end, err
@@ -67,7 +67,7 @@ func AppendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from r
 
 func (b *partitionState) appendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
 	if from < b.compaction.PackedEnd {
-		if millis, ok, err = appendTimeInPacks(v, prefix, src, from); ok || err != nil {
+		if millis, ok, err = appendTimeInCompactedRange(v, prefix, src, from); ok || err != nil {
 			return millis, ok, err
 		}
 		from = b.compaction.PackedEnd
@@ -79,7 +79,7 @@ func (b *partitionState) appendTimeAtOffset(v store.View, prefix []byte, src Raf
 	return r.logAppendTimeMillis, err == nil, err
 }
 
-func appendTimeInPacks(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
+func appendTimeInCompactedRange(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
 	p, found, err := FindPack(v, prefix, from, nil)
 	if err != nil || !found || from <= p.BaseOffset || p.FirstAppendMillis == p.LastAppendMillis {
 		return p.FirstAppendMillis, found && err == nil, err
@@ -87,7 +87,7 @@ func appendTimeInPacks(v store.View, prefix []byte, src RaftEntrySource, from ra
 	batches, err := ReadPack(src, &p)
 	for i := range batches {
 		if batches[i].EndOffset() > from {
-			return batches[i].AppendMillis, true, nil
+			return batches[i].AppendTimeMillis, true, nil
 		}
 	}
 	return 0, false, err

@@ -80,10 +80,10 @@ func LoadSummary(v store.View, prefix []byte) (Summary, error) {
 	return b.summary(), err
 }
 
-// CompactionPassRecord records a completed compaction run: the offset up to which it processed the
+// CompletedCompaction records a completed compaction run: the offset up to which it processed the
 // log, and when it finished.
-type CompactionPassRecord struct {
-	CleanEnd raftcore.Offset
+type CompletedCompaction struct {
+	CleanedEndOffset raftcore.Offset
 	// CompletedAtMillis is when compaction reached CleanEnd, by the Raft leader's clock.
 	CompletedAtMillis int64
 }
@@ -94,7 +94,7 @@ type CompactionPassRecord struct {
 // A tombstone's retention period starts when the first pass that covers its offset completes. Only
 // then are all older values of its key gone. A pass is not listed if the log that it covered has no
 // tombstones.
-type CompactionHistory []CompactionPassRecord
+type CompactionHistory []CompletedCompaction
 
 const (
 	compactionHistoryFormat = 1
@@ -104,10 +104,10 @@ const (
 	compactionHistoryLenMax = 32
 )
 
-// withPass returns h with the completed compaction run p appended. If the list is then too long, it
-// drops the run whose two neighbors are closest in time. That only delays the expiry of some
-// tombstones: their retention period then starts with the next run in the list.
-func (h CompactionHistory) withPass(p CompactionPassRecord) CompactionHistory {
+// withCompaction returns h with the completed compaction run p appended. If the list is then too
+// long, it drops the run whose two neighbors are closest in time. That only delays the expiry of
+// some tombstones: their retention period then starts with the next run in the list.
+func (h CompactionHistory) withCompaction(p CompletedCompaction) CompactionHistory {
 	if h = append(h, p); len(h) <= compactionHistoryLenMax {
 		return h
 	}
@@ -120,14 +120,14 @@ func (h CompactionHistory) withPass(p CompactionPassRecord) CompactionHistory {
 	return slices.Delete(h, drop, drop+1)
 }
 
-// recordCompletedPass records that a compaction run has processed the log up to the offset
+// recordCompletedCompaction records that a compaction run has processed the log up to the offset
 // cleanEnd. It advances CompactionState.CleanEnd. It also updates the history of compaction runs,
 // which determines when tombstones expire.
-func (m *StateMachine) recordCompletedPass(cleanEnd raftcore.Offset, writes *store.Batch) {
-	firstTombstone := m.packs.firstTombstone()
-	h := slices.DeleteFunc(m.compactionHistory, func(p CompactionPassRecord) bool { return p.CleanEnd <= firstTombstone })
+func (m *StateMachine) recordCompletedCompaction(cleanEnd raftcore.Offset, writes *store.Batch) {
+	firstTombstone := m.packs.firstTombstoneOffset()
+	h := slices.DeleteFunc(m.compactionHistory, func(p CompletedCompaction) bool { return p.CleanedEndOffset <= firstTombstone })
 	if cleanEnd > m.state.compaction.CleanEnd && cleanEnd > firstTombstone {
-		h = h.withPass(CompactionPassRecord{cleanEnd, m.state.logAppendTimeMillis})
+		h = h.withCompaction(CompletedCompaction{cleanEnd, m.state.logAppendTimeMillis})
 	}
 	m.compactionHistory, m.state.compaction.CleanEnd = h, max(m.state.compaction.CleanEnd, cleanEnd)
 	writes.Set(compactionHistoryKey(m.keyPrefix), encodeCompactionHistory(h))
@@ -136,7 +136,7 @@ func (m *StateMachine) recordCompletedPass(cleanEnd raftcore.Offset, writes *sto
 func encodeCompactionHistory(h CompactionHistory) []byte {
 	value := []byte{compactionHistoryFormat}
 	for _, p := range h {
-		value = binary.AppendVarint(binary.AppendUvarint(value, uint64(p.CleanEnd)), p.CompletedAtMillis)
+		value = binary.AppendVarint(binary.AppendUvarint(value, uint64(p.CleanedEndOffset)), p.CompletedAtMillis)
 	}
 	return value
 }
@@ -156,7 +156,7 @@ func LoadCompactionHistory(v store.View, prefix []byte) (h CompactionHistory, er
 	}
 	f := newVarintFieldDecoder(value, compactionHistoryFormat, compactionHistoryFormat)
 	for len(f.unreadBytes) > 0 && len(h) < compactionHistoryLenMax {
-		h = append(h, CompactionPassRecord{f.offset(), f.varint()})
+		h = append(h, CompletedCompaction{f.offset(), f.varint()})
 	}
 	if !f.fullyDecoded() {
 		return nil, corruptErrorf("cannot decode the history of compaction passes %x", value)

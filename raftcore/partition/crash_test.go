@@ -12,7 +12,7 @@ import (
 
 func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version2)
+		w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version2)
 		var given [][]string // the outcomes of each entry
 		for range rapid.IntRange(1, 15).Draw(t, "entries") {
 			var payloads [][]byte

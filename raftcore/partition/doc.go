@@ -61,7 +61,7 @@
 // size, it deletes the oldest entries for as long as the rest is at least the configured size, as
 // Kafka does, so size alone never deletes the newest record. Rejected batches also take up log
 // space, and are deleted along with the records before them. If no records precede them,
-// StateMachine.Empty returns the truncation that deletes them.
+// StateMachine.RaftLogOnlyTruncation returns the truncation that deletes them.
 //
 // Applying a truncation advances the log start and deletes the rows before it. The Raft entries are
 // deleted later, when the replica can advance its State.LastTruncated up to StateMachine.Discarded.
@@ -80,8 +80,8 @@
 // index. Compaction never moves the log start, so an offset in a gap is not out of range. It also
 // never removes the last record, unless that is a marker or belongs to an aborted transaction.
 //
-// A batch from MarkToKeepOffsets can also leave gaps in the offset index. A batch's offsets are
-// therefore always counted by its last offset delta, and not by its record count.
+// A batch from MarkToKeepOriginalOffsets can also leave gaps in the offset index. A batch's offsets
+// are therefore always counted by its last offset delta, and not by its record count.
 //
 // # Transactions
 //

@@ -47,17 +47,17 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 			lo, last = r.endOffset(), t
 		}
 	}
-	if lo > b.firstIndexedOffset() || !b.hasPackedRange() {
+	if lo > b.firstIndexedOffset() || !b.hasCompactedRange() {
 		return last, lo, nil
 	}
-	end, err = b.epochEndInPacks(v, prefix, src, epochOfTerm(term))
+	end, err = b.epochEndInCompactedRange(v, prefix, src, leaderEpochOfTerm(term))
 	return term, end, err
 }
 
-// epochEndInPacks searches the packs (Raft entries of compacted records) for the end of a leader
-// epoch. It returns the base offset of the first batch of a later epoch, or the end of the
+// epochEndInCompactedRange searches the packs (Raft entries of compacted records) for the end of a
+// leader epoch. It returns the base offset of the first batch of a later epoch, or the end of the
 // compacted range if there is none.
-func (b *partitionState) epochEndInPacks(v store.View, prefix []byte, src RaftEntrySource, epoch int32) (raftcore.Offset, error) {
+func (b *partitionState) epochEndInCompactedRange(v store.View, prefix []byte, src RaftEntrySource, epoch int32) (raftcore.Offset, error) {
 	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool { return p.LastEpoch > epoch })
 	if err != nil || !found {
 		return b.compaction.PackedEnd, err

@@ -21,13 +21,13 @@ var (
 // expire. The condition is temporary.
 var ErrTooManyProducers = errors.New("partition: too many new producers in the last 15 minutes; reuse producers instead of creating one per append")
 
-// ErrOffsetInUse means that a batch had to be stored at a specific offset (see MarkToKeepOffsets),
-// but the log already extends beyond that offset.
+// ErrOffsetInUse means that a batch had to be stored at a specific offset (see
+// MarkToKeepOriginalOffsets), but the log already extends beyond that offset.
 var ErrOffsetInUse = errors.New("partition: cannot append the batch at its own offsets, because the partition already extends beyond its base offset")
 
-// ErrStaleReplacement rejects a compaction step (a Replacement command) that was computed from an
-// earlier state of the partition.
-var ErrStaleReplacement = errors.New("partition: the partition was truncated or compacted after this compaction step was computed")
+// ErrStaleCompactionStep rejects a compaction step (a Replacement command) that was computed from
+// an earlier state of the partition.
+var ErrStaleCompactionStep = errors.New("partition: the partition was truncated or compacted after this compaction step was computed")
 
 // OutOfRangeError wraps ErrOutOfRange. It holds the requested offset, and the partition's log start
 // offset and high watermark at the time of the read.

@@ -8,16 +8,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// expiryMagic is the prefix of an encoded ProducerExpiry command. A client cannot forge the command
-// as a record batch, because every batch is longer than the command.
+// producerExpiryMagic is the prefix of an encoded ProducerExpiry command. A client cannot forge the
+// command as a record batch, because every batch is longer than the command.
 const (
-	expiryMagic    = "mrforget\x01" // the last byte is the version
-	expiryBytesMax = len(expiryMagic) + 2*binary.MaxVarintLen64
+	producerExpiryMagic    = "mrforget\x01" // the last byte is the version
+	producerExpiryBytesMax = len(producerExpiryMagic) + 2*binary.MaxVarintLen64
 )
 
 // These constants limit the work that producer expiry does in one call.
 const (
-	sessionsExpiredPerCommandMax = 1 << 16 // producer sessions that one ProducerExpiry may expire
+	expiryCommandSessionsMax = 1 << 16 // producer sessions that one ProducerExpiry may expire
 	// sessionsSweptPerApplyMax is how many producer sessions Apply visits per Raft entry, to free
 	// the memory of old batches that the sessions no longer use for deduplication.
 	sessionsSweptPerApplyMax = 128
@@ -35,7 +35,7 @@ type ProducerExpiry struct {
 
 // AppendTo appends the encoding of f to dst.
 func (f ProducerExpiry) AppendTo(dst []byte) []byte {
-	dst = append(dst, expiryMagic...)
+	dst = append(dst, producerExpiryMagic...)
 	dst = binary.AppendUvarint(dst, uint64(f.ExpireSessionsBefore))
 	return binary.AppendUvarint(dst, uint64(f.TrimDedupWindowsBefore))
 }
@@ -43,16 +43,16 @@ func (f ProducerExpiry) AppendTo(dst []byte) []byte {
 // decodeProducerExpiry decodes payload, and returns false unless it is a ProducerExpiry of a known
 // version.
 func decodeProducerExpiry(payload []byte) (ProducerExpiry, bool) {
-	if len(payload) < len(expiryMagic) || len(payload) > expiryBytesMax || string(payload[:len(expiryMagic)]) != expiryMagic {
+	if len(payload) < len(producerExpiryMagic) || len(payload) > producerExpiryBytesMax || string(payload[:len(producerExpiryMagic)]) != producerExpiryMagic {
 		return ProducerExpiry{}, false
 	}
-	f := varintFieldDecoder{unreadBytes: payload[len(expiryMagic):]}
+	f := varintFieldDecoder{unreadBytes: payload[len(producerExpiryMagic):]}
 	cmd := ProducerExpiry{ExpireSessionsBefore: raftcore.Offset(f.uvarintAtMost(offsetMax)), TrimDedupWindowsBefore: raftcore.Offset(f.uvarintAtMost(offsetMax))}
 	return cmd, f.fullyDecoded()
 }
 
-// IdleMillis returns how long a producer must be idle before its session may expire.
-func (m *StateMachine) IdleMillis() int64 { return m.limits.IdleMillis }
+// ProducerIdleMillis returns how long a producer must be idle before its session may expire.
+func (m *StateMachine) ProducerIdleMillis() int64 { return m.limits.IdleMillis }
 
 // BuildProducerExpiry returns the ProducerExpiry command that the leader should propose, or false
 // if none is needed.
@@ -76,7 +76,7 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > sessionIdleMillisMax+sessionIdleMillisMax/limitOvershootDivisor {
 		f.ExpireSessionsBefore = m.sessionExpiryCutoffOffset(idleBefore)
 	}
-	if f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore); m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows && m.producerSessions.dedupWindowTrimCursor == 0 {
+	if f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore); m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows && m.producerSessions.dedupTrimNextSlot == 0 {
 		f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, idleBefore)
 	}
 	return f, f != ProducerExpiry{m.state.sessionExpiryCutoff, m.state.dedupWindowTrimCutoff}
@@ -90,7 +90,7 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raftcore.Offset {
 	before, s := m.state.sessionExpiryCutoff, m.producerSessions.leastRecentlyUsed()
 	excess := m.producerSessions.len() - m.limits.Sessions + m.limits.Sessions/limitOvershootDivisor
-	for n := 0; n < sessionsExpiredPerCommandMax && s != nil && s.lastBatch.offset < idleBefore && (n < excess || m.sessionAgeMillis(s) > sessionIdleMillisMax); n++ {
+	for n := 0; n < expiryCommandSessionsMax && s != nil && s.lastBatch.offset < idleBefore && (n < excess || m.sessionAgeMillis(s) > sessionIdleMillisMax); n++ {
 		before, s = s.lastBatch.offset+1, m.producerSessions.nextInLRU(s)
 	}
 	return before
@@ -141,10 +141,10 @@ func (m *StateMachine) dropExpiredSessions(payloads int, b *store.Batch) {
 // offset at which an earlier attempt could have been stored. The mark is ^earliestOffset in the
 // batch's base offset field, which is otherwise unused until the batch is read.
 //
-// A batch that sets its own offsets (see MarkToKeepOffsets) is returned unchanged. It needs no
-// mark, because its offsets cannot be written twice.
+// A batch that sets its own offsets (see MarkToKeepOriginalOffsets) is returned unchanged. It needs
+// no mark, because its offsets cannot be written twice.
 func MarkAsRetry(payload []byte, earliestOffset raftcore.Offset) []byte {
-	if info, err := recordbatch.ParseStoredHeader(payload); err == nil && info.LeaderEpoch == keepOffsetsMark {
+	if info, err := recordbatch.ParseStoredHeader(payload); err == nil && info.LeaderEpoch == keepOriginalOffsetsFlag {
 		return payload
 	}
 	marked := append([]byte(nil), payload...)

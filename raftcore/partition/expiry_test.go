@@ -58,7 +58,7 @@ func (w *fixture) appendFromNewProducers(first int64, count int) {
 }
 
 func TestRetryDeduplicatedWithManyProducers(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version3)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 0, 3)), "accepted 0")
 	for first := int64(2); first < 3*legacySessionsMax; first += 1 << 12 {
 		w.appendFromNewProducers(first, 1<<12)
@@ -70,7 +70,7 @@ func TestRetryDeduplicatedWithManyProducers(t *testing.T) {
 }
 
 func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
-	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
+	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 4)
 	if w.applyProducerExpiryIfDue(4) {
 		t.Fatal("a producer expired within the limit")
@@ -87,7 +87,7 @@ func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 }
 
 func TestExpiryKeepsProducerThatWritesAgain(t *testing.T) {
-	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
+	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
 	f, _ := w.machine.BuildProducerExpiry(6)
 	expectOutcomes(t, w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(1, 1, 1)), "accepted 2", "accepted 6")
@@ -95,7 +95,7 @@ func TestExpiryKeepsProducerThatWritesAgain(t *testing.T) {
 }
 
 func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version3)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	w.applyRaftEntry(1000, producerBatch(1, 0, 1), producerBatch(2, 0, 1))
 	w.applyRaftEntry(1001+sessionIdleMillisMax, nonIdempotentBatch(1))
 	if w.applyProducerExpiryIfDue(3) {
@@ -114,7 +114,7 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 }
 
 func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
-	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
+	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	for id := range int64(3) {
 		w.applyRaftEntry(1, producerBatch(id, 0, 1), producerBatch(id, 1, 2), producerBatch(id, 3, 1))
 	}
@@ -137,7 +137,7 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 
 func TestDedupWindowTrimSurvivesRestart(t *testing.T) {
 	limits := Limits{Windows: 1}
-	steady, restarting := newFixtureWith(t, limits, raftcore.Version3), newFixtureWith(t, limits, raftcore.Version3)
+	steady, restarting := newFixtureWithConfig(t, limits, raftcore.Version3), newFixtureWithConfig(t, limits, raftcore.Version3)
 	for _, w := range []*fixture{steady, restarting} {
 		for id := range int64(3 * sessionsSweptPerApplyMax) {
 			w.applyRaftEntry(1, producerBatch(id, 0, 1), producerBatch(id, 1, 1))
@@ -156,7 +156,7 @@ func TestDedupWindowTrimSurvivesRestart(t *testing.T) {
 }
 
 func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
-	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
+	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
 	w.applyProducerExpiryIfDue(6) // expires producers 1 and 2
 	w.applyRaftEntry(1)
@@ -170,7 +170,7 @@ func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 }
 
 func TestSessionLimitRejectsNewProducers(t *testing.T) {
-	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
+	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, smallProducerSessionLimits.SessionsMost)
 	o := w.applyRaftEntry(1, producerBatch(70, 0, 1), nonIdempotentBatch(1), producerBatch(1, 1, 1), newRecordBatch(recordbatch.Producer{ID: 2, Epoch: 1}, 1))
 	expectOutcomes(t, o, "refused -1", "accepted 8", "accepted 9", "accepted 10")
@@ -182,7 +182,7 @@ func TestSessionLimitRejectsNewProducers(t *testing.T) {
 }
 
 func TestExpiryRejectsInvalidCommands(t *testing.T) {
-	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
+	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
 	order := func(before, short raftcore.Offset) []byte { return ProducerExpiry{before, short}.AppendTo(nil) }
 	expectOutcomes(t, w.applyRaftEntry(1, order(7, 7), order(3, 2), order(2, 3), order(2, 3), order(1, 1), order(1, 4), order(3, 2)),
@@ -224,7 +224,7 @@ type retryingProducer struct {
 
 func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		steady, restarting := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3), newFixtureWith(t, smallProducerSessionLimits, raftcore.Version3)
+		steady, restarting := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3), newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 		senders := map[int64]*retryingProducer{}
 		for range rapid.IntRange(1, 40).Draw(t, "entries") {
 			_, high := steady.machine.Bounds()

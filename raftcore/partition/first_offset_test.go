@@ -11,7 +11,7 @@ import (
 
 // newFixtureAtOffset returns an empty partition that starts at the given offset.
 func newFixtureAtOffset(t testingT, first raftcore.Offset) *fixture {
-	w := newFixtureWith(t, smallProducerSessionLimits, raftcore.Version4)
+	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version4)
 	var b store.Batch
 	PutInitialState(&b, testKeyPrefix, first)
 	if err := w.kv.Commit(&b, true); err != nil {

@@ -34,9 +34,9 @@ type fixture struct {
 	clusterVersion  raftcore.Version // cluster version that fixture.applyRaftEntry puts in each entry
 }
 
-func newFixture(t testingT) *fixture { return newFixtureWith(t, Limits{}, raftcore.Version2) }
+func newFixture(t testingT) *fixture { return newFixtureWithConfig(t, Limits{}, raftcore.Version2) }
 
-func newFixtureWith(t testingT, l Limits, v raftcore.Version) *fixture {
+func newFixtureWithConfig(t testingT, l Limits, v raftcore.Version) *fixture {
 	w := &fixture{t: t, kv: store.NewMem(), raftEntryData: map[raftcore.Index][]byte{}, raftTermByIndex: map[raftcore.Index]uint64{}, lastRaftIndex: 1, raftTerm: 3, limits: l, clusterVersion: v}
 	w.reopenStateMachine()
 	return w

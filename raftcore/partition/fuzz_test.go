@@ -35,11 +35,11 @@ func FuzzStoredValue(f *testing.F) {
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, logAppendTimeMillis: 5, clusterVersion: raftcore.Version4, openTimeIndexBlock: timeIndexBlock{7, -9}}))
 	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, logAppendTimeMillis: math.MaxInt64, offsetCount: 300, hasTimestamp: true, maxTimestamp: math.MinInt64}))
 	f.Add(uint8(timeIndexKeySpace), id(300), appendTimeIndexBlock(nil, 1<<40))
-	f.Add(uint8(sessionKeySpace), id(7), encodeProducerSession(3, 1<<33, 5, batchMeta{0, 1, 2}, batchMeta{math.MaxInt32, 300, 1 << 40}))
-	f.Add(uint8(sessionKeySpace), append(id(7), 1), encodeProducerSession(-1, 3, 5, batchMeta{-1, -1, -1}))
+	f.Add(uint8(producerSessionKeySpace), id(7), encodeProducerSession(3, 1<<33, 5, batchMeta{0, 1, 2}, batchMeta{math.MaxInt32, 300, 1 << 40}))
+	f.Add(uint8(producerSessionKeySpace), append(id(7), 1), encodeProducerSession(-1, 3, 5, batchMeta{-1, -1, -1}))
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version8, compaction: CompactionState{1, 200, 70, 100, 200, 50}}))
-	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, offsetCount: 1 << 40, hasTimestamp: true, keepsOffsets: true}))
-	f.Add(uint8(packKeySpace), id(300), encodePackValue(&Pack{BaseOffset: 7, EndOffset: 300, RaftIndex: 9, Bytes: 70, MaxTimestamp: -1, FirstTombstone: NoTombstone}))
+	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, offsetCount: 1 << 40, hasTimestamp: true, keepsOriginalOffsets: true}))
+	f.Add(uint8(packKeySpace), id(300), encodePackValue(&Pack{BaseOffset: 7, EndOffset: 300, RaftIndex: 9, Bytes: 70, MaxTimestamp: -1, FirstTombstoneOffset: NoTombstone}))
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version8, transactions: transactionOffsets{true, 299, 200}}))
 	f.Add(uint8(compactionHistoryKeySpace), []byte{}, encodeCompactionHistory(CompactionHistory{{7, -1}, {300, 1 << 40}}))
 	f.Fuzz(func(t *testing.T, space uint8, suffix, value []byte) {
@@ -94,7 +94,7 @@ func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, a
 		return timeIndexBlockKey(testKeyPrefix, end), appendTimeIndexBlock(nil, latest), err
 	default:
 		s, window, err := decodeProducerSession(testKeyPrefix, key, value)
-		return appendKey(nil, testKeyPrefix, sessionKeySpace, uint64(s.producerID)), appendProducerSession(nil, &s, window[:s.dedupWindowLen]), err
+		return appendKey(nil, testKeyPrefix, producerSessionKeySpace, uint64(s.producerID)), appendProducerSession(nil, &s, window[:s.dedupWindowLen]), err
 	}
 }
 
@@ -121,7 +121,7 @@ func FuzzOpen(f *testing.F) {
 		for _, kv := range []struct{ key, value []byte }{
 			{partitionStateKey(testKeyPrefix), record},
 			{indexRowKey(testKeyPrefix, raftcore.Offset(first1)), row1}, {indexRowKey(testKeyPrefix, raftcore.Offset(first2)), row2},
-			{appendKey(nil, testKeyPrefix, sessionKeySpace, id1), session1}, {appendKey(nil, testKeyPrefix, sessionKeySpace, id2), session2},
+			{appendKey(nil, testKeyPrefix, producerSessionKeySpace, id1), session1}, {appendKey(nil, testKeyPrefix, producerSessionKeySpace, id2), session2},
 		} {
 			if len(kv.value) > 0 {
 				b.Set(kv.key, kv.value)
@@ -342,7 +342,7 @@ func FuzzApply(f *testing.F) {
 	f.Add([]byte{0xf0, 0, 0xf3, 0, 1, 0xf3, 0, 2, 0xf3, 0, 3, 0xf3, 0, 4, 0xf3, 0, 5, 0xf3, 0, 6, 3, 1, 0xf1, 5, 3, 1, 0, 0xf3, 0, 1, 0xf2, 1, 9, 3, 1}, nonIdempotentBatch(1))
 	f.Add([]byte{5, 1, 1, 5, 2, 1, 3, 1, 5, 3, 1, 4, 1, 0xf8, 1, 0xf9, 1, 0, 5, 3, 1, 3, 1, 0xf9, 3, 0, 0xf8, 0}, nonIdempotentBatch(1))
 	f.Fuzz(func(t *testing.T, program, raw []byte) {
-		a := &applyFuzzer{t: t, fuzzInput: program[:min(len(program), fuzzInputBytesMax)], rawPayload: raw, neverRestartedReplica: newFixtureWith(t, smallProducerSessionLimits, raftcore.Version2), restartingReplica: newFixtureWith(t, smallProducerSessionLimits, raftcore.Version2)}
+		a := &applyFuzzer{t: t, fuzzInput: program[:min(len(program), fuzzInputBytesMax)], rawPayload: raw, neverRestartedReplica: newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version2), restartingReplica: newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version2)}
 		a.run()
 		checkReads(t, a.neverRestartedReplica)
 	})

@@ -5,33 +5,34 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// keepOffsetsMark flags a batch that must be stored at the base offset in its header, instead of at
-// the end of the log. MarkToKeepOffsets writes the flag into the batch's leader epoch field.
-// Clients cannot forge the flag, because nodes clear that field in every batch from a client.
-const keepOffsetsMark = 1
+// keepOriginalOffsetsFlag flags a batch that must be stored at the base offset in its header,
+// instead of at the end of the log. MarkToKeepOriginalOffsets writes the flag into the batch's
+// leader epoch field. Clients cannot forge the flag, because nodes clear that field in every batch
+// from a client.
+const keepOriginalOffsetsFlag = 1
 
-// BaseOffsetMax is the largest base offset that may be passed to MarkToKeepOffsets.
+// BaseOffsetMax is the largest base offset that may be passed to MarkToKeepOriginalOffsets.
 const BaseOffsetMax = offsetMax / 2
 
-// MarkToKeepOffsets marks an encoded batch, in place, to be stored at baseOffset instead of at the
-// end of the log. A restore from backup uses this to copy a compacted partition with its original
-// offsets.
+// MarkToKeepOriginalOffsets marks an encoded batch, in place, to be stored at baseOffset instead of
+// at the end of the log. A restore from backup uses this to copy a compacted partition with its
+// original offsets.
 //
 // Any offsets between the end of the log and baseOffset stay unused. The batch's records need not
 // have consecutive offsets. Proposing the batch requires raftcore.FeatureCompaction.
-func MarkToKeepOffsets(batch []byte, baseOffset raftcore.Offset) {
-	recordbatch.SetBase(batch, int64(baseOffset), keepOffsetsMark)
+func MarkToKeepOriginalOffsets(batch []byte, baseOffset raftcore.Offset) {
+	recordbatch.SetBase(batch, int64(baseOffset), keepOriginalOffsetsFlag)
 }
 
-func (m *StateMachine) keepsOffsets(info *recordbatch.Info) bool {
-	return info.LeaderEpoch == keepOffsetsMark && m.state.clusterVersion.Has(raftcore.FeatureCompaction)
+func (m *StateMachine) keepsOriginalOffsets(info *recordbatch.Info) bool {
+	return info.LeaderEpoch == keepOriginalOffsetsFlag && m.state.clusterVersion.Has(raftcore.FeatureCompaction)
 }
 
 // hasValidOffsets reports whether the offsets of a proposed batch are acceptable. An ordinary batch
-// must have consecutive offsets. A batch that sets its own offsets (see MarkToKeepOffsets) may have
-// gaps, but its base offset must be between 0 and BaseOffsetMax.
+// must have consecutive offsets. A batch that sets its own offsets (see MarkToKeepOriginalOffsets)
+// may have gaps, but its base offset must be between 0 and BaseOffsetMax.
 func (m *StateMachine) hasValidOffsets(info *recordbatch.Info) bool {
-	if m.keepsOffsets(info) {
+	if m.keepsOriginalOffsets(info) {
 		return info.BaseOffset >= 0 && info.BaseOffset <= BaseOffsetMax
 	}
 	return !info.HasGaps()

@@ -16,7 +16,7 @@ import (
 const (
 	stateKeySpace              = 0
 	offsetIndexKeySpace        = 1
-	sessionKeySpace            = 2
+	producerSessionKeySpace    = 2
 	timeIndexKeySpace          = 3
 	packKeySpace               = 4
 	compactionHistoryKeySpace  = 5
@@ -28,30 +28,30 @@ const (
 // so a new format is written only once the cluster version allows it:
 //
 //   - stateFormat3 requires raftcore.Version3.
-//   - stateFormat4 and rowFormat3 (for offset index rows) require raftcore.Version4.
-//   - stateFormat5, stateFormat6 and rowFormat4 require raftcore.Version8. They are used only for
-//     values that need their additional fields.
+//   - stateFormat4 and indexRowFormat3 (for offset index rows) require raftcore.Version4.
+//   - stateFormat5, stateFormat6 and indexRowFormat4 require raftcore.Version8. They are used only
+//     for values that need their additional fields.
 const (
-	stateFormat6    = 6
-	stateFormat5    = 5
-	stateFormat4    = 4
-	stateFormat3    = 3
-	stateFormat2    = 2
-	rowFormat4      = 4
-	rowFormat3      = 3
-	rowFormat2      = 2
-	sessionFormat   = 1
-	timeBlockFormat = 1
+	stateFormat6          = 6
+	stateFormat5          = 5
+	stateFormat4          = 4
+	stateFormat3          = 3
+	stateFormat2          = 2
+	indexRowFormat4       = 4
+	indexRowFormat3       = 3
+	indexRowFormat2       = 2
+	producerSessionFormat = 1
+	timeIndexBlockFormat  = 1
 )
 
 // These are upper bounds on the encoded sizes of stored values, used to allocate buffers.
 const (
 	stateBytesMax = 1 + 19*binary.MaxVarintLen64
 	// indexRowBytesMax excludes the row's skippedPayloadIndexes, which take one varint each.
-	indexRowBytesMax  = 1 + 6*binary.MaxVarintLen64
-	timeBlockBytesMax = 1 + binary.MaxVarintLen64
-	sessionBytesMax   = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
-	keySuffixBytes    = 1 + 8
+	indexRowBytesMax        = 1 + 6*binary.MaxVarintLen64
+	timeIndexBlockBytesMax  = 1 + binary.MaxVarintLen64
+	producerSessionBytesMax = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
+	keySuffixBytes          = 1 + 8
 )
 
 // offsetMax is the largest offset allowed in stored state. It keeps offset arithmetic from
@@ -92,9 +92,9 @@ func (b *partitionState) firstIndexedOffset() raftcore.Offset {
 	return max(b.logStart, b.compaction.PackedEnd)
 }
 
-// hasPackedRange reports whether the log starts with a range of offsets that compaction has already
-// processed. The surviving records of that range are stored in Raft entries called packs.
-func (b *partitionState) hasPackedRange() bool { return b.compaction.PackedEnd > b.logStart }
+// hasCompactedRange reports whether the log starts with a range of offsets that compaction has
+// already processed. The surviving records of that range are stored in Raft entries called packs.
+func (b *partitionState) hasCompactedRange() bool { return b.compaction.PackedEnd > b.logStart }
 
 // retainedBytes returns the total size of the retained batches.
 func (b *partitionState) retainedBytes() int64 { return b.uncompactedBytes() + b.compaction.PackBytes }
@@ -120,9 +120,9 @@ type offsetIndexRow struct {
 	skippedPayloadIndexes []uint64
 	hasTimestamp          bool  // whether maxTimestamp is set; true in rows written from Version4 on
 	maxTimestamp          int64 // largest client timestamp of the row's records
-	// keepsOffsets is true if the Raft entry has a batch that is stored at the offset in its own
-	// header (see MarkToKeepOffsets).
-	keepsOffsets bool
+	// keepsOriginalOffsets is true if the Raft entry has a batch that is stored at the offset in
+	// its own header (see MarkToKeepOriginalOffsets).
+	keepsOriginalOffsets bool
 }
 
 func (r *offsetIndexRow) endOffset() raftcore.Offset {
@@ -149,7 +149,7 @@ func timeIndexBlockKey(prefix []byte, end raftcore.Offset) []byte {
 // version v.
 func stateFormatForVersion(v raftcore.Version) byte {
 	switch {
-	case !v.Has(raftcore.FeatureVersionedState):
+	case !v.Has(raftcore.FeatureStoredClusterVersion):
 		return stateFormat2
 	case !v.Has(raftcore.FeatureTimeIndex):
 		return stateFormat3
@@ -192,11 +192,11 @@ func appendPartitionState(dst []byte, b partitionState) []byte {
 }
 
 func appendIndexRow(dst []byte, r *offsetIndexRow) []byte {
-	version := byte(rowFormat2)
-	if r.keepsOffsets {
-		version = rowFormat4
+	version := byte(indexRowFormat2)
+	if r.keepsOriginalOffsets {
+		version = indexRowFormat4
 	} else if r.hasTimestamp {
-		version = rowFormat3
+		version = indexRowFormat3
 	}
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(r.raftIndex))
@@ -217,11 +217,11 @@ func appendIndexRow(dst []byte, r *offsetIndexRow) []byte {
 // largest timestamp in a range of offsets. The end of that range is stored in the database key, not
 // here.
 func appendTimeIndexBlock(dst []byte, maxTimestamp int64) []byte {
-	return binary.AppendVarint(append(dst, timeBlockFormat), maxTimestamp)
+	return binary.AppendVarint(append(dst, timeIndexBlockFormat), maxTimestamp)
 }
 
 func appendProducerSession(dst []byte, s *producerSession, window []batchMeta) []byte {
-	dst = append(dst, sessionFormat)
+	dst = append(dst, producerSessionFormat)
 	dst = binary.AppendUvarint(dst, uint64(s.epoch))
 	dst = binary.AppendUvarint(dst, s.recordsWritten)
 	dst = binary.AppendVarint(dst, s.lastUsedMillis)
@@ -321,7 +321,7 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	}
 	if f.formatVersion >= stateFormat5 {
 		b.compaction = f.readCompactionState(b.highWatermark)
-		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompaction) || !b.hasPackedRange() && b.compaction.PackBytes != 0
+		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompaction) || !b.hasCompactedRange() && b.compaction.PackBytes != 0
 	}
 	if f.formatVersion >= stateFormat6 {
 		b.transactions = f.readTransactionOffsets(b.highWatermark)
@@ -342,10 +342,10 @@ func idFromKey(prefix, key []byte) uint64 {
 }
 
 func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
-	f := newVarintFieldDecoder(value, rowFormat2, rowFormat4)
+	f := newVarintFieldDecoder(value, indexRowFormat2, indexRowFormat4)
 	r := offsetIndexRow{firstOffset: raftcore.Offset(idFromKey(prefix, key)), raftIndex: raftcore.Index(f.uvarint()),
-		logAppendTimeMillis: f.varint(), offsetCount: int64(f.uvarintAtMost(offsetMax)), cumulativeBytesBefore: f.uvarint(), keepsOffsets: f.formatVersion >= rowFormat4}
-	if r.hasTimestamp = f.formatVersion >= rowFormat3; r.hasTimestamp {
+		logAppendTimeMillis: f.varint(), offsetCount: int64(f.uvarintAtMost(offsetMax)), cumulativeBytesBefore: f.uvarint(), keepsOriginalOffsets: f.formatVersion >= indexRowFormat4}
+	if r.hasTimestamp = f.formatVersion >= indexRowFormat3; r.hasTimestamp {
 		r.maxTimestamp = r.logAppendTimeMillis + f.varint()
 	}
 	// Each payload index takes at least one byte. Checking n against the remaining bytes keeps a
@@ -367,7 +367,7 @@ func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 
 // decodeTimeIndexBlock returns a time index block's end offset and maximum timestamp.
 func decodeTimeIndexBlock(prefix, key, value []byte) (end raftcore.Offset, maxTimestamp int64, err error) {
-	f := newVarintFieldDecoder(value, timeBlockFormat, timeBlockFormat)
+	f := newVarintFieldDecoder(value, timeIndexBlockFormat, timeIndexBlockFormat)
 	end, maxTimestamp = raftcore.Offset(idFromKey(prefix, key)), f.varint()
 	if !f.fullyDecoded() || end <= 0 || end > offsetMax {
 		err = corruptErrorf("cannot decode the timestamp index entry with key %x and value %x", key, value)
@@ -378,7 +378,7 @@ func decodeTimeIndexBlock(prefix, key, value []byte) (end raftcore.Offset, maxTi
 // decodeProducerSession decodes a producer's stored deduplication state. The producer's latest
 // batch is returned in s.lastBatch, and its earlier batches in window[:s.dedupWindowLen].
 func decodeProducerSession(prefix, key, value []byte) (s producerSession, window dedupWindow, err error) {
-	f := newVarintFieldDecoder(value, sessionFormat, sessionFormat)
+	f := newVarintFieldDecoder(value, producerSessionFormat, producerSessionFormat)
 	s = producerSession{producerID: int64(idFromKey(prefix, key)), epoch: int16(f.uvarintAtMost(math.MaxInt16)), recordsWritten: f.uvarint(), lastUsedMillis: f.varint()}
 	n := f.uvarint()
 	if f.malformed || s.producerID < 0 || n == 0 || n > dedupWindowBatches {

@@ -13,7 +13,7 @@ import (
 // decrease when the leader's clock steps back. A batch restored from a backup keeps its original
 // time.
 func TestLogAppendTimeComesFromEntry(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	restored := nonIdempotentBatch(1)
 	recordbatch.SetLogAppendTime(restored, 42)
 	first := MarkForLogAppendTime(producerBatch(1, 0, 2))
@@ -47,7 +47,7 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 }
 
 func TestLogAppendTimeNeedsVersion8(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version7)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
 	if o := w.applyRaftEntry(1000, MarkForLogAppendTime(nonIdempotentBatch(1)))[0]; o.Verdict != raftcore.Invalid {
 		t.Errorf("got %+v", o)
 	}
@@ -56,7 +56,7 @@ func TestLogAppendTimeNeedsVersion8(t *testing.T) {
 // A read fills in the timestamp of a LogAppendTime batch and recomputes its checksum. The new
 // checksum must not hide that the stored batch is corrupt.
 func TestLogAppendTimeDetectsCorruption(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	corrupt := MarkForLogAppendTime(nonIdempotentBatch(1))
 	corrupt[len(corrupt)-1]++
 	w.applyRaftEntry(1000, corrupt)

@@ -38,9 +38,9 @@ type StateMachine struct {
 	// commands and rejected batches.
 	skippedPayloadIndexes []uint64
 	entryMaxTimestamp     int64 // largest timestamp of the accepted records
-	// entryKeepsOffsets is true if an accepted batch is stored at the offset in its own header (see
-	// MarkToKeepOffsets).
-	entryKeepsOffsets bool
+	// entryKeepsOriginalOffsets is true if an accepted batch is stored at the offset in its own
+	// header (see MarkToKeepOriginalOffsets).
+	entryKeepsOriginalOffsets bool
 	// offsetIndexStart is set when a truncation or compaction step is applied. The offset index
 	// rows before this offset are then deleted.
 	offsetIndexStart raftcore.Offset
@@ -108,7 +108,7 @@ func (m *StateMachine) loadProducerSessions(v store.View) error {
 	m.producerSessions.trimDedupWindows(m.state.dedupWindowTrimCutoff)
 	l := sessionLoader{producerSessionTable: &m.producerSessions}
 	var undecodable error
-	lo, hi := append(slices.Clone(m.keyPrefix), sessionKeySpace), append(slices.Clone(m.keyPrefix), sessionKeySpace+1)
+	lo, hi := append(slices.Clone(m.keyPrefix), producerSessionKeySpace), append(slices.Clone(m.keyPrefix), producerSessionKeySpace+1)
 	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
 		var s producerSession
 		var window dedupWindow
@@ -140,7 +140,7 @@ func (m *StateMachine) Bytes() int64 { return m.state.retainedBytes() }
 
 // Discarded returns the Raft index up to which all records have been deleted or compacted, or 0 if
 // there is none. The Raft log may be truncated up to that index. The exception is the entries that
-// hold the output of compaction (see TakeHeldEntries).
+// hold the output of compaction (see TakeEntriesToRetain).
 func (m *StateMachine) Discarded() raftcore.Index { return m.state.lastDeletableRaftIndex }
 
 // Apply applies the record batches and control commands of a committed entry in order, and returns
@@ -151,7 +151,7 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	m.state.logAppendTimeMillis = max(m.state.logAppendTimeMillis, e.Time)
 	m.raiseClusterVersion(e.Version)
 	m.expireSessionsOnApply(len(e.Payloads), b)
-	m.skippedPayloadIndexes, m.entryMaxTimestamp, m.entryKeepsOffsets = m.skippedPayloadIndexes[:0], math.MinInt64, false
+	m.skippedPayloadIndexes, m.entryMaxTimestamp, m.entryKeepsOriginalOffsets = m.skippedPayloadIndexes[:0], math.MinInt64, false
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
 	for i, payload := range e.Payloads {
 		var isCommand bool
@@ -230,13 +230,13 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	}
 	var session slabRef
 	if info.ProducerID >= 0 {
-		if err := m.checkTransaction(&info); err != nil {
+		if err := m.checkBatchTransactionState(&info); err != nil {
 			o.Verdict, o.Value = raftcore.Refused, err
 			return o
 		}
 		o, session = m.checkProducerSequence(&info)
 	}
-	if o.Verdict == raftcore.Accepted && m.keepsOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
+	if o.Verdict == raftcore.Accepted && m.keepsOriginalOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
 		o.Verdict, o.Value = raftcore.Refused, ErrOffsetInUse
 	}
 	if isMarkedForLogAppendTime(&info) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
@@ -255,7 +255,7 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 // hasValidAttributes reports whether a batch with these attributes may be appended. For example, a
 // transaction marker is invalid as a batch, because only a separate command may end a transaction.
 func (m *StateMachine) hasValidAttributes(info *recordbatch.Info) bool {
-	if info.Transactional && (info.Control || m.keepsOffsets(info) || !m.state.clusterVersion.Has(raftcore.FeatureTransactions)) {
+	if info.Transactional && (info.Control || m.keepsOriginalOffsets(info) || !m.state.clusterVersion.Has(raftcore.FeatureTransactions)) {
 		return false
 	}
 	return !info.LogAppendTime || m.state.clusterVersion.Has(raftcore.FeatureLogAppendTime)
@@ -273,8 +273,8 @@ func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore
 
 func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raftcore.Offset {
 	offset := m.state.highWatermark
-	if m.keepsOffsets(info) {
-		offset, m.entryKeepsOffsets = raftcore.Offset(info.BaseOffset), true
+	if m.keepsOriginalOffsets(info) {
+		offset, m.entryKeepsOriginalOffsets = raftcore.Offset(info.BaseOffset), true
 	}
 	m.state.highWatermark = offset + raftcore.Offset(info.LastOffsetDelta) + 1
 	m.entryMaxTimestamp = max(m.entryMaxTimestamp, info.MaxTimestamp)
@@ -309,7 +309,7 @@ func (m *StateMachine) shouldExpireSession(s *producerSession, byAge bool) bool 
 
 func (m *StateMachine) deleteOldestSession(b *store.Batch) {
 	key := make([]byte, 0, len(m.keyPrefix)+keySuffixBytes)
-	b.Delete(appendKey(key, m.keyPrefix, sessionKeySpace, uint64(m.producerSessions.leastRecentlyUsed().producerID)))
+	b.Delete(appendKey(key, m.keyPrefix, producerSessionKeySpace, uint64(m.producerSessions.leastRecentlyUsed().producerID)))
 	m.producerSessions.evictLeastRecentlyUsed()
 }
 
@@ -328,25 +328,25 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	first := before.highWatermark
 	changed := m.producerSessions.dirtySessions
 	key := len(m.keyPrefix) + keySuffixBytes
-	buf := make([]byte, 0, stateBytesMax+2*key+indexRowBytesMax+timeBlockBytesMax+len(m.skippedPayloadIndexes)*binary.MaxVarintLen32+len(changed)*(key+sessionBytesMax))
+	buf := make([]byte, 0, stateBytesMax+2*key+indexRowBytesMax+timeIndexBlockBytesMax+len(m.skippedPayloadIndexes)*binary.MaxVarintLen32+len(changed)*(key+producerSessionBytesMax))
 	if first != m.state.highWatermark {
-		r := offsetIndexRow{firstOffset: first, raftIndex: at.Index, logAppendTimeMillis: m.state.logAppendTimeMillis, offsetCount: int64(m.state.highWatermark - first), cumulativeBytesBefore: before.totalBytesWritten, skippedPayloadIndexes: m.skippedPayloadIndexes, keepsOffsets: m.entryKeepsOffsets}
+		r := offsetIndexRow{firstOffset: first, raftIndex: at.Index, logAppendTimeMillis: m.state.logAppendTimeMillis, offsetCount: int64(m.state.highWatermark - first), cumulativeBytesBefore: before.totalBytesWritten, skippedPayloadIndexes: m.skippedPayloadIndexes, keepsOriginalOffsets: m.entryKeepsOriginalOffsets}
 		if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
 			r.hasTimestamp, r.maxTimestamp = true, m.entryMaxTimestamp
 		}
 		buf = appendKey(buf, m.keyPrefix, offsetIndexKeySpace, uint64(first))
 		buf = appendIndexRow(buf, &r)
-		buf = setFromKeyValueBuffer(b, buf, key)
+		buf = addWriteFromBuffer(b, buf, key)
 		if latest, full := m.state.openTimeIndexBlock.addOffsetIndexRow(&r, m.limits.BlockRows); full {
 			buf = appendKey(buf, m.keyPrefix, timeIndexKeySpace, uint64(m.state.highWatermark))
 			buf = appendTimeIndexBlock(buf, latest)
-			buf = setFromKeyValueBuffer(b, buf, key)
+			buf = addWriteFromBuffer(b, buf, key)
 		}
 	}
 	for i, s := range changed {
-		buf = appendKey(buf, m.keyPrefix, sessionKeySpace, uint64(s.producerID))
+		buf = appendKey(buf, m.keyPrefix, producerSessionKeySpace, uint64(s.producerID))
 		buf = appendProducerSession(buf, s, m.producerSessions.dedupWindowOf(s))
-		buf = setFromKeyValueBuffer(b, buf, key)
+		buf = addWriteFromBuffer(b, buf, key)
 		s.dirty, changed[i] = false, nil
 	}
 	m.producerSessions.dirtySessions = changed[:0]
@@ -366,10 +366,10 @@ func (m *StateMachine) deleteTruncatedIndexRows(b *store.Batch) {
 	}
 }
 
-// setFromKeyValueBuffer adds one write to b. The first keyLen bytes of buf are the key, and the
+// addWriteFromBuffer adds one write to b. The first keyLen bytes of buf are the key, and the
 // rest is the value. It returns the unused end of buf, so that the caller can encode the next write
 // there.
-func setFromKeyValueBuffer(b *store.Batch, buf []byte, keyLen int) []byte {
+func addWriteFromBuffer(b *store.Batch, buf []byte, keyLen int) []byte {
 	b.Set(buf[:keyLen:keyLen], buf[keyLen:len(buf):len(buf)])
 	return buf[len(buf):]
 }

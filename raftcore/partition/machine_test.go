@@ -78,7 +78,9 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 		"row gone":                   func(b *store.Batch) { b.Delete(indexRowKey(testKeyPrefix, 0)) },
 		"row unreadable":             func(b *store.Batch) { b.Set(indexRowKey(testKeyPrefix, 0), []byte{1}) },
 		"row that refuses endlessly": func(b *store.Batch) { b.Set(indexRowKey(testKeyPrefix, 0), []byte{1, 3, 2, 3, 0xff, 0xff, 0xff, 0x7f}) },
-		"session unreadable":         func(b *store.Batch) { b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, 7), []byte{1, 0, 3, 2, 6}) },
+		"session unreadable": func(b *store.Batch) {
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), []byte{1, 0, 3, 2, 6})
+		},
 		"record near overflow": func(b *store.Batch) {
 			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: math.MaxInt64}))
 			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: math.MaxInt64}))
@@ -91,22 +93,22 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: 3, skippedPayloadIndexes: []uint64{2, 1}}))
 		},
 		"session of no producer": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, math.MaxUint64), encodeProducerSession(0, 1, 1, batchMeta{0, 1, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, math.MaxUint64), encodeProducerSession(0, 1, 1, batchMeta{0, 1, 0}))
 		},
 		"session of a negative epoch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, 7), encodeProducerSession(-1, 1, 1, batchMeta{0, 1, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), encodeProducerSession(-1, 1, 1, batchMeta{0, 1, 0}))
 		},
 		"session of an empty batch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, 7), encodeProducerSession(0, 1, 1, batchMeta{0, 0, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), encodeProducerSession(0, 1, 1, batchMeta{0, 0, 0}))
 		},
 		"session beyond the records": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, 8), encodeProducerSession(0, 1, 1, batchMeta{0, 1, 3}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 8), encodeProducerSession(0, 1, 1, batchMeta{0, 1, 3}))
 		},
 		"two sessions with one's batch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, 8), encodeProducerSession(0, 3, 1, batchMeta{0, 3, 0}))
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 8), encodeProducerSession(0, 3, 1, batchMeta{0, 3, 0}))
 		},
 		"session cut short": func(b *store.Batch) {
-			b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, 7), []byte{1, 0, 3, 2, 1, 0})
+			b.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, 7), []byte{1, 0, 3, 2, 1, 0})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

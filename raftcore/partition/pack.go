@@ -13,7 +13,8 @@ import (
 
 const packFormat = 1
 
-// NoTombstone is the value of Pack.FirstTombstone if none of the compacted records is a tombstone.
+// NoTombstone is the value of Pack.FirstTombstoneOffset if none of the compacted records is a
+// tombstone.
 const NoTombstone raftcore.Offset = offsetMax
 
 // Pack describes a Raft entry that holds the record batches which survived compaction. Such an
@@ -36,15 +37,15 @@ type Pack struct {
 	FirstAppendMillis, LastAppendMillis int64
 	FirstEpoch, LastEpoch               int32
 	MaxTimestamp                        int64 // largest timestamp of a record
-	FirstTombstone                      raftcore.Offset
+	FirstTombstoneOffset                raftcore.Offset
 }
 
 // StoredBatch is a batch of a partition, with its base offset and leader epoch set.
 type StoredBatch struct {
 	Data []byte
 	Info recordbatch.Info
-	// AppendMillis is when the batch was originally appended, by the Raft leader's clock.
-	AppendMillis int64
+	// AppendTimeMillis is when the batch was originally appended, by the Raft leader's clock.
+	AppendTimeMillis int64
 	// IsAborted is set by ReadStoredBatches for a batch of an aborted transaction.
 	IsAborted bool
 }
@@ -73,13 +74,13 @@ type PackBuilder struct {
 func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcore.Offset) {
 	p := &w.pack
 	if w.IsEmpty() {
-		*p = Pack{BaseOffset: b.BaseOffset(), FirstAppendMillis: b.AppendMillis, FirstEpoch: b.Info.LeaderEpoch, MaxTimestamp: math.MinInt64, FirstTombstone: NoTombstone}
+		*p = Pack{BaseOffset: b.BaseOffset(), FirstAppendMillis: b.AppendTimeMillis, FirstEpoch: b.Info.LeaderEpoch, MaxTimestamp: math.MinInt64, FirstTombstoneOffset: NoTombstone}
 	}
-	w.body = append(binary.AppendVarint(w.body, b.AppendMillis-p.LastAppendMillis), b.Data...)
-	p.EndOffset, p.LastAppendMillis, p.LastEpoch = b.EndOffset(), b.AppendMillis, b.Info.LeaderEpoch
+	w.body = append(binary.AppendVarint(w.body, b.AppendTimeMillis-p.LastAppendMillis), b.Data...)
+	p.EndOffset, p.LastAppendMillis, p.LastEpoch = b.EndOffset(), b.AppendTimeMillis, b.Info.LeaderEpoch
 	p.Bytes += int64(len(b.Data))
 	p.UncompressedBytes += int64(max(plainBytes, len(b.Data)) + packedBatchOverheadMax)
-	p.MaxTimestamp, p.FirstTombstone = max(p.MaxTimestamp, b.Info.MaxTimestamp), min(p.FirstTombstone, firstTombstone)
+	p.MaxTimestamp, p.FirstTombstoneOffset = max(p.MaxTimestamp, b.Info.MaxTimestamp), min(p.FirstTombstoneOffset, firstTombstone)
 }
 
 // IsEmpty reports whether no batch has been added.
@@ -93,7 +94,7 @@ func (w *PackBuilder) HasRoomFor(plainBytes, plainBytesMax int64) bool {
 
 // appendTo appends all fields except RaftIndex.
 func (p *Pack) appendTo(dst []byte) []byte {
-	for _, n := range [...]int64{int64(p.BaseOffset), int64(p.EndOffset), p.Bytes, p.UncompressedBytes, int64(p.FirstEpoch), int64(p.LastEpoch), int64(p.FirstTombstone)} {
+	for _, n := range [...]int64{int64(p.BaseOffset), int64(p.EndOffset), p.Bytes, p.UncompressedBytes, int64(p.FirstEpoch), int64(p.LastEpoch), int64(p.FirstTombstoneOffset)} {
 		dst = binary.AppendUvarint(dst, uint64(n))
 	}
 	for _, n := range [...]int64{p.FirstAppendMillis, p.LastAppendMillis, p.MaxTimestamp} {
@@ -108,7 +109,7 @@ const packFieldCount = 10
 func (f *varintFieldDecoder) readPack() Pack {
 	p := Pack{
 		BaseOffset: f.offset(), EndOffset: f.offset(), Bytes: int64(f.uvarintAtMost(math.MaxInt32)), UncompressedBytes: int64(f.uvarintAtMost(math.MaxInt32)),
-		FirstEpoch: int32(f.uvarintAtMost(math.MaxInt32)), LastEpoch: int32(f.uvarintAtMost(math.MaxInt32)), FirstTombstone: f.offset(),
+		FirstEpoch: int32(f.uvarintAtMost(math.MaxInt32)), LastEpoch: int32(f.uvarintAtMost(math.MaxInt32)), FirstTombstoneOffset: f.offset(),
 		FirstAppendMillis: f.varint(), LastAppendMillis: f.varint(), MaxTimestamp: f.varint(),
 	}
 	f.malformed = f.malformed || p.BaseOffset >= p.EndOffset || p.Bytes == 0
@@ -185,7 +186,7 @@ func decodePackBody(body []byte) (batches []StoredBatch, ok bool) {
 		if err != nil || info.BaseOffset < end || info.BaseOffset > offsetMax {
 			return nil, false
 		}
-		batches, end, f.unreadBytes = append(batches, StoredBatch{Data: data, Info: info, AppendMillis: millis}), info.EndOffset(), f.unreadBytes[n:]
+		batches, end, f.unreadBytes = append(batches, StoredBatch{Data: data, Info: info, AppendTimeMillis: millis}), info.EndOffset(), f.unreadBytes[n:]
 	}
 	return batches, true
 }

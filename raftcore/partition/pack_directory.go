@@ -11,20 +11,20 @@ import (
 // packDirectory is an in-memory list of a partition's packs (Raft entries of compacted records).
 // StateMachine.Apply needs this copy because it cannot read the database.
 type packDirectory struct {
-	byOffset    []packRef
-	heldEntries store.HeldEntries // the Raft entries that hold the compacted records
+	byOffset            []packRef
+	retainedRaftEntries store.RetainedEntries // the Raft entries that hold the compacted records
 }
 
 // packRef locates a pack (a Raft entry of compacted records). It holds only the fields of Pack that
 // StateMachine.Apply needs.
 type packRef struct {
-	baseOffset, endOffset, firstTombstone raftcore.Offset
-	raftIndex                             raftcore.Index
-	bytes                                 int64
+	baseOffset, endOffset, firstTombstoneOffset raftcore.Offset
+	raftIndex                                   raftcore.Index
+	bytes                                       int64
 }
 
 func newPackRef(p *Pack) packRef {
-	return packRef{p.BaseOffset, p.EndOffset, p.FirstTombstone, p.RaftIndex, p.Bytes}
+	return packRef{p.BaseOffset, p.EndOffset, p.FirstTombstoneOffset, p.RaftIndex, p.Bytes}
 }
 
 // firstPackEndingAfter returns the index in d.byOffset of the first pack (Raft entry of compacted
@@ -33,9 +33,9 @@ func (d *packDirectory) firstPackEndingAfter(o raftcore.Offset) int {
 	return sort.Search(len(d.byOffset), func(i int) bool { return d.byOffset[i].endOffset > o })
 }
 
-func (d *packDirectory) firstTombstone() raftcore.Offset {
+func (d *packDirectory) firstTombstoneOffset() raftcore.Offset {
 	for i := range d.byOffset {
-		if t := d.byOffset[i].firstTombstone; t != NoTombstone {
+		if t := d.byOffset[i].firstTombstoneOffset; t != NoTombstone {
 			return t
 		}
 	}
@@ -49,7 +49,7 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	d, bytes, end := &m.packs, int64(0), raftcore.Offset(0)
 	p, misplaced, err := FindPack(v, m.keyPrefix, 0, func(p *Pack) bool {
 		overlaps := p.BaseOffset < end
-		d.byOffset, d.heldEntries.Held = append(d.byOffset, newPackRef(p)), append(d.heldEntries.Held, p.RaftIndex)
+		d.byOffset, d.retainedRaftEntries.StillNeeded = append(d.byOffset, newPackRef(p)), append(d.retainedRaftEntries.StillNeeded, p.RaftIndex)
 		bytes, end = bytes+p.Bytes, p.EndOffset
 		return overlaps || end <= m.state.logStart || end > m.state.compaction.PackedEnd
 	})
@@ -61,17 +61,17 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	case bytes != m.state.compaction.PackBytes:
 		return corruptErrorf("the index of compacted records lists %d bytes, but the partition state has %d", bytes, m.state.compaction.PackBytes)
 	}
-	slices.Sort(d.heldEntries.Held)
+	slices.Sort(d.retainedRaftEntries.StillNeeded)
 	m.compactionHistory, err = LoadCompactionHistory(v, m.keyPrefix)
 	return err
 }
 
-// TakeHeldEntries returns the Raft entries that log truncation must keep, because they hold
+// TakeEntriesToRetain returns the Raft entries that log truncation must keep, because they hold
 // compacted records. The result's Released field lists the entries that truncation may now delete,
 // and reports each of them only once. The result is valid until the next Apply.
-func (m *StateMachine) TakeHeldEntries() store.HeldEntries {
-	entries := m.packs.heldEntries
-	m.packs.heldEntries.Released = nil
+func (m *StateMachine) TakeEntriesToRetain() store.RetainedEntries {
+	entries := m.packs.retainedRaftEntries
+	m.packs.retainedRaftEntries.NoLongerNeeded = nil
 	return entries
 }
 
@@ -79,7 +79,7 @@ func (m *StateMachine) TakeHeldEntries() store.HeldEntries {
 func (m *StateMachine) addPack(p *Pack, writes *store.Batch) {
 	d := &m.packs
 	d.byOffset = slices.Insert(d.byOffset, d.firstPackEndingAfter(p.EndOffset), newPackRef(p))
-	d.heldEntries.Held = append(d.heldEntries.Held, p.RaftIndex)
+	d.retainedRaftEntries.StillNeeded = append(d.retainedRaftEntries.StillNeeded, p.RaftIndex)
 	m.state.compaction.PackBytes += p.Bytes
 	writes.Set(packKey(m.keyPrefix, p.EndOffset), encodePackValue(p))
 }
@@ -100,8 +100,8 @@ func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch
 	}
 	slices.Sort(released)
 	d.byOffset = slices.Delete(d.byOffset, lo, hi)
-	d.heldEntries.Held = removeSortedSubset(d.heldEntries.Held, released)
-	d.heldEntries.Released = append(d.heldEntries.Released, released...)
+	d.retainedRaftEntries.StillNeeded = removeSortedSubset(d.retainedRaftEntries.StillNeeded, released)
+	d.retainedRaftEntries.NoLongerNeeded = append(d.retainedRaftEntries.NoLongerNeeded, released...)
 }
 
 // removeSortedSubset removes the elements of subset from the first list, in place, and returns the

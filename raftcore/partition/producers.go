@@ -38,21 +38,21 @@ func LoadProducers(v store.View, prefix []byte, othersMax int) ([]ProducerState,
 		}
 		p := transaction.ProducerOf(t.GetCommand().GetProducer())
 		byID[p.ID] = ProducerState{Producer: p, LastSequence: -1, LastAppendMillis: -1, TransactionStart: raftcore.Offset(t.GetFirstOffset())}
-		key := appendKey(nil, prefix, sessionKeySpace, uint64(p.ID))
-		if err := loadSessionsInto(v, prefix, key, append(slices.Clone(key), 0), byID, len(byID)+1); err != nil {
+		key := appendKey(nil, prefix, producerSessionKeySpace, uint64(p.ID))
+		if err := loadProducerSessionsInto(v, prefix, key, append(slices.Clone(key), 0), byID, len(byID)+1); err != nil {
 			return nil, err
 		}
 	}
-	from, to := append(slices.Clone(prefix), sessionKeySpace), append(slices.Clone(prefix), sessionKeySpace+1)
-	if err := loadSessionsInto(v, prefix, from, to, byID, len(byID)+othersMax); err != nil {
+	from, to := append(slices.Clone(prefix), producerSessionKeySpace), append(slices.Clone(prefix), producerSessionKeySpace+1)
+	if err := loadProducerSessionsInto(v, prefix, from, to, byID, len(byID)+othersMax); err != nil {
 		return nil, err
 	}
 	return slices.SortedFunc(maps.Values(byID), func(a, b ProducerState) int { return cmp.Compare(a.ID, b.ID) }), nil
 }
 
-// loadSessionsInto loads the producer sessions stored in the given key range into byID, highest
-// producer ID first. It stops when byID has sizeMax entries.
-func loadSessionsInto(v store.View, prefix, from, to []byte, byID map[int64]ProducerState, sizeMax int) error {
+// loadProducerSessionsInto loads the producer sessions stored in the given key range into byID,
+// highest producer ID first. It stops when byID has sizeMax entries.
+func loadProducerSessionsInto(v store.View, prefix, from, to []byte, byID map[int64]ProducerState, sizeMax int) error {
 	var corrupt error
 	err := v.Scan(from, to, true, func(key, value []byte) bool {
 		var s producerSession

@@ -19,12 +19,12 @@ type ReadOptions struct {
 	IndexRowsPerScan int // rows of the offset index to load at a time; 0 means 32
 	// WithAppendTimes replaces each batch's leader epoch with its append time in Unix seconds.
 	WithAppendTimes bool
-	// CommittedOnly stops at the last stable offset, and omits the batches of aborted transactions.
-	CommittedOnly bool
-	// WithMarkers includes transaction markers in the result. It also handles a read that only
-	// skips offsets, such as aborted records. Such a read then returns a synthetic commit marker at
-	// the last skipped offset, so that a Kafka client moves past those offsets.
-	WithMarkers bool
+	// ReadCommitted stops at the last stable offset, and omits the batches of aborted transactions.
+	ReadCommitted bool
+	// WithTransactionMarkers includes transaction markers in the result. It also handles a read
+	// that only skips offsets, such as aborted records. Such a read then returns a synthetic commit
+	// marker at the last skipped offset, so that a Kafka client moves past those offsets.
+	WithTransactionMarkers bool
 	// BeforeRead, if set, is called before Raft entries are read. It receives the approximate size
 	// of their batches.
 	BeforeRead func(bytes int)
@@ -70,13 +70,13 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 // exceeds the limit. A read at the high watermark returns no batches. A read outside the log
 // returns an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
-	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes, withMarkers: opts.WithMarkers, lastOmittedLeaderEpoch: -1}
+	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes, withTransactionMarkers: opts.WithTransactionMarkers, lastSkippedLeaderEpoch: -1}
 	if err := f.read(v, prefix, from, &opts); err != nil {
 		return Chunk{}, err
 	}
-	if opts.WithMarkers && len(f.result.Batches) == 0 && f.result.Next > from {
+	if opts.WithTransactionMarkers && len(f.result.Batches) == 0 && f.result.Next > from {
 		marker := recordbatch.NewMarker(0, 0, true, recordbatch.NoTimestamp)
-		recordbatch.SetBase(marker, int64(f.result.Next-1), f.lastOmittedLeaderEpoch)
+		recordbatch.SetBase(marker, int64(f.result.Next-1), f.lastSkippedLeaderEpoch)
 		f.result.Batches = [][]byte{marker}
 	}
 	return f.result, nil
@@ -87,7 +87,7 @@ func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset
 // exceed maxBytes to finish a Raft entry, so that the next call need not read that entry again.
 func ReadStoredBatches(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int) ([]StoredBatch, error) {
 	f := readResultBuilder{entrySource: src, bytesLeft: maxBytes, collectsStoredBatches: true}
-	if err := f.read(v, prefix, from, &ReadOptions{CommittedOnly: true}); err != nil {
+	if err := f.read(v, prefix, from, &ReadOptions{ReadCommitted: true}); err != nil {
 		return nil, err
 	}
 	return f.storedBatches, nil
@@ -102,11 +102,11 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 		return &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
 	f.result = Chunk{Next: from, LastStable: b.lastStableOffset(), HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
-	if f.endOffset = b.highWatermark; opts.CommittedOnly {
-		f.endOffset, f.abortedFilter = f.result.LastStable, abortedBatchFilter{view: v, keyPrefix: prefix, abortedEnd: b.transactions.abortedEndOffset}
+	if f.endOffset = b.highWatermark; opts.ReadCommitted {
+		f.endOffset, f.abortedFilter = f.result.LastStable, abortedBatchFilter{view: v, keyPrefix: prefix, lastAbortEndOffset: b.transactions.abortedEndOffset}
 	}
 	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
-		if err := f.addNextPack(v, prefix, opts.BeforeRead); err != nil {
+		if err := f.addNextCompactedEntry(v, prefix, opts.BeforeRead); err != nil {
 			return err
 		}
 	}
@@ -122,7 +122,7 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 				return fmt.Errorf("partition: prefetch Raft entries: %w", err)
 			}
 		}
-		for i := 0; i < len(rows) && !f.byteLimitReached; i++ {
+		for i := 0; i < len(rows) && !f.noMoreBatches; i++ {
 			if err := f.addBatchesOfIndexRow(&rows[i]); err != nil {
 				return err
 			}
@@ -178,19 +178,19 @@ func indexRowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, limit in
 
 // readResultBuilder collects the batches of a Chunk, up to a byte limit.
 type readResultBuilder struct {
-	result          Chunk
-	entrySource     RaftEntrySource
-	bytesLeft       int
-	withAppendTimes bool // put each batch's append time in its leader epoch field (see ReadOptions)
-	withMarkers     bool
-	endOffset       raftcore.Offset // batches from this offset on are not read
+	result                 Chunk
+	entrySource            RaftEntrySource
+	bytesLeft              int
+	withAppendTimes        bool // put each batch's append time in its leader epoch field (see ReadOptions)
+	withTransactionMarkers bool
+	endOffset              raftcore.Offset // batches from this offset on are not read
 	// Identifies aborted batches to skip; the zero value skips none.
 	abortedFilter          abortedBatchFilter
-	hasAdvanced            bool  // a batch was added or skipped
-	lastOmittedLeaderEpoch int32 // leader epoch of the last batch skipped as aborted or as a marker
+	hasAddedOrSkippedBatch bool  // a batch was added or skipped
+	lastSkippedLeaderEpoch int32 // leader epoch of the last batch skipped as aborted or as a marker
 	// No more batches are added: one did not fit, or the read reached endOffset.
-	byteLimitReached   bool
-	entryExceededLimit bool // the batches of a Raft entry did not fit, so no more entries are read
+	noMoreBatches     bool
+	noMoreRaftEntries bool // the batches of a Raft entry did not fit, so no more entries are read
 
 	// collectsStoredBatches makes the read also return each batch with its header and append time,
 	// in storedBatches. Such a read always finishes a Raft entry, even beyond the byte limit.
@@ -198,25 +198,25 @@ type readResultBuilder struct {
 	storedBatches         []StoredBatch
 }
 
-func (f *readResultBuilder) isFull() bool { return f.byteLimitReached || f.entryExceededLimit }
+func (f *readResultBuilder) isFull() bool { return f.noMoreBatches || f.noMoreRaftEntries }
 
-// addNextPack adds the next batches of the compacted part of the log to the result. Those batches
-// are stored in Raft entries called packs, and each call reads one. If no pack is left, it advances
-// the read to the first uncompacted offset.
-func (f *readResultBuilder) addNextPack(v store.View, prefix []byte, beforeRead func(int)) error {
+// addNextCompactedEntry adds the next batches of the compacted part of the log to the result. Those
+// batches are stored in Raft entries called packs, and each call reads one. If no pack is left, it
+// advances the read to the first uncompacted offset.
+func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, beforeRead func(int)) error {
 	p, found, err := FindPack(v, prefix, f.result.Next, nil)
 	if err != nil || !found {
 		f.result.Next = f.result.Compaction.PackedEnd
 		return err
 	}
-	if f.entryExceededLimit = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft); f.entryExceededLimit {
+	if f.noMoreRaftEntries = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft); f.noMoreRaftEntries {
 		return nil
 	}
 	if beforeRead != nil {
 		beforeRead(int(p.Bytes))
 	}
 	batches, err := ReadPack(f.entrySource, &p)
-	for i := 0; i < len(batches) && !f.byteLimitReached; i++ {
+	for i := 0; i < len(batches) && !f.noMoreBatches; i++ {
 		f.addBatch(&batches[i])
 	}
 	return err
@@ -229,9 +229,9 @@ func (f *readResultBuilder) addNextPack(v store.View, prefix []byte, beforeRead 
 func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *partitionState, beforeRead func(int)) []offsetIndexRow {
 	bytes := 0
 	for i := range rows {
-		size := batchBytesOfFirstRow(rows[i:], b)
-		if rows[i].firstOffset >= f.endOffset || (i > 0 || f.hasAdvanced) && size > f.bytesLeft-bytes {
-			rows, f.entryExceededLimit = rows[:i], true
+		size := bytesCoveredByFirstRow(rows[i:], b)
+		if rows[i].firstOffset >= f.endOffset || (i > 0 || f.hasAddedOrSkippedBatch) && size > f.bytesLeft-bytes {
+			rows, f.noMoreRaftEntries = rows[:i], true
 			break
 		}
 		bytes += size
@@ -242,10 +242,10 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *p
 	return rows
 }
 
-// batchBytesOfFirstRow returns the total size of the batches in the Raft entry that rows[0]
+// bytesCoveredByFirstRow returns the total size of the batches in the Raft entry that rows[0]
 // describes. Offset index rows store cumulative sizes, so the calculation needs the following row
 // too. The result is 0 if that row exists in the index but is not in rows.
-func batchBytesOfFirstRow(rows []offsetIndexRow, b *partitionState) int {
+func bytesCoveredByFirstRow(rows []offsetIndexRow, b *partitionState) int {
 	end := rows[0].cumulativeBytesBefore
 	if len(rows) > 1 {
 		end = rows[1].cumulativeBytesBefore
@@ -286,11 +286,11 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			}
 			info.MaxTimestamp = r.logAppendTimeMillis
 		}
-		if !r.keepsOffsets || info.LeaderEpoch != keepOffsetsMark {
+		if !r.keepsOriginalOffsets || info.LeaderEpoch != keepOriginalOffsetsFlag {
 			info.BaseOffset = int64(offset)
 		}
-		info.LeaderEpoch = epochOfTerm(at.Term)
-		if err := f.addOrOmitBatch(&StoredBatch{Data: payload, Info: info, AppendMillis: r.logAppendTimeMillis}); err != nil || f.byteLimitReached {
+		info.LeaderEpoch = leaderEpochOfTerm(at.Term)
+		if err := f.addOrOmitBatch(&StoredBatch{Data: payload, Info: info, AppendTimeMillis: r.logAppendTimeMillis}); err != nil || f.noMoreBatches {
 			return err
 		}
 		offset = raftcore.Offset(info.EndOffset())
@@ -305,7 +305,7 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 // aborted batches and transaction markers. A skipped batch still counts against the byte limit, so
 // that a read does a bounded amount of work.
 func (f *readResultBuilder) addOrOmitBatch(b *StoredBatch) (err error) {
-	if f.byteLimitReached = b.BaseOffset() >= f.endOffset; f.byteLimitReached || b.EndOffset() <= f.result.Next {
+	if f.noMoreBatches = b.BaseOffset() >= f.endOffset; f.noMoreBatches || b.EndOffset() <= f.result.Next {
 		return nil
 	}
 	if b.Info.Transactional && !b.Info.Control {
@@ -313,17 +313,17 @@ func (f *readResultBuilder) addOrOmitBatch(b *StoredBatch) (err error) {
 			return err
 		}
 	}
-	if f.collectsStoredBatches || !b.IsAborted && (f.withMarkers || !b.Info.Control) {
+	if f.collectsStoredBatches || !b.IsAborted && (f.withTransactionMarkers || !b.Info.Control) {
 		f.addBatch(b)
 		return nil
 	}
-	f.result.Next, f.hasAdvanced, f.lastOmittedLeaderEpoch = b.EndOffset(), true, b.Info.LeaderEpoch
+	f.result.Next, f.hasAddedOrSkippedBatch, f.lastSkippedLeaderEpoch = b.EndOffset(), true, b.Info.LeaderEpoch
 	f.bytesLeft -= len(b.Data)
 	return nil
 }
 
-// epochOfTerm returns the Kafka leader epoch of a Raft term.
-func epochOfTerm(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
+// leaderEpochOfTerm returns the Kafka leader epoch of a Raft term.
+func leaderEpochOfTerm(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
 
 // addBatch adds one batch to the chunk, unless it ends before the requested offset or does not fit.
 // It writes the base offset and leader epoch from b.Info into the batch.
@@ -337,15 +337,15 @@ func (f *readResultBuilder) addBatch(b *StoredBatch) {
 	if f.collectsStoredBatches {
 		f.storedBatches = append(f.storedBatches, *b)
 	} else if len(f.result.Batches) > 0 && len(b.Data) > f.bytesLeft {
-		f.byteLimitReached = true
+		f.noMoreBatches = true
 		return
 	}
 	epoch := b.Info.LeaderEpoch
 	if f.withAppendTimes {
-		epoch = int32(uint32(b.AppendMillis / 1000)) // overflows in the year 2106
+		epoch = int32(uint32(b.AppendTimeMillis / 1000)) // overflows in the year 2106
 	}
 	recordbatch.SetBase(b.Data, b.Info.BaseOffset, epoch)
 	f.result.Batches = append(f.result.Batches, b.Data)
-	f.result.Next, f.hasAdvanced = b.EndOffset(), true
+	f.result.Next, f.hasAddedOrSkippedBatch = b.EndOffset(), true
 	f.bytesLeft -= len(b.Data)
 }

@@ -28,11 +28,11 @@ const ReplacementOverheadMax = len(replacementMagic) + 1 + (replacementFieldCoun
 // A Replacement must be the only payload of its Raft entry, because that entry stays in the store
 // for as long as its batches are needed.
 type Replacement struct {
-	// Revision and LogStart detect a stale command. They hold the partition's compaction revision
-	// (CompactionState.Revision) and log start offset from when the command was computed. If either
-	// has changed by the time the command is applied, the command has no effect.
-	Revision uint64
-	LogStart raftcore.Offset
+	// CompactionRevision and LogStart detect a stale command. They hold the partition's compaction
+	// revision (CompactionState.Revision) and log start offset from when the command was computed.
+	// If either has changed by the time the command is applied, the command has no effect.
+	CompactionRevision uint64
+	LogStart           raftcore.Offset
 
 	// From and To delimit the offset range to replace. The range must be empty, consist of whole
 	// packs (Raft entries of already compacted records), or begin at the first uncompacted offset.
@@ -60,13 +60,13 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 	if err != nil {
 		return nil, err
 	}
-	r.Revision, r.LogStart = s.Revision, s.LogStart
+	r.CompactionRevision, r.LogStart = s.Revision, s.LogStart
 	r.offsetIndexTruncation = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
 	// If uncompacted records remain, keep the Raft log from the entry that holds the first of them.
 	// The index of a Raft entry with compacted records cannot serve as that limit, because such an
 	// entry is appended after uncompacted entries with higher offsets.
 	if r.offsetIndexTruncation.To < b.highWatermark {
-		r.offsetIndexTruncation, err = b.newUncompactedTruncation(v, prefix, r.offsetIndexTruncation.To)
+		r.offsetIndexTruncation, err = b.truncationInUncompactedLog(v, prefix, r.offsetIndexTruncation.To)
 	}
 	return r.appendTo(make([]byte, 0, ReplacementOverheadMax+len(r.Batches.body))), err
 }
@@ -74,7 +74,7 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 func (r *Replacement) appendTo(dst []byte) []byte {
 	dst = append(append(dst, replacementMagic...), replacementVersion)
 	for _, n := range [replacementFieldCount]uint64{
-		r.Revision, uint64(r.LogStart), uint64(r.From), uint64(r.To), uint64(r.Horizon), uint64(r.PurgedEnd), uint64(r.CleanEnd),
+		r.CompactionRevision, uint64(r.LogStart), uint64(r.From), uint64(r.To), uint64(r.Horizon), uint64(r.PurgedEnd), uint64(r.CleanEnd),
 		uint64(r.offsetIndexTruncation.To), r.offsetIndexTruncation.Bytes, uint64(r.offsetIndexTruncation.Discard), uint64(r.offsetIndexTruncation.Into),
 	} {
 		dst = binary.AppendUvarint(dst, n)
@@ -98,7 +98,7 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 	}
 	f := newVarintFieldDecoder(payload[len(replacementMagic):], replacementVersion, replacementVersion)
 	r := Replacement{
-		Revision: f.uvarint(), LogStart: f.offset(), From: f.offset(), To: f.offset(), Horizon: f.offset(), PurgedEnd: f.offset(), CleanEnd: f.offset(),
+		CompactionRevision: f.uvarint(), LogStart: f.offset(), From: f.offset(), To: f.offset(), Horizon: f.offset(), PurgedEnd: f.offset(), CleanEnd: f.offset(),
 		offsetIndexTruncation: Truncation{To: f.offset(), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint()), Into: int64(f.offset())},
 	}
 	if len(f.unreadBytes) > 0 {
@@ -115,10 +115,10 @@ func decodeReplacement(payload []byte) (Replacement, bool) {
 func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, writes *store.Batch) raftcore.Outcome {
 	r, ok := decodeReplacement(payload)
 	b, c := &m.state, &m.state.compaction
-	if ok && (r.Revision != c.Revision || r.LogStart != b.logStart) {
-		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrStaleReplacement}
+	if ok && (r.CompactionRevision != c.Revision || r.LogStart != b.logStart) {
+		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrStaleCompactionStep}
 	}
-	if !ok || !m.isValidOffsetIndexStart(&r, at) || !m.isValidPackRange(&r) {
+	if !ok || !m.isValidOffsetIndexStart(&r, at) || !m.isValidReplacementRange(&r) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	m.removePacks(r.From, r.To, writes)
@@ -131,7 +131,7 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 	c.Revision++
 	c.PackedEnd, c.Horizon, c.PurgedEnd = r.offsetIndexTruncation.To, max(c.Horizon, r.Horizon), max(c.PurgedEnd, r.PurgedEnd)
 	if r.CleanEnd > 0 {
-		m.recordCompletedPass(r.CleanEnd, writes)
+		m.recordCompletedCompaction(r.CleanEnd, writes)
 	}
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: r.To}
 }
@@ -150,10 +150,10 @@ func (m *StateMachine) isValidOffsetIndexStart(r *Replacement, at raftcore.Index
 	return true
 }
 
-// isValidPackRange reports whether the offset range that r replaces is valid. r stores its
+// isValidReplacementRange reports whether the offset range that r replaces is valid. r stores its
 // compacted records in a Raft entry called a pack. That new pack must not overlap any existing pack
 // that remains.
-func (m *StateMachine) isValidPackRange(r *Replacement) bool {
+func (m *StateMachine) isValidReplacementRange(r *Replacement) bool {
 	if r.From > r.To || r.From > m.state.firstIndexedOffset() {
 		return false
 	}

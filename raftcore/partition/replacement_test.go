@@ -16,7 +16,7 @@ import (
 // newCompactableFixture returns a partition with the offsets [0, 12) in four entries of three
 // records. Entry i has the time 100*(i+1) and the term 3+i.
 func newCompactableFixture(t testingT) *fixture {
-	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	for i := range int32(4) {
 		w.applyRaftEntry(100*int64(i+1), producerBatch(1, 3*i, 3))
 		w.raftTerm++
@@ -68,7 +68,7 @@ func (w *fixture) wantOffsets(from raftcore.Offset, want ...int64) {
 	}
 }
 
-func TestReplacementMovesRecordsIntoPack(t *testing.T) {
+func TestReplacementStoresCompactedRecords(t *testing.T) {
 	w := newCompactableFixture(t)
 	lastPackedEntry := w.lastRaftIndex - 2
 	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9, Horizon: 9}, 1, 7)), "accepted 9")
@@ -76,8 +76,8 @@ func TestReplacementMovesRecordsIntoPack(t *testing.T) {
 		w.wantOffsets(0, 1, 7, 9, 10, 11)
 		w.wantOffsets(2, 7, 9, 10, 11)
 		w.wantOffsets(8, 9, 10, 11)
-		s, held := w.machine.Summary(), w.machine.TakeHeldEntries()
-		if s.LogStart != 0 || s.PackedEnd != 9 || s.Horizon != 9 || s.CleanEnd != 0 || !slices.Equal(held.Held, []raftcore.Index{w.lastRaftIndex}) {
+		s, held := w.machine.Summary(), w.machine.TakeEntriesToRetain()
+		if s.LogStart != 0 || s.PackedEnd != 9 || s.Horizon != 9 || s.CleanEnd != 0 || !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) {
 			t.Errorf("%+v, holding %+v", s, held)
 		}
 		if d := w.machine.Discarded(); d < lastPackedEntry || d >= lastPackedEntry+2 {
@@ -89,7 +89,7 @@ func TestReplacementMovesRecordsIntoPack(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(900, producerBatch(1, 3, 3)), "duplicate 3")
 }
 
-func TestPackKeepsAppendTimesAndTerms(t *testing.T) {
+func TestCompactionKeepsAppendTimesAndTerms(t *testing.T) {
 	w := newCompactableFixture(t)
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
 	w.withView(func(v store.View) error {
@@ -111,15 +111,15 @@ func TestPackKeepsAppendTimesAndTerms(t *testing.T) {
 	})
 }
 
-func TestReplacementReleasesOldPack(t *testing.T) {
+func TestReplacementReleasesOldCompactedEntry(t *testing.T) {
 	w := newCompactableFixture(t)
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
 	old := w.lastRaftIndex
 	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 8}, 7)), "accepted 8")
-	if held := w.machine.TakeHeldEntries(); !slices.Equal(held.Held, []raftcore.Index{w.lastRaftIndex}) || !slices.Equal(held.Released, []raftcore.Index{old}) {
+	if held := w.machine.TakeEntriesToRetain(); !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) || !slices.Equal(held.NoLongerNeeded, []raftcore.Index{old}) {
 		t.Errorf("got %+v", held)
 	}
-	if held := w.machine.TakeHeldEntries(); held.Released != nil {
+	if held := w.machine.TakeEntriesToRetain(); held.NoLongerNeeded != nil {
 		t.Errorf("released twice: %+v", held)
 	}
 	delete(w.raftEntryData, old)
@@ -133,7 +133,7 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(900, first, nil), "invalid -1", "invalid -1")
 	expectOutcomes(t, w.applyRaftEntry(900, first), "accepted 3")
 	before := w.machine.Summary()
-	if o := w.applyRaftEntry(900, first)[0]; o.Value != ErrStaleReplacement {
+	if o := w.applyRaftEntry(900, first)[0]; o.Value != ErrStaleCompactionStep {
 		t.Errorf("the same command again: %+v", o)
 	}
 	for name, payload := range map[string][]byte{ // the order does not matter
@@ -147,14 +147,14 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 			t.Errorf("%s: %+v, %+v", name, o, w.machine.Summary())
 		}
 	}
-	v7 := newFixtureWith(t, Limits{}, raftcore.Version7)
+	v7 := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
 	v7.applyRaftEntry(100, nonIdempotentBatch(3))
 	expectOutcomes(t, v7.applyRaftEntry(900, v7.encodeReplacement(Replacement{To: 3}, 2)), "invalid -1")
 }
 
 // The stored partition state must keep the older encoding (stateFormat4) until the partition is
 // first compacted. Only then may it switch to stateFormat5.
-func TestStateFormat5OnlyAfterCompaction(t *testing.T) {
+func TestStateEncodingChangesAfterCompaction(t *testing.T) {
 	w := newCompactableFixture(t)
 	before := appendPartitionState(nil, w.machine.state)[0]
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9, Horizon: 9, CleanEnd: 6, PurgedEnd: 1}, 7))
@@ -170,7 +170,7 @@ func TestStateFormat5OnlyAfterCompaction(t *testing.T) {
 	}
 }
 
-func TestPassHistoryKeptOnlyForTombstones(t *testing.T) {
+func TestCompactionHistoryOnlyForTombstones(t *testing.T) {
 	w := newCompactableFixture(t)
 	for i, x := range []struct {
 		r    Replacement
@@ -192,30 +192,30 @@ func TestPassHistoryKeptOnlyForTombstones(t *testing.T) {
 // The compaction history must stay evenly spaced in time when it is full and has to forget some
 // compaction runs. Tombstones expire based on that history, so a large gap in it would delay their
 // expiry.
-func TestPassHistoryStaysEvenlySpaced(t *testing.T) {
+func TestCompactionHistoryStaysEvenlySpaced(t *testing.T) {
 	const passes = 1000
 	var h CompactionHistory
 	for i := range int64(passes) {
-		h = h.withPass(CompactionPassRecord{raftcore.Offset(i), i})
+		h = h.withCompaction(CompletedCompaction{raftcore.Offset(i), i})
 	}
 	for i := 1; i < len(h); i++ {
-		if len(h) != compactionHistoryLenMax || h[len(h)-1].CompletedAtMillis != passes-1 || h[i].CompletedAtMillis != int64(h[i].CleanEnd) || h[i].CompletedAtMillis-h[i-1].CompletedAtMillis > passes/15 {
+		if len(h) != compactionHistoryLenMax || h[len(h)-1].CompletedAtMillis != passes-1 || h[i].CompletedAtMillis != int64(h[i].CleanedEndOffset) || h[i].CompletedAtMillis-h[i-1].CompletedAtMillis > passes/15 {
 			t.Fatalf("history %v", h)
 		}
 	}
 }
 
-func TestBatchWithKeptOffsetsLeavesGaps(t *testing.T) {
+func TestBatchKeepingItsOffsetsLeavesGaps(t *testing.T) {
 	sparse := func(base raftcore.Offset, sequence int32) []byte {
 		b, err := recordbatch.Filter(producerBatch(1, sequence, 3), func(r recordbatch.KeyedRecord) bool { return r.Offset != 1 })
 		if err != nil {
 			t.Fatal(err)
 		}
-		MarkToKeepOffsets(b, base)
+		MarkToKeepOriginalOffsets(b, base)
 		return b
 	}
-	expectOutcomes(t, newFixtureWith(t, Limits{}, raftcore.Version7).applyRaftEntry(1, sparse(5, 0)), "invalid -1")
-	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	expectOutcomes(t, newFixtureWithConfig(t, Limits{}, raftcore.Version7).applyRaftEntry(1, sparse(5, 0)), "invalid -1")
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	unmarked := sparse(0, 0)
 	recordbatch.SetBase(unmarked, 0, 0)
 	expectOutcomes(t, w.applyRaftEntry(1, unmarked, sparse(-1, 0), sparse(BaseOffsetMax+1, 0)), "invalid -1", "invalid -1", "invalid -1")

@@ -49,7 +49,7 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 	if err != nil || b.logStart == b.highWatermark {
 		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
 	}
-	if b.hasPackedRange() {
+	if b.hasCompactedRange() {
 		millis, found, err := b.appendTimeAtOffset(v, prefix, src, b.logStart)
 		if !found {
 			// No record is left: the partition held only transaction markers and aborted records,
@@ -94,7 +94,7 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 		}
 	}
 	if r.Bytes > 0 && b.retainedBytes() > r.Bytes {
-		bySize, err := b.logStartToRetainBytes(v, prefix, r.Bytes)
+		bySize, err := b.logStartForSizeRetention(v, prefix, r.Bytes)
 		if err != nil {
 			return Truncation{}, false, err
 		}
@@ -107,10 +107,10 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 	return t, err == nil, err
 }
 
-// logStartToRetainBytes returns the new log start offset for size-based retention. Deleting the
+// logStartForSizeRetention returns the new log start offset for size-based retention. Deleting the
 // records before that offset leaves at least the given number of bytes. The offset is always on the
 // boundary of a Raft entry. The partition must currently be larger than the given size.
-func (b *partitionState) logStartToRetainBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
+func (b *partitionState) logStartForSizeRetention(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
 	if b.uncompactedBytes() < bytes {
 		start, excess := b.logStart, b.retainedBytes()-bytes
 		_, _, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
@@ -179,15 +179,15 @@ func (b *partitionState) newTruncationToOffset(v store.View, prefix []byte, to r
 		return Truncation{To: to}, nil
 	}
 	if to < b.highWatermark {
-		return b.newUncompactedTruncation(v, prefix, to)
+		return b.truncationInUncompactedLog(v, prefix, to)
 	}
 	r, err := indexRowAt(v, prefix, to-1, b.highWatermark)
 	return Truncation{To: to, Bytes: b.totalBytesWritten, Discard: r.raftIndex}, err
 }
 
-// newUncompactedTruncation builds the Truncation that moves the log start to the given offset. That
-// offset must be in the uncompacted part of the log, and below the high watermark.
-func (b *partitionState) newUncompactedTruncation(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
+// truncationInUncompactedLog builds the Truncation that moves the log start to the given offset.
+// That offset must be in the uncompacted part of the log, and below the high watermark.
+func (b *partitionState) truncationInUncompactedLog(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
 	r, err := indexRowAt(v, prefix, to, b.highWatermark)
 	return Truncation{To: to, Bytes: r.cumulativeBytesBefore, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
 }

@@ -20,9 +20,9 @@ const (
 	// versions take the limit from the Limits type.
 	legacySessionsMax          = 32_768
 	sessionsExpiredPerApplyMax = 64
-	// sequenceDistanceMax resolves wraparound of sequence numbers. A sequence number that is more
-	// than this far behind the expected one is treated as being ahead of it.
-	sequenceDistanceMax = 1 << 30
+	// sequenceWraparoundThreshold resolves wraparound of sequence numbers. A sequence number that
+	// is more than this far behind the expected one is treated as being ahead of it.
+	sequenceWraparoundThreshold = 1 << 30
 )
 
 // batchMeta is the base sequence, record count and first offset of an accepted batch.
@@ -95,23 +95,23 @@ func (s *producerSession) checkDuplicate(window []batchMeta, base int32, count i
 	if s.lastBatch.baseSequence == base && int(s.lastBatch.recordCount) == count {
 		return raftcore.Duplicate, s.lastBatch.offset
 	}
-	behind := s.sequencesBehindExpected(base)
-	if behind <= sequenceDistanceMax && uint64(behind) <= s.recordsWritten && behind-int64(count) >= s.sequencesBehindExpected(first.baseSequence) {
+	behind := s.distanceBehindNextSequence(base)
+	if behind <= sequenceWraparoundThreshold && uint64(behind) <= s.recordsWritten && behind-int64(count) >= s.distanceBehindNextSequence(first.baseSequence) {
 		return raftcore.Duplicate, -1 // older than all remembered batches, so its offset is unknown
 	}
 	return raftcore.SequenceGap, -1
 }
 
-// sequencesBehindExpected returns how many sequence numbers base is behind the next expected one,
-// allowing for wraparound.
-func (s *producerSession) sequencesBehindExpected(base int32) int64 {
+// distanceBehindNextSequence returns how many sequence numbers base is behind the next expected
+// one, allowing for wraparound.
+func (s *producerSession) distanceBehindNextSequence(base int32) int64 {
 	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }
 
-// oldestUnackedMark flags a batch as its producer's oldest unacknowledged batch.
+// oldestUnackedBatchFlag flags a batch as its producer's oldest unacknowledged batch.
 // MarkAsOldestUnacked writes it to the batch's base offset field. It is positive because
 // MarkAsRetry uses the negative values of that field.
-const oldestUnackedMark = 1
+const oldestUnackedBatchFlag = 1
 
 // MarkAsOldestUnacked marks an encoded batch, in place, as its producer's oldest unacknowledged
 // batch. If the partition has no session (deduplication state) for the producer, a marked batch
@@ -119,10 +119,10 @@ const oldestUnackedMark = 1
 //
 // The caller must be sure that the producer will not resend an earlier batch. Once this batch is
 // acknowledged, the producer assumes that all earlier batches are stored.
-func MarkAsOldestUnacked(batch []byte) { recordbatch.SetBase(batch, oldestUnackedMark, 0) }
+func MarkAsOldestUnacked(batch []byte) { recordbatch.SetBase(batch, oldestUnackedBatchFlag, 0) }
 
 // canStartSession reports whether a batch may be accepted from a producer that has no session
 // (deduplication state) in this partition.
 func (m *StateMachine) canStartSession(info *recordbatch.Info) bool {
-	return info.BaseSequence == 0 || info.BaseOffset == oldestUnackedMark && !m.keepsOffsets(info) && m.state.clusterVersion.Has(raftcore.FeatureResumeProducer)
+	return info.BaseSequence == 0 || info.BaseOffset == oldestUnackedBatchFlag && !m.keepsOriginalOffsets(info) && m.state.clusterVersion.Has(raftcore.FeatureNonzeroFirstSequence)
 }

@@ -39,7 +39,7 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 	for i := range uint64(sessions) {
 		// Shuffle the offsets, so that producer ID order differs from offset order, as in a real
 		// cluster.
-		stored.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, i), encodeProducerSession(0, 1, 5, batchMeta{0, 1, raftcore.Offset(i ^ 0x3ff)}))
+		stored.Set(appendKey(nil, testKeyPrefix, producerSessionKeySpace, i), encodeProducerSession(0, 1, 5, batchMeta{0, 1, raftcore.Offset(i ^ 0x3ff)}))
 	}
 	if err := w.kv.Commit(stored, true); err != nil {
 		b.Fatal(err)

@@ -17,11 +17,11 @@ type producerSessionTable struct {
 	lruOldest, lruNewest slabRef
 	dirtySessions        []*producerSession // sessions modified since they were last stored
 	// These two fields save memory for idle producers. If a producer's last batch is before the
-	// offset dedupWindowTrimCutoff, its session forgets all earlier batches. A scan of sessionSlab,
-	// from the highest slot down, frees their memory gradually. dedupWindowTrimCursor is the next
+	// offset dedupTrimBeforeOffset, its session forgets all earlier batches. A scan of sessionSlab,
+	// from the highest slot down, frees their memory gradually. dedupTrimNextSlot is the next
 	// slot to scan, or 0 if the scan is finished.
-	dedupWindowTrimCutoff raftcore.Offset
-	dedupWindowTrimCursor slabRef
+	dedupTrimBeforeOffset raftcore.Offset
+	dedupTrimNextSlot     slabRef
 }
 
 func (l *producerSessionTable) len() int { return l.byProducerID.usedSlots }
@@ -37,7 +37,7 @@ func (l *producerSessionTable) find(id int64) (*producerSession, slabRef) {
 // dedupWindowOf returns the recent batches of session s, oldest first, excluding s.lastBatch. s may
 // be nil.
 func (l *producerSessionTable) dedupWindowOf(s *producerSession) []batchMeta {
-	if s == nil || s.dedupWindowSlot == 0 || s.lastBatch.offset < l.dedupWindowTrimCutoff {
+	if s == nil || s.dedupWindowSlot == 0 || s.lastBatch.offset < l.dedupTrimBeforeOffset {
 		return nil
 	}
 	return l.dedupWindowSlab.at(s.dedupWindowSlot)[:s.dedupWindowLen]
@@ -57,7 +57,7 @@ func (l *producerSessionTable) rememberAcceptedBatch(p slabRef, id int64, epoch 
 	if epoch > s.epoch {
 		s.epoch, s.recordsWritten, s.lastBatch = epoch, 0, batchMeta{}
 	}
-	if s.lastBatch.offset < l.dedupWindowTrimCutoff || s.lastBatch.recordCount == 0 {
+	if s.lastBatch.offset < l.dedupTrimBeforeOffset || s.lastBatch.recordCount == 0 {
 		l.freeDedupWindow(s)
 	}
 	if s.lastBatch.recordCount > 0 {
@@ -143,7 +143,7 @@ func (l *producerSessionTable) evictLeastRecentlyUsed() {
 	l.byProducerID.remove(&l.sessionSlab, s.producerID)
 	l.sessionSlab.release(p)
 	if l.lruOldest == 0 {
-		*l = producerSessionTable{dirtySessions: l.dirtySessions, dedupWindowTrimCutoff: l.dedupWindowTrimCutoff}
+		*l = producerSessionTable{dirtySessions: l.dirtySessions, dedupTrimBeforeOffset: l.dedupTrimBeforeOffset}
 	}
 }
 
@@ -159,18 +159,18 @@ func (l *producerSessionTable) nextInLRU(s *producerSession) *producerSession {
 // offset, its session forgets all earlier batches. freeTrimmedDedupWindows frees their memory
 // later.
 func (l *producerSessionTable) trimDedupWindows(before raftcore.Offset) {
-	l.dedupWindowTrimCutoff, l.dedupWindowTrimCursor = before, l.sessionSlab.highestSlot
+	l.dedupTrimBeforeOffset, l.dedupTrimNextSlot = before, l.sessionSlab.highestSlot
 }
 
 // freeTrimmedDedupWindows frees the memory of the old batches that trimDedupWindows has dropped.
 // Until they are freed, dedupWindowOf ignores them. To spread out the work, each call checks at
 // most n sessions.
 func (l *producerSessionTable) freeTrimmedDedupWindows(n int) {
-	for ; n > 0 && l.dedupWindowTrimCursor > 0; n-- {
-		if s := l.sessionSlab.at(l.dedupWindowTrimCursor); s.lastBatch.offset < l.dedupWindowTrimCutoff {
+	for ; n > 0 && l.dedupTrimNextSlot > 0; n-- {
+		if s := l.sessionSlab.at(l.dedupTrimNextSlot); s.lastBatch.offset < l.dedupTrimBeforeOffset {
 			l.freeDedupWindow(s)
 		}
-		l.dedupWindowTrimCursor--
+		l.dedupTrimNextSlot--
 	}
 }
 
@@ -189,7 +189,7 @@ type loadedSession struct {
 // add adds a producer session that was loaded from the store. window holds the earlier batches that
 // the session remembers to detect duplicates; the last batch is in s itself.
 func (l *sessionLoader) add(s producerSession, window dedupWindow) {
-	if s.lastBatch.offset < l.dedupWindowTrimCutoff {
+	if s.lastBatch.offset < l.dedupTrimBeforeOffset {
 		s.dedupWindowLen = 0
 	}
 	if s.dedupWindowLen > 0 {

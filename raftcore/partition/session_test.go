@@ -75,7 +75,7 @@ func TestLegacyProducerExpiryUsesAppendTime(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1001+sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(2, 2, 1)), "accepted 4", "accepted 5")
 }
 
-func TestLegacyProducerExpiryBoundedPerEntry(t *testing.T) {
+func TestLegacyExpiryLimitsProducersPerEntry(t *testing.T) {
 	w := newFixture(t)
 	for id := range int64(3 * sessionsExpiredPerApplyMax) {
 		w.applyRaftEntry(1, producerBatch(id, 0, 1))
@@ -223,7 +223,7 @@ func TestOldestUnackedBatchStartsSession(t *testing.T) {
 		MarkAsOldestUnacked(b)
 		return b
 	}
-	w := newFixtureWith(t, Limits{}, raftcore.Version7)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
 	expectOutcomes(t, w.applyRaftEntry(1, marked(40)), "unknown producer -1")
 	w.clusterVersion = raftcore.Version8
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 40, 2), marked(40)), "unknown producer -1", "accepted 0")

@@ -13,14 +13,14 @@ type slabRef uint32
 type slab[T any] struct {
 	chunks      []*[slabChunkLen]T
 	highestSlot slabRef   // highest slot ever allocated
-	free        []slabRef // released slots, available for reuse
+	freeSlots   []slabRef // released slots, available for reuse
 }
 
 // alloc returns a free slot and a pointer to its zero value.
 func (s *slab[T]) alloc() (slabRef, *T) {
-	if n := len(s.free); n > 0 {
-		p := s.free[n-1]
-		s.free = s.free[:n-1]
+	if n := len(s.freeSlots); n > 0 {
+		p := s.freeSlots[n-1]
+		s.freeSlots = s.freeSlots[:n-1]
 		return p, s.at(p)
 	}
 	if int(s.highestSlot) == len(s.chunks)*slabChunkLen {
@@ -37,8 +37,8 @@ func (s *slab[T]) at(p slabRef) *T { return &s.chunks[(p-1)/slabChunkLen][(p-1)%
 func (s *slab[T]) release(p slabRef) {
 	var zero T
 	*s.at(p) = zero
-	s.free = append(s.free, p)
+	s.freeSlots = append(s.freeSlots, p)
 }
 
 // allocatedCount returns the number of allocated slots.
-func (s *slab[T]) allocatedCount() int { return int(s.highestSlot) - len(s.free) }
+func (s *slab[T]) allocatedCount() int { return int(s.highestSlot) - len(s.freeSlots) }

@@ -105,7 +105,7 @@ func NextTimeIndexBackfill(v store.View, prefix []byte, src RaftEntrySource, sho
 		if err != nil {
 			return TimeIndexBackfill{}, false, err
 		}
-		batches, err := s.batchesOfRow(&r)
+		batches, err := s.batchesOfIndexRow(&r)
 		if err != nil {
 			return TimeIndexBackfill{}, false, err
 		}

@@ -27,7 +27,7 @@ func FindByTimestamp(v store.View, prefix []byte, src RaftEntrySource, millis in
 	if err != nil {
 		return Timed{}, false, err
 	}
-	return s.findAtOrAfterTimestamp(millis)
+	return s.findFirstAtOrAfter(millis)
 }
 
 // FindMaxTimestamp returns the first record with the maximum timestamp, or false if the partition
@@ -61,7 +61,7 @@ func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource) (Timed, 
 	if err != nil {
 		return Timed{}, false, err
 	}
-	return s.findAtOrAfterTimestamp(latest)
+	return s.findFirstAtOrAfter(latest)
 }
 
 // timeSearch looks up records by timestamp in one store.View. It uses the indexes to narrow the
@@ -117,7 +117,7 @@ func (s *timeSearch) forEachTimeIndexBlock(from raftcore.Offset, f func(begin, e
 	return true, nil
 }
 
-func (s *timeSearch) findAtOrAfterTimestamp(millis int64) (Timed, bool, error) {
+func (s *timeSearch) findFirstAtOrAfter(millis int64) (Timed, bool, error) {
 	if found, ok, err := s.findInCompactedRecords(millis); ok || err != nil {
 		return found, ok, err
 	}
@@ -151,10 +151,10 @@ func (s *timeSearch) findAtOrAfterTimestamp(millis int64) (Timed, bool, error) {
 func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int64) (found Timed, ok bool, err error) {
 	for begin < end && !ok && err == nil {
 		var r offsetIndexRow
-		if r, err = s.firstRowReachingTimestamp(begin, end, millis); err != nil || r.offsetCount == 0 {
+		if r, err = s.firstIndexRowAtOrAfterTime(begin, end, millis); err != nil || r.offsetCount == 0 {
 			break
 		}
-		err = s.forEachRecordInRow(&r, millis, func(t Timed) bool {
+		err = s.forEachRecordOfIndexRow(&r, millis, func(t Timed) bool {
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
 		})
@@ -163,9 +163,9 @@ func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int
 	return found, ok, err
 }
 
-// firstRowReachingTimestamp returns the first offset index row in [begin, end) that may cover a
+// firstIndexRowAtOrAfterTime returns the first offset index row in [begin, end) that may cover a
 // record with a timestamp of at least millis. It returns the zero row if there is none.
-func (s *timeSearch) firstRowReachingTimestamp(begin, end raftcore.Offset, millis int64) (found offsetIndexRow, err error) {
+func (s *timeSearch) firstIndexRowAtOrAfterTime(begin, end raftcore.Offset, millis int64) (found offsetIndexRow, err error) {
 	var undecodable error
 	err = s.view.Scan(indexRowKey(s.keyPrefix, begin), indexRowKey(s.keyPrefix, end), false, func(key, value []byte) bool {
 		r, err := decodeIndexRow(s.keyPrefix, key, value)
@@ -181,13 +181,13 @@ func (s *timeSearch) firstRowReachingTimestamp(begin, end raftcore.Offset, milli
 // never less than floor.
 func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64, error) {
 	for begin := s.offsetIndexStart; begin < end; {
-		r, err := s.firstRowReachingTimestamp(begin, end, floor)
+		r, err := s.firstIndexRowAtOrAfterTime(begin, end, floor)
 		if err != nil || r.offsetCount == 0 {
 			return floor, err
 		}
 		if r.hasTimestamp && r.firstOffset >= s.firstIndexedOffset() {
 			floor = max(floor, r.maxTimestamp)
-		} else if err := s.forEachRecordInRow(&r, floor, func(t Timed) bool {
+		} else if err := s.forEachRecordOfIndexRow(&r, floor, func(t Timed) bool {
 			floor = max(floor, t.TimeMillis)
 			return true
 		}); err != nil {
@@ -206,7 +206,7 @@ func (s *timeSearch) findInCompactedRecords(millis int64) (found Timed, ok bool,
 		if findErr != nil || !exists {
 			return Timed{}, false, findErr
 		}
-		err = s.forEachPackedRecord(&p, millis, func(t Timed) bool {
+		err = s.forEachCompactedRecord(&p, millis, func(t Timed) bool {
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
 		})
@@ -221,7 +221,7 @@ func (s *timeSearch) findInCompactedRecords(millis int64) (found Timed, ok bool,
 // there is none. Compacted records are stored in Raft entries called packs.
 func (s *timeSearch) maxCompactedTimestamp() (int64, error) {
 	latest := int64(math.MinInt64)
-	if !s.hasPackedRange() {
+	if !s.hasCompactedRange() {
 		return latest, nil
 	}
 	var partlyDeleted Pack
@@ -236,34 +236,34 @@ func (s *timeSearch) maxCompactedTimestamp() (int64, error) {
 	if err != nil || partlyDeleted.Bytes == 0 {
 		return latest, err
 	}
-	err = s.forEachPackedRecord(&partlyDeleted, latest, func(t Timed) bool {
+	err = s.forEachCompactedRecord(&partlyDeleted, latest, func(t Timed) bool {
 		latest = max(latest, t.TimeMillis)
 		return true
 	})
 	return latest, err
 }
 
-// batchesOfRow returns the batches of the Raft entry that the offset index row r points to. It
+// batchesOfIndexRow returns the batches of the Raft entry that the offset index row r points to. It
 // omits batches that have since been deleted or compacted.
-func (s *timeSearch) batchesOfRow(r *offsetIndexRow) ([]StoredBatch, error) {
+func (s *timeSearch) batchesOfIndexRow(r *offsetIndexRow) ([]StoredBatch, error) {
 	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.firstIndexedOffset()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, endOffset: s.highWatermark, collectsStoredBatches: true}
 	err := fill.addBatchesOfIndexRow(r)
 	return fill.storedBatches, err
 }
 
-// forEachRecordInRow calls f for each retained record in the Raft entry that the offset index row r
-// points to, until f returns false. It skips batches whose maximum timestamp is below millis.
-func (s *timeSearch) forEachRecordInRow(r *offsetIndexRow, millis int64, f func(Timed) bool) error {
-	batches, err := s.batchesOfRow(r)
+// forEachRecordOfIndexRow calls f for each retained record in the Raft entry that the offset index
+// row r points to, until f returns false. It skips batches whose maximum timestamp is below millis.
+func (s *timeSearch) forEachRecordOfIndexRow(r *offsetIndexRow, millis int64, f func(Timed) bool) error {
+	batches, err := s.batchesOfIndexRow(r)
 	if err != nil {
 		return err
 	}
 	return s.forEachRecordInBatches(batches, millis, f)
 }
 
-// forEachPackedRecord is like forEachRecordInRow, but reads a pack (a Raft entry of compacted
-// records).
-func (s *timeSearch) forEachPackedRecord(p *Pack, millis int64, f func(Timed) bool) error {
+// forEachCompactedRecord is like forEachRecordOfIndexRow, but reads a pack (a Raft entry of
+// compacted records).
+func (s *timeSearch) forEachCompactedRecord(p *Pack, millis int64, f func(Timed) bool) error {
 	batches, err := ReadPack(s.entrySource, p)
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 // partition.
 func BenchmarkTimeSearchMillionRows(b *testing.B) {
 	const rows = 1 << 20
-	w := newFixtureWith(b, Limits{}, raftcore.Version4)
+	w := newFixtureWithConfig(b, Limits{}, raftcore.Version4)
 	stored := new(store.Batch)
 	for i := range int64(rows) {
 		e := raftcore.Entry{Time: i, Version: w.clusterVersion, Payloads: [][]byte{batchWithTimestamps(i)}}

@@ -95,8 +95,8 @@ func (w *fixture) deleteRecordsBefore(to raftcore.Offset) {
 	}
 }
 
-func TestTimeSearchIgnoresDeletedFutureRecord(t *testing.T) {
-	w := newFixtureWith(t, Limits{BlockRows: 4}, raftcore.Version4)
+func TestTimeSearchIgnoresDeletedTimestamp(t *testing.T) {
+	w := newFixtureWithConfig(t, Limits{BlockRows: 4}, raftcore.Version4)
 	w.applyRaftEntry(1, batchWithTimestamps(10, 4_000_000_000_000, 11))
 	for i := range int64(20) {
 		w.applyRaftEntry(1, batchWithTimestamps(20+i))
@@ -129,7 +129,7 @@ type modelRecord struct {
 // restarts.
 func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newFixtureWith(t, Limits{BlockRows: rapid.IntRange(1, 4).Draw(t, "rows of a block")}, raftcore.Version2)
+		w := newFixtureWithConfig(t, Limits{BlockRows: rapid.IntRange(1, 4).Draw(t, "rows of a block")}, raftcore.Version2)
 		var all []modelRecord // every record ever written, indexed by offset
 		times := rapid.Int64Range(-2, 12)
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
@@ -214,7 +214,7 @@ func checkSearchResult(t *rapid.T, what string, start raftcore.Offset, kept []mo
 	}
 }
 
-func TestTimeSearchNeedsOldRecordsIndexed(t *testing.T) {
+func TestTimeSearchFailsUntilIndexBackfilled(t *testing.T) {
 	w := newFixture(t)
 	for i := range int64(6) {
 		w.applyRaftEntry(1, batchWithTimestamps(i))
@@ -242,7 +242,7 @@ func TestTimeSearchNeedsOldRecordsIndexed(t *testing.T) {
 }
 
 func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version4)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
 	w.applyRaftEntry(1, batchWithTimestamps(1), batchWithTimestamps(2))
 	w.applyRaftEntry(1, batchWithTimestamps(3))
 	w.deleteRecordsBefore(2)
@@ -252,7 +252,7 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 	if err := w.newStoreView().Scan(timeIndexBlockKey(testKeyPrefix, 0), timeIndexBlockKey(testKeyPrefix, -1), false, func(_, _ []byte) bool { n++; return true }); err != nil || n > 0 {
 		t.Errorf("%d blocks, %v", n, err)
 	}
-	early := newFixtureWith(t, Limits{}, raftcore.Version3)
+	early := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	early.applyRaftEntry(1, batchWithTimestamps(1))
 	expectOutcomes(t, early.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 1, MaxTimestamp: 5}.AppendTo(nil)), "invalid -1")
 }

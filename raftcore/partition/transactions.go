@@ -97,13 +97,13 @@ func (m *StateMachine) updateFirstUnstableOffset() {
 	m.state.transactions.hasUnstableRecords, m.state.transactions.firstUnstableOffset = oldest != nil, raftcore.Offset(oldest.GetFirstOffset())
 }
 
-// checkTransaction returns an error if a batch does not match its producer's transaction state. A
-// transactional batch requires an open transaction. A non-transactional batch requires that the
-// producer has none.
-func (m *StateMachine) checkTransaction(info *recordbatch.Info) error {
+// checkBatchTransactionState returns an error if a batch does not match its producer's transaction
+// state. A transactional batch requires an open transaction. A non-transactional batch requires
+// that the producer has none.
+func (m *StateMachine) checkBatchTransactionState(info *recordbatch.Info) error {
 	switch {
 	case info.Transactional && !m.transactions.Accepts(transaction.Producer{ID: info.ProducerID, Epoch: info.Epoch}):
-		return transaction.ErrNotBegun
+		return transaction.ErrTransactionNotOpen
 	case !info.Transactional && m.transactions.Open(info.ProducerID) != nil:
 		return transaction.ErrInvalidState
 	}
@@ -119,12 +119,12 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 		return o
 	}
 	if m.updateFirstUnstableOffset(); !effect.Committed {
-		aborted := abortedTransaction{producerID: c.GetProducer().GetId(), first: raftcore.Offset(closed.GetFirstOffset()), end: state.highWatermark, lastStableAfterAbort: state.highWatermark}
+		aborted := abortedTransaction{producerID: c.GetProducer().GetId(), firstOffset: raftcore.Offset(closed.GetFirstOffset()), endOffset: state.highWatermark, lastStableOffset: state.highWatermark}
 		if state.transactions.hasUnstableRecords {
-			aborted.lastStableAfterAbort = state.transactions.firstUnstableOffset
+			aborted.lastStableOffset = state.transactions.firstUnstableOffset
 		}
 		aborted.put(m.keyPrefix, b)
-		state.transactions.abortedEndOffset = aborted.end
+		state.transactions.abortedEndOffset = aborted.endOffset
 	}
 	// Write a marker only if c belongs to the transaction that just ended. If the transaction
 	// numbers differ, c belongs to a newer transaction. It has then implicitly aborted an older one

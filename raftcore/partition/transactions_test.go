@@ -34,7 +34,7 @@ func transactionalBatch(p recordbatch.Producer) []byte {
 }
 
 func TestTransactionalBatchNeedsOpenTransaction(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	first, second := transactionalBatch(recordbatch.Producer{ID: 1}), transactionalBatch(recordbatch.Producer{ID: 1, Sequence: 1})
 	expectOutcomes(t, w.applyRaftEntry(1, first, transactionCommand(1, transaction.NotEnded)), "refused -1", "accepted -1")
 	w.reopenStateMachine()
@@ -47,12 +47,12 @@ func TestTransactionalBatchNeedsOpenTransaction(t *testing.T) {
 }
 
 func TestTransactionsNeedVersion8(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version7)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
 	expectOutcomes(t, w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: 1})), "invalid -1", "invalid -1")
 }
 
-func TestTruncationDeletesAbortedIndex(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+func TestTruncationDeletesAbortedTxnIndex(t *testing.T) {
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 	for id := range int64(2) {
 		w.applyRaftEntry(1, transactionCommand(id, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: id}), transactionCommand(id, transaction.Aborted))
 	}
@@ -62,7 +62,7 @@ func TestTruncationDeletesAbortedIndex(t *testing.T) {
 	}
 	w.applyRaftEntry(1, truncation.AppendTo(nil))
 	f := abortedBatchFilter{view: w.newStoreView(), keyPrefix: testKeyPrefix}
-	if err := f.loadThrough(0); err != nil || len(f.byProducerID) != 1 || len(f.byProducerID[1]) != 1 {
+	if err := f.loadAbortsThroughOffset(0); err != nil || len(f.byProducerID) != 1 || len(f.byProducerID[1]) != 1 {
 		t.Errorf("got the aborted transactions %v and error %v, want only that of producer 1", f.byProducerID, err)
 	}
 }
@@ -73,14 +73,14 @@ func FuzzTransactionCommand(f *testing.F) {
 		f.Add(transactionCommand(1, result)[len(transactionMagic):], transactionCommand(2, result)[len(transactionMagic):])
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		w := newFixtureWith(t, Limits{}, raftcore.Version8)
+		w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
 		w.applyRaftEntry(1, transactionCommand(1, transaction.NotEnded), transactionalBatch(recordbatch.Producer{ID: 1}))
 		decodetest.Bounded(t, len(first)+len(second), decodetest.PerByte, func() {
 			w.applyRaftEntry(2, append([]byte(transactionMagic), first...), transactionalBatch(recordbatch.Producer{ID: 2}), append([]byte(transactionMagic), second...))
 		})
 		before := w.machine.Summary()
 		w.reopenStateMachine()
-		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: 1 << 30, CommittedOnly: true, WithMarkers: true})
+		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: 1 << 30, ReadCommitted: true, WithTransactionMarkers: true})
 		if err != nil || c.Next != before.LastStable || w.machine.Summary() != before {
 			t.Fatalf("read %+v with error %v; the summary was %+v, and is %+v after a restart", c, err, before, w.machine.Summary())
 		}

@@ -38,19 +38,19 @@ type Truncation struct {
 	Into int64
 }
 
-// recordlessRaftEntriesMax is the number of Raft entries without records that are tolerated at the
+// entriesWithoutRecordsMax is the number of Raft entries without records that are tolerated at the
 // start of a partition's log. If there are more, a truncation removes them. The limit must be above
 // a few, because each election and each truncation adds such an entry. With a lower limit, each
 // truncation would trigger another one.
-const recordlessRaftEntriesMax = 8
+const entriesWithoutRecordsMax = 8
 
-// Empty returns a Truncation command that shortens the Raft log without deleting any records. The
-// command drops the Raft entries up to the given index, which must hold no accepted records. The
-// boolean result reports whether the command is worth proposing: it must drop more than
-// recordlessRaftEntriesMax entries.
-func (m *StateMachine) Empty(last raftcore.Index) (Truncation, bool) {
+// RaftLogOnlyTruncation returns a Truncation command that shortens the Raft log without deleting
+// any records. The command drops the Raft entries up to the given index, which must hold no
+// accepted records. The boolean result reports whether the command is worth proposing: it must drop
+// more than entriesWithoutRecordsMax entries.
+func (m *StateMachine) RaftLogOnlyTruncation(last raftcore.Index) (Truncation, bool) {
 	b := &m.state
-	return Truncation{To: b.logStart, Bytes: b.bytesBeforeLogStart, Discard: last}, last > b.lastDeletableRaftIndex+recordlessRaftEntriesMax
+	return Truncation{To: b.logStart, Bytes: b.bytesBeforeLogStart, Discard: last}, last > b.lastDeletableRaftIndex+entriesWithoutRecordsMax
 }
 
 // AppendTo appends the encoding of t to dst.
@@ -91,8 +91,8 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 // entryStart gives that limit: it is the high watermark just before that entry.
 func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entryStart raftcore.Offset, writes *store.Batch) raftcore.Outcome {
 	b := &m.state
-	if b.hasPackedRange() && t.To <= b.compaction.PackedEnd {
-		return m.truncatePacks(t.To, writes)
+	if b.hasCompactedRange() && t.To <= b.compaction.PackedEnd {
+		return m.truncateCompactedRecords(t.To, writes)
 	}
 	switch {
 	case t.To <= b.logStart && t.Discard <= b.lastDeletableRaftIndex:
@@ -112,11 +112,11 @@ func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entrySta
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}
 }
 
-// truncatePacks advances the log start to an offset in the compacted part of the log. It takes only
-// the offset, not the whole Truncation. The command's other fields describe the uncompacted part,
-// which does not change here. Those fields may also be stale, if they were computed before the
-// compaction.
-func (m *StateMachine) truncatePacks(to raftcore.Offset, writes *store.Batch) raftcore.Outcome {
+// truncateCompactedRecords advances the log start to an offset in the compacted part of the log. It
+// takes only the offset, not the whole Truncation. The command's other fields describe the
+// uncompacted part, which does not change here. Those fields may also be stale, if they were
+// computed before the compaction.
+func (m *StateMachine) truncateCompactedRecords(to raftcore.Offset, writes *store.Batch) raftcore.Outcome {
 	if to <= m.state.logStart {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}
 	}

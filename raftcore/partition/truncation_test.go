@@ -143,15 +143,15 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 
 func TestTruncationDropsEntriesWithoutRecords(t *testing.T) {
 	w := newFixture(t)
-	for range recordlessRaftEntriesMax {
+	for range entriesWithoutRecordsMax {
 		expectOutcomes(t, w.applyRaftEntry(1, producerBatch(7, 5, 1)), "unknown producer -1")
 	}
 	before := w.lastRaftIndex
 	w.applyRaftEntry(1, nonIdempotentBatch(2))
-	if trunc, ok := w.machine.Empty(recordlessRaftEntriesMax); ok {
+	if trunc, ok := w.machine.RaftLogOnlyTruncation(entriesWithoutRecordsMax); ok {
 		t.Fatalf("%+v for a few entries", trunc)
 	}
-	trunc, ok := w.machine.Empty(before)
+	trunc, ok := w.machine.RaftLogOnlyTruncation(before)
 	if want := (Truncation{Discard: before}); !ok || trunc != want {
 		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
 	}
@@ -276,7 +276,7 @@ func FuzzControlCommand(f *testing.F) {
 		if order, ok := decodeTimeIndexBackfill(payload); ok && !bytes.Equal(order.AppendTo(nil), payload) {
 			t.Fatalf("%x became %x", payload, order.AppendTo(nil))
 		}
-		w := newFixtureWith(t, Limits{}, raftcore.Version4)
+		w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
 		w.applyRaftEntry(1, nonIdempotentBatch(2))
 		w.applyRaftEntry(1, nonIdempotentBatch(2))
 		w.applyRaftEntry(1, payload)
@@ -310,7 +310,7 @@ func TestRetentionAllowsSmallOvershoot(t *testing.T) {
 }
 
 func TestPartialTruncationKeepsIndexRow(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version4)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
 	w.applyRaftEntry(10, nonIdempotentBatch(2), nonIdempotentBatch(3))
 	w.applyRaftEntry(20, nonIdempotentBatch(4))
 	first := w.lastRaftIndex - 2
@@ -338,7 +338,7 @@ func TestPartialTruncationKeepsIndexRow(t *testing.T) {
 }
 
 func TestRetentionAfterPartialTruncation(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version4)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
 	for i := range int64(4) {
 		w.applyRaftEntry(10*i, nonIdempotentBatch(5))
 	}
@@ -365,7 +365,7 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 }
 
 func TestPartialTruncationRequiresVersion4(t *testing.T) {
-	w := newFixtureWith(t, Limits{}, raftcore.Version3)
+	w := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	w.applyRaftEntry(1, nonIdempotentBatch(5))
 	trunc, _, err := withView(w, func(v store.View) (Truncation, bool, error) { return NewTruncationToOffset(v, testKeyPrefix, 2) })
 	if err != nil || trunc.Into != 2 {

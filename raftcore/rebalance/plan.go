@@ -11,15 +11,15 @@ import (
 
 // Disk usage thresholds, as fractions of a disk's size.
 const (
-	// Replicas move off a disk that is at least diskMoveUsageMin full, to a disk that is at least
-	// diskMoveUsageGapMin emptier.
-	diskMoveUsageMin    = 0.70
-	diskMoveUsageGapMin = 0.20
+	// Replicas move off a disk that is at least fullDiskUsageMin full, to a disk that is at least
+	// fullDiskUsageGapMin emptier.
+	fullDiskUsageMin    = 0.70
+	fullDiskUsageGapMin = 0.20
 	// These constants limit how full a disk may get through a move that only balances replica
-	// counts. The limit is the higher of two values: countMoveUsageMax, and the usage of the
-	// emptiest disk plus countMoveUsageGapMax.
-	countMoveUsageMax    = 0.60
-	countMoveUsageGapMax = 0.10
+	// counts. The limit is the higher of two values: replicaCountMoveUsageMax, and the usage of the
+	// emptiest disk plus replicaCountMoveUsageGapMax.
+	replicaCountMoveUsageMax    = 0.60
+	replicaCountMoveUsageGapMax = 0.10
 	// No replica move may fill a disk beyond this fraction of its size.
 	diskUsageMax = 0.90
 )
@@ -30,9 +30,9 @@ type Node struct {
 	DiskBytes uint64 // size of the disk; 0 if unknown
 	// UsedBytes is the disk space in use, including that of replicas that are moving to the node.
 	UsedBytes uint64
-	// PendingFreeBytes is the part of UsedBytes that belongs to replicas which are moving away or
+	// BytesToBeFreed is the part of UsedBytes that belongs to replicas which are moving away or
 	// have just moved away. Their space is freed only after a delay.
-	PendingFreeBytes uint64
+	BytesToBeFreed uint64
 	// RefusesReplicas is true if the node must not get replicas, for example because its disk has
 	// stalled.
 	RefusesReplicas bool
@@ -104,9 +104,9 @@ func (n *plannedNode) diskUsageAfterAdding(bytes uint64) float64 {
 }
 
 // diskUsageAfterFreeing returns the fraction of the disk that would be in use after freeing
-// PendingFreeBytes and the given bytes.
+// BytesToBeFreed and the given bytes.
 func (n *plannedNode) diskUsageAfterFreeing(bytes uint64) float64 {
-	return n.fractionOfDisk(n.UsedBytes - min(n.UsedBytes, n.PendingFreeBytes+bytes))
+	return n.fractionOfDisk(n.UsedBytes - min(n.UsedBytes, n.BytesToBeFreed+bytes))
 }
 
 func (n *plannedNode) fractionOfDisk(bytes uint64) float64 {
@@ -144,7 +144,7 @@ func (p *planner) canMove(g *Group, from, to *plannedNode) bool {
 
 func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveReason) {
 	g.Nodes[slices.Index(g.Nodes, from.ID)] = to.ID
-	from.replicaCount, from.PendingFreeBytes = from.replicaCount-1, from.PendingFreeBytes+g.ReplicaBytes
+	from.replicaCount, from.BytesToBeFreed = from.replicaCount-1, from.BytesToBeFreed+g.ReplicaBytes
 	to.replicaCount, to.UsedBytes = to.replicaCount+1, to.UsedBytes+g.ReplicaBytes
 	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.ReplicaBytes, reason})
 }
@@ -155,10 +155,10 @@ func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveRea
 // The source is the node in that rack with the most replicas, which saves a later move to balance
 // replica counts. The destination is in the rack with the fewest replicas of g.
 func (p *planner) planRackMove(g *Group) bool {
-	if !p.racks.CanRelieveCriticalRack(g.Nodes) {
+	if !p.racks.CanImproveRackTolerance(g.Nodes) {
 		return false
 	}
-	rack, _ := p.racks.CriticalRack(g.Nodes)
+	rack, _ := p.racks.RackWithMostVoters(g.Nodes)
 	var from, to *plannedNode
 	// On a tie, move the later replica in g.Nodes, because the first one is the preferred leader.
 	for _, id := range g.Nodes {
@@ -187,12 +187,12 @@ func (p *planner) planDiskMoves() {
 		return cmp.Compare(b.diskUsageAfterFreeing(0), a.diskUsageAfterFreeing(0))
 	})
 	for _, from := range fullestFirst {
-		if from.diskUsageAfterFreeing(0) < diskMoveUsageMin {
+		if from.diskUsageAfterFreeing(0) < fullDiskUsageMin {
 			continue
 		}
 		slices.SortStableFunc(from.movableGroups, func(a, b *Group) int { return cmp.Compare(b.ReplicaBytes, a.ReplicaBytes) })
 		for _, g := range from.movableGroups {
-			if g.ReplicaBytes == 0 || from.diskUsageAfterFreeing(0) < diskMoveUsageMin {
+			if g.ReplicaBytes == 0 || from.diskUsageAfterFreeing(0) < fullDiskUsageMin {
 				break
 			}
 			if to := p.emptiestDiskFor(g, from); to != nil {
@@ -206,7 +206,7 @@ func (p *planner) planDiskMoves() {
 // returns the eligible node with the emptiest disk, or nil if no disk is empty enough.
 func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNode) {
 	for _, n := range p.nodes {
-		emptyEnough := n.DiskBytes > 0 && n.diskUsageAfterAdding(0)+diskMoveUsageGapMin <= from.diskUsageAfterFreeing(0) && n.diskUsageAfterAdding(g.ReplicaBytes) <= from.diskUsageAfterFreeing(g.ReplicaBytes)
+		emptyEnough := n.DiskBytes > 0 && n.diskUsageAfterAdding(0)+fullDiskUsageGapMin <= from.diskUsageAfterFreeing(0) && n.diskUsageAfterAdding(g.ReplicaBytes) <= from.diskUsageAfterFreeing(g.ReplicaBytes)
 		if emptyEnough && p.canMove(g, from, n) && (best == nil || n.diskUsageAfterAdding(g.ReplicaBytes) < best.diskUsageAfterAdding(g.ReplicaBytes)) {
 			best = n
 		}
@@ -240,7 +240,7 @@ func (p *planner) planOneReplicaCountMove(examined map[[2]raftcore.NodeID]int) b
 			}
 			pair := [2]raftcore.NodeID{from.ID, to.ID}
 			i := slices.IndexFunc(from.movableGroups[examined[pair]:], func(g *Group) bool {
-				limit := max(countMoveUsageMax, min(emptiest, from.diskUsageAfterFreeing(g.ReplicaBytes))+countMoveUsageGapMax)
+				limit := max(replicaCountMoveUsageMax, min(emptiest, from.diskUsageAfterFreeing(g.ReplicaBytes))+replicaCountMoveUsageGapMax)
 				return to.diskUsageAfterAdding(g.ReplicaBytes) <= limit && p.canMove(g, from, to)
 			})
 			if i < 0 {

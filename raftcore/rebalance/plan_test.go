@@ -79,7 +79,7 @@ func countReplicas(groups []Group, nodes int) []int {
 	return counts
 }
 
-func TestGrowthMovesOnlyNecessaryReplicas(t *testing.T) {
+func TestAddingNodesMovesOnlyNeededReplicas(t *testing.T) {
 	for _, c := range []struct {
 		racks string
 		want  []int
@@ -106,13 +106,13 @@ func TestGrowthMovesOnlyNecessaryReplicas(t *testing.T) {
 	}
 }
 
-func TestRackMovesAlsoBalanceCounts(t *testing.T) {
+func TestRackMovesAlsoBalanceReplicaCounts(t *testing.T) {
 	c := newTestCluster("abcabc", 0)
 	c.addGroups(12, 0, 1, 2, 4)
 	c.addGroups(12, 0, 2, 4, 5)
 	moves := c.apply(c.plan())
 	for _, g := range c.groups {
-		if rack, critical := c.racks.CriticalRack(g.Nodes); critical {
+		if rack, critical := c.racks.RackWithMostVoters(g.Nodes); critical {
 			t.Errorf("group on %v depends on rack %s", g.Nodes, rack)
 		}
 	}
@@ -148,7 +148,7 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 	if got, want := c.plan()[0], (Move{0, 1, 2, 250, metav1.MoveReason_MOVE_REASON_DISK}); got != want {
 		t.Errorf("the first move is %+v, want %+v", got, want)
 	}
-	c.nodes[0].PendingFreeBytes = 100
+	c.nodes[0].BytesToBeFreed = 100
 	if moves := c.plan(); len(moves) > 0 {
 		t.Errorf("space that is about to be freed was ignored: %+v", moves)
 	}
@@ -156,7 +156,7 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 
 // Replica counts must be balanced even if every disk is nearly full and all disks report the same
 // usage. That happens when the nodes share one file system.
-func TestEquallyFullDisksStillBalanceCounts(t *testing.T) {
+func TestReplicasBalanceOnEquallyFullDisks(t *testing.T) {
 	c := newTestCluster("--", 1e6)
 	c.addGroups(10, 1, 1)
 	c.nonReplicaBytesByNode[1], c.nonReplicaBytesByNode[2] = 8e5, 8e5
@@ -182,7 +182,7 @@ func drawCluster(t *rapid.T) *testCluster {
 
 // The controller may carry out only the first few moves of a plan and then plan again. Even so, it
 // must eventually run out of moves.
-func TestMovesStopAndNeverWorsenSpread(t *testing.T) {
+func TestMovesEndAndNeverWorsenRackSpread(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := drawCluster(t)
 		batch, total := rapid.IntRange(1, 20).Draw(t, "moves per plan"), 0
@@ -190,7 +190,7 @@ func TestMovesStopAndNeverWorsenSpread(t *testing.T) {
 			for _, m := range moves[:min(batch, len(moves))] {
 				nodes := c.groups[m.Group].Nodes
 				fullest := func() int {
-					rack, _ := c.racks.CriticalRack(nodes)
+					rack, _ := c.racks.RackWithMostVoters(nodes)
 					return c.racks.CountInRack(nodes, rack)
 				}
 				before, duplicate := fullest(), slices.Contains(nodes, m.To)

@@ -335,13 +335,13 @@ func (d *recoveryPlanner) planOffsetResets() {
 		}
 	}
 	for _, b := range d.plan.ConsumerOffsetResets {
-		d.includeCoordinator(b.CoordinatorRaftGroup)
+		d.addCoordinatorToPlan(b.CoordinatorRaftGroup)
 	}
 }
 
-// includeCoordinator adds a coordinator to the plan, so that the recovery can append commands to
+// addCoordinatorToPlan adds a coordinator to the plan, so that the recovery can append commands to
 // its log. The returned pointer is valid until another Raft group is added to the plan.
-func (d *recoveryPlanner) includeCoordinator(g raftcore.GroupID) *GroupRecovery {
+func (d *recoveryPlanner) addCoordinatorToPlan(g raftcore.GroupID) *GroupRecovery {
 	if _, known := d.recoveryIndexByGroup[g]; !known {
 		d.planGroupRecovery(d.partitionByGroup[g])
 		d.plan.GroupRecoveries[d.recoveryIndexByGroup[g]].MajoritySurvived = true
@@ -379,7 +379,7 @@ func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 		}
 		slices.Sort(c.TruncatedGroups)
 		if c.TruncatedGroups = slices.Compact(c.TruncatedGroups); c.GetCoordinatorTruncated() || len(c.TruncatedGroups) > 0 {
-			d.includeCoordinator(p.Group).transactionAbortCommand = c
+			d.addCoordinatorToPlan(p.Group).transactionAbortCommand = c
 		}
 	}
 }

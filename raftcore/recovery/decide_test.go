@@ -94,7 +94,7 @@ func TestPlanRequiresBothJointMajorities(t *testing.T) {
 	}
 }
 
-func TestLostLogRestartsAtConsumerOffset(t *testing.T) {
+func TestLostPartitionRestartsAtConsumerOffset(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "a", PartitionRaftGroup: 4, Offset: 90}, {CoordinatorRaftGroup: 2, ConsumerGroup: "b", PartitionRaftGroup: 4, Offset: 70}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
@@ -213,7 +213,7 @@ func TestPlanOmitsAbortWithoutTransactions(t *testing.T) {
 
 // A consumer offset that is pending in a transaction must stay pending when the recovery resets it,
 // because the transaction may abort.
-func TestPlanKeepsResetOffsetPending(t *testing.T) {
+func TestPlanResetsPendingOffsetInsideTxn(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8))
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "g", PartitionRaftGroup: 3, Offset: 12, PendingTxnProducer: &Producer{7, 1}}}
 	var c coordinatorv1.Command

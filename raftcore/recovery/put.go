@@ -42,7 +42,7 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 		// In the metadata Raft group, every node except the sole voter rejoins with an empty
 		// replica. A metadata replica's ID equals its node's ID.
 		case g.Group == raftcore.MetadataGroup:
-			store.ResetToJoining(b, g.Group, raftcore.ReplicaID(self.NodeID))
+			store.ResetReplicaToJoining(b, g.Group, raftcore.ReplicaID(self.NodeID))
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", &g.Partition, err)

@@ -175,7 +175,7 @@ func applyEntry(m stateMachine, e *raftpb.Entry, version raftcore.Version, b *st
 		return version, nil
 	}
 	entry, err := raftcore.DecodeEntry(e.GetData())
-	if errors.Is(err, raftcore.ErrUndecodable) { // running replicas skip such an entry too
+	if errors.Is(err, raftcore.ErrUndecodableEntry) { // running replicas skip such an entry too
 		return version, nil
 	}
 	if err != nil {
@@ -244,7 +244,7 @@ func (s *reportBuilder) addConsumerOffsets() {
 	}
 	for i, m := range s.coordinators {
 		add := func(consumers string, o *coordinatorv1.Committed, pendingFor *Producer) {
-			g, ok := partitionGroupOfOffset(s.clusterMetadata, o)
+			g, ok := raftGroupOfCommittedOffset(s.clusterMetadata, o)
 			if sure, here := s.committedEndByGroup[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
 				return
 			}
@@ -257,7 +257,7 @@ func (s *reportBuilder) addConsumerOffsets() {
 	}
 }
 
-func partitionGroupOfOffset(s *metadata.State, o *coordinatorv1.Committed) (raftcore.GroupID, bool) {
+func raftGroupOfCommittedOffset(s *metadata.State, o *coordinatorv1.Committed) (raftcore.GroupID, bool) {
 	t, ok := s.Topic(o.GetTopicId())
 	if !ok || int(o.GetPartition()) >= len(t.GetPartitions()) {
 		return 0, false

@@ -55,7 +55,7 @@ func (l *Log) EvictCacheUpTo(i raftcore.Index) {
 	if first := l.cache.firstIndex(next); i < first || i >= next {
 		return
 	}
-	l.lastTermLookup = raftcore.Position{Index: i, Term: l.cache.entriesInRange(i, i+1, next)[0].GetTerm()}
+	l.cachedEntryTerm = raftcore.Position{Index: i, Term: l.cache.entriesInRange(i, i+1, next)[0].GetTerm()}
 	l.cache.dropUpTo(i, next)
 }
 
@@ -72,13 +72,13 @@ const cachedEntryOverheadBytes = 128
 //
 // Invariant: ents is empty, or is contiguous and ends with the last entry of the log.
 type entryCache struct {
-	ents                []*raftpb.Entry
-	cachedBytes         int // total size of ents
-	unfreedEvictedBytes int // total size of evicted entries that are still in the backing array
-	bytesMax            int
+	ents                 []*raftpb.Entry
+	cachedBytes          int // total size of ents
+	evictedBytesNotFreed int // total size of evicted entries that are still in the backing array
+	bytesMax             int
 
 	sharedBudget *Recent // shared by all logs of the node; nil means only bytesMax applies
-	// Amount last charged to sharedBudget; normally cachedBytes + unfreedEvictedBytes.
+	// Amount last charged to sharedBudget; normally cachedBytes + evictedBytesNotFreed.
 	bytesCountedInBudget int
 }
 
@@ -108,7 +108,7 @@ func (c *entryCache) appendEntries(ents []*raftpb.Entry, nextIndex raftcore.Inde
 	c.ents = append(c.ents, ents...)
 	c.evictDownTo(c.bytesMax)
 	if over := c.chargeSharedBudget(); over > 0 {
-		c.evictDownTo(max(0, c.cachedBytes+c.unfreedEvictedBytes-over))
+		c.evictDownTo(max(0, c.cachedBytes+c.evictedBytesNotFreed-over))
 		c.freeEvicted()
 	}
 }
@@ -116,7 +116,7 @@ func (c *entryCache) appendEntries(ents []*raftpb.Entry, nextIndex raftcore.Inde
 // chargeSharedBudget updates this cache's usage in the memory budget that all Raft logs of the node
 // share. It returns the number of bytes by which that budget is exceeded.
 func (c *entryCache) chargeSharedBudget() (excessBytes int) {
-	more := c.cachedBytes + c.unfreedEvictedBytes - c.bytesCountedInBudget
+	more := c.cachedBytes + c.evictedBytesNotFreed - c.bytesCountedInBudget
 	c.bytesCountedInBudget += more
 	return c.sharedBudget.adjustUsage(more)
 }
@@ -141,7 +141,7 @@ func (c *entryCache) evictDownTo(bytesMax int) {
 	for ; c.cachedBytes > bytesMax; n++ {
 		size := cachedEntrySize(c.ents[n])
 		c.cachedBytes -= size
-		c.unfreedEvictedBytes += size
+		c.evictedBytesNotFreed += size
 	}
 	c.ents = c.ents[n:]
 	c.maybeFreeEvicted()
@@ -155,7 +155,7 @@ func (c *entryCache) dropUpTo(i, nextIndex raftcore.Index) {
 	}
 	for _, e := range c.ents[:i+1-first] {
 		c.cachedBytes -= cachedEntrySize(e)
-		c.unfreedEvictedBytes += cachedEntrySize(e)
+		c.evictedBytesNotFreed += cachedEntrySize(e)
 	}
 	c.ents = c.ents[i+1-first:]
 	c.maybeFreeEvicted()
@@ -164,18 +164,18 @@ func (c *entryCache) dropUpTo(i, nextIndex raftcore.Index) {
 func (c *entryCache) maybeFreeEvicted() {
 	if len(c.ents) == 0 {
 		c.dropAll()
-	} else if c.unfreedEvictedBytes > c.cachedBytes {
+	} else if c.evictedBytesNotFreed > c.cachedBytes {
 		c.freeEvicted()
 	}
 }
 
 // freeEvicted copies the entries to a new array, so that evicted ones can be garbage collected.
 func (c *entryCache) freeEvicted() {
-	c.ents, c.unfreedEvictedBytes = append(make([]*raftpb.Entry, 0, len(c.ents)+len(c.ents)/4), c.ents...), 0
+	c.ents, c.evictedBytesNotFreed = append(make([]*raftpb.Entry, 0, len(c.ents)+len(c.ents)/4), c.ents...), 0
 	c.chargeSharedBudget()
 }
 
 func (c *entryCache) dropAll() {
-	c.ents, c.cachedBytes, c.unfreedEvictedBytes = nil, 0, 0
+	c.ents, c.cachedBytes, c.evictedBytesNotFreed = nil, 0, 0
 	c.chargeSharedBudget()
 }

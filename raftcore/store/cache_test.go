@@ -56,7 +56,7 @@ func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 	wg.Wait()
 	sum := 0
 	for _, l := range logs {
-		sum += l.cache.cachedBytes + l.cache.unfreedEvictedBytes
+		sum += l.cache.cachedBytes + l.cache.evictedBytesNotFreed
 	}
 	if n := recent.Bytes(); n != int64(sum) || n < all/2 {
 		t.Errorf("%d bytes are counted, and %d kept", n, sum)

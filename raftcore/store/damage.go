@@ -79,7 +79,7 @@ func PutCorruptMark(b *Batch, m Mark) {
 	v = appendLengthPrefixed(v, m.File[:min(len(m.File), corruptMarkTextBytesMax)])
 	v = appendLengthPrefixed(v, m.Reason[:min(len(m.Reason), corruptMarkTextBytesMax)])
 	gone := StoredReplica{Group: m.Group, Replica: m.Replica, IsTombstone: true}
-	b.Set(raftGroupKey(m.Group, keyKindIdentity), gone.encode())
+	b.Set(raftGroupKey(m.Group, keyKindReplicaIdentity), gone.encode())
 	b.Set(corruptMarkKey(m.Group), v)
 }
 

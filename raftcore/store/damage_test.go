@@ -23,7 +23,7 @@ func TestCorruptReplicaCannotOpenButKeepsData(t *testing.T) {
 	if got := mustLoadMarks(t, kv); !slices.Equal(got, want) {
 		t.Errorf("marks are %+v, want %+v", got, want)
 	}
-	if _, err := OpenLog(kv, 5, 0); !errors.Is(err, ErrTombstone) {
+	if _, err := OpenLog(kv, 5, 0); !errors.Is(err, ErrReplicaDeleted) {
 		t.Errorf("a marked replica opens: %v", err)
 	}
 	if _, err := OpenLog(kv, 6, 0); err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// entryWithFieldStorage holds an Entry together with the values that its Term, Index and Type
+// singleAllocationEntry holds an Entry together with the values that its Term, Index and Type
 // fields point to, so that decoding takes one allocation instead of four.
-type entryWithFieldStorage struct {
+type singleAllocationEntry struct {
 	raftpb.Entry
 	term, index uint64
 	kind        raftpb.EntryType
@@ -45,7 +45,7 @@ func decodeEntry(i raftcore.Index, value []byte) (*raftpb.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &entryWithFieldStorage{index: uint64(i), term: term, kind: kind}
+	s := &singleAllocationEntry{index: uint64(i), term: term, kind: kind}
 	s.Index, s.Term, s.Type = &s.index, &s.term, &s.kind
 	if len(data) > 0 {
 		s.Data = append([]byte(nil), data...)

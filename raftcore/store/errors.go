@@ -30,20 +30,20 @@ var (
 var (
 	// ErrNoGroup means that the store holds no replica of the Raft group.
 	ErrNoGroup = errors.New("store: no such Raft group")
-	// ErrTombstone means that the replica was deleted and only its tombstone remains.
-	ErrTombstone = errors.New("store: the replica was deleted from this node")
+	// ErrReplicaDeleted means that the replica was deleted and only its tombstone remains.
+	ErrReplicaDeleted = errors.New("store: the replica was deleted from this node")
 	// ErrDamaged means that stored data is corrupt: it is inconsistent or cannot be decoded. The
 	// replica must not run.
 	ErrDamaged = errors.New("store: corrupt data")
-	// ErrNoEntry means that an entry of the log is missing from the store. This indicates
+	// ErrEntryMissing means that an entry of the log is missing from the store. This indicates
 	// corruption unless the entry's write is still in flight.
-	ErrNoEntry = fmt.Errorf("%w: a Raft log entry is missing", ErrDamaged)
+	ErrEntryMissing = fmt.Errorf("%w: a Raft log entry is missing", ErrDamaged)
 )
 
 // Errors returned when receiving a snapshot.
 var (
-	// ErrSnapshotContent means that the received data is not a valid snapshot, or is not the
+	// ErrInvalidSnapshot means that the received data is not a valid snapshot, or is not the
 	// snapshot that the leader announced. The wrapping error gives the reason. None of the data has
 	// taken effect.
-	ErrSnapshotContent = errors.New("store: invalid snapshot content")
+	ErrInvalidSnapshot = errors.New("store: invalid snapshot content")
 )

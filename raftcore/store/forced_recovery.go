@@ -48,7 +48,7 @@ func (l *Log) ForceSoleVoter(b *Batch, node raftcore.NodeID, term uint64, finalE
 	// Forget the ID of the last replica assignment (the desired set of replicas) that this Raft
 	// group applied. The recovered cluster metadata may be older than this replica, so it may reuse
 	// lower assignment IDs.
-	s.LastAppliedAssignmentID = 0
+	s.LastAssignmentID = 0
 	s.ConfState = &raftpb.ConfState{Voters: []uint64{uint64(l.replica)}, AutoLeave: new(false)}
 	s.Members = map[raftcore.ReplicaID]raftcore.NodeID{l.replica: node}
 	b.Require(s.ClusterVersion)
@@ -75,10 +75,10 @@ func (l *Log) EachUnappliedEntry(f func(*raftpb.Entry) error) error {
 	return nil
 }
 
-// ResetToJoining adds operations to b that erase a replica's data but keep its ID, so that it joins
-// its Raft group like a new replica. Use it when a disaster recovery continues the Raft group from
-// another replica.
-func ResetToJoining(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
+// ResetReplicaToJoining adds operations to b that erase a replica's data but keep its ID, so that
+// it joins its Raft group like a new replica. Use it when a disaster recovery continues the Raft
+// group from another replica.
+func ResetReplicaToJoining(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	b.DeleteRange(groupDataRange(g))
 	PutJoiningReplica(b, g, r)
 }

@@ -21,7 +21,7 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		hard := newStorageAppendMsg(ents...)
 		hard.Term, hard.Vote, hard.Commit = new(uint64(5)), new(uint64(1)), new(uint64(2))
 		commitAppend(t, kv, l, hard, true)
-		commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex, s.AppliedTerm, s.LastAppliedAssignmentID = 2, 3, 9 })
+		commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex, s.AppliedTerm, s.LastAssignmentID = 2, 3, 9 })
 
 		if err := l.ForceSoleVoter(new(Batch), 12, 5, nil); err == nil {
 			t.Fatal("PutAlone accepted a term that was already used")
@@ -37,7 +37,7 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		if hs.GetTerm() != 1000 || hs.GetVote() != 0 || hs.GetCommit() != 6 || !slices.Equal(cs.GetVoters(), []uint64{2}) {
 			t.Errorf("it starts with %v and %v", hs, cs)
 		}
-		if s := l.AppliedState(); s.AppliedIndex != 2 || s.LastAppliedAssignmentID != 0 || !maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
+		if s := l.AppliedState(); s.AppliedIndex != 2 || s.LastAssignmentID != 0 || !maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
 			t.Errorf("state %+v", s)
 		}
 		got, err := l.Entries(2, 7, 1<<20)
@@ -70,7 +70,7 @@ func TestResetToJoiningKeepsOnlyReplicaID(t *testing.T) {
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 3, 4, 40)...), true)
 	b := new(Batch)
-	ResetToJoining(b, testGroup, 2)
+	ResetReplicaToJoining(b, testGroup, 2)
 	must(t, kv.Commit(b, true))
 	l = openLog(t, kv, 0)
 	if last, _ := l.LastIndex(); last != 0 || l.Replica() != 2 || l.AppliedState().AppliedIndex != 0 || len(l.AppliedState().ConfState.GetVoters()) != 0 {

@@ -159,7 +159,7 @@ func FuzzOpenLog(f *testing.F) {
 		if err != nil {
 			id.KeyGeneration = 1
 		}
-		b.Set(raftGroupKey(testGroup, keyKindIdentity), identity)
+		b.Set(raftGroupKey(testGroup, keyKindReplicaIdentity), identity)
 		b.Set(raftGroupKey(testGroup, keyKindHardState), hard)
 		b.Set(generationDataKey(testGroup, id.KeyGeneration, keyKindAppliedState), state)
 		prefix := generationDataKey(testGroup, id.KeyGeneration, keyKindEntry)
@@ -175,7 +175,7 @@ func FuzzOpenLog(f *testing.F) {
 			switch {
 			case err == nil:
 				checkOpenedLog(t, kv, l)
-			case !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrTombstone) && !errors.As(err, &newer):
+			case !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrReplicaDeleted) && !errors.As(err, &newer):
 				t.Errorf("got %v", err)
 			}
 		})
@@ -231,8 +231,8 @@ func checkRaftCoreStarts(t *testing.T, l *Log, cs *raftpb.ConfState) {
 // ErrDamaged.
 func FuzzGroups(f *testing.F) {
 	identity := StoredReplica{Group: testGroup, Replica: 2, KeyGeneration: 1}
-	f.Add(raftGroupKey(testGroup, keyKindIdentity), identity.encode(), raftGroupKey(testGroup, keyKindHardState), encodeHardState(1, 0, 1))
-	f.Add(raftGroupKey(1, keyKindIdentity), identity.encode(), raftGroupKey(math.MaxUint64, keyKindIdentity), identity.encode())
+	f.Add(raftGroupKey(testGroup, keyKindReplicaIdentity), identity.encode(), raftGroupKey(testGroup, keyKindHardState), encodeHardState(1, 0, 1))
+	f.Add(raftGroupKey(1, keyKindReplicaIdentity), identity.encode(), raftGroupKey(math.MaxUint64, keyKindReplicaIdentity), identity.encode())
 	f.Add([]byte{keySpaceGroups, 1}, []byte{}, []byte{keySpaceGroups}, []byte{})
 	f.Fuzz(func(t *testing.T, key1, value1, key2, value2 []byte) {
 		kv, b := NewMem(), new(Batch)
@@ -246,7 +246,7 @@ func FuzzGroups(f *testing.F) {
 				t.Errorf("got %v", err)
 			}
 			for _, g := range groups {
-				if value, err := v.Get(raftGroupKey(g.Group, keyKindIdentity)); err != nil || !bytes.Equal(value, g.encode()) {
+				if value, err := v.Get(raftGroupKey(g.Group, keyKindReplicaIdentity)); err != nil || !bytes.Equal(value, g.encode()) {
 					t.Errorf("%+v is listed, stored is %x, %v", g, value, err)
 				}
 			}

@@ -44,7 +44,7 @@ func LoadReplicas(v View) ([]StoredReplica, error) {
 			fault = fmt.Errorf("%w: the key of a Raft group record has an invalid length of %d bytes", ErrDamaged, len(key))
 			return false
 		}
-		if key[groupKeyBytes-1] != keyKindIdentity {
+		if key[groupKeyBytes-1] != keyKindReplicaIdentity {
 			return true
 		}
 		var s StoredReplica
@@ -58,10 +58,10 @@ func LoadReplicas(v View) ([]StoredReplica, error) {
 	return groups, nil
 }
 
-// loadReplicaIdentity reads the identity record of g. It returns ErrNoGroup or ErrTombstone if
+// loadReplicaIdentity reads the identity record of g. It returns ErrNoGroup or ErrReplicaDeleted if
 // there is no replica to run.
 func loadReplicaIdentity(v View, g raftcore.GroupID) (StoredReplica, error) {
-	value, err := v.Get(raftGroupKey(g, keyKindIdentity))
+	value, err := v.Get(raftGroupKey(g, keyKindReplicaIdentity))
 	if errors.Is(err, ErrNotFound) {
 		return StoredReplica{}, fmt.Errorf("%w: %d", ErrNoGroup, g)
 	}
@@ -70,13 +70,13 @@ func loadReplicaIdentity(v View, g raftcore.GroupID) (StoredReplica, error) {
 	}
 	s, err := decodeReplicaIdentity(g, value)
 	if err == nil && s.IsTombstone {
-		err = fmt.Errorf("%w: Raft group %d", ErrTombstone, g)
+		err = fmt.Errorf("%w: Raft group %d", ErrReplicaDeleted, g)
 	}
 	return s, err
 }
 
 // CurrentKeyGeneration returns the generation that Raft group g currently uses. A generation is a
-// numbered copy of the Raft group's data. It returns ErrNoGroup or ErrTombstone if there is no
+// numbered copy of the Raft group's data. It returns ErrNoGroup or ErrReplicaDeleted if there is no
 // replica.
 func CurrentKeyGeneration(v View, g raftcore.GroupID) (uint64, error) {
 	s, err := loadReplicaIdentity(v, g)
@@ -118,7 +118,7 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 		AppliedIndex: bootstrapLogPosition.Index, AppliedTerm: bootstrapLogPosition.Term, LastTruncated: bootstrapLogPosition,
 		ConfState: cs, Members: birth.Members,
 	}
-	b.Set(raftGroupKey(birth.Group, keyKindIdentity), identity.encode())
+	b.Set(raftGroupKey(birth.Group, keyKindReplicaIdentity), identity.encode())
 	b.Set(raftGroupKey(birth.Group, keyKindHardState), encodeHardState(term, 0, uint64(bootstrapLogPosition.Index)))
 	b.Set(generationDataKey(birth.Group, firstKeyGeneration, keyKindAppliedState), state.encode())
 	if birth.InitStateMachine != nil {
@@ -150,7 +150,7 @@ func PutReplacementReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 func putJoiningReplicaKeys(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, generation uint64) {
 	identity := StoredReplica{Group: g, Replica: r, KeyGeneration: generation}
 	state := State{ConfState: &raftpb.ConfState{}}
-	b.Set(raftGroupKey(g, keyKindIdentity), identity.encode())
+	b.Set(raftGroupKey(g, keyKindReplicaIdentity), identity.encode())
 	b.Set(raftGroupKey(g, keyKindHardState), encodeHardState(0, 0, 0))
 	b.Set(generationDataKey(g, generation, keyKindAppliedState), state.encode())
 }
@@ -160,7 +160,7 @@ func putJoiningReplicaKeys(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, g
 // the Raft group is missing from a list.
 func PutTombstone(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	gone := StoredReplica{Group: g, Replica: r, IsTombstone: true}
-	b.Set(raftGroupKey(g, keyKindIdentity), gone.encode())
+	b.Set(raftGroupKey(g, keyKindReplicaIdentity), gone.encode())
 	b.Delete(raftGroupKey(g, keyKindHardState))
 	b.DeleteRange(groupDataRange(g))
 }
@@ -170,9 +170,9 @@ type ReplicaSummary struct {
 	StoredReplica
 	Term, Vote                                           uint64
 	CommitIndex, AppliedIndex, TruncatedIndex, LastIndex raftcore.Index
-	// HasStaleGenerations is true if the store still holds data of a replaced replica or of a
+	// HasLeftoverData is true if the store still holds data of a replaced replica or of a
 	// partly received snapshot.
-	HasStaleGenerations bool
+	HasLeftoverData bool
 }
 
 // InspectReplica summarizes the replica of Raft group g, as a node would load it from view v.
@@ -184,6 +184,6 @@ func InspectReplica(v View, g raftcore.GroupID) (ReplicaSummary, error) {
 	return ReplicaSummary{
 		StoredReplica: StoredReplica{Group: g, Replica: l.replica, KeyGeneration: l.keyGeneration},
 		Term:          l.hardState.GetTerm(), Vote: l.hardState.GetVote(), CommitIndex: raftcore.Index(l.hardState.GetCommit()),
-		AppliedIndex: l.appliedState.AppliedIndex, TruncatedIndex: l.appliedState.LastTruncated.Index, LastIndex: l.lastIndex, HasStaleGenerations: l.hasPartialSnapshot || l.hasReplacedReplicaData,
+		AppliedIndex: l.appliedState.AppliedIndex, TruncatedIndex: l.appliedState.LastTruncated.Index, LastIndex: l.lastIndex, HasLeftoverData: l.hasPartialSnapshot || l.hasReplacedReplicaData,
 	}, nil
 }

@@ -46,7 +46,7 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 	b = new(Batch)
 	PutTombstone(b, testGroup, 1)
 	must(t, kv.Commit(b, true))
-	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrTombstone) {
+	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrReplicaDeleted) {
 		t.Fatalf("got %v, want ErrTombstone", err)
 	}
 	v := viewOf(t, kv)

@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// truncateKeepingHeldEntries truncates l through the given index, at the given cluster version.
-func truncateKeepingHeldEntries(t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries HeldEntries) {
+// truncateRetainingEntries truncates l through the given index, at the given cluster version.
+func truncateRetainingEntries(t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries RetainedEntries) {
 	t.Helper()
 	s, b := l.AppliedState().Clone(), new(Batch)
 	s.ClusterVersion, s.LastTruncated = v, raftcore.Position{Index: through, Term: 3}
@@ -41,26 +41,26 @@ func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	}
 }
 
-func TestHeldEntriesOutliveTruncation(t *testing.T) {
+func TestRetainedEntriesOutliveTruncation(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		l := createLogForSnapshot(t, kv, 10, 10, 1, 8)
-		truncateKeepingHeldEntries(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 3, 6, 8, 9}})
+		truncateRetainingEntries(t, kv, l, raftcore.Version8, 6, RetainedEntries{StillNeeded: []raftcore.Index{2, 3, 6, 8, 9}})
 		wantStoredEntries(t, kv, 7, 2, 3, 6, 7, 8, 9, 10)
 		// The state machine releases entry 8, but it must stay in the store because the log is
 		// truncated only through entry 6.
-		truncateKeepingHeldEntries(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 9}, Released: []raftcore.Index{3, 6, 8}})
+		truncateRetainingEntries(t, kv, l, raftcore.Version8, 6, RetainedEntries{StillNeeded: []raftcore.Index{2, 9}, NoLongerNeeded: []raftcore.Index{3, 6, 8}})
 		wantStoredEntries(t, kv, 7, 2, 7, 8, 9, 10)
-		truncateKeepingHeldEntries(t, kv, l, raftcore.Version8, 10, HeldEntries{Held: []raftcore.Index{2, 9}})
+		truncateRetainingEntries(t, kv, l, raftcore.Version8, 10, RetainedEntries{StillNeeded: []raftcore.Index{2, 9}})
 		wantStoredEntries(t, kv, 11, 2, 9)
 		must(t, kv.Close())
 	})
 }
 
-func TestSnapshotCarriesHeldEntries(t *testing.T) {
+func TestSnapshotIncludesRetainedEntries(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
-		truncateKeepingHeldEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8, HeldEntries{Held: []raftcore.Index{3, 8}})
+		truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8, RetainedEntries{StillNeeded: []raftcore.Index{3, 8}})
 		s, chunks := readSnapshotChunks(t, from, 7)
 		l := openJoiningReplica(t, to)
 		receiveSnapshot(t, to, l, s, chunks)
@@ -71,9 +71,9 @@ func TestSnapshotCarriesHeldEntries(t *testing.T) {
 	})
 }
 
-func TestHeldEntriesRequireVersion8(t *testing.T) {
+func TestRetainedEntriesRequireVersion8(t *testing.T) {
 	from, to := NewMem(), NewMem()
-	truncateKeepingHeldEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, HeldEntries{Held: []raftcore.Index{3}})
+	truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, RetainedEntries{StillNeeded: []raftcore.Index{3}})
 	if _, err := OpenLog(from, testGroup, 0); err == nil {
 		t.Error("a log with an entry before its start was opened")
 	}

@@ -66,7 +66,7 @@ func TestJoiningReplicaCanBeDeleted(t *testing.T) {
 	PutJoiningReplica(b, testGroup, 9)
 	PutTombstone(b, testGroup, 9)
 	must(t, kv.Commit(b, true))
-	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrTombstone) {
+	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrReplicaDeleted) {
 		t.Fatalf("got %v, want ErrTombstone", err)
 	}
 }

@@ -42,7 +42,7 @@ func (g *indexBuffer) bufferCommit(b *Batch) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.keyValueBytes)+b.Bytes() > indexBufferBytesMax || slices.ContainsFunc(b.Ops(), isRangeDeletion) {
-		return g.applyBufferedOpsAndBatch(b)
+		return g.applyBufferedOpsThenBatch(b)
 	}
 	for _, op := range b.Ops() {
 		at := len(g.keyValueBytes)
@@ -56,9 +56,9 @@ func (g *indexBuffer) bufferCommit(b *Batch) error {
 // operations.
 func isRangeDeletion(op Op) bool { return op.Kind == DeleteRange }
 
-// applyBufferedOpsAndBatch applies the buffered operations to the index. It then applies the
+// applyBufferedOpsThenBatch applies the buffered operations to the index. It then applies the
 // operations of next, without reordering them.
-func (g *indexBuffer) applyBufferedOpsAndBatch(next *Batch) error {
+func (g *indexBuffer) applyBufferedOpsThenBatch(next *Batch) error {
 	g.buildSortedBatch()
 	g.sortedBatch.Merge(next)
 	if g.failure == nil && len(g.sortedBatch.Ops()) > 0 {
@@ -90,7 +90,7 @@ func (g *indexBuffer) keyOf(op bufferedOp) []byte {
 func (g *indexBuffer) applyBufferedOps() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.applyBufferedOpsAndBatch(new(Batch))
+	return g.applyBufferedOpsThenBatch(new(Batch))
 }
 
 // View returns a view that includes all commits added so far.

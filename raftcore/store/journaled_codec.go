@@ -26,12 +26,13 @@ var replayPositionKey = nodeRecordKey('J')
 // These operation kinds appear only in journal frames (a frame stores one commit). Both mean Set,
 // but the value is stored in the frame's body, apart from its key.
 //
-// opSetUncached is for values that may bypass the page cache, and opSetLarge is for the others.
-// opSetLarge values fill the body from the front, and opSetUncached values fill it from the back.
-// The uncached values thus form one contiguous range, and the operations keep their order.
+// opSetUncachedValue is for values that may bypass the page cache, and opSetLargeValue is for the
+// others. opSetLargeValue values fill the body from the front, and opSetUncachedValue values fill
+// it from the back. The uncached values thus form one contiguous range, and the operations keep
+// their order.
 const (
-	opSetLarge    Kind = 3
-	opSetUncached Kind = 4
+	opSetLargeValue    Kind = 3
+	opSetUncachedValue Kind = 4
 )
 
 // takeNextValueSpan returns the journal location of the next large value of a commit, and the
@@ -78,9 +79,9 @@ func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
 }
 
 func (e *frameEncoder) addLargeValue(op *Op) {
-	kind, list := opSetLarge, &e.largeValues
+	kind, list := opSetLargeValue, &e.largeValues
 	if op.Cold {
-		kind, list = opSetUncached, &e.uncachedLargeValues
+		kind, list = opSetUncachedValue, &e.uncachedLargeValues
 	}
 	e.encodedOps = appendLengthPrefixed(append(e.encodedOps, byte(kind)), op.Key)
 	*list = append(*list, journal.Value{Header: op.Head, Data: op.Value, SkipPageCache: op.Cold})
@@ -140,8 +141,8 @@ func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 		d.remaining = d.remaining[1:]
 		key := d.readBytes()
 		switch {
-		case (kind == opSetLarge || kind == opSetUncached) && len(values) > 0:
-			values = p.addJournalPointer(key, values, kind == opSetUncached)
+		case (kind == opSetLargeValue || kind == opSetUncachedValue) && len(values) > 0:
+			values = p.addJournalPointer(key, values, kind == opSetUncachedValue)
 		case kind <= DeleteRange:
 			p.batch.add(Op{Kind: kind, Key: key, Value: d.readBytes()})
 		default:

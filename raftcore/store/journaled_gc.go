@@ -120,7 +120,7 @@ func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
 	if err := k.journal.Sync(); err != nil {
 		return nil, k.markFailed("sync the journal: %w", err)
 	}
-	dead, sparse := k.findDeadAndSparseSegments(&seen)
+	dead, sparse := k.findReclaimableSegments(&seen)
 	k.lastGCScan = seen
 	k.journal.Drop(dead...)
 	return sparse, nil
@@ -152,11 +152,11 @@ func (k *JournaledKV) reclaimSegmentSpace(sparse []uint32, throttle func(bytes i
 	return k.relocateLiveValues(sparse, throttle)
 }
 
-// findDeadAndSparseSegments finds the journal segments that garbage collection can free:
+// findReclaimableSegments finds the journal segments that garbage collection can free:
 //
 //   - dead segments hold no live values.
 //   - sparse segments hold few live values, and have lost none since the previous scan.
-func (k *JournaledKV) findDeadAndSparseSegments(scan *gcScanResult) (dead, sparse []uint32) {
+func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, sparse []uint32) {
 	for _, s := range k.journal.Segments() {
 		switch live := scan.liveBytesBySegment[s.ID]; {
 		case s.ID >= scan.activeSegment:

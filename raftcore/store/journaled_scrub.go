@@ -12,8 +12,8 @@ import (
 // key as at least this many bytes, to account for the fixed cost of a disk read and of an iterator
 // step.
 const (
-	scrubValueCostMin = 4 << 10
-	scrubKeyCostMin   = 512
+	scrubCostPerValueBytesMin = 4 << 10
+	scrubCostPerKeyBytesMin   = 512
 )
 
 // keySpaceEnd sorts after all keys.
@@ -80,9 +80,9 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 			if buf, fault = v.readValueForMaintenance(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
 				fault = nil // already reported to the OnCorruption callback
 			}
-			read += max(len(buf), scrubValueCostMin)
+			read += max(len(buf), scrubCostPerValueBytesMin)
 		}
-		read += max(len(key)+len(value), scrubKeyCostMin)
+		read += max(len(key)+len(value), scrubCostPerKeyBytesMin)
 		if done = read < bytesMax && fault == nil; !done {
 			k.scrubCursor = append(append(k.scrubCursor[:0], key...), 0)
 		}

@@ -22,13 +22,13 @@ type journaledFixture struct {
 	kv    *JournaledKV
 	// After a crash, the store must hold one of these: its contents at the last synced commit, or
 	// at any later commit.
-	validContentsAfterCrash [][]string
-	model                   *kvModel
+	acceptableStatesAfterCrash [][]string
+	model                      *kvModel
 }
 
 func newJournaledFixture(t *testing.T, seed uint64) *journaledFixture {
 	r := &journaledFixture{t: t, rnd: rand.New(rand.NewPCG(seed, 3)), fs: journal.NewMemFS(), index: NewMem(), model: &kvModel{map[string]string{}, map[string]string{}}}
-	r.validContentsAfterCrash = [][]string{nil}
+	r.acceptableStatesAfterCrash = [][]string{nil}
 	r.openStore()
 	return r
 }
@@ -55,9 +55,9 @@ func (r *journaledFixture) commitRandomBatch() {
 	must(r.t, r.kv.Commit(b, sync))
 	r.model.commit(b, sync)
 	if sync {
-		r.validContentsAfterCrash = nil
+		r.acceptableStatesAfterCrash = nil
 	}
-	r.validContentsAfterCrash = append(r.validContentsAfterCrash, r.model.dump())
+	r.acceptableStatesAfterCrash = append(r.acceptableStatesAfterCrash, r.model.dump())
 }
 
 func (r *journaledFixture) runRandomMaintenance() {
@@ -66,11 +66,11 @@ func (r *journaledFixture) runRandomMaintenance() {
 		must(r.t, r.kv.WriteSyncMarker())
 	case 1:
 		must(r.t, r.kv.Flush())
-		r.validContentsAfterCrash = r.validContentsAfterCrash[len(r.validContentsAfterCrash)-1:]
+		r.acceptableStatesAfterCrash = r.acceptableStatesAfterCrash[len(r.acceptableStatesAfterCrash)-1:]
 	case 2, 3:
 		must(r.t, r.kv.CollectGarbage(func(int) bool { return r.rnd.IntN(5) > 0 }))
 		// CollectGarbage fsyncs, so a crash can no longer return the store to earlier contents.
-		r.validContentsAfterCrash = r.validContentsAfterCrash[len(r.validContentsAfterCrash)-1:]
+		r.acceptableStatesAfterCrash = r.acceptableStatesAfterCrash[len(r.acceptableStatesAfterCrash)-1:]
 	}
 }
 
@@ -81,9 +81,9 @@ func (r *journaledFixture) crashAndVerifyContents() {
 	r.fs = r.fs.Crash(func(_ uint64, bytes int) int { return min(bytes, r.rnd.IntN(2*bytes+1)) })
 	r.openStore()
 	got := dumpAll(r.t, r.kv)
-	for _, past := range r.validContentsAfterCrash {
+	for _, past := range r.acceptableStatesAfterCrash {
 		if strings.Join(past, " ") == strings.Join(got, " ") {
-			r.validContentsAfterCrash = [][]string{past}
+			r.acceptableStatesAfterCrash = [][]string{past}
 			r.model = &kvModel{map[string]string{}, map[string]string{}}
 			for _, pair := range past {
 				key, value, _ := strings.Cut(pair, "=")
@@ -92,7 +92,7 @@ func (r *journaledFixture) crashAndVerifyContents() {
 			return
 		}
 	}
-	r.t.Fatalf("the store came back as it never was: %d keys, %d commits since the sync", len(got), len(r.validContentsAfterCrash)-1)
+	r.t.Fatalf("the store came back as it never was: %d keys, %d commits since the sync", len(got), len(r.acceptableStatesAfterCrash)-1)
 }
 
 func TestJournalSurvivesCrashAfterGC(t *testing.T) {
@@ -106,7 +106,7 @@ func TestJournalSurvivesCrashAfterGC(t *testing.T) {
 				r.runRandomMaintenance()
 				dropped = dropped || len(r.kv.journal.Segments()) < before
 				if r.rnd.IntN(10) == 0 {
-					wantDump(t, dumpAll(t, r.kv), r.validContentsAfterCrash[len(r.validContentsAfterCrash)-1]...)
+					wantDump(t, dumpAll(t, r.kv), r.acceptableStatesAfterCrash[len(r.acceptableStatesAfterCrash)-1]...)
 				}
 			}
 			r.crashAndVerifyContents()
@@ -137,7 +137,7 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 		must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	}
 	if got := dumpRange(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceRetainingView).RetainsDiskSpace() {
-		t.Fatalf("the view has %d values, want 100 and KeepsSpace true", len(got))
+		t.Fatalf("the view has %d values, want 100 and RetainsDiskSpace true", len(got))
 	}
 	must(t, v.Close())
 	must(t, r.kv.DeleteDroppedSegments())
@@ -170,7 +170,7 @@ func TestGCReclaimsSparseSegments(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-func TestUnflushedBytesCapsLargeValues(t *testing.T) {
+func TestUnflushedBytesDiscountsLargeValues(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	commitKeyValues(t, r.kv, true, "a", strings.Repeat("x", 1000))
 	small := r.kv.UnflushedBytes()
@@ -181,7 +181,7 @@ func TestUnflushedBytesCapsLargeValues(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-func TestCorruptValueAffectsOnlyItsGroup(t *testing.T) {
+func TestCorruptValueAffectsOnlyItsRaftGroup(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	b := new(Batch)
 	value := strings.Repeat("value", 200)
@@ -244,7 +244,7 @@ func TestScrubLimitsKeysPerCall(t *testing.T) {
 	for i := range 100 {
 		commitKeyValues(t, r.kv, false, fmt.Sprintf("k%02d", i), "v")
 	}
-	must(t, r.kv.Scrub(10*scrubKeyCostMin))
+	must(t, r.kv.Scrub(10*scrubCostPerKeyBytesMin))
 	if at := string(r.kv.scrubCursor); at < "k08" || at > "k10" {
 		t.Errorf("scrub cursor after ten steps = %q, want k08 to k10", at)
 	}

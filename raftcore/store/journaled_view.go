@@ -83,8 +83,8 @@ func (v *journaledView) readValueForMaintenance(dst, key []byte, s journal.Value
 // RetainsDiskSpace implements SpaceRetainingView.
 func (v *journaledView) RetainsDiskSpace() bool { return v.kv.journal.BlocksDeletion(v.segmentPin) }
 
-// boundaryKey implements boundaryKeyFinder.
-func (v *journaledView) boundaryKey(lo, hi []byte, reverse bool) ([]byte, error) {
+// firstOrLastKey implements firstOrLastKeyFinder.
+func (v *journaledView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
 	return findFirstOrLastKey(v.View, lo, hi, reverse)
 }
 

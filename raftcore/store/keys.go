@@ -21,8 +21,8 @@ const (
 	keyKindSupportedVersion byte = 'K'
 	keyKindRecovery         byte = 'R'
 	// This kind and the next are in keySpaceGroups, and follow the Raft group ID in the key.
-	keyKindHardState byte = 'H'
-	keyKindIdentity  byte = 'I'
+	keyKindHardState       byte = 'H'
+	keyKindReplicaIdentity byte = 'I'
 	// These kinds are in keySpaceData. In a key, they follow the Raft group ID and the generation
 	// (the number of a copy of the replica's data).
 	keyKindAppliedState byte = 'A'
@@ -35,7 +35,7 @@ const (
 	dataKeyBytes  = 1 + 8 + 8 + 1    // key space, Raft group ID, generation, kind
 	entryKeyBytes = dataKeyBytes + 8 // data key followed by the entry index
 	// Byte offset of the generation number in a keySpaceData key.
-	generationOffset = groupKeyBytes - 1
+	generationOffsetInKey = groupKeyBytes - 1
 )
 
 // raftLogIndexMax is the highest valid log index. raftcore applies the same limit to messages from
@@ -90,7 +90,7 @@ func entryKeysUpperBound(prefix []byte) []byte {
 // Raft group g. It covers every stored copy of that data, such as a snapshot that is being
 // received.
 func groupDataRange(g raftcore.GroupID) (lo, hi []byte) {
-	lo = generationDataKey(g, 0, 0)[:generationOffset]
+	lo = generationDataKey(g, 0, 0)[:generationOffsetInKey]
 	return lo, prefixUpperBound(lo)
 }
 

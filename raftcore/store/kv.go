@@ -97,9 +97,9 @@ func (b *Batch) SetParts(key, head, value []byte) {
 
 // MarkCold hints that the values added to b so far will not be read soon, so a KV may keep them out
 // of its caches. The hint changes how the values are stored, so only a build that supports
-// raftcore.FeatureColdJournalValues can read them back.
+// raftcore.FeatureJournalFollowerDataLast can read them back.
 func (b *Batch) MarkCold() {
-	b.Require(raftcore.FeatureColdJournalValues.Version())
+	b.Require(raftcore.FeatureJournalFollowerDataLast.Version())
 	for i := range b.ops {
 		b.ops[i].Cold = true
 	}

@@ -28,7 +28,7 @@ import (
 //
 // Invariant: the entries (appliedState.LastTruncated.Index, lastIndex] are contiguous, and each is
 // either stored or being written. Earlier entries are stored only while the state machine needs
-// them (see HeldEntries).
+// them (see RetainedEntries).
 type Log struct {
 	kv            KV
 	group         raftcore.GroupID
@@ -38,10 +38,10 @@ type Log struct {
 	appliedState  State
 	lastIndex     raftcore.Index
 	cache         entryCache
-	// lastTermLookup holds the index and term of one entry that is not in the cache, so that
+	// cachedEntryTerm holds the index and term of one entry that is not in the cache, so that
 	// repeated Term calls for that entry do not read the store.
-	lastTermLookup raftcore.Position
-	stagedSnapshot *StagedSnapshot // the snapshot being received, or nil
+	cachedEntryTerm raftcore.Position
+	stagedSnapshot  *StagedSnapshot // the snapshot being received, or nil
 	// hasPartialSnapshot is true if the store held a partly received snapshot when the log was
 	// opened.
 	hasPartialSnapshot bool
@@ -55,7 +55,7 @@ type Log struct {
 var _ raft.Storage = (*Log)(nil)
 
 // OpenLog opens the log of g. cacheBytes limits its entry cache; 0 means no cache. It returns
-// ErrNoGroup, ErrTombstone or ErrDamaged if the replica must not run.
+// ErrNoGroup, ErrReplicaDeleted or ErrDamaged if the replica must not run.
 func OpenLog(kv KV, g raftcore.GroupID, cacheBytes int) (*Log, error) {
 	v, err := kv.View()
 	if err != nil {
@@ -143,18 +143,18 @@ func (l *Log) loadFirstAndLastIndex(v View) error {
 	return nil
 }
 
-// boundaryKeyFinder is a View that can find the first or last key of a range without reading its
+// firstOrLastKeyFinder is a View that can find the first or last key of a range without reading its
 // value. This speeds up startup: a node looks up the last entry of every Raft log, and an entry may
 // be megabytes long.
-type boundaryKeyFinder interface {
-	boundaryKey(lo, hi []byte, reverse bool) ([]byte, error)
+type firstOrLastKeyFinder interface {
+	firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error)
 }
 
 // findFirstOrLastKey returns the first key in [lo, hi), or the last one if reverse is set. It
 // returns nil if the range is empty.
 func findFirstOrLastKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
-	if e, ok := v.(boundaryKeyFinder); ok {
-		return e.boundaryKey(lo, hi, reverse)
+	if e, ok := v.(firstOrLastKeyFinder); ok {
+		return e.firstOrLastKey(lo, hi, reverse)
 	}
 	var found []byte
 	err := v.Scan(lo, hi, reverse, func(key, _ []byte) bool {
@@ -186,7 +186,7 @@ func (l *Log) AppliedState() *State { return &l.appliedState }
 // last entry is remembered, because every election needs it.
 func (l *Log) DropCache() {
 	if n := len(l.cache.ents); n > 0 {
-		l.lastTermLookup = raftcore.Position{Index: l.lastIndex, Term: l.cache.ents[n-1].GetTerm()}
+		l.cachedEntryTerm = raftcore.Position{Index: l.lastIndex, Term: l.cache.ents[n-1].GetTerm()}
 	}
 	l.cache.dropAll()
 }
@@ -216,8 +216,8 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		return l.appliedState.LastTruncated.Term, nil
 	case at >= l.cache.firstIndex(l.lastIndex+1):
 		return l.cache.entriesInRange(at, at+1, l.lastIndex+1)[0].GetTerm(), nil
-	case at == l.lastTermLookup.Index:
-		return l.lastTermLookup.Term, nil
+	case at == l.cachedEntryTerm.Index:
+		return l.cachedEntryTerm.Term, nil
 	}
 	term := uint64(0)
 	err := l.scanEntries(at, at+1, func(value []byte) (bool, error) {
@@ -225,13 +225,13 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		_, term, _, err = parseStoredEntry(value)
 		return false, err
 	})
-	if at == l.appliedState.AppliedIndex && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNoEntry) {
+	if at == l.appliedState.AppliedIndex && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrEntryMissing) {
 		// The last applied entry is corrupt, but the applied state holds a second copy of its term.
 		// Use that copy, so that the corruption does not prevent an idle replica from opening.
 		term, err = l.appliedState.AppliedTerm, nil
 	}
 	if err == nil {
-		l.lastTermLookup = raftcore.Position{Index: at, Term: term}
+		l.cachedEntryTerm = raftcore.Position{Index: at, Term: term}
 	}
 	return term, err
 }
@@ -284,7 +284,7 @@ func (l *Log) readStoredEntries(lo, hi raftcore.Index, maxBytes uint64) (ents []
 	})
 	if len(ents) > 0 {
 		tail := ents[len(ents)-1]
-		l.lastTermLookup = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
+		l.cachedEntryTerm = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
 	}
 	return ents, size, err
 }
@@ -310,7 +310,7 @@ func (l *Log) scanEntries(lo, hi raftcore.Index, f func(value []byte) (bool, err
 	})
 	err = errors.Join(err, fault, v.Close())
 	if err == nil && more && next < hi {
-		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored", ErrNoEntry, l.group, l.lastIndex, next)
+		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored", ErrEntryMissing, l.group, l.lastIndex, next)
 	}
 	return err
 }

@@ -50,8 +50,8 @@ func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	}
 	if first <= l.lastIndex {
 		b.DeleteRange(l.entryKeyAt(first), entryKeysUpperBound(l.entryKeyPrefix))
-		if l.lastTermLookup.Index >= first {
-			l.lastTermLookup = raftcore.Position{}
+		if l.cachedEntryTerm.Index >= first {
+			l.cachedEntryTerm = raftcore.Position{}
 		}
 	}
 	l.addEntriesToBatch(b, ents)
@@ -82,19 +82,20 @@ func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
 // If s.LastTruncated has advanced, the log entries up to it are deleted in the same batch. The Log
 // keeps references to s.ConfState and s.Members, so the caller must not modify them afterwards.
 func (l *Log) PutAppliedState(b *Batch, s State) {
-	l.PutAppliedStateKeepingEntries(b, s, HeldEntries{})
+	l.PutAppliedStateKeepingEntries(b, s, RetainedEntries{})
 }
 
-// HeldEntries lists Raft entries that must not be deleted when the Raft log is truncated, because
-// the state machine still needs them. For example, compacted records are stored in such entries.
+// RetainedEntries lists Raft entries that must not be deleted when the Raft log is truncated,
+// because the state machine still needs them. For example, compacted records are stored in such
+// entries.
 //
 // Raft no longer sees a held entry. The entry keeps its key in the store, so reads, repair and
 // snapshots treat it like any other entry.
-type HeldEntries struct {
-	Held []raftcore.Index // entries that must be kept, in ascending order
-	// Released lists the entries that the state machine no longer needs. It covers only those
+type RetainedEntries struct {
+	StillNeeded []raftcore.Index // entries that must be kept, in ascending order
+	// NoLongerNeeded lists the entries that the state machine no longer needs. It covers only those
 	// released since the applied state was last stored.
-	Released []raftcore.Index
+	NoLongerNeeded []raftcore.Index
 }
 
 // PutAppliedStateKeepingEntries is like PutAppliedState, but does not delete the Raft entries that
@@ -103,19 +104,19 @@ type HeldEntries struct {
 //
 // Replicas truncate their logs at different times, so these deletions must not be included in
 // State.StateMachineHash.
-func (l *Log) PutAppliedStateKeepingEntries(b *Batch, s State, entries HeldEntries) {
+func (l *Log) PutAppliedStateKeepingEntries(b *Batch, s State, entries RetainedEntries) {
 	old := l.appliedState
 	if s.AppliedIndex < old.AppliedIndex || s.AppliedIndex > l.lastIndex || s.LastTruncated.Index < old.LastTruncated.Index || s.LastTruncated.Index > s.AppliedIndex {
 		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: out of range (currently applied %d, truncated %d, last log index %d)",
 			l.group, s.AppliedIndex, s.LastTruncated.Index, old.AppliedIndex, old.LastTruncated.Index, l.lastIndex))
 	}
-	for _, i := range entries.Released {
+	for _, i := range entries.NoLongerNeeded {
 		if i <= old.LastTruncated.Index {
 			b.Delete(l.entryKeyAt(i))
 		}
 	}
 	if s.LastTruncated.Index > old.LastTruncated.Index {
-		l.deleteEntriesExcept(b, old.LastTruncated.Index+1, s.LastTruncated.Index+1, entries.Held)
+		l.deleteEntriesExcept(b, old.LastTruncated.Index+1, s.LastTruncated.Index+1, entries.StillNeeded)
 		l.cache.dropUpTo(s.LastTruncated.Index, l.lastIndex+1)
 	}
 	b.Require(s.ClusterVersion)

@@ -16,9 +16,9 @@ import (
 
 var discardLogger = log.New(io.Discard, "", 0)
 
-// logAndReferenceStorage applies the same operations to a Log and, as a reference, to
+// logComparisonFixture applies the same operations to a Log and, as a reference, to
 // raft.MemoryStorage.
-type logAndReferenceStorage struct {
+type logComparisonFixture struct {
 	kv           *crashableKV
 	log          *Log
 	reference    *raft.MemoryStorage
@@ -26,16 +26,16 @@ type logAndReferenceStorage struct {
 	appliedIndex uint64
 }
 
-func newLogWithReference(t *rapid.T, kv *crashableKV, cacheBytes int) *logAndReferenceStorage {
+func newLogComparisonFixture(t *rapid.T, kv *crashableKV, cacheBytes int) *logComparisonFixture {
 	bootstrapGroup(t, kv)
-	p := &logAndReferenceStorage{kv: kv, log: openLog(t, kv, cacheBytes), reference: raft.NewMemoryStorage(), term: 1, appliedIndex: 1}
+	p := &logComparisonFixture{kv: kv, log: openLog(t, kv, cacheBytes), reference: raft.NewMemoryStorage(), term: 1, appliedIndex: 1}
 	must(t, p.reference.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
 	}}))
 	return p
 }
 
-func (p *logAndReferenceStorage) firstAndLastIndex() (first, last uint64) {
+func (p *logComparisonFixture) firstAndLastIndex() (first, last uint64) {
 	first, _ = p.reference.FirstIndex()
 	last, _ = p.reference.LastIndex()
 	return first, last
@@ -43,7 +43,7 @@ func (p *logAndReferenceStorage) firstAndLastIndex() (first, last uint64) {
 
 // appendRandomEntries adds entries at a random unapplied index, either extending the log or
 // overwriting its tail.
-func (p *logAndReferenceStorage) appendRandomEntries(t *rapid.T) {
+func (p *logComparisonFixture) appendRandomEntries(t *rapid.T) {
 	_, last := p.firstAndLastIndex()
 	at := rapid.Uint64Range(p.appliedIndex+1, last+1).Draw(t, "at")
 	p.term += rapid.Uint64Range(0, 2).Draw(t, "newer")
@@ -59,13 +59,13 @@ func (p *logAndReferenceStorage) appendRandomEntries(t *rapid.T) {
 	must(t, p.reference.Append(ents))
 }
 
-func (p *logAndReferenceStorage) advanceAppliedIndex(t *rapid.T) {
+func (p *logComparisonFixture) advanceAppliedIndex(t *rapid.T) {
 	_, last := p.firstAndLastIndex()
 	p.appliedIndex = rapid.Uint64Range(p.appliedIndex, last).Draw(t, "applied")
 	commitAppliedState(t, p.kv, p.log, func(s *State) { s.AppliedIndex = raftcore.Index(p.appliedIndex) })
 }
 
-func (p *logAndReferenceStorage) truncate(t *rapid.T) {
+func (p *logComparisonFixture) truncate(t *rapid.T) {
 	first, _ := p.firstAndLastIndex()
 	if first > p.appliedIndex {
 		t.Skip("nothing is applied that could be truncated: another step instead")
@@ -79,7 +79,7 @@ func (p *logAndReferenceStorage) truncate(t *rapid.T) {
 
 // reopen reopens the log, sometimes after a crash. It fsyncs first, because a crash could otherwise
 // undo a truncation that the reference storage has applied.
-func (p *logAndReferenceStorage) reopen(t *rapid.T, cacheBytes int) {
+func (p *logComparisonFixture) reopen(t *rapid.T, cacheBytes int) {
 	must(t, p.kv.Commit(new(Batch), true))
 	if rapid.IntRange(0, 4).Draw(t, "luck") == 0 {
 		p.kv = p.kv.crash(t)
@@ -88,11 +88,11 @@ func (p *logAndReferenceStorage) reopen(t *rapid.T, cacheBytes int) {
 	p.log.SetCacheBudget(NewCacheBudget(rapid.SampledFrom([]int{300, 2000, 1 << 20}).Draw(t, "recentBytes")))
 }
 
-func (p *logAndReferenceStorage) evictCache(t *rapid.T) {
+func (p *logComparisonFixture) evictCache(t *rapid.T) {
 	p.log.EvictCacheUpTo(raftcore.Index(rapid.Uint64Range(0, p.appliedIndex).Draw(t, "held")))
 }
 
-func (p *logAndReferenceStorage) compareWithReference(t *rapid.T) {
+func (p *logComparisonFixture) compareWithReference(t *rapid.T) {
 	first, last := p.firstAndLastIndex()
 	if f, _ := p.log.FirstIndex(); f != first {
 		t.Fatalf("first %d, want %d", f, first)
@@ -110,7 +110,7 @@ func (p *logAndReferenceStorage) compareWithReference(t *rapid.T) {
 	p.compareEntries(t, first, last)
 }
 
-func (p *logAndReferenceStorage) compareEntries(t *rapid.T, first, last uint64) {
+func (p *logComparisonFixture) compareEntries(t *rapid.T, first, last uint64) {
 	if last < first {
 		return
 	}
@@ -133,7 +133,7 @@ func TestLogMatchesMemoryStorage(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		rapid.Check(t, func(t *rapid.T) {
 			cacheBytes := rapid.SampledFrom([]int{0, 700, 5000, 1 << 20}).Draw(t, "cacheBytes")
-			p := newLogWithReference(t, open(t), cacheBytes)
+			p := newLogComparisonFixture(t, open(t), cacheBytes)
 			t.Repeat(map[string]func(*rapid.T){
 				"append":   p.appendRandomEntries,
 				"again":    p.appendRandomEntries,

@@ -120,7 +120,7 @@ func TestRawNodeStartsOnBootstrappedLog(t *testing.T) {
 	must(t, err)
 }
 
-func TestOpenLogRaisesCommitToApplied(t *testing.T) {
+func TestOpenLogRaisesCommitToAppliedIndex(t *testing.T) {
 	kv := NewMem()
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
@@ -254,8 +254,8 @@ func TestCacheSizeIsBounded(t *testing.T) {
 	for i := uint64(2); i < 1000; i++ {
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(i, 1, 1, data)...), false)
 		c := &l.cache
-		if c.cachedBytes > limit || c.unfreedEvictedBytes > limit || c.cachedBytes != len(c.ents)*(data+cachedEntryOverheadBytes) {
-			t.Fatalf("at %d: %d bytes cached in %d entries, %d stale", i, c.cachedBytes, len(c.ents), c.unfreedEvictedBytes)
+		if c.cachedBytes > limit || c.evictedBytesNotFreed > limit || c.cachedBytes != len(c.ents)*(data+cachedEntryOverheadBytes) {
+			t.Fatalf("at %d: %d bytes cached in %d entries, %d stale", i, c.cachedBytes, len(c.ents), c.evictedBytesNotFreed)
 		}
 	}
 	if n := len(l.cache.ents); n < limit/(data+cachedEntryOverheadBytes) {

@@ -354,8 +354,8 @@ func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte)
 	return it.Close()
 }
 
-// boundaryKey implements boundaryKeyFinder.
-func (v *pebbleView) boundaryKey(lo, hi []byte, reverse bool) ([]byte, error) {
+// firstOrLastKey implements firstOrLastKeyFinder.
+func (v *pebbleView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return nil, err

@@ -14,11 +14,11 @@ const (
 	maintenanceInterval = time.Second
 	gcInterval          = 20 * time.Second
 	// These constants let garbage collection start before gcInterval has passed. It starts early if
-	// data was deleted and the journal has grown by both 1/gcGrowthDivisor of its size and
-	// gcGrowthBytesMin. Without the early start, a small partition with heavy writes could
+	// data was deleted and the journal has grown by both 1/earlyGCGrowthDivisor of its size and
+	// earlyGCGrowthBytesMin. Without the early start, a small partition with heavy writes could
 	// accumulate many times its own size in garbage.
-	gcGrowthDivisor  = 8
-	gcGrowthBytesMin = 32 << 20
+	earlyGCGrowthDivisor  = 8
+	earlyGCGrowthBytesMin = 32 << 20
 	// Garbage collection may spend at most 1/gcScanTimeDivisor of the time on scanning the index.
 	gcScanTimeDivisor      = 20
 	relocateBytesPerSecond = 16 << 20 // rate limit for relocating live values
@@ -137,17 +137,17 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 type gcSchedule struct {
 	earliestStart, regularStart time.Time
 	// Garbage collection may start before regularStart once the journal has grown to this size.
-	earlyStartJournalBytes int64
+	journalBytesForEarlyStart int64
 }
 
 // newGCSchedule returns the schedule for the next garbage collection. The arguments describe the
 // previous one: its start time, the duration of its index scan, and the journal's size afterwards.
 func newGCSchedule(began time.Time, scanTime time.Duration, journalBytes int64) gcSchedule {
-	return gcSchedule{began.Add(gcScanTimeDivisor * scanTime), began.Add(gcInterval), journalBytes + max(gcGrowthBytesMin, journalBytes/gcGrowthDivisor)}
+	return gcSchedule{began.Add(gcScanTimeDivisor * scanTime), began.Add(gcInterval), journalBytes + max(earlyGCGrowthBytesMin, journalBytes/earlyGCGrowthDivisor)}
 }
 
 func (s gcSchedule) isDue(now time.Time, journalBytes int64, hasNewDeletes bool) bool {
-	return now.After(s.earliestStart) && (now.After(s.regularStart) || hasNewDeletes && journalBytes >= s.earlyStartJournalBytes)
+	return now.After(s.earliestStart) && (now.After(s.regularStart) || hasNewDeletes && journalBytes >= s.journalBytesForEarlyStart)
 }
 
 // collectGarbage garbage collects the journal, with limits on how fast and how long it copies live

@@ -26,8 +26,8 @@ func openDiskKV(t rapid.TB, fs vfs.FS) KV {
 func enableJournal(t rapid.TB, kv KV) {
 	t.Helper()
 	b := new(Batch)
-	b.Require(journalVersion)
-	PutFormatVersion(b, journalVersion)
+	b.Require(firstVersionWithJournal)
+	PutFormatVersion(b, firstVersionWithJournal)
 	must(t, kv.Commit(b, true))
 }
 

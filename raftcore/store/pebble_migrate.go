@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// journalVersion is the first cluster version at which a store uses a journal. At earlier
-	// versions, the store must stay readable by builds that have no journal.
-	journalVersion = raftcore.Version(raftcore.FeatureJournal)
+	// firstVersionWithJournal is the first cluster version at which a store uses a journal. At
+	// earlier versions, the store must stay readable by builds that have no journal.
+	firstVersionWithJournal = raftcore.Version(raftcore.FeatureJournal)
 	// onlineMigrationBytesMax is the size limit for migrating a store to the journal while the node
 	// is running. Such a migration takes a few milliseconds. A larger store is migrated the next
 	// time it is opened.
@@ -52,7 +52,7 @@ func Open(o PebbleOptions) (KV, error) {
 	if err := closeView(v, err); err != nil {
 		return nil, errors.Join(err, k.Close())
 	}
-	if raftcore.Version(format) >= journalVersion {
+	if raftcore.Version(format) >= firstVersionWithJournal {
 		return m, m.migrateToJournal()
 	}
 	return m, nil
@@ -75,7 +75,7 @@ type journalMigratingKV struct {
 	wasSmallAtOpen bool   // at open, the store was below onlineMigrationBytesMax
 
 	committedBytes    int  // bytes committed since opening; used only by Commit
-	journalAllowed    bool // the storage format version is now journalVersion or later
+	journalAllowed    bool // the storage format version is now firstVersionWithJournal or later
 	migratedToJournal atomic.Bool
 
 	onCorruption func(*CorruptionError) // guarded by mu
@@ -93,15 +93,15 @@ func (m *journalMigratingKV) View() (View, error) {
 		return v, err
 	}
 	m.openViews.Add(1)
-	return &countedView{v.(*pebbleView), &m.openViews}, nil
+	return &openCountingView{v.(*pebbleView), &m.openViews}, nil
 }
 
-type countedView struct {
+type openCountingView struct {
 	*pebbleView
 	openViews *atomic.Int64
 }
 
-func (v *countedView) Close() error {
+func (v *openCountingView) Close() error {
 	defer v.openViews.Add(-1)
 	return v.pebbleView.Close()
 }
@@ -129,7 +129,7 @@ func batchEnablesJournal(b *Batch) bool {
 		if op.Kind != Set || !bytes.Equal(op.Key, nodeRecordKey(keyKindFormat)) {
 			continue
 		}
-		if format, err := decodeFormatVersion(op.Value); err == nil && raftcore.Version(format) >= journalVersion {
+		if format, err := decodeFormatVersion(op.Value); err == nil && raftcore.Version(format) >= firstVersionWithJournal {
 			return true
 		}
 	}

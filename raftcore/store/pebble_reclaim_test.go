@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	fillEntries    = 1024
-	fillEntryBytes = 64 << 10
-	fillGroupBytes = fillEntries * fillEntryBytes
+	entriesPerTestLog = 1024
+	testEntryBytes    = 64 << 10
+	testLogBytes      = entriesPerTestLog * testEntryBytes
 	// Reclaiming space typically takes 12 s, of which 10 s is Pebble's FlushDelayDeleteRange.
 	reclaimTimeout = 2 * time.Minute
 )
@@ -55,8 +55,8 @@ func createGroupWithData(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 		t.Fatal(err)
 	}
 	noise := rand.NewChaCha8([32]byte{byte(g)})
-	for i := range uint64(fillEntries) {
-		data := make([]byte, fillEntryBytes)
+	for i := range uint64(entriesPerTestLog) {
+		data := make([]byte, testEntryBytes)
 		noise.Read(data)
 		b := new(Batch)
 		l.Append(b, &raftpb.Message{Term: new(uint64(1)), Vote: new(uint64(1)), Commit: new(i + 2),
@@ -67,7 +67,7 @@ func createGroupWithData(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	}
 	b = new(Batch)
 	s := l.AppliedState().Clone()
-	s.AppliedIndex, s.AppliedTerm = fillEntries+1, 1
+	s.AppliedIndex, s.AppliedTerm = entriesPerTestLog+1, 1
 	l.PutAppliedState(b, s)
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
@@ -176,12 +176,12 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := sstableAndBlobBytes(t, dir)
-	if before < 3*fillGroupBytes {
-		t.Fatalf("%d MiB in tables for %d MiB of entries", before>>20, 3*fillGroupBytes>>20)
+	if before < 3*testLogBytes {
+		t.Fatalf("%d MiB in tables for %d MiB of entries", before>>20, 3*testLogBytes>>20)
 	}
 	b := new(Batch)
 	s := truncated.AppliedState().Clone()
-	s.LastTruncated = raftcore.Position{Index: fillEntries * 9 / 10, Term: 1}
+	s.LastTruncated = raftcore.Position{Index: entriesPerTestLog * 9 / 10, Term: 1}
 	truncated.PutAppliedState(b, s)
 	PutTombstone(b, 3, 1)
 	if err := kv.Commit(b, true); err != nil {
@@ -189,14 +189,14 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	}
 	// Allow 20% more than the live data, because a partly deleted SSTable is freed only when it is
 	// rewritten.
-	const want = (fillGroupBytes + fillGroupBytes/10) * 12 / 10
+	const want = (testLogBytes + testLogBytes/10) * 12 / 10
 	awaitTableBytesAtMost(t, dir, before, want)
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, i := range []raftcore.Index{fillEntries*9/10 + 1, fillEntries + 1} {
-		if _, data, err := ReadEntryData(v, 2, 1, i); err != nil || len(data) != fillEntryBytes {
+	for _, i := range []raftcore.Index{entriesPerTestLog*9/10 + 1, entriesPerTestLog + 1} {
+		if _, data, err := ReadEntryData(v, 2, 1, i); err != nil || len(data) != testEntryBytes {
 			t.Errorf("entry %d, which is still there: %d bytes, %v", i, len(data), err)
 		}
 	}

@@ -193,7 +193,7 @@ func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 			}
 			after := fs.CrashClone(vfs.CrashCloneCfg{})
 			must(t, kv.Close())
-			if n := flipBit(t, after, fmt.Sprintf("damage-me-%02d", damaged)); n != 1 {
+			if n := flipBitInWALFiles(t, after, fmt.Sprintf("damage-me-%02d", damaged)); n != 1 {
 				t.Fatalf("the record is in %d log files", n)
 			}
 			kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
@@ -221,7 +221,7 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	must(t, kv.(*pebbleKV).db.LogData(nil, pebble.Sync))
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, kv.Close())
-	if n := flipBit(t, after, "damage-me"); n != 1 {
+	if n := flipBitInWALFiles(t, after, "damage-me"); n != 1 {
 		t.Fatalf("the record is in %d log files", n)
 	}
 	for range 2 { // Open twice, because the first open may leave the torn WAL file on disk.
@@ -254,9 +254,9 @@ func TestPebbleStoresOversizedBatch(t *testing.T) {
 	must(t, kv.Close())
 }
 
-// flipBit flips a bit at the first occurrence of needle in each WAL file, and returns the number of
-// files changed.
-func flipBit(t *testing.T, fs *vfs.MemFS, needle string) (n int) {
+// flipBitInWALFiles flips a bit at the first occurrence of needle in each WAL file, and returns the
+// number of files changed.
+func flipBitInWALFiles(t *testing.T, fs *vfs.MemFS, needle string) (n int) {
 	names, err := fs.List("store")
 	must(t, err)
 	for _, name := range names {

@@ -45,13 +45,13 @@ func (e *CorruptionError) KeyGeneration() (uint64, bool) {
 	if len(e.Key) < dataKeyBytes || e.Key[0] != keySpaceData {
 		return 0, false
 	}
-	return binary.BigEndian.Uint64(e.Key[generationOffset:]), true
+	return binary.BigEndian.Uint64(e.Key[generationOffsetInKey:]), true
 }
 
 // EntryIsCorrupt reports whether an entry is corrupt and still part of its replica's log.
 func EntryIsCorrupt(v View, ref EntryRef) (bool, error) {
 	generation, err := CurrentKeyGeneration(v, ref.Group)
-	if errors.Is(err, ErrNoGroup) || errors.Is(err, ErrTombstone) {
+	if errors.Is(err, ErrNoGroup) || errors.Is(err, ErrReplicaDeleted) {
 		return false, nil
 	}
 	if err != nil || generation != ref.KeyGeneration {
@@ -79,7 +79,7 @@ func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entrie
 		if len(first) < dataKeyBytes {
 			return entries, fmt.Errorf("%w: found a truncated database key (%d bytes) in the data of Raft group %d", ErrDamaged, len(first), g)
 		}
-		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationOffset:]), i}
+		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationOffsetInKey:]), i}
 		switch e, err := readEntry(v, ref); {
 		case err == nil:
 			entries = append(entries, e)

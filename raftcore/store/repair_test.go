@@ -78,7 +78,7 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	PutReplacementReplica(b, testGroup, laggingReplica)
 	must(t, kv.Commit(b, true))
 	l, b := openLog(t, kv, 0), new(Batch)
-	l.DropStaleGenerations(b)
+	l.DropLeftoverData(b)
 	must(t, kv.Commit(b, true))
 	wantCopies("empty", 1)
 	snapshot, chunks := readSnapshotChunks(t, leader, 100)
@@ -92,21 +92,21 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 // badSectorFS is a journal directory in which reads fail once failing is set.
 type badSectorFS struct {
 	journal.FS
-	failing *bool
+	readsFail *bool
 }
 
 type badSectorFile struct {
 	journal.File
-	failing *bool
+	readsFail *bool
 }
 
 func (d badSectorFS) Open(name string) (journal.File, error) {
 	f, err := d.FS.Open(name)
-	return badSectorFile{f, d.failing}, err
+	return badSectorFile{f, d.readsFail}, err
 }
 
 func (f badSectorFile) ReadAt(p []byte, at int64) (int, error) {
-	if *f.failing {
+	if *f.readsFail {
 		return 0, syscall.EIO
 	}
 	return f.File.ReadAt(p, at)
@@ -121,7 +121,7 @@ func TestScrubSurvivesBadSector(t *testing.T) {
 	createLogForSnapshot(t, kv, 2, 2, 1, 600)
 	var found []*CorruptionError
 	kv.OnCorruption(func(d *CorruptionError) { found = append(found, d) })
-	*disk.failing = true
+	*disk.readsFail = true
 	must(t, kv.Scrub(1<<20))
 	if len(found) != 1 || found[0].Group != testGroup || !errors.Is(found[0], syscall.EIO) {
 		t.Errorf("found %v", found)

@@ -46,7 +46,7 @@ type SnapshotCursor struct {
 }
 
 // OpenSnapshot returns a snapshot of Raft group g that reads from the view v. It may return
-// ErrNoGroup, ErrTombstone or ErrDamaged.
+// ErrNoGroup, ErrReplicaDeleted or ErrDamaged.
 func OpenSnapshot(v View, g raftcore.GroupID) (*Snapshot, error) {
 	id, err := loadReplicaIdentity(v, g)
 	if err != nil {

@@ -262,7 +262,7 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 			conf = s.State.ConfState
 		}
 		b := new(Batch)
-		if err := openJoiningReplica(t, NewMem()).StageSnapshot(b, at, conf).AddChunk(b, row.data, true); !errors.Is(err, ErrSnapshotContent) {
+		if err := openJoiningReplica(t, NewMem()).StageSnapshot(b, at, conf).AddChunk(b, row.data, true); !errors.Is(err, ErrInvalidSnapshot) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -301,7 +301,7 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		before := viewOf(t, to)
 		want := keyValuesOfGeneration(t, before, 1)
 		must(t, before.Close())
-		if l.DropStaleGenerations(new(Batch)) {
+		if l.DropLeftoverData(new(Batch)) {
 			t.Fatal("a store without other generations has something to delete")
 		}
 		receiveSnapshot(t, to, l, s, chunks)
@@ -309,7 +309,7 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		to = to.crash(t)
 		l = openLog(t, to, 0)
 		b := new(Batch)
-		if !l.DropStaleGenerations(b) {
+		if !l.DropLeftoverData(b) {
 			t.Fatal("nothing was staged")
 		}
 		must(t, to.Commit(b, true))
@@ -385,7 +385,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 	})
 }
 
-func FuzzStaging(f *testing.F) {
+func FuzzSnapshotStaging(f *testing.F) {
 	from := NewMem()
 	createLogForSnapshot(f, from, 30, 30, 12, 64)
 	s, chunks := readSnapshotChunks(f, from, 1<<20)

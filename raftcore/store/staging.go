@@ -18,7 +18,7 @@ import (
 // Log's most recent StagedSnapshot is usable.
 //
 // A snapshot that is never installed is deleted by DropStagedSnapshot, by the next StageSnapshot,
-// or by DropStaleGenerations after a restart.
+// or by DropLeftoverData after a restart.
 //
 // StagedSnapshot checks that the data consists of one applied state and the log that belongs to it.
 // It also checks that the data matches the position and membership that the sender announced. It
@@ -55,10 +55,10 @@ func (l *Log) DropStagedSnapshot(b *Batch) {
 	l.stagedSnapshot = nil
 }
 
-// DropStaleGenerations adds to b the deletion of leftover data that a crash may have left: a partly
+// DropLeftoverData adds to b the deletion of leftover data that a crash may have left: a partly
 // received snapshot, or the data of a replaced replica. It reports whether there was anything to
 // delete.
-func (l *Log) DropStaleGenerations(b *Batch) bool {
+func (l *Log) DropLeftoverData(b *Batch) bool {
 	dropped := l.dropReplacedReplicaData(b)
 	if !l.hasPartialSnapshot || l.stagedSnapshot != nil {
 		return dropped
@@ -110,7 +110,7 @@ func newerGenerationsRange(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
 }
 
 // AddChunk consumes the next chunk of the snapshot and adds its complete records to b. last marks
-// the final chunk. AddChunk does not retain data. Any error wraps ErrSnapshotContent, and the
+// the final chunk. AddChunk does not retain data. Any error wraps ErrInvalidSnapshot, and the
 // caller must then discard the StagedSnapshot.
 func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
 	if s.complete {
@@ -272,15 +272,15 @@ func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 	}
 	old := generationDataKey(l.group, l.keyGeneration, 0)[:dataKeyBytes-1]
 	identity := StoredReplica{Group: l.group, Replica: l.replica, KeyGeneration: l.keyGeneration + 1}
-	b.Set(raftGroupKey(l.group, keyKindIdentity), identity.encode())
+	b.Set(raftGroupKey(l.group, keyKindReplicaIdentity), identity.encode())
 	b.DeleteRange(old, prefixUpperBound(old))
 	l.setKeyGeneration(l.keyGeneration + 1)
 	l.appliedState, l.lastIndex = s.appliedState, at.Index
-	l.stagedSnapshot, l.lastTermLookup = nil, raftcore.Position{}
+	l.stagedSnapshot, l.cachedEntryTerm = nil, raftcore.Position{}
 	l.cache.dropAll()
 	l.dropReplacedReplicaData(b)
 }
 
 func snapshotContentError(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", ErrSnapshotContent, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w: %s", ErrInvalidSnapshot, fmt.Sprintf(format, args...))
 }

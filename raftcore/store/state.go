@@ -21,15 +21,15 @@ import (
 type State struct {
 	AppliedIndex raftcore.Index
 	AppliedTerm  uint64
-	// Running hash (raftcore.ExtendEntriesHash) of the entries up to AppliedIndex.
+	// Running hash (raftcore.AddEntryToLogHash) of the entries up to AppliedIndex.
 	AppliedEntriesHash uint64
 	LastTruncated      raftcore.Position // last entry removed from the log; at most AppliedIndex
 	ConfState          *raftpb.ConfState
 	Members            map[raftcore.ReplicaID]raftcore.NodeID
-	// LastAppliedAssignmentID identifies the replica assignment that caused this Raft group's last
+	// LastAssignmentID identifies the replica assignment that caused this Raft group's last
 	// applied membership change; 0 means none. An assignment is the set of replicas that the Raft
 	// group should have. The cluster metadata issues assignments, and calls them targets.
-	LastAppliedAssignmentID uint64
+	LastAssignmentID uint64
 	// ClusterVersion is the cluster version of the last applied entry. The state machine follows
 	// the rules of that version from then on. 0 means a version before raftcore.Version3.
 	ClusterVersion raftcore.Version
@@ -40,7 +40,7 @@ type State struct {
 }
 
 // mayKeepTruncatedEntries reports whether the store may keep entries that were truncated from the
-// Raft log (see HeldEntries). That happens only at cluster versions with Kafka log compaction.
+// Raft log (see RetainedEntries). That happens only at cluster versions with Kafka log compaction.
 func (s *State) mayKeepTruncatedEntries() bool {
 	return s.ClusterVersion.Has(raftcore.FeatureCompaction)
 }
@@ -58,8 +58,8 @@ func (s *State) Clone() State {
 // encode serializes the fields in declaration order. ConfState is written as a flag and four lists,
 // and Members in ascending order.
 //
-// Before cluster version 3, the record ends with LastAppliedAssignmentID, which is omitted if it is
-// 0. From version 3 on, LastAppliedAssignmentID, ClusterVersion and StateMachineHash are always
+// Before cluster version 3, the record ends with LastAssignmentID, which is omitted if it is
+// 0. From version 3 on, LastAssignmentID, ClusterVersion and StateMachineHash are always
 // written.
 func (s *State) encode() []byte {
 	ids := make([]raftcore.ReplicaID, 0, 8)
@@ -79,10 +79,10 @@ func (s *State) encode() []byte {
 		v = binary.AppendUvarint(v, uint64(id))
 		v = binary.AppendUvarint(v, uint64(s.Members[id]))
 	}
-	if s.LastAppliedAssignmentID != 0 || s.ClusterVersion.Has(raftcore.FeatureVersionedState) {
-		v = binary.AppendUvarint(v, s.LastAppliedAssignmentID)
+	if s.LastAssignmentID != 0 || s.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion) {
+		v = binary.AppendUvarint(v, s.LastAssignmentID)
 	}
-	if s.ClusterVersion.Has(raftcore.FeatureVersionedState) {
+	if s.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion) {
 		v = binary.BigEndian.AppendUint64(binary.AppendUvarint(v, uint64(s.ClusterVersion)), s.StateMachineHash)
 	}
 	return v
@@ -110,10 +110,10 @@ func decodeState(value []byte) (State, error) {
 	s.ConfState = d.readConfState()
 	s.Members = d.readMembers()
 	if !d.invalid && len(d.remaining) > 0 {
-		s.LastAppliedAssignmentID = d.readUvarint()
-		// Trailing fields are optional: encode omits a zero LastAppliedAssignmentID if no field
+		s.LastAssignmentID = d.readUvarint()
+		// Trailing fields are optional: encode omits a zero LastAssignmentID if no field
 		// follows it. A zero at the end of the value therefore indicates corruption.
-		d.invalid = d.invalid || s.LastAppliedAssignmentID == 0 && len(d.remaining) == 0
+		d.invalid = d.invalid || s.LastAssignmentID == 0 && len(d.remaining) == 0
 	}
 	if !d.invalid && len(d.remaining) > 0 {
 		s.ClusterVersion = raftcore.Version(d.readUvarintUpTo(math.MaxUint32))
@@ -121,9 +121,9 @@ func decodeState(value []byte) (State, error) {
 			return State{}, &raftcore.NewerVersionError{Operation: "reading this Raft group's stored state", RequiredVersion: s.ClusterVersion}
 		}
 		s.StateMachineHash = d.readUint64()
-		// encode omits ClusterVersion for versions that predate FeatureVersionedState. Finding such
-		// a version here therefore indicates corruption.
-		d.invalid = d.invalid || !s.ClusterVersion.Has(raftcore.FeatureVersionedState)
+		// encode omits ClusterVersion for versions that predate FeatureStoredClusterVersion.
+		// Finding such a version here therefore indicates corruption.
+		d.invalid = d.invalid || !s.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion)
 	}
 	if err := d.err(); err != nil {
 		return State{}, err

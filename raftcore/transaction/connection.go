@@ -5,9 +5,9 @@ package transaction
 //
 // In version 1, all transactions of a producer have the same epoch. A request that the network
 // delayed could therefore end the next transaction, or add old offsets to it. A request on an older
-// connection is thus rejected once with ErrRepeatRequest. A client that still uses the connection
-// repeats the request, and then succeeds. A delayed request is never repeated on its connection,
-// because the client has abandoned that connection.
+// connection is thus rejected once with ErrPossiblyDelayedRequest. A client that still uses the
+// connection repeats the request, and then succeeds. A delayed request is never repeated on its
+// connection, because the client has abandoned that connection.
 type Connection struct {
 	// ID numbers the connections in the order in which the node accepted them, starting at 1.
 	ID uint64
@@ -24,28 +24,28 @@ const historyMapEntriesMax = 20_000
 // connectionHistory maps each recently used transactional ID to the client connection that its last
 // request arrived on. A Raft leader keeps it for one term. The zero value is ready to use.
 type connectionHistory struct {
-	recentRequests, olderRequests map[string]lastRequest
-	// newestConnIDAtRotation is the node's highest connection ID at the time when recentRequests
+	recentRequests, olderRequests map[string]lastRequestConn
+	// untrackedConnIDMax is the node's highest connection ID at the time when recentRequests
 	// was created. If a transactional ID is in neither map, its last request is unknown, and any
 	// connection up to this ID counts as possibly old.
-	newestConnIDAtRotation uint64
+	untrackedConnIDMax uint64
 }
 
-type lastRequest struct {
+type lastRequestConn struct {
 	Connection
-	rejectedConnID uint64 // the ID of the connection that last got ErrRepeatRequest, or 0
+	rejectedConnID uint64 // the ID of the connection that last got ErrPossiblyDelayedRequest, or 0
 }
 
 // recordRequest saves c as the connection of the latest executed request for a transactional ID.
 func (h *connectionHistory) recordRequest(id string, c Connection) {
 	if c.ID != 0 {
-		h.put(id, lastRequest{Connection: c}, c)
+		h.put(id, lastRequestConn{Connection: c}, c)
 	}
 }
 
-// rejectIfDelayed returns ErrRepeatRequest if a request on connection c may have been delayed in
-// the network, and overtaken by a later request for the same transactional ID. Otherwise it records
-// c as the ID's current connection.
+// rejectIfDelayed returns ErrPossiblyDelayedRequest if a request on connection c may have been
+// delayed in the network, and overtaken by a later request for the same transactional ID. Otherwise
+// it records c as the ID's current connection.
 //
 // hadRequests is true if the ID may have had earlier requests that h does not contain.
 func (h *connectionHistory) rejectIfDelayed(id string, c Connection, hadRequests bool) error {
@@ -57,22 +57,22 @@ func (h *connectionHistory) rejectIfDelayed(id string, c Connection, hadRequests
 		last, known = h.olderRequests[id]
 	}
 	if !known && hadRequests {
-		if last.NewestID = h.newestConnIDAtRotation; h.recentRequests == nil {
+		if last.NewestID = h.untrackedConnIDMax; h.recentRequests == nil {
 			last.NewestID = c.NewestID
 		}
 	}
 	if c.ID <= last.NewestID && c.ID != last.ID && c.ID != last.rejectedConnID {
 		last.rejectedConnID = c.ID
 		h.put(id, last, c)
-		return ErrRepeatRequest
+		return ErrPossiblyDelayedRequest
 	}
 	h.recordRequest(id, c)
 	return nil
 }
 
-func (h *connectionHistory) put(id string, r lastRequest, current Connection) {
+func (h *connectionHistory) put(id string, r lastRequestConn, current Connection) {
 	if h.recentRequests == nil || len(h.recentRequests) >= historyMapEntriesMax {
-		h.olderRequests, h.recentRequests, h.newestConnIDAtRotation = h.recentRequests, map[string]lastRequest{}, current.NewestID
+		h.olderRequests, h.recentRequests, h.untrackedConnIDMax = h.recentRequests, map[string]lastRequestConn{}, current.NewestID
 	}
 	h.recentRequests[id] = r
 }

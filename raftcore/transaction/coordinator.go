@@ -26,10 +26,10 @@ type Coordinator struct {
 	state       *CoordinatorState
 	nowMillis   int64 // time since this replica became the leader; AdvanceClock increases it
 	connections connectionHistory
-	// activeByID holds the transactional IDs that have a transaction that is open or still ending.
-	// activeInOrder has the same elements, in the order in which they were added.
-	activeByID        map[string]*activeTxnState
-	activeInOrder     []*activeTxnState
+	// activeTxnsByID holds the transactional IDs that have a transaction that is open or still
+	// ending. activeTxnsInOrder has the same elements, in the order in which they were added.
+	activeTxnsByID    map[string]*activeTxnState
+	activeTxnsInOrder []*activeTxnState
 	needsRegularTicks bool
 	shutdownErr       error // set once the term has ended
 }
@@ -38,7 +38,7 @@ type Coordinator struct {
 // time according to a majority of the replicas' clocks, or 0 if no majority agrees.
 func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordinator {
 	cfg.Limits = cfg.Limits.withDefaults()
-	c := &Coordinator{cfg: cfg, state: s, activeByID: map[string]*activeTxnState{}}
+	c := &Coordinator{cfg: cfg, state: s, activeTxnsByID: map[string]*activeTxnState{}}
 	for _, t := range s.All() {
 		if a := c.refreshActiveState(t.GetId()); a != nil && t.GetOpen() != nil {
 			a.deadlineMillis = int64(t.GetTimeoutMs()) - max(0, unixMillis-t.GetOpen().GetStartMs())
@@ -51,30 +51,31 @@ func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordina
 }
 
 // Serve handles a request. The reply may be sent after Serve returns.
-func (c *Coordinator) Serve(r Request) { r.serve(c) }
+func (c *Coordinator) Serve(r Request) { r.executeOn(c) }
 
 // Stats returns the number of transactional IDs and of open transactions.
 func (c *Coordinator) Stats() (ids, open int) { return len(c.state.byID), c.state.openTxnCount }
 
-// IsBusy reports whether AdvanceClock must be called regularly. Otherwise occasional calls suffice.
-func (c *Coordinator) IsBusy() bool { return c.needsRegularTicks }
+// NeedsTicks reports whether AdvanceClock must be called regularly. Otherwise occasional calls
+// suffice.
+func (c *Coordinator) NeedsTicks() bool { return c.needsRegularTicks }
 
 // AdvanceClock advances the coordinator's clock by millis. It aborts the transactions that have
 // timed out, and resends the messages that have had no response.
 func (c *Coordinator) AdvanceClock(millis int64) {
 	c.nowMillis, c.needsRegularTicks = c.nowMillis+millis, false
-	for _, a := range c.activeInOrder {
+	for _, a := range c.activeTxnsInOrder {
 		c.abortIfTimedOut(a)
 		c.sendEndCommands(a)
 		c.recheckWaiters(a)
 		c.proposeConfirmations(a)
 		c.needsRegularTicks = c.needsRegularTicks || c.state.byID[a.id].GetOpen() != nil || a.hasRunningParticipant || len(a.unproposedConfirmations) > 0
 	}
-	c.activeInOrder = slices.DeleteFunc(c.activeInOrder, func(a *activeTxnState) bool {
+	c.activeTxnsInOrder = slices.DeleteFunc(c.activeTxnsInOrder, func(a *activeTxnState) bool {
 		if !allTransactionsFinished(c.state.byID[a.id]) {
 			return false
 		}
-		delete(c.activeByID, a.id)
+		delete(c.activeTxnsByID, a.id)
 		return true
 	})
 }
@@ -83,7 +84,7 @@ func (c *Coordinator) AdvanceClock(millis int64) {
 // callbacks of pending proposals may run.
 func (c *Coordinator) Shutdown(err error) {
 	c.shutdownErr = err
-	for _, a := range c.activeInOrder {
+	for _, a := range c.activeTxnsInOrder {
 		c.recheckWaiters(a)
 	}
 }
@@ -91,12 +92,12 @@ func (c *Coordinator) Shutdown(err error) {
 // propose replicates a command through the coordinator's Raft log. Participants may have confirmed
 // a commit or abort since the last command. propose adds those confirmations to the command, which
 // saves a separate proposal.
-func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(Result, error)) {
-	a := c.activeByID[command.GetId()]
+func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(CommandResult, error)) {
+	a := c.activeTxnsByID[command.GetId()]
 	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, a.takeConfirmations()
-	c.cfg.Replica.ProposeTransaction(command, func(r Result, err error) {
-		a.finishConfirmationProposal(command.GetConfirmations(), err)
-		switch r.Ended {
+	c.cfg.Replica.ProposeCoordinatorCommand(command, func(r CommandResult, err error) {
+		a.settleProposedConfirmations(command.GetConfirmations(), err)
+		switch r.EndedTxnResult {
 		case Committed:
 			c.cfg.Counters.Committed.Add(1)
 		case Aborted:
@@ -113,7 +114,7 @@ func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then fu
 // awaitParticipants is set, it first waits until the participants have confirmed all ended
 // transactions.
 func (c *Coordinator) proposeAndReply(command *coordinatorv1.TransactionCommand, awaitParticipants bool, reply func(Producer, error)) {
-	c.propose(command, func(r Result, err error) {
+	c.propose(command, func(r CommandResult, err error) {
 		finish := func(err error) {
 			if err != nil {
 				r.Producer = NoProducer
@@ -153,7 +154,7 @@ func (c *Coordinator) addParticipants(id string, p *coordinatorv1.ProducerIdenti
 
 func (c *Coordinator) proposeAddParticipants(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
 	op := &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: groups}}
-	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ Result, err error) { then(err) })
+	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ CommandResult, err error) { then(err) })
 }
 
 // checkLimits returns an error if adding the given Raft groups to p's transaction would exceed
@@ -176,7 +177,7 @@ func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, 
 	case count > max(c.cfg.Limits.Participants, len(t.GetOpen().GetParticipants())):
 		return ErrTooManyParticipants
 	case t.GetOpen() == nil && c.state.openTxnCount >= c.cfg.Limits.Open:
-		return ErrTooManyOpen
+		return ErrTooManyOpenTxns
 	}
 	return nil
 }
@@ -195,7 +196,7 @@ func (c *Coordinator) abortIfTimedOut(a *activeTxnState) {
 // transaction ends before the command is applied.
 func (c *Coordinator) forceAbort(t *coordinatorv1.TransactionalState, counter *atomic.Uint64, then func(error)) {
 	op := &coordinatorv1.TransactionCommand_ForceAbort{ForceAbort: t.GetOpen().GetNumber()}
-	c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ Result, err error) {
+	c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ CommandResult, err error) {
 		if err == nil {
 			counter.Add(1)
 		}
@@ -221,7 +222,7 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) {
 			return
 		}
 		op := &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: t.GetUpdatedMs()}
-		c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ Result, err error) {
+		c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ CommandResult, err error) {
 			if err == nil {
 				// Count only successful deletions. After an error, either the transactional ID is
 				// in use again, or the next ExpireIDs call retries the deletion.
@@ -281,7 +282,7 @@ func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.Transacti
 func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMessage_BeginRequest, err error) {
 	response, t := &coordinatorv1.TransactionMessage_BeginResponse{Request: r}, c.state.byID[r.GetId()]
 	switch code, isDefinite := errors.AsType[Error](err); {
-	case isDefinite && code != ErrPreviousStillEnding:
+	case isDefinite && code != ErrPreviousTxnStillEnding:
 		response.Error = uint32(code)
 	case err == nil && openTxnHasParticipant(t, r.GetProducer(), uint64(to.Group)):
 		response.Begin = &coordinatorv1.ParticipantCommand{Id: t.GetId(), Producer: r.GetProducer(), Number: t.GetOpen().GetNumber(), TimeoutMs: t.GetTimeoutMs()}

@@ -7,12 +7,12 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// stateUpdate applies one command to the state of a transactional ID. The embedded state is nil if
-// the ID does not exist. A method that returns an error has changed nothing.
+// txnStateUpdate applies one command to the state of a transactional ID. The embedded state is nil
+// if the ID does not exist. A method that returns an error has changed nothing.
 //
 // Methods must not modify a ProducerIdentity in place, because several fields can point to the same
 // one.
-type stateUpdate struct {
+type txnStateUpdate struct {
 	*coordinatorv1.TransactionalState
 	command   *coordinatorv1.TransactionCommand
 	term      uint64
@@ -22,7 +22,7 @@ type stateUpdate struct {
 	endResult coordinatorv1.TransactionResult
 }
 
-func (u *stateUpdate) applyConfirmations() {
+func (u *txnStateUpdate) applyConfirmations() {
 	for _, c := range u.command.GetConfirmations() {
 		i := slices.IndexFunc(u.GetEnding(), func(t *coordinatorv1.Transaction) bool { return compareTxnNumbers(t.GetNumber(), c.GetNumber()) == 0 })
 		if i < 0 {
@@ -36,7 +36,7 @@ func (u *stateUpdate) applyConfirmations() {
 	}
 }
 
-func (u *stateUpdate) applyOperation() error {
+func (u *txnStateUpdate) applyOperation() error {
 	switch op := u.command.GetOperation().(type) {
 	case *coordinatorv1.TransactionCommand_Init_:
 		return u.applyInit(op.Init)
@@ -64,7 +64,7 @@ func allTransactionsFinished(t *coordinatorv1.TransactionalState) bool {
 
 // applyInit applies an InitProducerId request. It gives the producer a new epoch, and aborts the
 // transactional ID's open transaction, if any.
-func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error {
+func (u *txnStateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error {
 	if u.TransactionalState == nil {
 		// The transactional ID is new or has expired. As in Kafka, its producer gets a new producer
 		// ID.
@@ -78,7 +78,7 @@ func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error 
 	if isSameProducer(c.GetProducer(), u.GetPreviousProducer()) {
 		// The request has the producer's previous epoch, so the epoch was already raised: either
 		// this request is a retry, or the producer's transaction timed out.
-		return u.replaceReservedEpoch()
+		return u.renewProducerIDIfNeeded()
 	}
 	if c.GetProducer() != nil && u.checkProducer(c.GetProducer()) != nil {
 		return ErrFenced
@@ -93,7 +93,7 @@ func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error 
 	return nil
 }
 
-func (u *stateUpdate) checkProducer(p *coordinatorv1.ProducerIdentity) error {
+func (u *txnStateUpdate) checkProducer(p *coordinatorv1.ProducerIdentity) error {
 	return checkCurrentProducer(u.TransactionalState, p, u.command.GetEpochLimit())
 }
 
@@ -101,7 +101,7 @@ func (u *stateUpdate) checkProducer(p *coordinatorv1.ProducerIdentity) error {
 // given epoch. Normally the producer ID stays the same. If the epoch has reached its limit, the
 // result is the command's spare (unused) producer ID with epoch 0, because the highest epoch is
 // reserved for fencing.
-func (u *stateUpdate) producerForEpoch(epoch int32) (*coordinatorv1.ProducerIdentity, error) {
+func (u *txnStateUpdate) producerForEpoch(epoch int32) (*coordinatorv1.ProducerIdentity, error) {
 	switch {
 	case epoch < cmp.Or(u.command.GetEpochLimit(), epochLimitDefault):
 		return &coordinatorv1.ProducerIdentity{Id: u.GetProducer().GetId(), Epoch: epoch}, nil
@@ -111,10 +111,10 @@ func (u *stateUpdate) producerForEpoch(epoch int32) (*coordinatorv1.ProducerIden
 	return &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}, nil
 }
 
-// replaceReservedEpoch moves the transactional ID to a new (spare) producer ID if its epoch has
+// renewProducerIDIfNeeded moves the transactional ID to a new (spare) producer ID if its epoch has
 // reached the highest value. An abort by the coordinator can raise the epoch that far. That epoch
 // is reserved for fencing, and must not be given to a producer.
-func (u *stateUpdate) replaceReservedEpoch() error {
+func (u *txnStateUpdate) renewProducerIDIfNeeded() error {
 	next, err := u.producerForEpoch(u.GetProducer().GetEpoch())
 	if err == nil && !isSameProducer(next, u.GetProducer()) {
 		u.Producer, u.isChanged = next, true
@@ -122,7 +122,7 @@ func (u *stateUpdate) replaceReservedEpoch() error {
 	return err
 }
 
-func (u *stateUpdate) applyAddParticipants(c *coordinatorv1.TransactionCommand_Add) error {
+func (u *txnStateUpdate) applyAddParticipants(c *coordinatorv1.TransactionCommand_Add) error {
 	if err := u.checkProducer(c.GetProducer()); err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func (u *stateUpdate) applyAddParticipants(c *coordinatorv1.TransactionCommand_A
 	if len(added) == 0 {
 		return nil
 	}
-	if slices.ContainsFunc(added, u.mustAwaitPreviousEnd) {
-		return ErrPreviousStillEnding
+	if slices.ContainsFunc(added, u.mustAwaitPreviousTxn) {
+		return ErrPreviousTxnStillEnding
 	}
 	if u.GetOpen() == nil {
 		u.Sequence++
@@ -143,12 +143,12 @@ func (u *stateUpdate) applyAddParticipants(c *coordinatorv1.TransactionCommand_A
 	return nil
 }
 
-// mustAwaitPreviousEnd reports whether Raft group g cannot join the current transaction yet,
+// mustAwaitPreviousTxn reports whether Raft group g cannot join the current transaction yet,
 // because it has not confirmed the commit or abort of an earlier one.
 //
 // There is no need to wait if only one transaction is unconfirmed and it has a different producer
 // epoch. The epoch of each write then shows which transaction the write belongs to.
-func (u *stateUpdate) mustAwaitPreviousEnd(g uint64) bool {
+func (u *txnStateUpdate) mustAwaitPreviousTxn(g uint64) bool {
 	unconfirmed := 0
 	for _, t := range u.GetEnding() {
 		if containsSorted(t.GetParticipants(), g) {
@@ -160,7 +160,7 @@ func (u *stateUpdate) mustAwaitPreviousEnd(g uint64) bool {
 	return false
 }
 
-func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
+func (u *txnStateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 	result := Aborted
 	if c.GetCommit() {
 		result = Committed
@@ -172,7 +172,7 @@ func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 	switch {
 	case canEnd:
 	case isSameProducer(c.GetProducer(), u.GetLastProducer()):
-		return u.applyRepeatedEnd(result, c.GetRaiseEpoch())
+		return u.applyRetriedEndTxn(result, c.GetRaiseEpoch())
 	case notCurrent != nil:
 		return notCurrent
 	default:
@@ -190,9 +190,9 @@ func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
 	return nil
 }
 
-// applyRepeatedEnd handles an EndTxn for a transaction that has already ended, such as a retry. It
-// returns an error if the requested result conflicts with the recorded one.
-func (u *stateUpdate) applyRepeatedEnd(result coordinatorv1.TransactionResult, returnsProducer bool) error {
+// applyRetriedEndTxn handles an EndTxn for a transaction that has already ended, such as a retry.
+// It returns an error if the requested result conflicts with the recorded one.
+func (u *txnStateUpdate) applyRetriedEndTxn(result coordinatorv1.TransactionResult, returnsProducer bool) error {
 	switch last := u.GetLastResult(); {
 	case last == ForcedAbort && !returnsProducer:
 		// The coordinator aborted the transaction on its own and raised the epoch. In version 1 of
@@ -202,7 +202,7 @@ func (u *stateUpdate) applyRepeatedEnd(result coordinatorv1.TransactionResult, r
 	case (last == Committed) != (result == Committed):
 		return ErrInvalidState
 	case returnsProducer:
-		return u.replaceReservedEpoch()
+		return u.renewProducerIDIfNeeded()
 	}
 	return nil
 }
@@ -210,14 +210,14 @@ func (u *stateUpdate) applyRepeatedEnd(result coordinatorv1.TransactionResult, r
 // forceAbort aborts the open transaction without a request from its producer. It also raises the
 // epoch to fence the producer. Otherwise the producer's remaining writes would open a new
 // transaction, and the producer could commit that partial transaction.
-func (u *stateUpdate) forceAbort() {
+func (u *txnStateUpdate) forceAbort() {
 	p := u.GetProducer()
 	u.endOpenTransaction(ForcedAbort)
 	u.Producer, u.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: p.GetId(), Epoch: p.GetEpoch() + 1}, p
 	u.LastProducer, u.LastResult, u.isChanged = p, ForcedAbort, true
 }
 
-func (u *stateUpdate) endOpenTransaction(result coordinatorv1.TransactionResult) {
+func (u *txnStateUpdate) endOpenTransaction(result coordinatorv1.TransactionResult) {
 	if t := u.GetOpen(); t != nil {
 		t.Result, u.endResult = result, result
 		u.Open, u.Ending = nil, append(u.Ending, t)

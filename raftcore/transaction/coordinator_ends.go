@@ -25,14 +25,15 @@ type activeTxnState struct {
 	deadlineMillis    int64
 	isAborting        bool
 
-	// unconfirmedEnds maps a participant's Raft group ID to the commit and abort commands that the
-	// participant has not confirmed yet, oldest first.
-	unconfirmedEnds map[uint64][]*pendingEndCommand
+	// unconfirmedEndCommands maps a participant's Raft group ID to the commit and abort commands
+	// that the participant has not confirmed yet, oldest first.
+	unconfirmedEndCommands map[uint64][]*pendingEndCommand
 	// lastEndedTxnNumber identifies the latest transaction whose commit or abort has been queued in
-	// unconfirmedEnds.
+	// unconfirmedEndCommands.
 	lastEndedTxnNumber *coordinatorv1.TransactionNumber
-	// hasRunningParticipant is false if, at the last check, all participants in unconfirmedEnds
-	// were partitions of deleted topics. It is true if any of them was in service.
+	// hasRunningParticipant is false if, at the last check, all participants in
+	// unconfirmedEndCommands were partitions of deleted topics. It is true if any of them was in
+	// service.
 	hasRunningParticipant bool
 	// unproposedConfirmations and proposedConfirmations record which participants have confirmed
 	// storing a commit or abort. The first list is not in the Raft log yet. The second is proposed
@@ -59,15 +60,15 @@ type confirmationWaiter struct {
 
 // refreshActiveState updates the leader's in-memory state of a transactional ID from the replicated
 // state. It sends any new commit or abort to the transaction's participants. It returns nil if the
-// ID has no unfinished transaction and no entry in c.activeByID.
+// ID has no unfinished transaction and no entry in c.activeTxnsByID.
 func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
-	t, a := c.state.byID[id], c.activeByID[id]
+	t, a := c.state.byID[id], c.activeTxnsByID[id]
 	if a == nil && allTransactionsFinished(t) {
 		return nil
 	}
 	if c.needsRegularTicks = true; a == nil {
-		a = &activeTxnState{id: id, unconfirmedEnds: map[uint64][]*pendingEndCommand{}, waiters: map[uint64][]confirmationWaiter{}}
-		c.activeByID[id], c.activeInOrder = a, append(c.activeInOrder, a)
+		a = &activeTxnState{id: id, unconfirmedEndCommands: map[uint64][]*pendingEndCommand{}, waiters: map[uint64][]confirmationWaiter{}}
+		c.activeTxnsByID[id], c.activeTxnsInOrder = a, append(c.activeTxnsInOrder, a)
 	}
 	if t == nil {
 		// The transactional ID has expired. If it is used again, its transaction numbers restart.
@@ -84,7 +85,7 @@ func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 		a.lastEndedTxnNumber, hasNewEnds = e.GetNumber(), true
 		command := &coordinatorv1.ParticipantCommand{Id: id, Producer: e.GetProducer(), Number: e.GetNumber(), Result: e.GetResult()}
 		for _, g := range e.GetParticipants() {
-			a.unconfirmedEnds[g] = append(a.unconfirmedEnds[g], &pendingEndCommand{command: command})
+			a.unconfirmedEndCommands[g] = append(a.unconfirmedEndCommands[g], &pendingEndCommand{command: command})
 		}
 	}
 	if hasNewEnds {
@@ -97,22 +98,22 @@ func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
 // confirmed, if the command's resend timer is due.
 func (c *Coordinator) sendEndCommands(a *activeTxnState) {
 	a.hasRunningParticipant = false
-	for _, g := range slices.Sorted(maps.Keys(a.unconfirmedEnds)) {
+	for _, g := range slices.Sorted(maps.Keys(a.unconfirmedEndCommands)) {
 		switch c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) {
 		case GroupRunning:
 			a.hasRunningParticipant = true
 			c.sendOldestEndCommand(a, g)
 		case GroupDeleted:
-			for len(a.unconfirmedEnds[g]) > 0 {
-				a.confirmOldestEnd(g)
+			for len(a.unconfirmedEndCommands[g]) > 0 {
+				a.confirmOldestEndCommand(g)
 			}
 		}
 	}
 }
 
 func (c *Coordinator) sendOldestEndCommand(a *activeTxnState, g uint64) {
-	e := a.unconfirmedEnds[g][0]
-	if isDue, isRetry := e.resend.takeAttempt(c.nowMillis); isDue {
+	e := a.unconfirmedEndCommands[g][0]
+	if isDue, isRetry := e.resend.startAttemptIfDue(c.nowMillis); isDue {
 		c.cfg.Cluster.Send(raftcore.GroupID(g), c.newEndRequest(e.command), isRetry)
 	}
 }
@@ -124,24 +125,24 @@ func (c *Coordinator) newEndRequest(end *coordinatorv1.ParticipantCommand) *coor
 // recordConfirmation records that Raft group g, a participant of a transaction, has stored that
 // transaction's commit or abort.
 func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, g uint64) {
-	a := c.activeByID[end.GetId()]
-	if a == nil || len(a.unconfirmedEnds[g]) == 0 {
+	a := c.activeTxnsByID[end.GetId()]
+	if a == nil || len(a.unconfirmedEndCommands[g]) == 0 {
 		return
 	}
-	if oldest := a.unconfirmedEnds[g][0].command; compareTxnNumbers(oldest.GetNumber(), end.GetNumber()) != 0 || !isSameProducer(oldest.GetProducer(), end.GetProducer()) {
+	if oldest := a.unconfirmedEndCommands[g][0].command; compareTxnNumbers(oldest.GetNumber(), end.GetNumber()) != 0 || !isSameProducer(oldest.GetProducer(), end.GetProducer()) {
 		return
 	}
-	if a.confirmOldestEnd(g); len(a.unconfirmedEnds[g]) > 0 {
+	if a.confirmOldestEndCommand(g); len(a.unconfirmedEndCommands[g]) > 0 {
 		c.sendOldestEndCommand(a, g)
 	}
 	c.needsRegularTicks = true
 	c.recheckParticipantWaiters(a, g)
 }
 
-func (a *activeTxnState) confirmOldestEnd(g uint64) {
-	number := a.unconfirmedEnds[g][0].command.GetNumber()
-	if a.unconfirmedEnds[g] = a.unconfirmedEnds[g][1:]; len(a.unconfirmedEnds[g]) == 0 {
-		delete(a.unconfirmedEnds, g)
+func (a *activeTxnState) confirmOldestEndCommand(g uint64) {
+	number := a.unconfirmedEndCommands[g][0].command.GetNumber()
+	if a.unconfirmedEndCommands[g] = a.unconfirmedEndCommands[g][1:]; len(a.unconfirmedEndCommands[g]) == 0 {
+		delete(a.unconfirmedEndCommands, g)
 	}
 	i := slices.IndexFunc(a.unproposedConfirmations, func(c *coordinatorv1.TransactionCommand_Confirmation) bool {
 		return compareTxnNumbers(c.GetNumber(), number) == 0
@@ -162,10 +163,10 @@ func (a *activeTxnState) takeConfirmations() (taken []*coordinatorv1.Transaction
 	return taken
 }
 
-// finishConfirmationProposal handles the result of a Raft proposal that carried participants'
+// settleProposedConfirmations handles the result of a Raft proposal that carried participants'
 // confirmations of a commit or abort. If the proposal may not have been applied, it queues those
 // confirmations to be proposed again.
-func (a *activeTxnState) finishConfirmationProposal(taken []*coordinatorv1.TransactionCommand_Confirmation, err error) {
+func (a *activeTxnState) settleProposedConfirmations(taken []*coordinatorv1.TransactionCommand_Confirmation, err error) {
 	if len(taken) == 0 {
 		return
 	}
@@ -180,7 +181,7 @@ func (a *activeTxnState) finishConfirmationProposal(taken []*coordinatorv1.Trans
 func (c *Coordinator) proposeConfirmations(a *activeTxnState) {
 	if len(a.unproposedConfirmations) > 0 {
 		// The result can be ignored. If the proposal fails, the next AdvanceClock call retries it.
-		c.propose(&coordinatorv1.TransactionCommand{Id: a.id}, func(Result, error) {})
+		c.propose(&coordinatorv1.TransactionCommand{Id: a.id}, func(CommandResult, error) {})
 	}
 }
 
@@ -188,11 +189,11 @@ func (c *Coordinator) proposeConfirmations(a *activeTxnState) {
 // received are replicated. The result omits each participant that has confirmed storing a
 // transaction's commit or abort. t is not modified, and may be nil.
 func (c *Coordinator) withConfirmationsApplied(t *coordinatorv1.TransactionalState) *coordinatorv1.TransactionalState {
-	a := c.activeByID[t.GetId()]
+	a := c.activeTxnsByID[t.GetId()]
 	if a == nil || len(a.unproposedConfirmations)+len(a.proposedConfirmations) == 0 {
 		return t
 	}
-	u := stateUpdate{TransactionalState: proto.CloneOf(t), command: &coordinatorv1.TransactionCommand{Confirmations: slices.Concat(a.proposedConfirmations, a.unproposedConfirmations)}}
+	u := txnStateUpdate{TransactionalState: proto.CloneOf(t), command: &coordinatorv1.TransactionCommand{Confirmations: slices.Concat(a.proposedConfirmations, a.unproposedConfirmations)}}
 	u.applyConfirmations()
 	return u.TransactionalState
 }
@@ -205,7 +206,7 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 		then(c.shutdownErr)
 		return
 	}
-	// Do not read c.activeByID directly, because it may not reflect a transaction that has just
+	// Do not read c.activeTxnsByID directly, because it may not reflect a transaction that has just
 	// ended. refreshActiveState updates it first.
 	a := c.refreshActiveState(id)
 	if a == nil {
@@ -214,7 +215,7 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 	}
 	w := confirmationWaiter{remainingParticipants: groups, deadlineMillis: c.nowMillis + c.cfg.Limits.EndWaitMillis, onDone: then}
 	if groups == nil {
-		w.remainingParticipants, w.skipsDeletedTopics = slices.Sorted(maps.Keys(a.unconfirmedEnds)), true
+		w.remainingParticipants, w.skipsDeletedTopics = slices.Sorted(maps.Keys(a.unconfirmedEndCommands)), true
 	}
 	c.completeOrRequeueWaiter(a, w)
 }
@@ -224,13 +225,13 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 // Otherwise w waits for the next participant that has not confirmed.
 func (c *Coordinator) completeOrRequeueWaiter(a *activeTxnState, w confirmationWaiter) {
 	next := slices.IndexFunc(w.remainingParticipants, func(g uint64) bool {
-		return len(a.unconfirmedEnds[g]) > 0 && (!w.skipsDeletedTopics || c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning)
+		return len(a.unconfirmedEndCommands[g]) > 0 && (!w.skipsDeletedTopics || c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning)
 	})
 	switch {
 	case c.shutdownErr == nil && next < 0:
 		w.onDone(nil)
 	case c.shutdownErr != nil || c.nowMillis > w.deadlineMillis:
-		w.onDone(cmp.Or(c.shutdownErr, error(ErrPreviousStillEnding)))
+		w.onDone(cmp.Or(c.shutdownErr, error(ErrPreviousTxnStillEnding)))
 	default:
 		w.remainingParticipants = w.remainingParticipants[next:]
 		a.waiters[w.remainingParticipants[0]], c.needsRegularTicks = append(a.waiters[w.remainingParticipants[0]], w), true

@@ -54,13 +54,13 @@ func (s *CoordinatorState) Flush(b *store.Batch) {
 	s.changedIDs = nil
 }
 
-// Result is the result of a coordinator command that succeeded. It is returned in
+// CommandResult is the result of a coordinator command that succeeded. It is returned in
 // raftcore.Outcome.Value.
-type Result struct {
+type CommandResult struct {
 	Producer Producer // the current producer ID and epoch after the command
-	// Ended is the result (commit or abort) of the transaction that the command ended. It is
-	// NotEnded if the command ended no transaction.
-	Ended coordinatorv1.TransactionResult
+	// EndedTxnResult is the result (commit or abort) of the transaction that the command ended. It
+	// is NotEnded if the command ended no transaction.
+	EndedTxnResult coordinatorv1.TransactionResult
 }
 
 // Apply applies one command. term and nowMillis are the term and time of the command's Raft entry.
@@ -69,7 +69,7 @@ func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint6
 	if !IsValidID(c.GetId()) || c.GetSpareProducerId() < 0 || c.GetEpochLimit() < 0 || c.GetEpochLimit() > epochLimitDefault {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
-	u := stateUpdate{TransactionalState: s.byID[c.GetId()], command: c, term: term, nowMillis: nowMillis}
+	u := txnStateUpdate{TransactionalState: s.byID[c.GetId()], command: c, term: term, nowMillis: nowMillis}
 	wasOpen := u.GetOpen() != nil
 	u.applyConfirmations()
 	err := u.applyOperation()
@@ -77,12 +77,12 @@ func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint6
 	if err != nil {
 		return raftcore.Outcome{Verdict: raftcore.Refused, Value: err}
 	}
-	return raftcore.Outcome{Value: Result{ProducerOf(u.GetProducer()), u.endResult}}
+	return raftcore.Outcome{Value: CommandResult{ProducerOf(u.GetProducer()), u.endResult}}
 }
 
 // saveUpdate stores the updated state in u under the given transactional ID, and adjusts the count
 // of open transactions.
-func (s *CoordinatorState) saveUpdate(id string, u *stateUpdate, wasOpen bool) {
+func (s *CoordinatorState) saveUpdate(id string, u *txnStateUpdate, wasOpen bool) {
 	if !u.isChanged {
 		return
 	}
@@ -104,7 +104,7 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 	truncated := slices.Sorted(slices.Values(c.GetTruncatedGroups()))
 	isTruncated := func(g uint64) bool { return containsSorted(truncated, g) }
 	for _, t := range s.All() {
-		u, wasOpen := stateUpdate{TransactionalState: t, nowMillis: nowMillis}, t.GetOpen() != nil
+		u, wasOpen := txnStateUpdate{TransactionalState: t, nowMillis: nowMillis}, t.GetOpen() != nil
 		if wasOpen && (c.GetCoordinatorTruncated() || slices.ContainsFunc(t.GetOpen().GetParticipants(), isTruncated)) {
 			u.forceAbort()
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestCoordinatorCommitsAndAbortsV1(t *testing.T) {
+func TestCommitAndAbortInProtocolV1(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
 	f.wantReplyError(f.writeV1(groupA, p), ErrInvalidState)
@@ -20,20 +20,20 @@ func TestCoordinatorCommitsAndAbortsV1(t *testing.T) {
 		f.wantReplyError(f.endTransaction(p, end), nil)
 		f.wantReplyError(f.endTransaction(p, EndRequest{Commit: !end.Commit}), ErrInvalidState)
 	}
-	f.wantResults(groupA, "CA")
-	f.wantResults(groupB, "")
+	f.wantTxnResults(groupA, "CA")
+	f.wantTxnResults(groupB, "")
 	f.advanceClock(100)
-	if f.advanceClock(100); f.coordinator.IsBusy() || !allTransactionsFinished(f.coordinator.state.byID[testID]) || f.counters.Committed.Load() != 1 || f.counters.Aborted.Load() != 1 {
+	if f.advanceClock(100); f.coordinator.NeedsTicks() || !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) || f.counters.Committed.Load() != 1 || f.counters.Aborted.Load() != 1 {
 		t.Errorf("want an idle coordinator with one commit and one abort, got the state %v", f.coordinator.state.All())
 	}
 }
 
 // In version 2 of Kafka's transaction protocol, each transaction gets a new epoch. A retried EndTxn
 // must get the same response, even when the epochs have run out and the producer ID changes.
-func TestCoordinatorRaisesEpochV2(t *testing.T) {
+func TestEndTxnRaisesEpochInProtocolV2(t *testing.T) {
 	f := newFixture(t, Limits{Epoch: 2})
 	p := f.newProducer()
-	for _, want := range []Producer{{p.ID, 1}, {f.nextSpareID + 3, 0}} {
+	for _, want := range []Producer{{p.ID, 1}, {f.nextSpareProducerID + 3, 0}} {
 		f.wantReplyError(f.writeV2(groupA, p), nil)
 		next := f.wantReplyError(f.endTransaction(p, commitV2), nil)
 		if again := f.wantReplyError(f.endTransaction(p, commitV2), nil); next != want || again != want {
@@ -42,7 +42,7 @@ func TestCoordinatorRaisesEpochV2(t *testing.T) {
 		f.wantReplyError(f.writeV2(groupA, p), ErrFenced)
 		p = next
 	}
-	f.wantResults(groupA, "CC")
+	f.wantTxnResults(groupA, "CC")
 	if next := f.wantReplyError(f.endTransaction(p, abortV2), nil); next.Epoch != 1 {
 		t.Errorf("an abort without a transaction returned %v, want epoch 1", next)
 	}
@@ -53,14 +53,14 @@ func TestInitFencesPreviousProducer(t *testing.T) {
 	old := f.newProducer()
 	f.wantReplyError(f.writeV2(groupA, old), nil)
 	current := f.newProducer()
-	f.wantResults(groupA, "A")
+	f.wantTxnResults(groupA, "A")
 	f.wantReplyError(f.writeV2(groupB, old), ErrFenced)
 	f.wantReplyError(f.addParticipants(old, groupA), ErrFenced)
 	f.wantReplyError(f.endTransaction(old, commitV1), ErrFenced)
-	f.wantReplyError(f.initTransactionalID(testID, old), ErrFenced)
+	f.wantReplyError(f.initTransactionalID(testTransactionalID, old), ErrFenced)
 	f.wantReplyError(f.addParticipants(Producer{ID: 5}, groupA), ErrUnknownProducer)
-	next := f.wantReplyError(f.initTransactionalID(testID, current), nil)
-	if again := f.wantReplyError(f.initTransactionalID(testID, current), nil); old.Epoch != 0 || next != (Producer{old.ID, 2}) || again != next {
+	next := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
+	if again := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil); old.Epoch != 0 || next != (Producer{old.ID, 2}) || again != next {
 		t.Errorf("got the producers %v, %v and %v, want the epochs 0, 2 and 2", old, next, again)
 	}
 }
@@ -73,13 +73,13 @@ func TestTimeoutAbortsAndRaisesEpoch(t *testing.T) {
 	p = f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	f.wantReplyError(f.writeV2(groupA, p), nil)
 	f.advanceClock(testTimeoutMillis)
-	f.wantResults(groupA, "C")
+	f.wantTxnResults(groupA, "C")
 	f.advanceClock(1)
-	f.wantResults(groupA, "CA")
+	f.wantTxnResults(groupA, "CA")
 	f.wantReplyError(f.writeV2(groupA, p), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV1), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV2), ErrInvalidState)
-	if next := f.wantReplyError(f.endTransaction(p, abortV2), nil); next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testID, p), nil) != next || f.counters.TimedOut.Load() != 1 {
+	if next := f.wantReplyError(f.endTransaction(p, abortV2), nil); next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next || f.counters.TimedOut.Load() != 1 {
 		t.Errorf("producer %v continues as %v after %d timeouts", p, next, f.counters.TimedOut.Load())
 	}
 }
@@ -90,9 +90,9 @@ func TestNewLeaderGrantsGracePeriod(t *testing.T) {
 	f.nowMillis += 2 * testTimeoutMillis
 	f.restartCoordinator()
 	f.advanceClock(500)
-	f.wantResults(groupA, "")
+	f.wantTxnResults(groupA, "")
 	f.advanceClock(1)
-	f.wantResults(groupA, "A")
+	f.wantTxnResults(groupA, "A")
 }
 
 func TestWriteWithoutProducerIDIsRejected(t *testing.T) {
@@ -109,7 +109,7 @@ func TestTimeoutAbortsDespiteLeaderChanges(t *testing.T) {
 		f.restartCoordinator()
 		f.advanceClock(499)
 	}
-	f.wantResults(groupA, "A")
+	f.wantTxnResults(groupA, "A")
 }
 
 // A new transaction must wait until the participants have stored the result of the previous one. A
@@ -125,7 +125,7 @@ func TestNewLeaderResendsEndCommands(t *testing.T) {
 	waiting := f.addParticipants(p, groupA, groupB)
 	f.wantReplyError(waiting, errNoReply)
 	f.advanceClock(1001)
-	f.wantReplyError(waiting, ErrPreviousStillEnding)
+	f.wantReplyError(waiting, ErrPreviousTxnStillEnding)
 	waiting = f.addParticipants(p, groupA)
 	f.restartCoordinator()
 	f.wantReplyError(waiting, errDeposed)
@@ -133,10 +133,10 @@ func TestNewLeaderResendsEndCommands(t *testing.T) {
 	f.isUnreachable[groupA] = false
 	f.advanceClock(resendMillisMin)
 	f.wantReplyError(waiting, nil)
-	f.wantResults(groupA, "C")
+	f.wantTxnResults(groupA, "C")
 }
 
-func TestEndAwaitsAllParticipants(t *testing.T) {
+func TestEndTxnAwaitsAllParticipants(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
 	f.wantReplyError(f.addParticipants(p, groupA, groupB), nil)
@@ -150,21 +150,21 @@ func TestEndAwaitsAllParticipants(t *testing.T) {
 
 // If a transaction wrote to a topic that is now deleted, the coordinator keeps the transaction's
 // result until the topic is undeleted or purged.
-func TestEndWaitsForDeletedTopic(t *testing.T) {
+func TestTxnResultIsKeptForDeletedTopic(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
 	f.wantReplyError(f.writeV2(groupA, p), nil)
 	f.wantReplyError(f.writeV2(groupB, p), nil)
-	f.groupStatuses[groupA], f.groupStatuses[groupB] = GroupSuspended, GroupSuspended
+	f.groupStatuses[groupA], f.groupStatuses[groupB] = GroupSoftDeleted, GroupSoftDeleted
 	f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	f.newProducer()
-	if f.advanceClock(100); f.coordinator.IsBusy() {
+	if f.advanceClock(100); f.coordinator.NeedsTicks() {
 		t.Error("suspended participants keep the coordinator busy")
 	}
 	f.groupStatuses[groupA], f.groupStatuses[groupB] = GroupRunning, GroupDeleted
 	f.advanceClock(100)
 	f.advanceClock(100)
-	if f.wantResults(groupA, "C"); !allTransactionsFinished(f.coordinator.state.byID[testID]) {
+	if f.wantTxnResults(groupA, "C"); !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) {
 		t.Errorf("the transaction has not finished: %v", f.coordinator.state.All())
 	}
 }
@@ -196,14 +196,14 @@ func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 		f.runPendingEvents()
 		p = f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	}
-	if f.wantResults(groupA+participants-1, "CC"); f.commandBytes > 30*participants {
+	if f.wantTxnResults(groupA+participants-1, "CC"); f.commandBytes > 30*participants {
 		t.Errorf("the commands for %d participants have %d bytes", participants, f.commandBytes)
 	}
 }
 
 // A deposed leader's state may be out of date, so that leader must not use the state to reject a
 // request.
-func TestDeposedLeaderAvoidsStaleRejection(t *testing.T) {
+func TestDeposedLeaderDoesNotUseStaleState(t *testing.T) {
 	f := newFixture(t, Limits{Participants: 1})
 	p := f.newProducer()
 	f.proposalErr = errDeposed
@@ -218,15 +218,17 @@ func TestCoordinatorEnforcesLimits(t *testing.T) {
 	f.wantReplyError(f.initTransactionalID("\xff", NoProducer), ErrInvalidID)
 	f.wantReplyError(f.initTransactionalID(strings.Repeat("x", IDBytesMax+1), NoProducer), ErrInvalidID)
 	for _, millis := range []int32{0, TimeoutMillisMax + 1} {
-		f.wantReplyError(f.serve(func(r *reply) Request { return &InitRequest{ID: testID, TimeoutMillis: millis, Reply: r.set} }), ErrInvalidTimeout)
+		f.wantReplyError(f.sendCoordinatorRequest(func(r *capturedReply) Request {
+			return &InitRequest{ID: testTransactionalID, TimeoutMillis: millis, Reply: r.set}
+		}), ErrInvalidTimeout)
 	}
 	p, other := f.newProducer(), f.wantReplyError(f.initTransactionalID("other", NoProducer), nil)
 	f.wantReplyError(f.initTransactionalID("third", NoProducer), ErrTooManyIDs)
 	f.wantReplyError(f.addParticipants(p, groupA, groupA), nil)
 	f.wantReplyError(f.writeV2(groupB, p), ErrTooManyParticipants)
-	f.wantReplyError(f.serve(func(r *reply) Request {
+	f.wantReplyError(f.sendCoordinatorRequest(func(r *capturedReply) Request {
 		return &AddRequest{ID: "other", Producer: other, Participants: []raftcore.GroupID{groupA}, Reply: r.setError}
-	}), ErrTooManyOpen)
+	}), ErrTooManyOpenTxns)
 	if n := f.counters.RejectedByLimit.Load(); n != 3 {
 		t.Errorf("%d rejections are counted, want 3", n)
 	}
@@ -257,19 +259,19 @@ func TestExpireIDsKeepsIDsInUse(t *testing.T) {
 
 func TestOperatorAbortsTransaction(t *testing.T) {
 	f := newFixture(t, Limits{})
-	abort := func(id string, p Producer) *reply {
-		return f.serve(func(r *reply) Request { return &AbortRequest{ID: id, Producer: p, Reply: r.setError} })
+	abort := func(id string, p Producer) *capturedReply {
+		return f.sendCoordinatorRequest(func(r *capturedReply) Request { return &AbortRequest{ID: id, Producer: p, Reply: r.setError} })
 	}
 	p := f.newProducer()
 	f.wantReplyError(abort("unknown", NoProducer), ErrUnknownID)
-	f.wantReplyError(abort(testID, NoProducer), ErrInvalidState)
+	f.wantReplyError(abort(testTransactionalID, NoProducer), ErrInvalidState)
 	f.wantReplyError(f.writeV2(groupA, p), nil)
-	f.wantReplyError(abort(testID, Producer{p.ID, 7}), ErrInvalidState)
-	f.wantReplyError(abort(testID, p), nil)
-	f.wantResults(groupA, "A")
+	f.wantReplyError(abort(testTransactionalID, Producer{p.ID, 7}), ErrInvalidState)
+	f.wantReplyError(abort(testTransactionalID, p), nil)
+	f.wantTxnResults(groupA, "A")
 	var states []*coordinatorv1.TransactionalState
-	f.wantReplyError(f.serve(func(r *reply) Request {
-		return &DescribeRequest{IDs: []string{"unknown", testID}, Reply: func(s []*coordinatorv1.TransactionalState, err error) { states, r.err = s, err }}
+	f.wantReplyError(f.sendCoordinatorRequest(func(r *capturedReply) Request {
+		return &DescribeRequest{IDs: []string{"unknown", testTransactionalID}, Reply: func(s []*coordinatorv1.TransactionalState, err error) { states, r.err = s, err }}
 	}), nil)
 	if len(states) != 1 || !allTransactionsFinished(states[0]) || states[0].GetLastResult() != ForcedAbort {
 		t.Errorf("got the states %v, want one finished forced abort", states)
@@ -287,10 +289,10 @@ func TestDelayedEndTxnIsRejectedOnce(t *testing.T) {
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
 	// The coordinator rejects the first EndTxn once. It does not know yet which connection the
 	// producer uses, so it cannot rule out a delayed request.
-	f.wantReplyError(f.endTransaction(p, on(2)), ErrRepeatRequest)
+	f.wantReplyError(f.endTransaction(p, on(2)), ErrPossiblyDelayedRequest)
 	f.wantReplyError(f.endTransaction(p, on(2)), nil)
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
-	f.wantReplyError(f.endTransaction(p, on(1)), ErrRepeatRequest)
+	f.wantReplyError(f.endTransaction(p, on(1)), ErrPossiblyDelayedRequest)
 	if _, open := f.coordinator.Stats(); open != 1 {
 		t.Fatal("the delayed request has ended the next transaction")
 	}
@@ -307,15 +309,15 @@ func TestRecoveryAbortsAffectedTransactions(t *testing.T) {
 	p := f.newProducer()
 	f.wantReplyError(f.writeV2(groupA, p), nil)
 	recoverWith(&coordinatorv1.RecoverTransactions{TruncatedGroups: []uint64{groupB}})
-	f.wantResults(groupA, "")
+	f.wantTxnResults(groupA, "")
 	recoverWith(&coordinatorv1.RecoverTransactions{TruncatedGroups: []uint64{groupB, groupA}})
-	f.wantResults(groupA, "A")
-	p = f.wantReplyError(f.initTransactionalID(testID, p), nil)
+	f.wantTxnResults(groupA, "A")
+	p = f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil)
 	f.wantReplyError(f.writeV2(groupA, p), nil)
 	recoverWith(&coordinatorv1.RecoverTransactions{CoordinatorTruncated: true})
-	f.wantResults(groupA, "AA")
+	f.wantTxnResults(groupA, "AA")
 	f.wantReplyError(f.endTransaction(p, commitV2), ErrFenced)
-	f.wantReplyError(f.initTransactionalID(testID, p), ErrFenced)
+	f.wantReplyError(f.initTransactionalID(testTransactionalID, p), ErrFenced)
 	if next := f.newProducer(); next.ID == p.ID {
 		t.Errorf("the new producer %v has the old producer ID", next)
 	}

@@ -28,39 +28,39 @@ const (
 
 // Errors after which the client should retry.
 const (
-	// ErrPreviousStillEnding means that a participant (such as a partition) has not yet confirmed
-	// that it stored the commit or abort of an earlier transaction.
-	ErrPreviousStillEnding Error = 8
-	// ErrRepeatRequest rejects a request that arrived on an older connection of the client, because
-	// it may be a delayed request from an earlier transaction (see Connection).
-	ErrRepeatRequest Error = 9
+	// ErrPreviousTxnStillEnding means that a participant (such as a partition) has not yet
+	// confirmed that it stored the commit or abort of an earlier transaction.
+	ErrPreviousTxnStillEnding Error = 8
+	// ErrPossiblyDelayedRequest rejects a request that arrived on an older connection of the
+	// client, because it may be a delayed request from an earlier transaction (see Connection).
+	ErrPossiblyDelayedRequest Error = 9
 	// ErrNeedsProducerID means that the transactional ID needs a new producer ID. The caller must
 	// repeat the request with an unused ID in SpareProducerID.
 	ErrNeedsProducerID Error = 10
-	// ErrNotBegun rejects a write whose transaction is not open in the Raft group that receives the
-	// write. Either the coordinator did not respond in time, or the transaction ended before the
-	// write was applied.
-	ErrNotBegun    Error = 11
-	ErrTooManyIDs  Error = 12
-	ErrTooManyOpen Error = 13
-	ErrNotEnabled  Error = 14
+	// ErrTransactionNotOpen rejects a write whose transaction is not open in the Raft group that
+	// receives the write. Either the coordinator did not respond in time, or the transaction ended
+	// before the write was applied.
+	ErrTransactionNotOpen Error = 11
+	ErrTooManyIDs         Error = 12
+	ErrTooManyOpenTxns    Error = 13
+	ErrNotEnabled         Error = 14
 )
 
 var errorMessages = map[Error]string{
-	ErrFenced:              "the producer is fenced: another producer has started with the same transactional ID, or the transaction has timed out or was aborted by an operator",
-	ErrUnknownProducer:     "the producer ID is not assigned to the transactional ID, which may have expired",
-	ErrInvalidState:        "the request is not valid in the current state of the transaction",
-	ErrInvalidID:           fmt.Sprintf("a transactional ID must be 1 to %d bytes of UTF-8", IDBytesMax),
-	ErrInvalidTimeout:      "the transaction timeout must be positive and must not exceed the cluster's maximum",
-	ErrTooManyParticipants: "the transaction has reached the maximum number of partitions",
-	ErrUnknownID:           "unknown transactional ID",
-	ErrPreviousStillEnding: "the previous transaction has not finished on all its partitions yet",
-	ErrRepeatRequest:       "the request arrived on an older connection; send it again",
-	ErrNeedsProducerID:     "the transactional ID needs a new producer ID",
-	ErrNotBegun:            "the transaction's coordinator has not confirmed that the transaction is open",
-	ErrTooManyIDs:          "the coordinator has reached the maximum number of transactional IDs",
-	ErrTooManyOpen:         "the coordinator has reached the maximum number of open transactions",
-	ErrNotEnabled:          "transactions require cluster version 8; finish the upgrade with: mrctl cluster finalize",
+	ErrFenced:                 "the producer is fenced: another producer has started with the same transactional ID, or the transaction has timed out or was aborted by an operator",
+	ErrUnknownProducer:        "the producer ID is not assigned to the transactional ID, which may have expired",
+	ErrInvalidState:           "the request is not valid in the current state of the transaction",
+	ErrInvalidID:              fmt.Sprintf("a transactional ID must be 1 to %d bytes of UTF-8", IDBytesMax),
+	ErrInvalidTimeout:         "the transaction timeout must be positive and must not exceed the cluster's maximum",
+	ErrTooManyParticipants:    "the transaction has reached the maximum number of partitions",
+	ErrUnknownID:              "unknown transactional ID",
+	ErrPreviousTxnStillEnding: "the previous transaction has not finished on all its partitions yet",
+	ErrPossiblyDelayedRequest: "the request arrived on an older connection; send it again",
+	ErrNeedsProducerID:        "the transactional ID needs a new producer ID",
+	ErrTransactionNotOpen:     "the transaction's coordinator has not confirmed that the transaction is open",
+	ErrTooManyIDs:             "the coordinator has reached the maximum number of transactional IDs",
+	ErrTooManyOpenTxns:        "the coordinator has reached the maximum number of open transactions",
+	ErrNotEnabled:             "transactions require cluster version 8; finish the upgrade with: mrctl cluster finalize",
 }
 
 func (e Error) Error() string {

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	testID            = "id"
-	coordinatorGroup  = 2
-	groupA, groupB    = 10, 11
-	testTimeoutMillis = 60_000
+	testTransactionalID = "id"
+	coordinatorGroup    = 2
+	groupA, groupB      = 10, 11
+	testTimeoutMillis   = 60_000
 )
 
 var (
@@ -35,16 +35,16 @@ func must[T any](v T, err error) T {
 // fixture connects one coordinator with its participants (the Raft groups that transactions write
 // to). Proposals and messages wait in a queue until runPendingEvents runs them.
 type fixture struct {
-	t             testing.TB
-	kv            *store.MemKV
-	limits        Limits
-	counters      Counters
-	term          uint64
-	nowMillis     int64
-	nextSpareID   int64
-	coordinator   *Coordinator
-	participants  map[raftcore.GroupID]*Participant
-	pendingEvents []func()
+	t                   testing.TB
+	kv                  *store.MemKV
+	limits              Limits
+	counters            Counters
+	term                uint64
+	nowMillis           int64
+	nextSpareProducerID int64
+	coordinator         *Coordinator
+	participants        map[raftcore.GroupID]*Participant
+	pendingEvents       []func()
 
 	groupStatuses map[raftcore.GroupID]GroupStatus
 	isUnreachable map[raftcore.GroupID]bool
@@ -56,7 +56,7 @@ type fixture struct {
 }
 
 func newFixture(t testing.TB, l Limits) *fixture {
-	f := &fixture{t: t, kv: store.NewMem(), limits: l, nowMillis: 1_000_000, nextSpareID: 100, participants: map[raftcore.GroupID]*Participant{},
+	f := &fixture{t: t, kv: store.NewMem(), limits: l, nowMillis: 1_000_000, nextSpareProducerID: 100, participants: map[raftcore.GroupID]*Participant{},
 		groupStatuses: map[raftcore.GroupID]GroupStatus{}, isUnreachable: map[raftcore.GroupID]bool{}, txnResultsByGroup: map[raftcore.GroupID]string{}}
 	f.restartCoordinator()
 	return f
@@ -68,7 +68,7 @@ func (f *fixture) config(g raftcore.GroupID) Config {
 	return Config{Group: g, Term: f.term, Replica: h, Cluster: h, Limits: f.limits, Counters: &f.counters}
 }
 
-func (f *fixture) commit(b *store.Batch) {
+func (f *fixture) commitStoreBatch(b *store.Batch) {
 	if err := f.kv.Commit(b, false); err != nil {
 		f.t.Fatal(err)
 	}
@@ -117,23 +117,23 @@ func (f *fixture) advanceClock(millis int64) {
 	f.runPendingEvents()
 }
 
-// reply is the result of a request. It is filled in when the request completes.
-type reply struct {
+// capturedReply is the result of a request. It is filled in when the request completes.
+type capturedReply struct {
 	Producer
 	err error
 }
 
-func (r *reply) set(p Producer, err error) { r.Producer, r.err = p, err }
-func (r *reply) setError(err error)        { r.err = err }
+func (r *capturedReply) set(p Producer, err error) { r.Producer, r.err = p, err }
+func (r *capturedReply) setError(err error)        { r.err = err }
 
-func (f *fixture) serve(build func(*reply) Request) *reply {
-	r := &reply{err: errNoReply}
+func (f *fixture) sendCoordinatorRequest(build func(*capturedReply) Request) *capturedReply {
+	r := &capturedReply{err: errNoReply}
 	f.coordinator.Serve(build(r))
 	f.runPendingEvents()
 	return r
 }
 
-func (f *fixture) wantReplyError(r *reply, err error) Producer {
+func (f *fixture) wantReplyError(r *capturedReply, err error) Producer {
 	f.t.Helper()
 	if !errors.Is(r.err, err) {
 		f.t.Fatalf("got error %v, want %v", r.err, err)
@@ -141,7 +141,7 @@ func (f *fixture) wantReplyError(r *reply, err error) Producer {
 	return r.Producer
 }
 
-func (f *fixture) wantResults(g raftcore.GroupID, want string) {
+func (f *fixture) wantTxnResults(g raftcore.GroupID, want string) {
 	f.t.Helper()
 	if f.txnResultsByGroup[g] != want {
 		f.t.Fatalf("participant %d has the results %q, want %q", g, f.txnResultsByGroup[g], want)
@@ -149,32 +149,32 @@ func (f *fixture) wantResults(g raftcore.GroupID, want string) {
 }
 
 func (f *fixture) newSpareProducerID() *int64 {
-	f.nextSpareID++
-	return new(f.nextSpareID)
+	f.nextSpareProducerID++
+	return new(f.nextSpareProducerID)
 }
 
-func (f *fixture) initTransactionalID(id string, p Producer) *reply {
-	return f.serve(func(r *reply) Request {
+func (f *fixture) initTransactionalID(id string, p Producer) *capturedReply {
+	return f.sendCoordinatorRequest(func(r *capturedReply) Request {
 		return &InitRequest{ID: id, TimeoutMillis: testTimeoutMillis, Producer: p, SpareProducerID: f.newSpareProducerID(), Reply: r.set}
 	})
 }
 
 func (f *fixture) newProducer() Producer {
 	f.t.Helper()
-	return f.wantReplyError(f.initTransactionalID(testID, NoProducer), nil)
+	return f.wantReplyError(f.initTransactionalID(testTransactionalID, NoProducer), nil)
 }
 
-func (f *fixture) addParticipants(p Producer, groups ...raftcore.GroupID) *reply {
-	return f.serve(func(r *reply) Request {
-		return &AddRequest{ID: testID, Producer: p, Participants: groups, Reply: r.setError}
+func (f *fixture) addParticipants(p Producer, groups ...raftcore.GroupID) *capturedReply {
+	return f.sendCoordinatorRequest(func(r *capturedReply) Request {
+		return &AddRequest{ID: testTransactionalID, Producer: p, Participants: groups, Reply: r.setError}
 	})
 }
 
 // endTransaction sends an EndRequest for producer p. It fills in the transactional ID, the
 // producer, a spare producer ID and the reply callback.
-func (f *fixture) endTransaction(p Producer, request EndRequest) *reply {
-	return f.serve(func(r *reply) Request {
-		request.ID, request.Producer, request.SpareProducerID, request.Reply = testID, p, f.newSpareProducerID(), r.set
+func (f *fixture) endTransaction(p Producer, request EndRequest) *capturedReply {
+	return f.sendCoordinatorRequest(func(r *capturedReply) Request {
+		request.ID, request.Producer, request.SpareProducerID, request.Reply = testTransactionalID, p, f.newSpareProducerID(), r.set
 		return &request
 	})
 }
@@ -187,24 +187,24 @@ var (
 
 // startWrite submits a transactional write to Raft group g, and returns without waiting. The reply
 // holds the write's result once runPendingEvents has run.
-func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant bool) *reply {
-	r := &reply{err: errNoReply}
-	f.participant(g).Admit(Writer{testID, p, addsParticipant}, func(err error) {
+func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant bool) *capturedReply {
+	r := &capturedReply{err: errNoReply}
+	f.participant(g).Admit(Writer{testTransactionalID, p, addsParticipant}, func(err error) {
 		f.pendingEvents = append(f.pendingEvents, func() {
 			if r.err = err; err == nil && !f.participant(g).state.Accepts(p) {
-				r.err = ErrNotBegun
+				r.err = ErrTransactionNotOpen
 			}
 		})
 	})
 	return r
 }
 
-func (f *fixture) writeV1(g raftcore.GroupID, p Producer) *reply {
+func (f *fixture) writeV1(g raftcore.GroupID, p Producer) *capturedReply {
 	defer f.runPendingEvents()
 	return f.startWrite(g, p, false)
 }
 
-func (f *fixture) writeV2(g raftcore.GroupID, p Producer) *reply {
+func (f *fixture) writeV2(g raftcore.GroupID, p Producer) *capturedReply {
 	defer f.runPendingEvents()
 	return f.startWrite(g, p, true)
 }
@@ -221,7 +221,7 @@ func propose[T any](h *fakeRaftGroup, apply func(*store.Batch) raftcore.Outcome,
 		if h.proposalErr == nil {
 			var b store.Batch
 			o = apply(&b)
-			h.commit(&b)
+			h.commitStoreBatch(&b)
 		}
 		if o.Verdict == raftcore.Invalid {
 			o.Value = errors.New("invalid command")
@@ -232,7 +232,7 @@ func propose[T any](h *fakeRaftGroup, apply func(*store.Batch) raftcore.Outcome,
 	})
 }
 
-func (h *fakeRaftGroup) ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(Result, error)) {
+func (h *fakeRaftGroup) ProposeCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(CommandResult, error)) {
 	c = proto.CloneOf(c)
 	h.commandBytes += proto.Size(c)
 	propose(h, func(b *store.Batch) raftcore.Outcome {
@@ -241,7 +241,7 @@ func (h *fakeRaftGroup) ProposeTransaction(c *coordinatorv1.TransactionCommand, 
 	}, then)
 }
 
-func (h *fakeRaftGroup) ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) {
+func (h *fakeRaftGroup) ProposeParticipantCommand(c *coordinatorv1.ParticipantCommand, then func(Effect, error)) {
 	c = proto.CloneOf(c)
 	propose(h, func(b *store.Batch) raftcore.Outcome {
 		o, e := h.participant(h.group).state.Apply(c, h.nowMillis, b)

@@ -43,7 +43,7 @@ func (f *fixture) checkStoredState() {
 // FuzzMessage checks that no message from a peer causes a panic or a state that cannot be loaded.
 func FuzzMessage(f *testing.F) {
 	end := participantCommand(101, 1, Committed)
-	request := &coordinatorv1.TransactionMessage_BeginRequest{Id: testID, Producer: end.GetProducer(), Add: true, Term: 3, RequestId: 1}
+	request := &coordinatorv1.TransactionMessage_BeginRequest{Id: testTransactionalID, Producer: end.GetProducer(), Add: true, Term: 3, RequestId: 1}
 	for _, m := range []*coordinatorv1.TransactionMessage{
 		{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: request}},
 		{Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: participantCommand(101, 1, NotEnded)}}},
@@ -80,7 +80,7 @@ func FuzzCommand(f *testing.F) {
 		{Operation: &coordinatorv1.TransactionCommand_ForceAbort{ForceAbort: number}},
 		{Operation: &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: 1 << 40}, Confirmations: []*coordinatorv1.TransactionCommand_Confirmation{{Number: number, Participants: []uint64{groupA}}}},
 	} {
-		c.Id = testID
+		c.Id = testTransactionalID
 		encoded := must(proto.Marshal(c))
 		f.Add(previous, encoded)
 		previous = encoded
@@ -89,7 +89,7 @@ func FuzzCommand(f *testing.F) {
 		x := newFixtureWithOpenTxn(t)
 		for _, encoded := range [][]byte{first, second, first} {
 			if c := new(coordinatorv1.TransactionCommand); proto.Unmarshal(encoded, c) == nil {
-				x.coordinator.cfg.Replica.ProposeTransaction(c, func(Result, error) {}) // any result is acceptable
+				x.coordinator.cfg.Replica.ProposeCoordinatorCommand(c, func(CommandResult, error) {}) // any result is acceptable
 				x.runPendingEvents()
 				x.checkStoredState()
 			}
@@ -101,14 +101,14 @@ func FuzzCommand(f *testing.F) {
 // loads, a Coordinator or Participant must be able to run on the resulting state.
 func FuzzStoredValue(f *testing.F) {
 	seed := newFixtureWithOpenTxn(f)
-	f.Add(encodeValue(seed.coordinator.state.byID[testID]))
+	f.Add(encodeValue(seed.coordinator.state.byID[testTransactionalID]))
 	f.Add(encodeValue(seed.participant(groupA).state.Open(101)))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		x := newFixtureWithOpenTxn(t)
 		var b store.Batch
-		b.Set(x.coordinator.state.key(testID), value)
+		b.Set(x.coordinator.state.key(testTransactionalID), value)
 		b.Set(x.participant(groupA).state.key(101), value)
-		x.commit(&b)
+		x.commitStoreBatch(&b)
 		var coordinatorErr, participantErr error
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
 			_, coordinatorErr = loadStoredState(x, LoadCoordinatorState, coordinatorPrefix)

@@ -11,10 +11,11 @@ import (
 // each callback exactly once, after the method that took the callback has returned. It does not
 // retain the commands that are passed to it.
 type Replica interface {
-	// ProposeTransaction and ProposeParticipant replicate a command. If the callback receives an
-	// error that is not of type Error, the outcome is unknown and the command may still be applied.
-	ProposeTransaction(c *coordinatorv1.TransactionCommand, then func(Result, error))
-	ProposeParticipant(c *coordinatorv1.ParticipantCommand, then func(Effect, error))
+	// ProposeCoordinatorCommand and ProposeParticipantCommand replicate a command. If the callback
+	// receives an error that is not of type Error, the outcome is unknown and the command may still
+	// be applied.
+	ProposeCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(CommandResult, error))
+	ProposeParticipantCommand(c *coordinatorv1.ParticipantCommand, then func(Effect, error))
 	// ConfirmLeadership runs the callback once the replica has applied all commands that were
 	// committed before the call.
 	ConfirmLeadership(then func(error))
@@ -46,8 +47,8 @@ const (
 	// GroupRunning means that the Raft group is in service, or is so new that this node's metadata
 	// does not list it yet.
 	GroupRunning GroupStatus = iota
-	// GroupSuspended means that the Raft group's topic is deleted, but can still be undeleted.
-	GroupSuspended
+	// GroupSoftDeleted means that the Raft group's topic is deleted, but can still be undeleted.
+	GroupSoftDeleted
 	// GroupDeleted means that the Raft group will never run again.
 	GroupDeleted
 )
@@ -97,9 +98,9 @@ type resendTimer struct {
 	attempts  int
 }
 
-// takeAttempt reports whether an attempt to send is due. If so, it counts the attempt and schedules
-// the next one.
-func (t *resendTimer) takeAttempt(nowMillis int64) (isDue, isRetry bool) {
+// startAttemptIfDue reports whether an attempt to send is due. If so, it counts the attempt and
+// schedules the next one.
+func (t *resendTimer) startAttemptIfDue(nowMillis int64) (isDue, isRetry bool) {
 	if nowMillis < t.dueMillis {
 		return false, false
 	}

@@ -13,11 +13,11 @@ const IDBytesMax = 1024
 const (
 	// TimeoutMillisMax is the default limit on transaction timeouts. It is one hour, so that
 	// Flink's default timeout is accepted. Kafka's limit of 15 minutes rejects that timeout.
-	TimeoutMillisMax = 3600 * 1000
-	IDsMax           = 100_000
-	OpenMax          = 20_000
-	ParticipantsMax  = 20_000
-	IDIdleMillisMax  = 7 * 24 * 3600 * 1000
+	TimeoutMillisMax    = 3600 * 1000
+	TransactionalIDsMax = 100_000
+	OpenTransactionsMax = 20_000
+	ParticipantsMax     = 20_000
+	IDIdleMillisMax     = 7 * 24 * 3600 * 1000
 )
 
 // epochLimitDefault is the default upper bound on producer epochs. Producers only receive lower
@@ -55,7 +55,7 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		TimeoutMillis: cmp.Or(l.TimeoutMillis, TimeoutMillisMax), IDs: cmp.Or(l.IDs, IDsMax), Open: cmp.Or(l.Open, OpenMax),
+		TimeoutMillis: cmp.Or(l.TimeoutMillis, TimeoutMillisMax), IDs: cmp.Or(l.IDs, TransactionalIDsMax), Open: cmp.Or(l.Open, OpenTransactionsMax),
 		Participants: cmp.Or(l.Participants, ParticipantsMax), IDIdleMillis: cmp.Or(l.IDIdleMillis, IDIdleMillisMax),
 		GraceMillis: cmp.Or(l.GraceMillis, 10_000), EndWaitMillis: cmp.Or(l.EndWaitMillis, 1000), BeginWaitMillis: cmp.Or(l.BeginWaitMillis, 5000),
 		// Epoch gets no default here. The state machine treats 0 as the default limit, so Raft

@@ -28,13 +28,13 @@ type Participant struct {
 	// pendingBeginCommands holds, by producer ID, the commands that begin a transaction and are
 	// proposed but not yet applied.
 	pendingBeginCommands map[int64]*coordinatorv1.ParticipantCommand
-	// openTxnNeedsRecheck holds the producer IDs whose next write must be checked with the
+	// needsCoordinatorCheck holds the producer IDs whose next write must be checked with the
 	// coordinator, because their open transaction began in an earlier Raft term.
 	//
 	// Such a transaction may only appear open, if a disaster recovery lost its commit or abort.
 	// Without the check, the producer's next transaction would write into it, because version 1 of
 	// Kafka's transaction protocol gives both the same epoch.
-	openTxnNeedsRecheck map[int64]bool
+	needsCoordinatorCheck map[int64]bool
 }
 
 // writeQueue holds the writes of one producer ID while the first of them waits for the coordinator.
@@ -43,11 +43,11 @@ type writeQueue struct {
 	writes []queuedWrite
 	// beginRequest asks the coordinator whether writes[0] belongs to an open transaction.
 	beginRequest *coordinatorv1.TransactionMessage_BeginRequest
-	// writesCoveredByRequest is the number of writes that were queued when beginRequest was
+	// writeCountAtRequest is the number of writes that were queued when beginRequest was
 	// created. If the coordinator rejects beginRequest, only those writes can fail. Later writes
 	// need a new request, because the producer may have opened the transaction in the meantime.
-	writesCoveredByRequest int
-	resend                 resendTimer
+	writeCountAtRequest int
+	resend              resendTimer
 }
 
 type queuedWrite struct {
@@ -59,18 +59,18 @@ type queuedWrite struct {
 // NewParticipant returns the Participant for a new leader's term.
 func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 	cfg.Limits = cfg.Limits.withDefaults()
-	p := &Participant{cfg: cfg, state: s, writeQueues: map[int64]*writeQueue{}, pendingBeginCommands: map[int64]*coordinatorv1.ParticipantCommand{}, openTxnNeedsRecheck: map[int64]bool{}}
+	p := &Participant{cfg: cfg, state: s, writeQueues: map[int64]*writeQueue{}, pendingBeginCommands: map[int64]*coordinatorv1.ParticipantCommand{}, needsCoordinatorCheck: map[int64]bool{}}
 	for _, t := range s.AllOpen() {
-		p.openTxnNeedsRecheck[producerIDOf(t)] = true
+		p.needsCoordinatorCheck[producerIDOf(t)] = true
 	}
 	return p
 }
 
-// CheckConnection guards transactional offset commits against network delays. It returns
-// ErrRepeatRequest if the request arrived on an older connection of the client, because the request
-// may then belong to an earlier transaction. Record batches need no such check, because they have
-// sequence numbers.
-func (p *Participant) CheckConnection(w Writer, c Connection) error {
+// RejectDelayedRequest guards transactional offset commits against network delays. It returns
+// ErrPossiblyDelayedRequest if the request arrived on an older connection of the client, because
+// the request may then belong to an earlier transaction. Record batches need no such check, because
+// they have sequence numbers.
+func (p *Participant) RejectDelayedRequest(w Writer, c Connection) error {
 	return p.connections.rejectIfDelayed(w.ID, c, p.state.Open(w.Producer.ID) != nil || p.state.endedTxns.find(w.Producer.ID) != nil)
 }
 
@@ -103,7 +103,7 @@ func (p *Participant) MustWaitForCoordinator(w Writer) bool {
 
 func (p *Participant) transactionHasBegun(w Writer) bool {
 	begin := p.pendingBeginCommands[w.Producer.ID]
-	if begin == nil && !p.openTxnNeedsRecheck[w.Producer.ID] {
+	if begin == nil && !p.needsCoordinatorCheck[w.Producer.ID] {
 		begin = p.state.Open(w.Producer.ID).GetCommand()
 	}
 	return begin.GetId() == w.ID && ProducerOf(begin.GetProducer()) == w.Producer
@@ -115,12 +115,12 @@ func (p *Participant) startBeginRequest(q *writeQueue) {
 	p.lastRequestID++
 	w := q.writes[0]
 	q.beginRequest = &coordinatorv1.TransactionMessage_BeginRequest{Id: w.ID, Producer: w.Producer.Proto(), Add: w.AddsParticipant, Term: p.cfg.Term, RequestId: p.lastRequestID}
-	q.writesCoveredByRequest, q.resend = len(q.writes), resendTimer{}
+	q.writeCountAtRequest, q.resend = len(q.writes), resendTimer{}
 	p.sendRequestIfDue(q)
 }
 
 func (p *Participant) sendRequestIfDue(q *writeQueue) {
-	if isDue, isRetry := q.resend.takeAttempt(p.nowMillis); isDue {
+	if isDue, isRetry := q.resend.startAttemptIfDue(p.nowMillis); isDue {
 		p.sendToCoordinator(q.beginRequest.GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: q.beginRequest}}, isRetry)
 	}
 }
@@ -151,12 +151,12 @@ func (p *Participant) Receive(from Address, m *coordinatorv1.TransactionMessage)
 }
 
 func (p *Participant) propose(c *coordinatorv1.ParticipantCommand, then func(error)) {
-	p.cfg.Replica.ProposeParticipant(c, func(e Effect, err error) {
+	p.cfg.Replica.ProposeParticipantCommand(c, func(e Effect, err error) {
 		if e.Orphaned {
 			p.cfg.Counters.Orphaned.Add(1)
 		}
 		if err == nil && c.GetResult() == NotEnded {
-			delete(p.openTxnNeedsRecheck, c.GetProducer().GetId())
+			delete(p.needsCoordinatorCheck, c.GetProducer().GetId())
 		}
 		then(err)
 	})
@@ -170,7 +170,7 @@ func (p *Participant) handleBeginResponse(r *coordinatorv1.TransactionMessage_Be
 		return
 	case begin == nil:
 		first := q.writes[0].Writer
-		for n := q.writesCoveredByRequest; n > 0 && q.writes[0].Writer == first; n-- {
+		for n := q.writeCountAtRequest; n > 0 && q.writes[0].Writer == first; n-- {
 			q.completeFirstWrite(Error(r.GetError()))
 		}
 	case p.state.isOutdated(begin):
@@ -209,8 +209,9 @@ func (p *Participant) admitQueuedWrites(producerID int64, q *writeQueue) {
 	p.startBeginRequest(q)
 }
 
-// IsBusy reports whether writes are waiting, in which case AdvanceClock must be called regularly.
-func (p *Participant) IsBusy() bool { return len(p.writeQueues) > 0 }
+// NeedsTicks reports whether writes are waiting, in which case AdvanceClock must be called
+// regularly.
+func (p *Participant) NeedsTicks() bool { return len(p.writeQueues) > 0 }
 
 // AdvanceClock advances the participant's clock by millis. It resends the requests that the
 // coordinator has not responded to, and fails the writes that have waited too long.
@@ -219,7 +220,7 @@ func (p *Participant) AdvanceClock(millis int64) {
 	for _, id := range slices.Sorted(maps.Keys(p.writeQueues)) {
 		if q := p.writeQueues[id]; p.nowMillis > q.writes[0].deadlineMillis {
 			// Fail all queued writes. Without the first, the later ones would have a sequence gap.
-			p.failQueue(id, ErrNotBegun)
+			p.failQueue(id, ErrTransactionNotOpen)
 		} else {
 			p.sendRequestIfDue(q)
 		}
@@ -243,7 +244,7 @@ func (p *Participant) CheckOrphanedTransactions(unixMillis int64) {
 		// A large negative age also triggers the check. The start time comes from the Raft log and
 		// can be far ahead of this node's clock, which would otherwise postpone the check
 		// indefinitely.
-		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.openTxnNeedsRecheck[producerIDOf(t)] {
+		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.needsCoordinatorCheck[producerIDOf(t)] {
 			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
 		}
 	}

@@ -112,7 +112,7 @@ type Effect struct {
 
 // Apply applies a command that begins or ends a transaction, and adds the resulting store writes to
 // b. nowMillis is the time recorded in the Raft log. The outcome's Value is the Effect, or
-// ErrNotBegun for an outdated begin command.
+// ErrTransactionNotOpen for an outdated begin command.
 func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis int64, b *store.Batch) (raftcore.Outcome, Effect) {
 	if !isValidCommand(c) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}, Effect{}
@@ -122,7 +122,7 @@ func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis 
 	isSame := before != nil && compareTxnNumbers(c.GetNumber(), before.GetCommand().GetNumber()) == 0
 	switch isOutdated := s.isOutdated(c); {
 	case isOutdated && isBegin:
-		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrNotBegun}, Effect{}
+		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrTransactionNotOpen}, Effect{}
 	case isOutdated, isSame && isBegin:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: -1}, Effect{}
 	}

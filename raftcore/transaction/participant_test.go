@@ -10,7 +10,7 @@ import (
 )
 
 func participantCommand(producerID int64, sequence uint64, result coordinatorv1.TransactionResult) *coordinatorv1.ParticipantCommand {
-	return &coordinatorv1.ParticipantCommand{Id: testID, Producer: Producer{ID: producerID}.Proto(), Number: &coordinatorv1.TransactionNumber{Term: 1, Sequence: sequence}, Result: result}
+	return &coordinatorv1.ParticipantCommand{Id: testTransactionalID, Producer: Producer{ID: producerID}.Proto(), Number: &coordinatorv1.TransactionNumber{Term: 1, Sequence: sequence}, Result: result}
 }
 
 // applyAndRestart applies and stores a command in participant groupA. It then discards the
@@ -18,7 +18,7 @@ func participantCommand(producerID int64, sequence uint64, result coordinatorv1.
 func (f *fixture) applyAndRestart(c *coordinatorv1.ParticipantCommand) (raftcore.Outcome, Effect) {
 	var b store.Batch
 	o, e := f.participant(groupA).state.Apply(c, f.nowMillis, &b)
-	f.commit(&b)
+	f.commitStoreBatch(&b)
 	delete(f.participants, groupA)
 	return o, e
 }
@@ -49,7 +49,7 @@ func TestParticipantOrdersCommandsByNumber(t *testing.T) {
 	}
 }
 
-func TestParticipantExpiresOnlyEndedState(t *testing.T) {
+func TestParticipantExpiresOnlyEndedTxns(t *testing.T) {
 	f := newFixture(t, Limits{})
 	f.applyAndRestart(participantCommand(1, 1, Aborted))
 	f.applyAndRestart(participantCommand(2, 1, NotEnded))
@@ -62,7 +62,7 @@ func TestParticipantExpiresOnlyEndedState(t *testing.T) {
 
 func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 	f := newFixture(t, Limits{})
-	w, order := Writer{testID, f.newProducer(), true}, []int(nil)
+	w, order := Writer{testTransactionalID, f.newProducer(), true}, []int(nil)
 	f.isUnreachable[coordinatorGroup] = true
 	for i := range 3 {
 		if !f.participant(groupA).MustWaitForCoordinator(w) {
@@ -72,7 +72,7 @@ func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 		f.runPendingEvents()
 	}
 	f.isUnreachable[coordinatorGroup] = false
-	if f.advanceClock(resendMillisMin); !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) || f.participant(groupA).IsBusy() {
+	if f.advanceClock(resendMillisMin); !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) || f.participant(groupA).NeedsTicks() {
 		t.Errorf("admitted the writes %v, want all three and no more waiting", order)
 	}
 }
@@ -86,18 +86,18 @@ func TestAdmitFailsWithoutCoordinator(t *testing.T) {
 	second := f.writeV2(groupA, p)
 	f.wantReplyError(first, errNoReply)
 	f.advanceClock(1)
-	f.wantReplyError(first, ErrNotBegun)
-	f.wantReplyError(second, ErrNotBegun)
+	f.wantReplyError(first, ErrTransactionNotOpen)
+	f.wantReplyError(second, ErrTransactionNotOpen)
 	third := f.writeV2(groupA, p)
 	f.participant(groupA).Shutdown(errDeposed)
 	f.runPendingEvents()
 	f.wantReplyError(third, errDeposed)
 }
 
-// loseEndCommand simulates a disaster recovery in which partition groupA loses a transaction's
-// commit. It commits the transaction with version 1 of Kafka's transaction protocol, and then
-// resets groupA to its state before the commit.
-func (f *fixture) loseEndCommand(p Producer) {
+// commitThenLoseEndCommand simulates a disaster recovery in which partition groupA loses a
+// transaction's commit. It commits the transaction with version 1 of Kafka's transaction protocol,
+// and then resets groupA to its state before the commit.
+func (f *fixture) commitThenLoseEndCommand(p Producer) {
 	f.t.Helper()
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
 	f.wantReplyError(f.writeV1(groupA, p), nil)
@@ -106,7 +106,7 @@ func (f *fixture) loseEndCommand(p Producer) {
 	b.Set(s.key(p.ID), encodeValue(s.Open(p.ID)))
 	f.wantReplyError(f.endTransaction(p, commitV1), nil)
 	f.advanceClock(100)
-	f.commit(&b)
+	f.commitStoreBatch(&b)
 	delete(f.participants, groupA)
 	clear(f.txnResultsByGroup)
 }
@@ -117,11 +117,11 @@ func (f *fixture) loseEndCommand(p Producer) {
 func TestWriteDoesNotJoinOrphanedTxn(t *testing.T) {
 	f := newFixture(t, Limits{})
 	p := f.newProducer()
-	f.loseEndCommand(p)
+	f.commitThenLoseEndCommand(p)
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
 	f.wantReplyError(f.writeV1(groupA, p), nil)
 	f.wantReplyError(f.endTransaction(p, commitV1), nil)
-	f.wantResults(groupA, "AC")
+	f.wantTxnResults(groupA, "AC")
 }
 
 func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
@@ -132,9 +132,9 @@ func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
 		f.runPendingEvents()
 	}
 	p := f.newProducer()
-	f.loseEndCommand(p)
+	f.commitThenLoseEndCommand(p)
 	check()
-	f.wantResults(groupA, "A")
+	f.wantTxnResults(groupA, "A")
 
 	f.wantReplyError(f.writeV2(groupA, p), nil)
 	check()
@@ -143,7 +143,7 @@ func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
 	f.isUnreachable[groupA] = false
 	check()
 	f.advanceClock(resendMillisMin)
-	if f.wantResults(groupA, "AC"); f.counters.Orphaned.Load() != 1 {
+	if f.wantTxnResults(groupA, "AC"); f.counters.Orphaned.Load() != 1 {
 		t.Errorf("%d orphans are counted, want 1", f.counters.Orphaned.Load())
 	}
 }

@@ -14,7 +14,7 @@ import (
 type Request interface {
 	// Refuse replies with an error.
 	Refuse(error)
-	serve(*Coordinator)
+	executeOn(*Coordinator)
 }
 
 // InitRequest is Kafka's InitProducerId with a transactional ID. It aborts the open transaction and
@@ -52,7 +52,7 @@ type EndRequest struct {
 	// Kafka's transaction protocol (KIP-890).
 	RaiseEpoch bool
 	// AwaitParticipants delays the reply until all participants have stored the result. If that
-	// takes too long, the error is ErrPreviousStillEnding, and the request can be repeated.
+	// takes too long, the error is ErrPreviousTxnStillEnding, and the request can be repeated.
 	AwaitParticipants bool
 	SpareProducerID   *int64 // an unused producer ID in case the epochs run out, or nil
 	Connection        Connection
@@ -96,7 +96,7 @@ func (r *AbortRequest) Refuse(err error) { r.Reply(err) }
 // Refuse implements Request.
 func (r *DescribeRequest) Refuse(err error) { r.Reply(nil, err) }
 
-func (r *InitRequest) serve(c *Coordinator) {
+func (r *InitRequest) executeOn(c *Coordinator) {
 	switch {
 	case !IsValidID(r.ID):
 		r.Refuse(ErrInvalidID)
@@ -112,7 +112,7 @@ func (r *InitRequest) serve(c *Coordinator) {
 	}
 }
 
-func (r *AddRequest) serve(c *Coordinator) {
+func (r *AddRequest) executeOn(c *Coordinator) {
 	if !IsValidID(r.ID) {
 		r.Refuse(ErrInvalidID)
 		return
@@ -133,7 +133,7 @@ func (r *AddRequest) serve(c *Coordinator) {
 	})
 }
 
-func (r *EndRequest) serve(c *Coordinator) {
+func (r *EndRequest) executeOn(c *Coordinator) {
 	if !IsValidID(r.ID) {
 		r.Refuse(ErrInvalidID)
 		return
@@ -146,7 +146,7 @@ func (r *EndRequest) serve(c *Coordinator) {
 	c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op}, r.AwaitParticipants, r.Reply)
 }
 
-func (r *AbortRequest) serve(c *Coordinator) {
+func (r *AbortRequest) executeOn(c *Coordinator) {
 	c.afterConfirmingLeadership(func(err error) {
 		switch t := c.state.byID[r.ID]; {
 		case err != nil:
@@ -163,7 +163,7 @@ func (r *AbortRequest) serve(c *Coordinator) {
 	})
 }
 
-func (r *DescribeRequest) serve(c *Coordinator) {
+func (r *DescribeRequest) executeOn(c *Coordinator) {
 	c.afterConfirmingLeadership(func(err error) {
 		if err != nil {
 			r.Refuse(err)

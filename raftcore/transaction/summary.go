@@ -76,7 +76,7 @@ type ListRequest struct {
 // Refuse implements Request.
 func (r *ListRequest) Refuse(err error) { r.Reply(nil, err) }
 
-func (r *ListRequest) serve(c *Coordinator) {
+func (r *ListRequest) executeOn(c *Coordinator) {
 	c.afterConfirmingLeadership(func(err error) {
 		if err != nil {
 			r.Refuse(err)

@@ -61,27 +61,27 @@ func (t *Traces) startTransactionSpan(name string, parent trace.Context, id stri
 	return span.Set(trace.Text(trace.AttrTransactionalID, id), trace.Number(trace.AttrGroup, uint64(t.cfg.Group)))
 }
 
-// BeforeAdmit saves the trace context of a producer's write, if any, so that the BeginRequest for
-// that write carries the context to the coordinator. Call it before Participant.Admit.
-func (t *Traces) BeforeAdmit(w Writer, producerTrace trace.Context) {
+// SaveProducerTrace saves the trace context of a producer's write, if any, so that the BeginRequest
+// for that write carries the context to the coordinator. Call it before Participant.Admit.
+func (t *Traces) SaveProducerTrace(w Writer, producerTrace trace.Context) {
 	if t != nil {
 		t.lastWriter, t.lastWriterTrace = w, producerTrace
 	}
 }
 
-// BeforeParticipantReceive saves the trace context of m, so that a command proposed for m joins
+// SaveMessageTrace saves the trace context of m, so that a command proposed for m joins
 // that trace. Call it just before Participant.Receive.
-func (t *Traces) BeforeParticipantReceive(m *coordinatorv1.TransactionMessage) {
+func (t *Traces) SaveMessageTrace(m *coordinatorv1.TransactionMessage) {
 	if t != nil {
 		// An unsampled or missing traceparent yields an invalid context, which disables tracing.
 		t.receivedTrace, _ = trace.Parse(m.GetTraceparent())
 	}
 }
 
-// BeforeCoordinatorReceive starts tracing a transaction if m is a BeginRequest with a sampled trace
+// TraceBeginRequest starts tracing a transaction if m is a BeginRequest with a sampled trace
 // context. Call it immediately before Coordinator.Receive. DropFinishedTransactions must not run
 // between the two calls: the transaction is not open yet, so its trace would be dropped.
-func (t *Traces) BeforeCoordinatorReceive(m *coordinatorv1.TransactionMessage) {
+func (t *Traces) TraceBeginRequest(m *coordinatorv1.TransactionMessage) {
 	if r := m.GetBeginRequest(); t != nil && IsValidID(r.GetId()) {
 		if parent, _ := trace.Parse(m.GetTraceparent()); parent.Valid() {
 			t.startTracingTransaction(r.GetId(), parent)
@@ -92,7 +92,7 @@ func (t *Traces) BeforeCoordinatorReceive(m *coordinatorv1.TransactionMessage) {
 // startTracingTransaction starts the coordinator's span for a transaction. It does nothing if the
 // transaction already has a span or is not sampled, or if tracedTransactionsMax is reached.
 func (t *Traces) startTracingTransaction(id string, parent trace.Context) {
-	if t.undecidedTransaction(id) != nil || len(t.coordinatedTxns) >= tracedTransactionsMax && t.coordinatedTxns[id] == nil {
+	if t.findOngoingTracedTxn(id) != nil || len(t.coordinatedTxns) >= tracedTransactionsMax && t.coordinatedTxns[id] == nil {
 		return
 	}
 	if span := t.startTransactionSpan(trace.SpanTransactionCoordinate, parent, id); span != nil {
@@ -100,7 +100,7 @@ func (t *Traces) startTracingTransaction(id string, parent trace.Context) {
 	}
 }
 
-func (t *Traces) undecidedTransaction(id string) *tracedTransaction {
+func (t *Traces) findOngoingTracedTxn(id string) *tracedTransaction {
 	if traced := t.coordinatedTxns[id]; traced != nil && traced.endedTxnNumber == nil {
 		return traced
 	}
@@ -110,7 +110,7 @@ func (t *Traces) undecidedTransaction(id string) *tracedTransaction {
 // TraceCoordinatorCommand starts the span of a command that a coordinator proposes. The span is nil
 // if the command is not traced. The returned callback ends the span and then calls the given
 // callback, so the caller must use it instead of the given one.
-func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(Result, error)) (*trace.Span, func(Result, error)) {
+func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, then func(CommandResult, error)) (*trace.Span, func(CommandResult, error)) {
 	if t == nil || c.GetOperation() == nil {
 		return nil, then
 	}
@@ -120,19 +120,19 @@ func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, th
 			t.startTracingTransaction(id, trace.Context{})
 		}
 	}
-	traced := t.undecidedTransaction(id)
+	traced := t.findOngoingTracedTxn(id)
 	if traced == nil {
 		return nil, then
 	}
 	traced.commandsInFlight++
 	span := t.startTransactionSpan(name, traced.span.At(), id)
-	return span, func(r Result, err error) {
+	return span, func(r CommandResult, err error) {
 		traced.commandsInFlight--
 		span.Fail(err)
-		if ending := t.state.byID[id].GetEnding(); r.Ended != NotEnded && len(ending) > 0 {
+		if ending := t.state.byID[id].GetEnding(); r.EndedTxnResult != NotEnded && len(ending) > 0 {
 			traced.endedTxnNumber = ending[len(ending)-1].GetNumber()
-			span.Set(resultAttr(r.Ended))
-			traced.span.Set(resultAttr(r.Ended)).End()
+			span.Set(resultAttr(r.EndedTxnResult))
+			traced.span.Set(resultAttr(r.EndedTxnResult)).End()
 		}
 		span.End()
 		then(r, err)
@@ -225,7 +225,7 @@ func (t *Traces) contextFor(m *coordinatorv1.TransactionMessage) trace.Context {
 	if r := m.GetBeginRequest(); r != nil && r.GetId() == t.lastWriter.ID && ProducerOf(r.GetProducer()) == t.lastWriter.Producer {
 		return t.lastWriterTrace
 	}
-	if traced := t.undecidedTransaction(m.GetBeginResponse().GetBegin().GetId()); traced != nil {
+	if traced := t.findOngoingTracedTxn(m.GetBeginResponse().GetBegin().GetId()); traced != nil {
 		return traced.span.At()
 	}
 	end := m.GetEndRequest()

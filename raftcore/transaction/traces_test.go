@@ -37,8 +37,8 @@ func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
 	f, add, begin := newTracesFixture(false), newAddParticipantCommand("id"), &coordinatorv1.ParticipantCommand{Id: "id"}
 	m := &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: begin}}
 	if n := testing.AllocsPerRun(10, func() {
-		f.BeforeAdmit(Writer{ID: "id"}, trace.Context{})
-		f.BeforeParticipantReceive(m)
+		f.SaveProducerTrace(Writer{ID: "id"}, trace.Context{})
+		f.SaveMessageTrace(m)
 		first, _ := f.TraceCoordinatorCommand(add, nil)
 		second, _ := f.TraceParticipantCommand(begin, nil)
 		if first != nil || second != nil || f.StartWriteSpan("id", trace.Context{}) != nil || f.contextFor(m).Traceparent() != "" {
@@ -49,20 +49,20 @@ func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestTracesEndWhenOpeningFails(t *testing.T) {
+func TestSpanEndsIfTxnFailsToOpen(t *testing.T) {
 	t.Parallel()
 	f := newTracesFixture(true)
-	_, then := f.TraceCoordinatorCommand(newAddParticipantCommand("id"), func(Result, error) {})
+	_, then := f.TraceCoordinatorCommand(newAddParticipantCommand("id"), func(CommandResult, error) {})
 	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 1 {
 		t.Fatal("the transaction is not traced while its first command is in flight")
 	}
-	then(Result{}, ErrFenced)
+	then(CommandResult{}, ErrFenced)
 	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 0 || len(f.endedSpans) != 2 || f.endedSpans[1].Failure != errNotOpened.Error() {
 		t.Errorf("%d transactions are still traced, and the ended spans are %+v", len(f.coordinatedTxns), f.endedSpans)
 	}
 }
 
-func TestTracesAreLimitedAndEndWithTerm(t *testing.T) {
+func TestTraceCountLimitAndShutdown(t *testing.T) {
 	t.Parallel()
 	f := newTracesFixture(true)
 	for i := range tracedTransactionsMax + 1 {

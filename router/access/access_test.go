@@ -116,7 +116,7 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	}
 }
 
-func TestForcedAuthorizationDeniesWithoutACLs(t *testing.T) {
+func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 	c := newTestMetadata(t)
 	g := NewGate(Config{Meta: c.machine.State, Insists: true})
 	if err := g.May(ContextWithCaller(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
@@ -225,7 +225,7 @@ func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 
 // A denial suggests an mrctl command that grants access. A client must not be able to choose a
 // resource name, such as "b*", that makes this command grant access to other resources.
-func TestDenialHintAvoidsPrefixWildcard(t *testing.T) {
+func TestDenialSuggestsNoWildcardGrant(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]string{"b*": "no ACL allows it", "*": "'group:*' (this applies to every group)"} { // order does not matter
 		d := &DeniedError{Principal: "User:eve", Operation: acl.Read, Resource: acl.Resource{Kind: acl.Group, Name: name}}

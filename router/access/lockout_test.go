@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-func TestLocksOutNeedsAdminWhoCanLogIn(t *testing.T) {
+func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 	type change = metav1.ChangeAccess
 	root, ops, ada := userWithPassword(t, "root", "x"), userWithPassword(t, "ops", "x"), userWithPassword(t, "ada", "x")
 	opsMayAlter := []*metav1.Rule{newAllowACL("ops", acl.Alter, acl.ClusterResource)}

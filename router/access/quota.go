@@ -26,9 +26,9 @@ const (
 	// suggested retry times are spread over a period of this length, and wrap around at its end.
 	// The period starts shortly before the throttling ends, so that no quota goes unused.
 	retrySpreadWindow = 3 * time.Second
-	// metersBeforeEvictionMin is how many per-user usage meters must exist before idle ones are
+	// meterEvictionThresholdMin is how many per-user usage meters must exist before idle ones are
 	// evicted.
-	metersBeforeEvictionMin = 64
+	meterEvictionThresholdMin = 64
 )
 
 // Use is the kind of traffic that a quota limits.
@@ -79,18 +79,18 @@ func (e *QuotaExceededError) Error() string {
 // Requests of users without a quota take no lock, and the check is nearly free while no user has a
 // quota.
 type Quotas struct {
-	clusterMetadata func() *metadata.State
-	now             func() time.Time
-	counters        *QuotaCounters
-	anyQuotaCache   atomic.Pointer[anyQuotaCacheEntry]
+	clusterMetadata    func() *metadata.State
+	now                func() time.Time
+	counters           *QuotaCounters
+	quotaPresenceCache atomic.Pointer[quotaPresenceEntry]
 
 	mu                     sync.Mutex // guards the fields below
 	meters                 map[meterKey]*usageMeter
 	meterEvictionThreshold int // number of meters at which idle ones are evicted
 }
 
-// anyQuotaCacheEntry caches whether any user has a quota, for one revision of the metadata.
-type anyQuotaCacheEntry struct {
+// quotaPresenceEntry caches whether any user has a quota, for one revision of the metadata.
+type quotaPresenceEntry struct {
 	accessMetadata  *metadata.Access
 	anyUserHasQuota bool
 }
@@ -111,7 +111,7 @@ type usageMeter struct {
 
 // NewQuotas returns a Quotas for the users in the metadata, with now as its clock.
 func NewQuotas(meta func() *metadata.State, now func() time.Time, counters *QuotaCounters) *Quotas {
-	return &Quotas{clusterMetadata: meta, now: now, counters: counters, meters: map[meterKey]*usageMeter{}, meterEvictionThreshold: metersBeforeEvictionMin}
+	return &Quotas{clusterMetadata: meta, now: now, counters: counters, meters: map[meterKey]*usageMeter{}, meterEvictionThreshold: meterEvictionThresholdMin}
 }
 
 // Bound reports whether the caller in ctx has a quota for the given kind of traffic.
@@ -133,7 +133,7 @@ func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Dura
 	now := q.now()
 	m := q.meterFor(meterKey{who, use}, rate, now)
 	if wait = max(0, m.throttledUntil.Sub(now)); wait > maxWait {
-		return 0, &QuotaExceededError{who, use, rate, m.reserveRetryDelay(now, bytes, maxWait)}
+		return 0, &QuotaExceededError{who, use, rate, m.nextStaggeredRetryDelay(now, bytes, maxWait)}
 	}
 	m.charge(bytes)
 	q.counters.recordThrottling(use, bytes, wait)
@@ -210,14 +210,14 @@ func (q *Quotas) callerRateLimit(ctx context.Context, use Use) (user string, rat
 // anyUserHasQuota reports whether any user has a quota. It scans the users once per metadata
 // change.
 func (q *Quotas) anyUserHasQuota(a *metadata.Access) bool {
-	if k := q.anyQuotaCache.Load(); k != nil && k.accessMetadata == a {
+	if k := q.quotaPresenceCache.Load(); k != nil && k.accessMetadata == a {
 		return k.anyUserHasQuota
 	}
-	k := &anyQuotaCacheEntry{accessMetadata: a, anyUserHasQuota: hasRateLimit(a.QuotaOf(""))}
+	k := &quotaPresenceEntry{accessMetadata: a, anyUserHasQuota: hasRateLimit(a.QuotaOf(""))}
 	for _, u := range a.Users() {
 		k.anyUserHasQuota = k.anyUserHasQuota || hasRateLimit(u.GetQuota())
 	}
-	q.anyQuotaCache.Store(k)
+	q.quotaPresenceCache.Store(k)
 	return k.anyUserHasQuota
 }
 
@@ -249,7 +249,7 @@ func (q *Quotas) evictIdleMeters(now time.Time) {
 			delete(q.meters, key)
 		}
 	}
-	q.meterEvictionThreshold = max(metersBeforeEvictionMin, 2*len(q.meters))
+	q.meterEvictionThreshold = max(meterEvictionThresholdMin, 2*len(q.meters))
 }
 
 // setRate changes the meter's quota, in bytes per second. It recomputes the remaining throttle time
@@ -273,10 +273,10 @@ func (m *usageMeter) transferTimeAtQuota(bytes int) time.Duration {
 	return time.Duration(float64(bytes) / float64(m.bytesPerSecond) * float64(time.Second))
 }
 
-// reserveRetryDelay returns how long a request that was rejected for exceeding the quota should
-// wait before it retries. Each request gets a different retry time, because simultaneous retries
-// would exceed the quota again.
-func (m *usageMeter) reserveRetryDelay(now time.Time, bytes int, maxWait time.Duration) time.Duration {
+// nextStaggeredRetryDelay returns how long a request that was rejected for exceeding the quota
+// should wait before it retries. Each request gets a different retry time, because simultaneous
+// retries would exceed the quota again.
+func (m *usageMeter) nextStaggeredRetryDelay(now time.Time, bytes int, maxWait time.Duration) time.Duration {
 	first := m.throttledUntil.Add(-maxWait / 2)
 	if m.nextRetryTime.Before(first) || m.nextRetryTime.After(first.Add(retrySpreadWindow)) {
 		m.nextRetryTime = first

@@ -119,7 +119,7 @@ func TestQuotaChangeAdjustsThrottleTime(t *testing.T) {
 	m.wantThrottleDelay(ctx, 1<<30, 0)
 }
 
-func TestQuotaIsSelectedByCaller(t *testing.T) {
+func TestQuotaDependsOnCallerIdentity(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("a", 1000, 0), &metav1.User{Name: "b"}, userWithQuota("free", 0, 0))
 	m.applyAccessChange(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 2000}})
 	for who, c := range map[string]struct {
@@ -171,11 +171,11 @@ func TestQuotaListsThrottledUsers(t *testing.T) {
 func TestQuotaEvictsIdleMeters(t *testing.T) {
 	m := newQuotaFixture(t)
 	m.applyAccessChange(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000}})
-	for i := range 100 * metersBeforeEvictionMin {
+	for i := range 100 * meterEvictionThresholdMin {
 		m.Count(contextAsUser(t, fmt.Sprint("user ", i)), Appends, 1000)
 		m.currentTime = m.currentTime.Add(100 * time.Millisecond)
 	}
-	if n := len(m.meters); n > metersBeforeEvictionMin {
+	if n := len(m.meters); n > meterEvictionThresholdMin {
 		t.Errorf("there are %d meters, and 10 users are not idle", n)
 	}
 }

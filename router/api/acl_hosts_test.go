@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestACLHostRangeNeedsUpgradeAndFlag(t *testing.T) {
+func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)
 	add := func(deny, hostIsRange bool) error {

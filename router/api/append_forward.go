@@ -149,12 +149,12 @@ func (f *forwardStream) sendLoop(ctx context.Context, rpc grpc.BidiStreamingClie
 }
 
 // takeItemsToSend removes as many items from the queue as fit in one message, and marks them as
-// sent. The other node rejects a message of more than streamItemsMax items.
+// sent. The other node rejects a message of more than pendingItemsPerStreamMax items.
 func (f *forwardStream) takeItemsToSend() []*multiraftv1.AppendItem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n, size := 0, int64(0)
-	for n < min(len(f.unsentItems), streamItemsMax) && (n == 0 || size+f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes <= forwardedRequestBytesMax) {
+	for n < min(len(f.unsentItems), pendingItemsPerStreamMax) && (n == 0 || size+f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes <= forwardedRequestBytesMax) {
 		size += f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes
 		n++
 	}

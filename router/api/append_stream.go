@@ -21,16 +21,16 @@ import (
 )
 
 const (
-	// streamItemsMax limits how many appends on one Append stream may be waiting for their result
-	// to be sent.
-	streamItemsMax = 8192
-	// responseItemsMax limits the results in one AppendResponse. A larger response would make gRPC
-	// allocate a 1 MiB buffer.
-	responseItemsMax       = 128
+	// pendingItemsPerStreamMax limits how many appends on one Append stream may be waiting for
+	// their result to be sent.
+	pendingItemsPerStreamMax = 8192
+	// resultsPerResponseMax limits the results in one AppendResponse. A larger response would make
+	// gRPC allocate a 1 MiB buffer.
+	resultsPerResponseMax  = 128
 	reservedBytesPerResult = 512 // response buffer space reserved for each append result
-	// anonymousStreamCheckInterval is how often an idle stream of an anonymous client checks whether
+	// authRecheckInterval is how often an idle stream of an anonymous client checks whether
 	// the cluster has begun to require authentication.
-	anonymousStreamCheckInterval = time.Second
+	authRecheckInterval = time.Second
 )
 
 // appendStream holds the state of one Append call. Two goroutines serve it:
@@ -47,15 +47,15 @@ const (
 // Within a partition, results are sent in the order of the items (see partitionQueue). Every item
 // gets exactly one result, unless the client disconnects first.
 type appendStream struct {
-	service             *logService
-	grpcStream          appendServerStream
-	ctx                 context.Context // canceled when the handler returns
-	requestOrigin       broker.RequestOrigin
-	responseBufferShare *flow.BufferReservation
-	decodePermit        *decodePermit
-	pipeline            *broker.AppendPipeline
-	wakeWriter          chan struct{} // signals the writing goroutine; capacity 1
-	wakeReader          chan struct{} // signals the reading goroutine after results were sent
+	service           *logService
+	grpcStream        appendServerStream
+	ctx               context.Context // canceled when the handler returns
+	requestOrigin     broker.RequestOrigin
+	bufferReservation *flow.BufferReservation
+	decodePermit      *decodePermit
+	pipeline          *broker.AppendPipeline
+	wakeWriter        chan struct{} // signals the writing goroutine; capacity 1
+	wakeReader        chan struct{} // signals the reading goroutine after results were sent
 
 	mu                   sync.Mutex
 	queuesByPartition    map[partitionKey]*partitionQueue
@@ -111,12 +111,12 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	defer s.broker.CallTracker.EndCall()
 	ctx, cancel := context.WithCancel(withRequestOrigin(rpc.Context()))
 	st := &appendStream{
-		service: s, grpcStream: rpc, ctx: ctx, requestOrigin: broker.OriginFromContext(ctx), responseBufferShare: s.broker.OpenResponseBufferShare(ctx), decodePermit: s.decodeLimiter.registerStream(guard.ClientHost(ctx)),
+		service: s, grpcStream: rpc, ctx: ctx, requestOrigin: broker.OriginFromContext(ctx), bufferReservation: s.broker.NewBufferReservation(ctx), decodePermit: s.decodeLimiter.registerStream(guard.ClientHost(ctx)),
 		wakeWriter: make(chan struct{}, 1), wakeReader: make(chan struct{}, 1),
 		queuesByPartition: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
 	}
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, st.pipeline.FlushThrottled)()
-	defer st.responseBufferShare.Close()
+	defer st.bufferReservation.Close()
 	defer s.decodeLimiter.unregisterStream(guard.ClientHost(ctx))
 	go st.readLoop() // exits after this handler returns, because gRPC then fails its Recv
 	err := st.writeLoop()
@@ -153,7 +153,7 @@ func (st *appendStream) readUntilEOF() error {
 		if err := st.waitBelowItemLimit(); err != nil {
 			return err
 		}
-		if err := st.responseBufferShare.AwaitSpace(st.ctx, streamItemsMax*reservedBytesPerResult); err != nil {
+		if err := st.bufferReservation.AwaitSpace(st.ctx, pendingItemsPerStreamMax*reservedBytesPerResult); err != nil {
 			return err
 		}
 		if err := st.readOneRequest(); errors.Is(err, io.EOF) {
@@ -170,10 +170,10 @@ func (st *appendStream) readOneRequest() error {
 	if err := st.grpcStream.RecvMsg(&guard.DeferredDecode{Message: req, BeforeDecode: st.decodePermit.acquire}); err != nil {
 		return err
 	}
-	if n := len(req.GetItems()); n > streamItemsMax {
-		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d", n, streamItemsMax)
+	if n := len(req.GetItems()); n > pendingItemsPerStreamMax {
+		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d", n, pendingItemsPerStreamMax)
 	}
-	if err := st.responseBufferShare.TakeOrReject(int64(len(req.GetItems())) * reservedBytesPerResult); err != nil {
+	if err := st.bufferReservation.TakeOrReject(int64(len(req.GetItems())) * reservedBytesPerResult); err != nil {
 		return err
 	}
 	st.startAppends(req.GetItems())
@@ -181,11 +181,11 @@ func (st *appendStream) readOneRequest() error {
 }
 
 // waitBelowItemLimit blocks until the stream's pending items and unsent results together number
-// fewer than streamItemsMax.
+// fewer than pendingItemsPerStreamMax.
 func (st *appendStream) waitBelowItemLimit() error {
 	for {
 		st.mu.Lock()
-		full := st.pendingItemCount+st.unsentResultCount >= streamItemsMax
+		full := st.pendingItemCount+st.unsentResultCount >= pendingItemsPerStreamMax
 		st.mu.Unlock()
 		if !full {
 			return nil
@@ -318,7 +318,7 @@ func (st *appendStream) writeLoop() error {
 	draining := st.service.broker.CallTracker.DrainStartedCtx.Done()
 	var checkAuthentication <-chan time.Time
 	if caller, ok := access.CallerFromContext(st.ctx); ok && caller.IsAnonymous() {
-		ticker := time.NewTicker(anonymousStreamCheckInterval)
+		ticker := time.NewTicker(authRecheckInterval)
 		defer ticker.Stop()
 		checkAuthentication = ticker.C
 	}
@@ -348,9 +348,9 @@ func (st *appendStream) writeLoop() error {
 // belong to the traced appends among those results.
 func (st *appendStream) sendResults(results []*multiraftv1.AppendResult, replies []appendTraceSpans) (err error) {
 	for len(results) > 0 && err == nil {
-		n := min(len(results), responseItemsMax)
+		n := min(len(results), resultsPerResponseMax)
 		resp := &multiraftv1.AppendResponse{Results: results[:n]}
-		if err = st.responseBufferShare.TrackSend(func() error { return st.grpcStream.Send(resp) }); err == nil {
+		if err = st.bufferReservation.TrackSend(func() error { return st.grpcStream.Send(resp) }); err == nil {
 			results = results[n:]
 			st.markResultsSent(n)
 		}
@@ -378,7 +378,7 @@ func (st *appendStream) markResultsSent(n int) {
 	st.mu.Lock()
 	st.unsentResultCount -= n
 	st.mu.Unlock()
-	st.responseBufferShare.Give(int64(n) * reservedBytesPerResult)
+	st.bufferReservation.Give(int64(n) * reservedBytesPerResult)
 	signalNonBlocking(st.wakeReader)
 }
 

@@ -56,7 +56,7 @@ func (k *proposalHolder) completeHeldProposals(res actors.ProposeResult) {
 	k.heldProposals = nil
 	k.mu.Unlock()
 	for _, p := range kept {
-		p.Reply.Proposed(res)
+		p.Reply.OnProposalResult(res)
 	}
 }
 
@@ -65,7 +65,7 @@ func sendItems(t *testing.T, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequ
 	must(t, rpc.Send(&multiraftv1.AppendRequest{Items: items}))
 }
 
-func TestAppendItemErrorKeepsStreamAndOrder(t *testing.T) {
+func TestAppendStreamSurvivesItemError(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
@@ -122,7 +122,7 @@ func TestAppendStreamBackpressure(t *testing.T) {
 	topic := n.createTopic(ctx, "t", 1, 1)
 	var taken sync.Map
 	st := &appendStream{service: &n.services.logService, grpcStream: &nonReadingClientStream{ctx: ctx, receivedItems: &taken}, ctx: ctx, wakeWriter: make(chan struct{}, 1), wakeReader: make(chan struct{}, 1),
-		responseBufferShare: n.services.broker.OpenResponseBufferShare(ctx), decodePermit: n.services.decodeLimiter.registerStream(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queuesByPartition: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}}
+		bufferReservation: n.services.broker.NewBufferReservation(ctx), decodePermit: n.services.decodeLimiter.registerStream(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queuesByPartition: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}}
 	bad := &multiraftv1.AppendItem{TopicId: topic} // fails immediately, because it has no content
 	client := st.grpcStream.(*nonReadingClientStream)
 	client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
@@ -132,17 +132,17 @@ func TestAppendStreamBackpressure(t *testing.T) {
 	testkit.Eventually(t, "reading stops", func() bool {
 		st.mu.Lock()
 		defer st.mu.Unlock()
-		return st.pendingItemCount+st.unsentResultCount >= streamItemsMax
+		return st.pendingItemCount+st.unsentResultCount >= pendingItemsPerStreamMax
 	})
 	st.mu.Lock()
 	waiting := st.pendingItemCount + st.unsentResultCount
 	st.mu.Unlock()
-	if waiting >= streamItemsMax+1000 {
-		t.Errorf("%d results wait, more than one message above %d", waiting, streamItemsMax)
+	if waiting >= pendingItemsPerStreamMax+1000 {
+		t.Errorf("%d results wait, more than one message above %d", waiting, pendingItemsPerStreamMax)
 	}
 	cancel()
 	handler.Wait()
-	st.responseBufferShare.Close()
+	st.bufferReservation.Close()
 }
 
 // Each client host may decode GOMAXPROCS requests concurrently, regardless of other hosts.
@@ -184,14 +184,14 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
 	client := &nonReadingClientStream{ctx: ctx}
-	st := &appendStream{service: &n.services.logService, grpcStream: client, ctx: ctx, wakeWriter: make(chan struct{}, 1), responseBufferShare: n.services.broker.OpenResponseBufferShare(ctx),
+	st := &appendStream{service: &n.services.logService, grpcStream: client, ctx: ctx, wakeWriter: make(chan struct{}, 1), bufferReservation: n.services.broker.NewBufferReservation(ctx),
 		decodePermit: n.services.decodeLimiter.registerStream(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queuesByPartition: map[partitionKey]*partitionQueue{}}
-	defer st.responseBufferShare.Close()
+	defer st.bufferReservation.Close()
 	bad := &multiraftv1.AppendItem{TopicId: 1 << 40}
 	for _, row := range []struct {
 		items int
 		want  string
-	}{{1, ""}, {streamItemsMax + 1, "exceeds the limit"}, {0, "canceled"}} {
+	}{{1, ""}, {pendingItemsPerStreamMax + 1, "exceeds the limit"}, {0, "canceled"}} {
 		client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, row.items)
 		if row.items == 0 {
 			cancel()

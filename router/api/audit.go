@@ -10,14 +10,14 @@ import (
 
 // auditUnary authorizes and runs an authenticated call. If an administrative call is denied or
 // fails, auditUnary writes the audit event. Successful calls are audited by the broker on the node
-// that executes them. audit.Actions defines which calls are administrative.
+// that executes them. audit.ActionsForRequest defines which calls are administrative.
 func (ai authInterceptor) auditUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	cfg := ai.deps.cfg
 	if !cfg.Gate.Audits() {
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}
 	origin := audit.Origin{Gate: cfg.Gate, Node: uint64(cfg.Core.Node()), Meta: cfg.Core.Table().Meta}
-	actions := audit.Actions(origin.Meta, req)
+	actions := audit.ActionsForRequest(origin.Meta, req)
 	if actions == nil {
 		return ai.authorizeUnary(ctx, req, info, handler)
 	}

@@ -25,7 +25,7 @@ func (r *rpcErrorFixture) autoCreateBlockCalls(name string) map[string]func() er
 	}
 }
 
-func (r *rpcErrorFixture) addAutoCreateBlockCasesBeforeUpgrade() {
+func (r *rpcErrorFixture) addPreUpgradeAutoCreateCases() {
 	for rpc, call := range r.autoCreateBlockCalls("u") {
 		r.addCase(rpc, reason.UpgradeIncomplete, call)
 	}
@@ -57,7 +57,7 @@ func (n *testNode) enableAutoCreateBlocks() {
 // The test checks the blocklist of topic names that must not be created automatically:
 //   - The metadata leader enforces the blocklist, because the requesting node's copy may be stale.
 //   - ListAutoCreateBlocks returns only the names that the caller may describe.
-func TestAutoCreateBlockRejectsAndFiltersList(t *testing.T) {
+func TestAutoCreateBlocklist(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)
 	g.enableAutoCreateBlocks()

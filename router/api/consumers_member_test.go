@@ -73,7 +73,7 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 		}
 		return err
 	})
-	assigned["a"].MemberEpoch = coordinator.LeaveEpoch
+	assigned["a"].MemberEpoch = coordinator.MemberEpochLeave
 	heartbeat("a")
 	if n := heartbeat("b"); n != 2 {
 		t.Errorf("alone b reads %d partitions", n)

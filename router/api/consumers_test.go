@@ -70,7 +70,7 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 
 // Status and health must include the coordinators' Raft groups, because consumer groups stall when
 // their coordinator is unavailable.
-func TestHealthAndStatusCoverCoordinators(t *testing.T) {
+func TestHealthAndStatusListCoordinators(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)

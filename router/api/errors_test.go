@@ -114,11 +114,11 @@ func (r *rpcErrorFixture) withReplicaError(err error, call func() error) func() 
 		r.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
 			switch m := it.Msg.(type) {
 			case *actors.Propose:
-				m.Reply.Proposed(actors.ProposeResult{Err: err})
+				m.Reply.OnProposalResult(actors.ProposeResult{Err: err})
 			case *actors.ReadEndOffset:
-				m.Reply.ReadEnd(0, 0, 0, err)
+				m.Reply.OnEndOffset(0, 0, 0, err)
 			case *actors.TransferLeadership:
-				m.Reply.Transferred(0, err)
+				m.Reply.OnTransferResult(0, err)
 			case *actors.ConsumerGroupRequest:
 				m.Request.Refuse(err)
 			case *actors.TransactionRequest, *actors.TransactionalOffsetCommit:
@@ -148,7 +148,7 @@ func (r *rpcErrorFixture) addReplicaErrorCases(rpc string, call func() error, ex
 
 func (r *rpcErrorFixture) addAppendCases() {
 	call := func(it *multiraftv1.AppendItem) func() error {
-		return func() error { return r.appendUnaryAndStreamed(it) }
+		return func() error { return r.appendViaBothRPCs(it) }
 	}
 	good := newAppendItem(0, r.topicID, 0, encodeBatch(r.t, recordbatch.None, "v"))
 	r.addReplicaErrorCases("LogService.AppendOnce", call(good))
@@ -162,7 +162,7 @@ func (r *rpcErrorFixture) addAppendCases() {
 	long := encodeBatch(r.t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 5)...)
 	r.addCase("LogService.Append", reason.InvalidArgument, func() error {
 		rpc, err := r.logClient.Append(r.ctx)
-		if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{Items: make([]*multiraftv1.AppendItem, streamItemsMax+1)})); err != nil {
+		if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{Items: make([]*multiraftv1.AppendItem, pendingItemsPerStreamMax+1)})); err != nil {
 			return err
 		}
 		_, err = rpc.Recv()
@@ -187,7 +187,7 @@ func (r *rpcErrorFixture) addAppendCases() {
 	})
 	r.addCase("LogService.AppendOnce", reason.UnknownProducer, call(from(1, 3)))
 	r.addCase("LogService.AppendOnce", reason.SequenceGap, func() error {
-		return errors.Join(r.appendOnce(from(1, 0)), r.appendUnaryAndStreamed(from(1, 5)))
+		return errors.Join(r.appendOnce(from(1, 0)), r.appendViaBothRPCs(from(1, 5)))
 	})
 	r.addCase("LogService.AppendOnce", reason.ProducerFenced, call(from(0, 0)))
 	r.addCase("LogService.AppendOnce", reason.RecordTooLarge, call(newAppendItem(0, r.topicID, 0, big)))
@@ -208,9 +208,9 @@ func (r *rpcErrorFixture) appendOnce(it *multiraftv1.AppendItem) error {
 	return err
 }
 
-// appendUnaryAndStreamed sends an item with AppendOnce and with Append, and checks that both fail
+// appendViaBothRPCs sends an item with AppendOnce and with Append, and checks that both fail
 // with the same error.
-func (r *rpcErrorFixture) appendUnaryAndStreamed(it *multiraftv1.AppendItem) error {
+func (r *rpcErrorFixture) appendViaBothRPCs(it *multiraftv1.AppendItem) error {
 	err := r.appendOnce(it)
 	rpc, streamErr := r.logClient.Append(r.ctx)
 	must(r.t, streamErr)
@@ -268,8 +268,8 @@ func (r *rpcErrorFixture) addReadCases() {
 // withFullDisk wraps call so that it runs while the disk is nearly full.
 func (r *rpcErrorFixture) withFullDisk(call func() error) func() error {
 	return func() error {
-		r.diskSpace.Set(actors.SpaceLow)
-		defer r.diskSpace.Set(actors.SpaceEnough)
+		r.diskSpace.Set(actors.DiskSpaceLow)
+		defer r.diskSpace.Set(actors.DiskSpaceEnough)
 		return call()
 	}
 }
@@ -401,7 +401,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	r.addAdminCases()
 	r.addShutdownCases()
 	r.addWrongClusterCases()
-	r.addTransactionAdminCasesBeforeUpgrade()
+	r.addPreUpgradeTxnAdminCases()
 	r.addAccessCasesBeforeUpgrade()
 	r.addUpgradeCases()
 	r.addConsumerGroupCases()
@@ -477,7 +477,7 @@ func TestUnclassifiedErrorKeepsMessage(t *testing.T) {
 
 // An error from another node must reach the client unchanged, even with a code or a reason that
 // this build does not know.
-func TestRemoteStatusPassesThroughBroker(t *testing.T) {
+func TestRemoteErrorReachesClientUnchanged(t *testing.T) {
 	for _, err := range []error{
 		status.Error(codes.Unimplemented, "unknown method"),
 		context.DeadlineExceeded,

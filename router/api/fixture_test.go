@@ -67,7 +67,7 @@ type testNode struct {
 func (n *testNode) Send(to raftcore.NodeID, e *raftv1.Envelope) { n.peerLink.Send(uint64(to), e) }
 
 func (n *testNode) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
-	n.peerLink.SendReport(uint64(to), r)
+	n.peerLink.SendNodeReport(uint64(to), r)
 }
 
 func (n *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
@@ -227,10 +227,10 @@ func (c *testCluster) startNode(id raftcore.NodeID, members map[raftcore.Replica
 	boot := make([]byte, 16)
 	boot[0] = byte(id)
 	to := new(coreFrameReceiver)
-	n.peerLink = c.net.Attach(transport.Identity{ClusterID: "test", StoreID: fmt.Sprint("store-", id), Node: uint64(id), BootHistory: lineage.Start{Number: 1, ID: boot}}, to)
+	n.peerLink = c.net.Attach(transport.Identity{ClusterID: "test", DataDirID: fmt.Sprint("store-", id), NodeID: uint64(id), BootHistory: lineage.Start{Number: 1, ID: boot}}, to)
 	n.core = dispatch.StartCore(n.coreConfig())
 	to.core.Store(n.core)
-	n.peerLink.ServeSnapshots(SnapshotChunkReceiver{n.core})
+	n.peerLink.SetSnapshotReceiver(SnapshotChunkReceiver{n.core})
 	n.interceptingCore = &interceptingCore{Core: n.core}
 	n.services = NewServices(ServicesConfig{Core: n.interceptingCore, Cluster: "test", Start: 1, BootID: boot, Counters: &n.routerCounters,
 		RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax, ElectionTimeout: testElectionTimeout,
@@ -267,7 +267,7 @@ func (r *coreFrameReceiver) Gone(node uint64) {
 
 func (n *testNode) coreConfig() dispatch.Config {
 	return dispatch.Config{
-		Replica: actors.ReplicaConfig{Node: n.id, Start: 1, Log: n.kv, Clock: n, Snapshots: n, Gate: actors.NewGate(raftcore.Version2, nil), Counters: &n.actorCounters,
+		Replica: actors.ReplicaConfig{Node: n.id, Start: 1, Log: n.kv, Clock: n, Snapshots: n, Gate: actors.NewVersionGate(raftcore.Version2, nil), Counters: &n.actorCounters,
 			Core: &raftcore.Counters{}, Logger: slog.New(slog.DiscardHandler), Space: &n.diskSpace, RetentionTicks: 10},
 		Sender: n, Tables: dispatch.NewTables(), Counters: &n.routerCounters,
 		Writer: actors.LogWriterConfig{OnFailure: func(err error) { n.logWriterErr.Store(&err) }, Counters: &actors.Counters{}},

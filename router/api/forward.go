@@ -58,8 +58,8 @@ func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.Reques
 	}))
 }
 
-// Failing implements broker.RemoteCaller.
-func (r *forwarder) Failing(n raftcore.NodeID) bool { return r.conns.isUnreachable(n) }
+// LastConnectFailed implements broker.RemoteCaller.
+func (r *forwarder) LastConnectFailed(n raftcore.NodeID) bool { return r.conns.isUnreachable(n) }
 
 // withRequestOrigin copies a gRPC call's forwarding metadata into the context, for the broker to
 // read: how often the call has been forwarded, and whether forwarding is forbidden.
@@ -98,7 +98,7 @@ func (r *forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 	if caller, outside := access.CallerFromContext(ctx); outside && caller.Node == 0 {
 		md.Set(originalCallerKey, caller.User+"\x00"+caller.Host)
 		if caller.UsesPassword() {
-			md.Set(originalCallerPasswordKey, "true")
+			md.Set(usedPasswordMetadataKey, "true")
 		}
 	} else if r.cfg.Login != "" {
 		md.Set(authorizationKey, r.cfg.Login)

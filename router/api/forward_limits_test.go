@@ -14,7 +14,7 @@ import (
 // A client that appends a list of records must get the same result from a follower as from the
 // leader. The test uses a list of very many empty records. If the follower forwarded that list as
 // it is, the leader would reject the request for having too many nested protobuf messages.
-func TestForwardedRecordListGetsSameResult(t *testing.T) {
+func TestForwardedAppendMatchesLocalResult(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
@@ -49,10 +49,10 @@ func TestForwardedRecordListGetsSameResult(t *testing.T) {
 func TestForwardHonorsItemLimitPerMessage(t *testing.T) {
 	t.Parallel()
 	f := &forwardStream{pendingByRequestID: map[uint64]*pendingAppendItem{}}
-	for range streamItemsMax + 1 {
+	for range pendingItemsPerStreamMax + 1 {
 		f.enqueueItem(new(pendingAppendItem), new(multiraftv1.AppendItem))
 	}
-	if first, second := len(f.takeItemsToSend()), len(f.takeItemsToSend()); first != streamItemsMax || second != 1 {
+	if first, second := len(f.takeItemsToSend()), len(f.takeItemsToSend()); first != pendingItemsPerStreamMax || second != 1 {
 		t.Errorf("the messages have %d and %d items", first, second)
 	}
 }

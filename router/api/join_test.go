@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestJoinFailsUntilLeaderRegisters(t *testing.T) {
+func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 	n := &testNode{t: t, id: 1, kv: store.NewMem()}
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})

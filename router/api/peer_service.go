@@ -23,11 +23,11 @@ type Peers struct{ deps *serviceDeps }
 // Peers returns the Raft RPC handler for the node's transport.
 func (s *Services) Peers() *Peers { return &Peers{s.serviceDeps} }
 
-// raftRPCReplyChan delivers the result of an actors.UnaryRPC message to the waiting handler.
-type raftRPCReplyChan chan actors.UnaryResponse
+// raftRPCReplyChan delivers the result of an actors.RaftRPC message to the waiting handler.
+type raftRPCReplyChan chan actors.RaftRPCResponse
 
-// Answered implements actors.UnaryReply.
-func (u raftRPCReplyChan) Answered(a actors.UnaryResponse) {
+// OnRPCResponse implements actors.RaftRPCReply.
+func (u raftRPCReplyChan) OnRPCResponse(a actors.RaftRPCResponse) {
 	select {
 	case u <- a:
 	default: // drop a second response, because the handler waits for only one
@@ -38,7 +38,7 @@ func (u raftRPCReplyChan) Answered(a actors.UnaryResponse) {
 // the hard state are durable.
 func (p *Peers) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
 	at, span := p.deps.startRaftRPCSpan(ctx, raftv1.RaftService_AppendEntries_FullMethodName)
-	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.UnaryRPC{Append: req, Trace: at})
+	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.RaftRPC{Append: req, Trace: at})
 	endCallSpan(span, err)
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func (p *Peers) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequ
 // RequestVote handles the Raft RPC of that name. It responds once the vote is durable.
 func (p *Peers) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
 	at, span := p.deps.startRaftRPCSpan(ctx, raftv1.RaftService_RequestVote_FullMethodName)
-	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.UnaryRPC{Vote: req, Trace: at})
+	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.RaftRPC{Vote: req, Trace: at})
 	endCallSpan(span, err)
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (p *Peers) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest)
 // InstallSnapshot receives one snapshot chunk. The response to the last chunk is sent once the
 // snapshot is durably installed, or immediately if there is nothing to install.
 func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.UnaryRPC{Snapshot: req, Trace: p.deps.incomingTraceContext(ctx)})
+	a, err := p.callLocalReplica(ctx, req.GetHeader(), &actors.RaftRPC{Snapshot: req, Trace: p.deps.incomingTraceContext(ctx)})
 	if err != nil || a.Snapshot == nil {
 		return nil, err
 	}
@@ -70,9 +70,9 @@ func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshot
 	return a.Snapshot, nil
 }
 
-func (p *Peers) callLocalReplica(ctx context.Context, h *raftv1.Header, u *actors.UnaryRPC) (actors.UnaryResponse, error) {
+func (p *Peers) callLocalReplica(ctx context.Context, h *raftv1.Header, u *actors.RaftRPC) (actors.RaftRPCResponse, error) {
 	if err := p.deps.broker.CallTracker.BeginCall(); err != nil {
-		return actors.UnaryResponse{}, toPeerStatusError(err)
+		return actors.RaftRPCResponse{}, toPeerStatusError(err)
 	}
 	defer p.deps.broker.CallTracker.EndCall()
 	ctx, cancel := broker.WithDefaultTimeout(ctx)
@@ -84,9 +84,9 @@ func (p *Peers) callLocalReplica(ctx context.Context, h *raftv1.Header, u *actor
 	case a := <-answer:
 		return a, toPeerStatusError(a.Err)
 	case <-ctx.Done():
-		return actors.UnaryResponse{}, status.FromContextError(ctx.Err()).Err()
+		return actors.RaftRPCResponse{}, status.FromContextError(ctx.Err()).Err()
 	case <-p.deps.broker.CallTracker.DrainEndedCtx.Done():
-		return actors.UnaryResponse{}, toPeerStatusError(shuttingDownError())
+		return actors.RaftRPCResponse{}, toPeerStatusError(shuttingDownError())
 	}
 }
 
@@ -106,7 +106,7 @@ func toPeerStatusError(err error) error {
 		return nil
 	case errors.Is(err, dispatch.ErrNotHosted):
 		return status.Error(codes.NotFound, err.Error())
-	case errors.As(err, &refusal), errors.Is(err, store.ErrSnapshotContent), errors.Is(err, actors.ErrSnapshotChunkTooLarge):
+	case errors.As(err, &refusal), errors.Is(err, store.ErrInvalidSnapshot), errors.Is(err, actors.ErrSnapshotChunkTooLarge):
 		return status.Error(codes.InvalidArgument, err.Error())
 	case errors.Is(err, actors.ErrSnapshotChecksum):
 		return status.Error(codes.DataLoss, err.Error())
@@ -121,18 +121,18 @@ func toPeerStatusError(err error) error {
 // [Services].
 type SnapshotChunkReceiver struct{ Core *dispatch.Core }
 
-// SnapshotChunk passes one InstallSnapshot request from a peer to the replica, without blocking.
+// OnSnapshotChunk passes one InstallSnapshot request from a peer to the replica, without blocking.
 // reply is called exactly once. A call of reply(nil, nil) means that the peer may send the next
 // chunk.
-func (c SnapshotChunkReceiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (c SnapshotChunkReceiver) OnSnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
 	group := raftcore.GroupID(req.GetHeader().GetGroupId())
-	c.Core.Dispatch(dispatch.Routed{Group: group, Msg: &actors.UnaryRPC{From: raftcore.NodeID(from), Snapshot: req, Reply: snapshotChunkReplyFunc(reply)}})
+	c.Core.Dispatch(dispatch.Routed{Group: group, Msg: &actors.RaftRPC{From: raftcore.NodeID(from), Snapshot: req, Reply: snapshotChunkReplyFunc(reply)}})
 }
 
-// snapshotChunkReplyFunc adapts the reply callback of SnapshotChunk to actors.UnaryReply.
+// snapshotChunkReplyFunc adapts the reply callback of OnSnapshotChunk to actors.RaftRPCReply.
 type snapshotChunkReplyFunc func(*raftv1.InstallSnapshotResponse, error)
 
-// Answered implements actors.UnaryReply.
-func (f snapshotChunkReplyFunc) Answered(a actors.UnaryResponse) {
+// OnRPCResponse implements actors.RaftRPCReply.
+func (f snapshotChunkReplyFunc) OnRPCResponse(a actors.RaftRPCResponse) {
 	f(a.Snapshot, toPeerStatusError(a.Err))
 }

@@ -69,13 +69,13 @@ func TestPeersMapErrorsToCodes(t *testing.T) {
 	wantCode(t, err, codes.InvalidArgument)
 	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 0, LeaderId: 2})
 	wantCode(t, err, codes.InvalidArgument)
-	n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.UnaryRPC); return ok })
+	n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.RaftRPC); return ok })
 	short, cancel := context.WithCancel(ctx)
 	cancel()
 	_, err = p.AppendEntries(short, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})
 	wantCode(t, err, codes.Canceled)
 	n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
-		it.Msg.(*actors.UnaryRPC).Reply.Answered(actors.UnaryResponse{Err: actors.ErrStopped})
+		it.Msg.(*actors.RaftRPC).Reply.OnRPCResponse(actors.RaftRPCResponse{Err: actors.ErrStopped})
 		return true
 	})
 	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})

@@ -36,7 +36,7 @@ func (r *rpcErrorFixture) addQuotaCases() {
 		}
 	}
 	r.addCase("LogService.AppendOnce", reason.QuotaExceeded, over(access.Appends, func() error {
-		return r.appendUnaryAndStreamed(newAppendItem(0, r.topicID, 0, encodeBatch(r.t, recordbatch.None, "v")))
+		return r.appendViaBothRPCs(newAppendItem(0, r.topicID, 0, encodeBatch(r.t, recordbatch.None, "v")))
 	}))
 	r.addCase("LogService.Read", reason.QuotaExceeded, over(access.Reads, func() error {
 		rpc, err := r.logClient.Read(r.ctx, readRequestFromStart(r.topicID, 0))

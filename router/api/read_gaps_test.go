@@ -50,7 +50,7 @@ func (r *rpcErrorFixture) addOffsetGapCases() {
 		// An earlier test case restricted the timestamps that the topic accepts. KeepTimestamps
 		// bypasses that restriction.
 		item.KeepTimestamps = true
-		return r.appendUnaryAndStreamed(item)
+		return r.appendViaBothRPCs(item)
 	})
 	r.addCase("LogService.Read", reason.OffsetGap, func() error {
 		// This case stores a record, so it needs its own node. The test later checks that no error
@@ -133,16 +133,16 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 		}
 	}
 	wantRejected(newItemAtOffset(t, topic, recordbatch.Producer{ID: 7, Sequence: 2}, 12, "c"), reason.OffsetInUse)
-	// The append must ignore the header fields that MarkToKeepOffsets sets (base offset and leader
-	// epoch), because the request does not set keep_offsets.
+	// The append must ignore the header fields that MarkToKeepOriginalOffsets sets (base offset and
+	// leader epoch), because the request does not set keep_offsets.
 	plain := encodeBatch(t, recordbatch.Producer{ID: 7, Sequence: 2}, "c")
-	partition.MarkToKeepOffsets(plain, 100)
+	partition.MarkToKeepOriginalOffsets(plain, 100)
 	if receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain)); err != nil || receipt.GetFirstOffset() != 13 {
 		t.Errorf("plain append: %v, %v", receipt, err)
 	}
 }
 
-func TestKeepOffsetsRequiresAlter(t *testing.T) {
+func TestKeepOffsetsRequiresAlterPermission(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)
 	g.raiseVersionAndWait(raftcore.Version8)
@@ -179,19 +179,19 @@ func (n *testNode) awaitCompactedUpTo(want raftcore.Offset) {
 	testkit.Eventually(n.t, "the partition is compacted", func() bool { return firstPartitionReplica(n).Board.Load().CleanEnd == want })
 }
 
-// pausingSink collects the responses of a read. It calls afterFirstResponse after the first
+// collectingReadSink collects the responses of a read. It calls afterFirstResponse after the first
 // response, which reports the read's end offset.
-type pausingSink struct {
+type collectingReadSink struct {
 	broker.ReadSink
 	afterFirstResponse func()
 	responses          []*multiraftv1.ReadResponse
 }
 
-func (*pausingSink) Reserve(context.Context, int64) error { return nil }
-func (*pausingSink) Give(int64)                           {}
-func (*pausingSink) Flush() error                         { return nil }
+func (*collectingReadSink) Reserve(context.Context, int64) error { return nil }
+func (*collectingReadSink) Give(int64)                           {}
+func (*collectingReadSink) Flush() error                         { return nil }
 
-func (s *pausingSink) Send(resp *multiraftv1.ReadResponse, _ *outgoing.Memory, _ int64) error {
+func (s *collectingReadSink) Send(resp *multiraftv1.ReadResponse, _ *outgoing.Memory, _ int64) error {
 	if s.responses = append(s.responses, resp); len(s.responses) == 1 {
 		s.afterFirstResponse()
 	}
@@ -209,7 +209,7 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	n.appendKeyedValues(ctx, topic, "a=1", "b=old")
 	req := readRequestFromStart(topic, 0)
 	req.TakesGaps = true
-	sink := &pausingSink{afterFirstResponse: func() {
+	sink := &collectingReadSink{afterFirstResponse: func() {
 		n.appendKeyedValues(ctx, topic, "b=new")
 		n.awaitCompactedUpTo(3)
 		// The test ignores this read's records. It reads only to wait until the result of the
@@ -234,7 +234,7 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 // The test reads a compacted topic through nodes other than the leader:
 //   - A follower whose compaction lags must not serve values that the leader has removed.
 //   - A node without a replica must relay offset gaps, and the OFFSET_GAP error, unchanged.
-func TestReadCompactedOnOtherNodes(t *testing.T) {
+func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	for _, n := range c.nodes { // the order does not matter

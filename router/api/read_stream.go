@@ -39,7 +39,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 	ctx, cancel := context.WithCancel(withRequestOrigin(rpc.Context()))
 	defer cancel()
 	defer context.AfterFunc(s.broker.CallTracker.DrainStartedCtx, cancel)()
-	out := &readSink{BufferReservation: s.broker.OpenResponseBufferShare(ctx), ctx: ctx, grpcStream: rpc, forwarder: s.forwarder}
+	out := &readSink{BufferReservation: s.broker.NewBufferReservation(ctx), ctx: ctx, grpcStream: rpc, forwarder: s.forwarder}
 	defer out.Close()
 	err := s.broker.Reader.Read(ctx, req, out)
 	if err != nil && s.broker.CallTracker.DrainStartedCtx.Err() != nil && rpc.Context().Err() == nil {
@@ -56,9 +56,9 @@ type readSink struct {
 	forwarder    *forwarder
 	grpcStream   readServerStream
 	lastResponse *multiraftv1.ReadResponse // the last response sent, without its batches
-	// lastResponseReservedBytes is the response buffer space reserved for the last response sent.
+	// unreadResponseBytes is the response buffer space reserved for the last response sent.
 	// That response may still be in gRPC's send queue.
-	lastResponseReservedBytes int64
+	unreadResponseBytes int64
 	// blockedSendTimeout is how long a Send may block before the node closes the client's
 	// connection. It applies even if the node has free response buffer space. 0 means no timeout.
 	blockedSendTimeout time.Duration
@@ -91,10 +91,10 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Me
 	o.lastResponse = &multiraftv1.ReadResponse{NextOffset: resp.GetNextOffset(), HighWatermark: resp.GetHighWatermark(), LogStart: resp.GetLogStart(), EndOffset: resp.GetEndOffset()}
 	// gRPC's SendMsg returns only after the previous response was written, so release that
 	// response's buffer space.
-	o.Give(o.lastResponseReservedBytes)
-	if o.lastResponseReservedBytes = size; size < trackedResponseBytesMin {
+	o.Give(o.unreadResponseBytes)
+	if o.unreadResponseBytes = size; size < trackedResponseBytesMin {
 		o.Give(size)
-		o.lastResponseReservedBytes = 0
+		o.unreadResponseBytes = 0
 	}
 	return nil
 }
@@ -111,14 +111,14 @@ func (o *readSink) sendMsg(resp any) error {
 // Flush waits until the client has read the last response, and then releases that response's buffer
 // space. To wait, it sends an empty response, which blocks until the previous one is written.
 func (o *readSink) Flush() error {
-	if o.lastResponseReservedBytes == 0 {
+	if o.unreadResponseBytes == 0 {
 		return nil
 	}
 	if err := o.sendMsg(o.lastResponse); err != nil {
 		return err
 	}
-	o.Give(o.lastResponseReservedBytes)
-	o.lastResponseReservedBytes = 0
+	o.Give(o.unreadResponseBytes)
+	o.unreadResponseBytes = 0
 	return nil
 }
 

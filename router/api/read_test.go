@@ -86,7 +86,7 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 	waits, canceled := make(chan uint64, 100), make(chan uint64, 100)
 	other.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
 		switch m := it.Msg.(type) {
-		case *actors.WaitReadable:
+		case *actors.WaitReadableRequest:
 			waits <- m.ID
 		case *actors.CancelWaitReadable:
 			canceled <- m.ID
@@ -166,9 +166,9 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 		return ask().GetHighWatermark() == 1 && firstPartitionReplica(behind).Board.Load().HighWatermark == 1
 	})
 	unfreeze := behind.interceptingCore.freezeStore(t)
-	waits := make(chan *actors.WaitReadable, 100)
+	waits := make(chan *actors.WaitReadableRequest, 100)
 	behind.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
-		m, ok := it.Msg.(*actors.WaitReadable)
+		m, ok := it.Msg.(*actors.WaitReadableRequest)
 		if ok {
 			waits <- m
 		}

@@ -22,9 +22,9 @@ const (
 	// client. The value is the user name and host, separated by a zero byte. With authorization
 	// enabled, the key is accepted only from nodes.
 	originalCallerKey = "multiraft-caller-bin"
-	// originalCallerPasswordKey is a gRPC metadata key of forwarded calls. The forwarding node sets
+	// usedPasswordMetadataKey is a gRPC metadata key of forwarded calls. The forwarding node sets
 	// it if the original client logged in with a password.
-	originalCallerPasswordKey = "multiraft-caller-uses-password"
+	usedPasswordMetadataKey = "multiraft-caller-uses-password"
 )
 
 // authInterceptor authenticates each call and checks its permissions.
@@ -112,7 +112,7 @@ func (ai authInterceptor) identifyCaller(ctx context.Context) (access.Caller, er
 func callerOfForwardedRequest(ctx context.Context, node access.Caller) access.Caller {
 	for _, v := range metadata.ValueFromIncomingContext(ctx, originalCallerKey) {
 		if user, host, ok := strings.Cut(v, "\x00"); ok {
-			usesPassword := len(metadata.ValueFromIncomingContext(ctx, originalCallerPasswordKey)) > 0
+			usesPassword := len(metadata.ValueFromIncomingContext(ctx, usedPasswordMetadataKey)) > 0
 			return access.Caller{User: user, Host: host, PassedOn: true, PassedOnPassword: usesPassword}
 		}
 	}

@@ -38,7 +38,7 @@ const (
 	// connectionRetryDelay is the retry delay suggested to a client that exceeds the connection
 	// limit.
 	connectionRetryDelay = 5 * time.Second
-	connectionsPerSecond = 100 // sustained rate of new connections per host
+	newConnsPerSecondMax = 100 // sustained rate of new connections per host
 	// streamResetsMax is the burst limit on canceled calls per host. If a client cancels a call
 	// that another node forwarded, the cancellation counts against the forwarding node's host.
 	streamResetsMax             = 1000
@@ -72,7 +72,7 @@ func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Conf
 	return guard.Config{
 		Limits: guard.Limits{
 			ConnectionsMax: limit, ConnectionsPerHostMax: limit, StreamsMax: streamsPerNodeMax, GuaranteedStreamsPerConn: guaranteedStreamsPerConn,
-			ConnectsPerSecond: connectionsPerSecond, StreamResetBurst: streamResetsMax, StreamResetsPerSecond: streamResetsPerSecond, ProtocolViolationBurst: protocolViolationsMax, ProtocolViolationsPerSecond: protocolViolationsPerSecond,
+			ConnectsPerSecond: newConnsPerSecondMax, StreamResetBurst: streamResetsMax, StreamResetsPerSecond: streamResetsPerSecond, ProtocolViolationBurst: protocolViolationsMax, ProtocolViolationsPerSecond: protocolViolationsPerSecond,
 			PartialMessageBytesMax: int64(cmp.Or(c.PartialBytesMax, partialRequestBytesMax)), MessageBytesMax: requestBytesMax, DecompressedBytesMax: cmp.Or(c.PartialBytesMax, decompressedBytesMax), WriteTimeout: writeTimeout,
 		},
 		Overflow: guard.OverflowConfig{

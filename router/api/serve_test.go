@@ -255,7 +255,7 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 	}
 	for what, want := range map[string]string{
 		"Connections":                        "`--client-connections-max`",
-		"New connections per host":           fmt.Sprintf("%d per second, burst up to the connection limit", connectionsPerSecond),
+		"New connections per host":           fmt.Sprintf("%d per second, burst up to the connection limit", newConnsPerSecondMax),
 		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", streamResetsPerSecond, streamResetsMax),
 		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", protocolViolationsPerSecond, protocolViolationsMax),
 		"TLS and HTTP/2 handshake time":      formatSeconds(handshakeTimeout),
@@ -273,7 +273,7 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.DefaultConcurrentReadsMax),
 		"Response buffer (responses that clients have not read yet)": mib(flow.ResponseBufferBytesMax) + ", " + mib(hostBufferBytesMax) + " per host",
 		"Calls waiting for response buffer space":                    fmt.Sprint(flow.BufferWaitersMax),
-		"Unacknowledged items per `Append` stream":                   fmt.Sprint(streamItemsMax),
+		"Unacknowledged items per `Append` stream":                   fmt.Sprint(pendingItemsPerStreamMax),
 	} {
 		if !strings.Contains(string(page), "\n| "+what+" | "+want+" | ") {
 			t.Errorf("docs/limits.md does not list %q for %q", want, what)

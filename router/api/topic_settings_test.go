@@ -38,7 +38,7 @@ func (r *rpcErrorFixture) addTimestampCases() {
 		must(r.t, r.setTopicSetting(r.ctx, r.topicID, "message.timestamp.before.max.ms", "1000"))
 		old, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{TimestampMillis: 1}})
 		must(r.t, err)
-		return r.appendUnaryAndStreamed(newAppendItem(0, r.topicID, 0, old))
+		return r.appendViaBothRPCs(newAppendItem(0, r.topicID, 0, old))
 	})
 }
 
@@ -46,7 +46,7 @@ func (r *rpcErrorFixture) addTimestampCases() {
 //   - Before cluster version 8, the cluster rejects topic settings and batches that a version 7
 //     node does not support.
 //   - At version 8, a reader receives compressed or LogAppendTime batches only if it opts in.
-func TestTopicSettingsSupportOlderBuilds(t *testing.T) {
+func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 	t.Parallel()
 	n, ctx := newSingleNode(t), testkit.Context(t)
 	n.raiseVersionAndWait(raftcore.Version7)

@@ -166,7 +166,7 @@ func TestDiskFullRejectsAppendsButServesReads(t *testing.T) {
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.appendValues(ctx, topic, 0, "v")
-	for _, level := range []actors.SpaceLevel{actors.SpaceLow, actors.SpaceShort} {
+	for _, level := range []actors.SpaceLevel{actors.DiskSpaceLow, actors.DiskSpaceCritical} {
 		n.diskSpace.Set(level)
 		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
 		wantReason(t, err, reason.DiskFull)
@@ -178,7 +178,7 @@ func TestDiskFullRejectsAppendsButServesReads(t *testing.T) {
 		_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
 		must(t, err)
 	}
-	n.diskSpace.Set(actors.SpaceEnough)
+	n.diskSpace.Set(actors.DiskSpaceEnough)
 	n.appendValues(ctx, topic, 0, "w")
 }
 
@@ -190,9 +190,9 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 	leader, _ := c.leaderAndFollower()
 	full := func(nodes int) {
 		for id, n := range c.nodes {
-			n.diskSpace.Set(actors.SpaceEnough)
+			n.diskSpace.Set(actors.DiskSpaceEnough)
 			if id != leader.id && nodes > 0 {
-				n.diskSpace.Set(actors.SpaceLow)
+				n.diskSpace.Set(actors.DiskSpaceLow)
 				nodes--
 			}
 		}
@@ -222,7 +222,7 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 	first, second := c.leaderAndFollower()
 	for _, n := range c.nodes {
 		if n != first && n != second {
-			n.diskSpace.Set(actors.SpaceLow)
+			n.diskSpace.Set(actors.DiskSpaceLow)
 		}
 	}
 	testkit.Eventually(t, "the leader learns of the other full disk", func() bool { return len(first.core.Table().Full) == 1 })
@@ -230,13 +230,13 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 		_, err := first.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
 		return err == nil
 	}
-	first.diskSpace.Set(actors.SpaceLow)
+	first.diskSpace.Set(actors.DiskSpaceLow)
 	if appended() {
 		t.Fatal("an append went through though two disks of three are full")
 	}
 	for _, n := range c.nodes {
 		if n != first {
-			n.diskSpace.Set(actors.SpaceEnough)
+			n.diskSpace.Set(actors.DiskSpaceEnough)
 		}
 	}
 	testkit.Eventually(t, "it is appended to", appended)
@@ -272,6 +272,6 @@ func (r *rpcErrorFixture) addTopicChangeCases() {
 	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody"}}))
 	r.addCase("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99}}))
 	r.addUndeleteCasesBeforeUpgrade()
-	r.addAutoCreateBlockCasesBeforeUpgrade()
+	r.addPreUpgradeAutoCreateCases()
 	r.addRebalancingCasesBeforeUpgrade()
 }

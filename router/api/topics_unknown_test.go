@@ -12,7 +12,7 @@ import (
 
 // After a power loss, a node's metadata can be stale until the next metadata leader updates it.
 // Until then the node must not return UNKNOWN_TOPIC, because clients do not retry that error.
-func TestNoUnknownTopicErrorOnStaleMetadata(t *testing.T) {
+func TestStaleMetadataGivesRetriableError(t *testing.T) {
 	t.Parallel()
 	c, ctx := newEmptyCluster(t), testkit.Context(t)
 	first := c.startNode(1, c.metadataMembers(3), nil)

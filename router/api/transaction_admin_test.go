@@ -30,7 +30,7 @@ func (r *rpcErrorFixture) transactionAdminCalls(id string) map[string]func() err
 	}
 }
 
-func (r *rpcErrorFixture) addTransactionAdminCasesBeforeUpgrade() {
+func (r *rpcErrorFixture) addPreUpgradeTxnAdminCases() {
 	for rpc, call := range r.transactionAdminCalls("idle") {
 		r.addCase(rpc, reason.UpgradeIncomplete, call)
 	}

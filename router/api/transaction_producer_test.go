@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	initTransactionsRPC  = "TransactionService.InitTransactions"
-	transactionOffsetRPC = "TransactionService.CommitTransactionOffsets"
-	endTransactionRPC    = "TransactionService.EndTransaction"
+	initTransactionsRPC = "TransactionService.InitTransactions"
+	commitTxnOffsetsRPC = "TransactionService.CommitTransactionOffsets"
+	endTransactionRPC   = "TransactionService.EndTransaction"
 )
 
 // producerRequests holds one valid request for each call of a transactional producer.
@@ -54,12 +54,12 @@ func (r *rpcErrorFixture) producerCall(rpc string, change func(producerRequests)
 		switch rpc {
 		case initTransactionsRPC:
 			return bindUnaryCall(c.InitTransactions, reqs.init)(r.ctx)
-		case transactionOffsetRPC:
+		case commitTxnOffsetsRPC:
 			return bindUnaryCall(c.CommitTransactionOffsets, reqs.offsets)(r.ctx)
 		case endTransactionRPC:
 			return bindUnaryCall(c.EndTransaction, reqs.end)(r.ctx)
 		}
-		return r.appendUnaryAndStreamed(reqs.item)
+		return r.appendViaBothRPCs(reqs.item)
 	}
 }
 
@@ -68,12 +68,12 @@ func (r *rpcErrorFixture) addProducerCase(rpc string, want reason.Reason, change
 }
 
 func (r *rpcErrorFixture) addTransactionCasesBeforeUpgrade() {
-	for _, rpc := range []string{initTransactionsRPC, transactionOffsetRPC, endTransactionRPC, "LogService.AppendOnce"} {
+	for _, rpc := range []string{initTransactionsRPC, commitTxnOffsetsRPC, endTransactionRPC, "LogService.AppendOnce"} {
 		r.addProducerCase(rpc, reason.UpgradeIncomplete, nil)
 	}
 	s := r.closedServices
 	r.addCase(initTransactionsRPC, reason.Stopping, func() error { _, err := s.InitTransactions(r.ctx, nil); return err })
-	r.addCase(transactionOffsetRPC, reason.Stopping, func() error { _, err := s.CommitTransactionOffsets(r.ctx, nil); return err })
+	r.addCase(commitTxnOffsetsRPC, reason.Stopping, func() error { _, err := s.CommitTransactionOffsets(r.ctx, nil); return err })
 	r.addCase(endTransactionRPC, reason.Stopping, func() error { _, err := s.EndTransaction(r.ctx, nil); return err })
 }
 
@@ -86,7 +86,7 @@ func (r *rpcErrorFixture) addTransactionCases() {
 	withError := func(rpc string, want reason.Reason, err error) {
 		r.addCase(rpc, want, r.withReplicaError(err, r.producerCall(rpc, nil)))
 	}
-	for _, rpc := range []string{initTransactionsRPC, transactionOffsetRPC, endTransactionRPC, appendRPC} {
+	for _, rpc := range []string{initTransactionsRPC, commitTxnOffsetsRPC, endTransactionRPC, appendRPC} {
 		r.addProducerCase(rpc, reason.InvalidArgument, func(q producerRequests) {
 			long := strings.Repeat("x", transaction.IDBytesMax+1)
 			q.init.TransactionalId, q.offsets.TransactionalId, q.end.TransactionalId, q.item.TransactionalId = long, long, long, long
@@ -97,24 +97,24 @@ func (r *rpcErrorFixture) addTransactionCases() {
 		}
 	}
 	r.addReplicaErrorCases(initTransactionsRPC, r.producerCall(initTransactionsRPC, nil))
-	r.addReplicaErrorCases(transactionOffsetRPC, r.producerCall(transactionOffsetRPC, nil))
+	r.addReplicaErrorCases(commitTxnOffsetsRPC, r.producerCall(commitTxnOffsetsRPC, nil))
 
 	// EndTransaction returns NOT_LEADER or NO_LEADER only if the request never reached the
 	// coordinator. Those errors promise that the request had no effect.
 	withError(endTransactionRPC, reason.NotLeader, reason.Errorf(reason.NotLeader, "routing"))
 	withError(endTransactionRPC, reason.NoLeader, reason.Errorf(reason.NoLeader, "routing"))
-	withError(endTransactionRPC, reason.OutcomeUnknown, transaction.ErrPreviousStillEnding)
+	withError(endTransactionRPC, reason.OutcomeUnknown, transaction.ErrPreviousTxnStillEnding)
 	withError(endTransactionRPC, reason.OutcomeUnknown, errors.New("the leader has changed"))
 	withError(endTransactionRPC, reason.InvalidTransactionState, transaction.ErrInvalidState)
 	r.addProducerCase(endTransactionRPC, reason.InvalidArgument, func(q producerRequests) { q.end.Producer = nil })
 	r.addProducerCase(endTransactionRPC, reason.InvalidArgument, func(q producerRequests) { q.end.Producer.Epoch = 1 << 16 })
 
-	withError(transactionOffsetRPC, reason.ConsumerReplaced, coordinator.ErrUnknownMember)
-	withError(transactionOffsetRPC, reason.InvalidBatch, transaction.ErrTooManyParticipants)
-	r.addProducerCase(transactionOffsetRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit.MemberId = "" })
-	r.addProducerCase(transactionOffsetRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit = nil })
-	r.addProducerCase(transactionOffsetRPC, reason.UnknownTopic, func(q producerRequests) { q.offsets.Commit.Offsets[0].TopicId = 99 })
-	r.addProducerCase(transactionOffsetRPC, reason.UnknownPartition, func(q producerRequests) { q.offsets.Commit.Offsets[0].Partition = 7 })
+	withError(commitTxnOffsetsRPC, reason.ConsumerReplaced, coordinator.ErrUnknownMember)
+	withError(commitTxnOffsetsRPC, reason.InvalidBatch, transaction.ErrTooManyParticipants)
+	r.addProducerCase(commitTxnOffsetsRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit.MemberId = "" })
+	r.addProducerCase(commitTxnOffsetsRPC, reason.InvalidArgument, func(q producerRequests) { q.offsets.Commit = nil })
+	r.addProducerCase(commitTxnOffsetsRPC, reason.UnknownTopic, func(q producerRequests) { q.offsets.Commit.Offsets[0].TopicId = 99 })
+	r.addProducerCase(commitTxnOffsetsRPC, reason.UnknownPartition, func(q producerRequests) { q.offsets.Commit.Offsets[0].Partition = 7 })
 
 	// An append is rejected if only the batch is marked as transactional, or only the item has a
 	// transactional ID.
@@ -141,7 +141,7 @@ func (g *authFixture) transactionPermissionCases() []permissionCase {
 		}},
 		{"LogService.AppendOnce", []string{id, "write topic:orders"}, bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: reqs.item})},
 		{initTransactionsRPC, []string{id}, bindUnaryCall(c.InitTransactions, reqs.init)},
-		{transactionOffsetRPC, []string{id, "read group:g", "read topic:orders"}, bindUnaryCall(c.CommitTransactionOffsets, reqs.offsets)},
+		{commitTxnOffsetsRPC, []string{id, "read group:g", "read topic:orders"}, bindUnaryCall(c.CommitTransactionOffsets, reqs.offsets)},
 		{endTransactionRPC, []string{id}, bindUnaryCall(c.EndTransaction, reqs.end)},
 	}
 }

@@ -15,7 +15,7 @@ import (
 // A voter that has just restarted cannot become the leader until the current leader has received a
 // message from it. TransferLeader must retry for such a voter, but must fail for a node that is not
 // a voter.
-func TestTransferLeaderRetriesOnlyForVoter(t *testing.T) {
+func TestLeaderTransferRetriesIfTargetIsVoter(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
@@ -26,9 +26,9 @@ func TestTransferLeaderRetriesOnlyForVoter(t *testing.T) {
 		n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
 			m, isTransfer := it.Msg.(*actors.TransferLeadership)
 			if isTransfer && attempts.Add(1) == 1 {
-				m.Reply.Transferred(0, actors.ErrNoEligibleNewLeader)
+				m.Reply.OnTransferResult(0, actors.ErrNoEligibleNewLeader)
 			} else if isTransfer {
-				m.Reply.Transferred(m.ToNode, nil)
+				m.Reply.OnTransferResult(m.ToNode, nil)
 			}
 			return isTransfer
 		})

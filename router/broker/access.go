@@ -69,9 +69,9 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 
 func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(acl.TransactionalID) }
 
-// changeAccessAtLeader runs a request that modifies users or ACLs on the metadata leader. If this
-// node is the leader, it calls serveLocally. Otherwise it forwards req.
-func changeAccessAtLeader[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+// runAccessChangeOnLeader runs a request that modifies users or ACLs on the metadata leader. If
+// this node is the leader, it calls serveLocally. Otherwise it forwards req.
+func runAccessChangeOnLeader[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -83,12 +83,12 @@ func changeAccessAtLeader[T any](ctx context.Context, s *AccessAdmin, req proto.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req, serveLocally)
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req, serveLocally)
 }
 
-// queryAccessAtLeader runs a read-only request for users or ACLs on the metadata leader. It calls
-// serveLocally with the local metadata if this node is the leader or cannot reach the leader.
-func queryAccessAtLeader[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(*metadata.Access) *T) (*T, error) {
+// runAccessQueryOnLeader runs a read-only request for users or ACLs on the metadata leader. It
+// calls serveLocally with the local metadata if this node is the leader or cannot reach the leader.
+func runAccessQueryOnLeader[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(*metadata.Access) *T) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRu
 			return nil, err
 		}
 	}
-	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
 		add, err := parseACLs(req.GetAdd())
 		if err != nil {
 			return nil, err
@@ -201,7 +201,7 @@ func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.Chan
 	for _, r := range add {
 		rule := metadata.RuleFromProto(r)
 		active, inactive := rule, rule
-		active.HostRange, inactive.HostRange = acl.ParseStoredRange(rule.Host), acl.HostRange{}
+		active.HostRange, inactive.HostRange = acl.ParseStoredHostRange(rule.Host), acl.HostRange{}
 		if seen[rule] || rule != active && a.Rules().Has(active) {
 			continue
 		}
@@ -225,7 +225,7 @@ func countExistingACLs(a *metadata.Access, rules []*metav1.Rule) (n int) {
 
 // ListRules lists ACLs. It uses the local metadata if the metadata leader is unreachable.
 func (s *AccessAdmin) ListRules(ctx context.Context, req *multiraftv1.ListRulesRequest) (*multiraftv1.ListRulesResponse, error) {
-	return queryAccessAtLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
+	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
 		list := a.Rules().List()
 		if req.GetPrincipal() != "" {
 			list = a.Rules().Of(req.GetPrincipal())
@@ -276,7 +276,7 @@ func (s *AccessAdmin) SetAuthorization(ctx context.Context, req *multiraftv1.Set
 	if req != nil && req.AuthenticationRequired != nil {
 		return s.setAuthenticationRequired(ctx, req)
 	}
-	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 		if req.First != nil {
 			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
 		}
@@ -305,7 +305,7 @@ func (s *AccessAdmin) setAuthenticationRequired(ctx context.Context, req *multir
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(feature) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 	}
-	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 		if !s.backend.Version().Has(feature) {
 			return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
 		}
@@ -348,7 +348,7 @@ func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Ho
 	before := s.backend.Table().Meta.Access()
 	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
 	if errors.Is(err, metadata.ErrUsersOrACLsChanged) {
-		audit.SetUnchanged(ctx, true)
+		audit.SetChangedNothing(ctx, true)
 		return nil
 	}
 	if err == nil {

@@ -27,7 +27,7 @@ func (s *AccessAdmin) CreateUser(ctx context.Context, req *multiraftv1.CreateUse
 		req = proto.CloneOf(req)
 		req.Rules = normalized
 	}
-	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
 		rules, err := parseACLs(req.GetRules())
 		if err != nil {
 			return nil, err
@@ -45,7 +45,7 @@ func (s *AccessAdmin) CreateUser(ctx context.Context, req *multiraftv1.CreateUse
 
 // AlterUser changes a user's password or quota.
 func (s *AccessAdmin) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
-	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
 			return nil, reason.InvalidField("keys", "the AlterUser request changes nothing; set new SCRAM credentials (field keys) or a quota (field quota)")
 		}
@@ -87,7 +87,7 @@ func errLastAdmin() error {
 
 // DeleteUser deletes a user and its ACLs.
 func (s *AccessAdmin) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
-	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
+	return runAccessChangeOnLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
 		before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 			if _, ok := a.User(req.GetName()); !ok {
 				return nil, errUnknownUser(req.GetName())
@@ -106,7 +106,7 @@ func (s *AccessAdmin) ListUsers(ctx context.Context, req *multiraftv1.ListUsersR
 	if req.GetWithKeys() && !s.mayReadCredentials(ctx) {
 		return nil, reason.Errorf(reason.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
 	}
-	return queryAccessAtLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
+	return runAccessQueryOnLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.AccessGate.On(), Quota: toAPIQuota(a.QuotaOf("")),
 			AuthenticationRequired: a.AuthenticationRequired(), Version: uint32(s.backend.Version())}
 		for _, u := range a.Users() {
@@ -168,7 +168,7 @@ func parseACLs(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 }
 
 func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
-	kind, ok := acl.ParseKind(r.GetKind())
+	kind, ok := acl.ParseResourceType(r.GetKind())
 	if !ok {
 		return nil, reason.InvalidField("kind", "unknown resource type %.40q; must be topic, group, transactional-id or cluster", r.GetKind())
 	}
@@ -194,7 +194,7 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 
 func toAPIAccessRule(r acl.Rule) *multiraftv1.AccessRule {
 	p := &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation.String(), Kind: r.Kind.String(), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
-	p.HostIsRange, p.NeverMatches = r.HostRange.IsSet(), metadata.WhyRuleNeverMatches(r)
+	p.HostIsRange, p.NeverMatches = r.HostRange.IsSet(), metadata.ReasonACLNeverMatches(r)
 	p.Verbatim = p.GetNeverMatches() != ""
 	if r.Host == acl.AnyHost {
 		p.Host = ""

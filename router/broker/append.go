@@ -33,12 +33,12 @@ type InFlightAppend struct {
 	// admittedAtNanos is the start time for the append latency metric. It is 0 for appends on a
 	// gRPC stream, which use Msg.AdmittedAtNanos instead.
 	admittedAtNanos int64
-	// oldestUnacked is set if the batch is its producer's oldest unacknowledged one (see
+	// isOldestUnackedBatch is set if the batch is its producer's oldest unacknowledged one (see
 	// AppendOptions.OldestUnacked).
-	oldestUnacked bool
-	// outcomeValue is extra data that the partition's state machine returned for the append, such
-	// as the log append time. BuildReceipt sets it.
-	outcomeValue any
+	isOldestUnackedBatch bool
+	// stateMachineResult is extra data that the partition's state machine returned for the append,
+	// such as the log append time. BuildReceipt sets it.
+	stateMachineResult any
 }
 
 // backpressureMode selects what happens to an append when its user is over quota or the node is
@@ -49,9 +49,9 @@ const (
 	// queueIfOverQuota holds an append in the stream's queue while its user is over quota, and does
 	// not block the caller. An overloaded node rejects the append. gRPC streams use this mode.
 	queueIfOverQuota backpressureMode = iota
-	// queueWithoutQuota is the mode for the gRPC streams of users that have no quota. It skips the
+	// skipQuotaCheck is the mode for the gRPC streams of users that have no quota. It skips the
 	// quota check. An overloaded node rejects the append.
-	queueWithoutQuota
+	skipQuotaCheck
 	// sleepIfOverQuota blocks the caller until the user's quota allows the append. If the node is
 	// overloaded, the append is rejected. Unary gRPC calls use this mode.
 	sleepIfOverQuota
@@ -68,7 +68,7 @@ const (
 // The caller must first set a.Replica and a.ResultReceiver. For a Kafka client's transactional
 // append, it must also set a.Msg.Transaction.
 //
-// gRPC streams (modes queueIfOverQuota and queueWithoutQuota) must pass arrivedAt, and must send
+// gRPC streams (modes queueIfOverQuota and skipQuotaCheck) must pass arrivedAt, and must send
 // the append to the replica themselves. In the other modes, validateAndAdmit sends the append.
 func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time) error {
 	if err := s.backend.RoomFor(a.Replica); err != nil {
@@ -82,7 +82,7 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 	}
 	rules := s.validator.topicAppendSettings(item.GetTopicId())
 	if item.GetKeepOffsets() {
-		if err := s.checkMayKeepOffsets(ctx, item); err != nil {
+		if err := s.authorizeExplicitOffsets(ctx, item); err != nil {
 			return err
 		}
 		// KeepOffsets marks a restore from backup. The topic has accepted these records before, so
@@ -105,18 +105,18 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 		return err
 	}
 	if batch.keepsOriginalOffsets {
-		partition.MarkToKeepOffsets(stored, batch.baseOffsetAsSent)
-	} else if a.oldestUnacked {
+		partition.MarkToKeepOriginalOffsets(stored, batch.baseOffsetAsSent)
+	} else if a.isOldestUnackedBatch {
 		partition.MarkAsOldestUnacked(stored)
 	}
 	s.proposer.setPayload(&a.Proposal, stored, millisSinceFirstSent(item))
 	if mode == blockIfOverloaded {
 		// This is a Kafka append, whose trace context is in the record headers. The span starts
 		// only here, because the headers are readable only after decompression.
-		a.Span = s.startBatchSpan(item, batch.decompressed)
+		a.Span = s.startBatchSpan(item, batch.decompressedBytes)
 	}
 	a.Msg.ProducerTrace = a.Span.Above()
-	if mode == queueIfOverQuota || mode == queueWithoutQuota {
+	if mode == queueIfOverQuota || mode == skipQuotaCheck {
 		a.Msg.MailboxSpan = s.proposer.startDispatchSpan(a.Span)
 		return a.Admit(arrivedAt)
 	}
@@ -149,7 +149,7 @@ func (a *InFlightAppend) BuildReceipt(partition uint32, res actors.ProposeResult
 	if res.Err != nil {
 		return nil, res.Err
 	}
-	a.outcomeValue = res.Outcome.Value
+	a.stateMachineResult = res.Outcome.Value
 	receipt, err := receiptFromResult(a.Replica, partition, res)
 	if err == nil {
 		lag.RecordTracedAppend(a.Replica, a.Span, receipt)
@@ -182,10 +182,10 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 			receipt, err := a.BuildReceipt(it.GetPartition(), res)
 			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
 		}, func(o RequestOrigin, n raftcore.NodeID) (*multiraftv1.AppendOnceResponse, error) {
-			if err := s.validator.encodeForForwarding(it); err != nil {
+			if err := s.validator.encodeRecordsForForwarding(it); err != nil {
 				return nil, err
 			}
-			return forwardToNode[multiraftv1.AppendOnceResponse](ctx, s.routeFinder, o, n, onConnLossOutcomeUnknown, req)
+			return forwardToNode[multiraftv1.AppendOnceResponse](ctx, s.routeFinder, o, n, connLostOutcomeUnknown, req)
 		})
 }
 
@@ -201,7 +201,7 @@ func millisSinceFirstSent(item *multiraftv1.AppendItem) int64 {
 func receiptFromResult(h *dispatch.Hosted, partitionNumber uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return nil, errorFromOutcome(res.Outcome)
+		return nil, rejectedProposalError(res.Outcome)
 	}
 	fsynced := res.FsyncedReplicas
 	// Report that at least a majority of the replicas has fsynced the entry, which holds for any

@@ -45,7 +45,7 @@ func (s *Appender) NewPipeline(ctx context.Context) *AppendPipeline {
 func (p *AppendPipeline) BeginRequest() {
 	s := p.appender
 	p.routingTable, p.requestArrivedAt, p.requestArrivedAtNanos = s.backend.Table(), time.Now(), s.cfg.Counters.Now()
-	p.backpressure = queueWithoutQuota
+	p.backpressure = skipQuotaCheck
 	if s.cfg.Quotas.Bound(p.ctx, access.Appends) {
 		p.backpressure = queueIfOverQuota
 	}
@@ -84,7 +84,7 @@ func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multir
 // limits on in-flight appends. If the append holds a list of records, it first encodes them as a
 // record batch. The caller must call a.Release when the other node has responded.
 func (p *AppendPipeline) ReserveForForwarding(a *InFlightAppend, it *multiraftv1.AppendItem) error {
-	if err := p.appender.validator.encodeForForwarding(it); err != nil {
+	if err := p.appender.validator.encodeRecordsForForwarding(it); err != nil {
 		return err
 	}
 	a.NodeAdmission, a.Bytes, a.Msg.AdmittedAtNanos = p.appender.admission, int64(proto.Size(it)), p.requestArrivedAtNanos

@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// reportedRecordsMax limits how many records of a rejected batch an error identifies.
-const reportedRecordsMax = 100
+// recordsPerErrorMax limits how many records of a rejected batch an error identifies.
+const recordsPerErrorMax = 100
 
 // applyTopicRules enforces a topic's timestamp, key and compression settings on a validated batch,
 // and returns the batch to store. The producer fields and the record count stay the same, so the
@@ -27,7 +27,7 @@ func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendIt
 		return nil, err
 	}
 	if rules.RequiresKeys {
-		if err := checkKeysPresent(b.decompressed); err != nil {
+		if err := checkKeysPresent(b.decompressedBytes); err != nil {
 			return nil, err
 		}
 	}
@@ -44,8 +44,8 @@ func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendIt
 	return partition.MarkForLogAppendTime(stored), nil
 }
 
-// checkMayKeepOffsets returns an error unless the caller may choose the offsets of an append.
-func (s *Appender) checkMayKeepOffsets(ctx context.Context, it *multiraftv1.AppendItem) error {
+// authorizeExplicitOffsets returns an error unless the caller may choose the offsets of an append.
+func (s *Appender) authorizeExplicitOffsets(ctx context.Context, it *multiraftv1.AppendItem) error {
 	if it.GetBatch() == nil {
 		return reason.InvalidField("keep_offsets", "requires the batch field, because plain records have no offsets")
 	}
@@ -78,7 +78,7 @@ func checkKeysPresent(batch []byte) error {
 			invalid = reason.Errorf(reason.InvalidBatch, "record %d of the batch has no key, but a compacted topic requires a key in every record", r.Offset)
 		}
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, int32(r.Offset))
-		return len(invalid.InvalidRecordIndexes) < reportedRecordsMax
+		return len(invalid.InvalidRecordIndexes) < recordsPerErrorMax
 	})
 	if invalid != nil {
 		return invalid
@@ -110,7 +110,7 @@ func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendIt
 		return nil
 	}
 	earliest, latest := rules.TimestampRange(time.Now().UnixMilli())
-	return checkTimestampRange(b.decompressed, earliest, latest)
+	return checkTimestampRange(b.decompressedBytes, earliest, latest)
 }
 
 // checkTimestampRange returns an INVALID_TIMESTAMP error if a record of an uncompressed batch has a
@@ -128,7 +128,7 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 			invalid = reason.Errorf(reason.InvalidTimestamp, "record %d of the batch has the timestamp %d, which is further in the future than the topic's message.timestamp.after.max.ms allows", index, millis)
 		}
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, int32(index))
-		return len(invalid.InvalidRecordIndexes) < reportedRecordsMax
+		return len(invalid.InvalidRecordIndexes) < recordsPerErrorMax
 	})
 	if invalid != nil {
 		return invalid
@@ -146,10 +146,10 @@ func (s *batchValidator) convertToTopicCodec(b *validatedBatch, rules *settings.
 	if !rules.RequiresCodec || rules.Codec == b.codec {
 		return b.bytesAsSent, nil
 	}
-	converted = b.decompressed
-	if rules.Codec != recordbatch.Plain && fitsCompressedBatchLimits(b.decompressed, rules) {
+	converted = b.decompressedBytes
+	if rules.Codec != recordbatch.Plain && fitsCompressedBatchLimits(b.decompressedBytes, rules) {
 		decompressSemaphore <- struct{}{}
-		converted, err = recordbatch.CompressAtLevel(b.decompressed, rules.Codec, rules.CompressionLevel)
+		converted, err = recordbatch.CompressAtLevel(b.decompressedBytes, rules.Codec, rules.CompressionLevel)
 		<-decompressSemaphore
 	}
 	switch {
@@ -176,7 +176,7 @@ func fitsCompressedBatchLimits(batch []byte, rules *settings.AppendRules) bool {
 // append, or recordbatch.NoTimestamp if the records kept their own. The caller passes the receipt
 // that Wait returned.
 func (a *Appending) LogAppendTime(ctx context.Context, receipt *multiraftv1.Receipt) int64 {
-	millis, isAssigned := a.inFlight.outcomeValue.(partition.LogAppendTime)
+	millis, isAssigned := a.inFlight.stateMachineResult.(partition.LogAppendTime)
 	if !isAssigned {
 		return recordbatch.NoTimestamp
 	}

@@ -159,14 +159,14 @@ func (b *Broker) Close() {
 	b.backgroundLoops.Wait()
 }
 
-// OpenResponseBufferShare returns a handle through which one call or connection reserves memory for
+// NewBufferReservation returns a handle through which one call or connection reserves memory for
 // its responses. The memory counts against the node's limit on responses that clients have not read
 // yet. ctx identifies the client.
-func (b *Broker) OpenResponseBufferShare(ctx context.Context) *flow.BufferReservation {
-	return openBufferShare(ctx, b.ResponseBuffer)
+func (b *Broker) NewBufferReservation(ctx context.Context) *flow.BufferReservation {
+	return newBufferReservation(ctx, b.ResponseBuffer)
 }
 
-func openBufferShare(ctx context.Context, o *flow.BufferLimiter) *flow.BufferReservation {
+func newBufferReservation(ctx context.Context, o *flow.BufferLimiter) *flow.BufferReservation {
 	return o.NewReservation(ctx, guard.ClientHost(ctx), OriginFromContext(ctx).ForwardedHops > 0)
 }
 

@@ -127,7 +127,7 @@ func (w *PartitionWatch) Stop() {
 	}
 	w.replica.Board.Unwatch(&w.watch)
 	if w.session != nil {
-		lag.LeaveSession(w.replica, w.session)
+		lag.LeaveFetchSession(w.replica, w.session)
 	}
 	w.replica, w.session = nil, nil
 }
@@ -140,14 +140,14 @@ type Share struct{ share *flow.BufferReservation }
 // All connections share the node's request buffer. ctx must identify the connection (see
 // guard.ContextWithConn).
 func (d *Direct) Inflow(ctx context.Context) Share {
-	return Share{openBufferShare(ctx, d.requestBuffer)}
+	return Share{newBufferReservation(ctx, d.requestBuffer)}
 }
 
 // Outflow returns a Share through which one connection reserves memory for its responses. All
 // connections share the node's response buffer. A client that stops reading is disconnected if
 // other clients are waiting for buffer space.
 func (d *Direct) Outflow(ctx context.Context) Share {
-	return Share{d.broker.OpenResponseBufferShare(ctx)}
+	return Share{d.broker.NewBufferReservation(ctx)}
 }
 
 // Take reserves n bytes of the buffer, and waits for free space if necessary.

@@ -26,7 +26,7 @@ func (d *Direct) Node() uint64 { return uint64(d.deps.backend.Node()) }
 // TopicProperties returns the facts that are needed to validate a topic's Kafka configs, such as
 // its replication factor and the cluster version.
 func (d *Direct) TopicProperties(c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
-	return topicProperties(d.deps, c, replicas)
+	return topicValidationProperties(d.deps, c, replicas)
 }
 
 // CreateTopic creates a topic and waits until its partitions have leaders or ctx is about to
@@ -73,7 +73,7 @@ func (d *Direct) BlockAutoCreate(ctx context.Context, blocks []*metav1.AutoCreat
 	for chunk := range slices.Chunk(blocks, metadata.AutoCreateBlocksPerCommandMax) {
 		req := &multiraftv1.BlockAutoCreateRequest{}
 		for _, b := range chunk {
-			req.Blocks = append(req.Blocks, &multiraftv1.AutoCreateBlock{Name: b.GetName(), Reason: printablePrefix(b.GetReason(), metadata.AutoCreateBlockReasonBytesMax)})
+			req.Blocks = append(req.Blocks, &multiraftv1.AutoCreateBlock{Name: b.GetName(), Reason: truncateAndSanitize(b.GetReason(), metadata.AutoCreateBlockReasonBytesMax)})
 		}
 		resp, err := d.broker.TopicAdmin.BlockAutoCreate(access.ContextWithoutCaller(ctx), req)
 		if err != nil {
@@ -84,9 +84,9 @@ func (d *Direct) BlockAutoCreate(ctx context.Context, blocks []*metav1.AutoCreat
 	return overflowed, nil
 }
 
-// printablePrefix returns the first bytesMax bytes of text, with a question mark in place of each
-// byte that is not printable ASCII.
-func printablePrefix(text string, bytesMax int) string {
+// truncateAndSanitize returns the first bytesMax bytes of text, with a question mark in place of
+// each byte that is not printable ASCII.
+func truncateAndSanitize(text string, bytesMax int) string {
 	prefix := []byte(text[:min(len(text), bytesMax)])
 	for i, c := range prefix {
 		if c < ' ' || c > '~' {

@@ -18,7 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-func isAnyError(err error, targets []error) bool {
+func matchesAnyError(err error, targets []error) bool {
 	return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
 }
 
@@ -34,7 +34,7 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 	var denied *access.DeniedError
 	var quota *access.QuotaExceededError
 	var txn transaction.Error
-	is := func(targets ...error) bool { return isAnyError(err, targets) }
+	is := func(targets ...error) bool { return matchesAnyError(err, targets) }
 	switch {
 	case errors.As(err, &f):
 		return f
@@ -62,9 +62,9 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 		return reason.Errorf(reason.DiskFull, "%v", err)
 	case is(dispatch.ErrNotHosted):
 		return reason.Errorf(reason.NotLeader, "%v", err)
-	case is(actors.ErrReadTimeout, actors.ErrVoterClocksUnknown, store.ErrNoGroup, store.ErrTombstone):
+	case is(actors.ErrReadTimeout, actors.ErrVoterClocksUnknown, store.ErrNoGroup, store.ErrReplicaDeleted):
 		return reason.Errorf(reason.NoLeader, "%v", err)
-	case is(actors.ErrStopped, actors.ErrQuarantined, partition.ErrCorrupt, store.ErrDamaged, store.ErrNotFound):
+	case is(actors.ErrStopped, actors.ErrAckedEntriesLost, partition.ErrCorrupt, store.ErrDamaged, store.ErrNotFound):
 		return reason.Errorf(reason.ReplicaFailed, "%v", err)
 	case is(store.ErrClosed, store.ErrFailed):
 		return reason.Errorf(reason.Stopping, "%v", err)
@@ -178,8 +178,8 @@ var batchRejectionReasons = map[raftcore.Verdict]reason.Reason{
 	raftcore.Invalid:         reason.InvalidBatch,
 }
 
-// errorFromOutcome returns the client error for a proposal that the state machine rejected.
-func errorFromOutcome(o raftcore.Outcome) error {
+// rejectedProposalError returns the client error for a proposal that the state machine rejected.
+func rejectedProposalError(o raftcore.Outcome) error {
 	if err, ok := o.Value.(error); ok && o.Verdict == raftcore.Refused {
 		return err
 	}

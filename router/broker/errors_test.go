@@ -8,5 +8,5 @@ import (
 )
 
 func TestRejectedProposalMapsToInvalidArgument(t *testing.T) {
-	wantReason(t, errorFromOutcome(raftcore.Outcome{Verdict: raftcore.Refused}), reason.InvalidArgument)
+	wantReason(t, rejectedProposalError(raftcore.Outcome{Verdict: raftcore.Refused}), reason.InvalidArgument)
 }

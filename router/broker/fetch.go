@@ -59,9 +59,9 @@ func (r *readCursor) countRackBytes(batches [][]byte) {
 	}
 }
 
-// leaderlessElectionTimeoutsMax limits how long a read waits while its partition has no leader.
+// leaderWaitElectionTimeouts limits how long a read waits while its partition has no leader.
 // The unit is election timeouts.
-const leaderlessElectionTimeoutsMax = 10
+const leaderWaitElectionTimeouts = 10
 
 // readCursor is the state of one client read from a local replica. It reads each chunk of batches
 // from a new store snapshot, and closes the snapshot before sending the chunk. A slow client
@@ -76,16 +76,16 @@ type readCursor struct {
 	// endOffset is -1 if the read keeps waiting for new records.
 	nextOffset, endOffset      raftcore.Offset
 	chunkBytesMax              int
-	acceptsCompressed          bool // the client can decompress, so batches are sent as stored
+	acceptsCompressedBatches   bool // the client can decompress, so batches are sent as stored
 	acceptsLogAppendTime       bool // the client can read batches of the timestamp type LogAppendTime
-	acceptsGaps                bool // the client accepts gaps: offsets without a record
-	committedOnly              bool // stop at the last stable offset and omit aborted records
+	acceptsOffsetGaps          bool // the client accepts gaps: offsets without a record
+	isReadCommitted            bool // stop at the last stable offset and omit aborted records
 	includesTransactionMarkers bool // include transaction markers in the result
-	// compactionMayExtendEnd lets the read continue past endOffset if compaction runs meanwhile.
+	// extendsEndAfterCompaction lets the read continue past endOffset if compaction runs meanwhile.
 	// Otherwise the read could miss a key whose only remaining record is after endOffset.
-	compactionMayExtendEnd bool
-	wantsAppendTimes       bool   // the client asked for each batch's log append time
-	memberID               string // consumer group member ID, or "" if there is none
+	extendsEndAfterCompaction bool
+	wantsAppendTimes          bool   // the client asked for each batch's log append time
+	memberID                  string // consumer group member ID, or "" if there is none
 	// clientRack is the rack of a gRPC client that accepts redirects, or "". The node sends no
 	// redirect before redirectNotBefore.
 	clientRack        string
@@ -95,8 +95,8 @@ type readCursor struct {
 	prechargedQuotaBytes int
 	// highWatermarkAtStart is the high watermark when the read began. If the local replica lacks an
 	// offset below it, the replica is lagging. Higher offsets may simply not have been written yet.
-	highWatermarkAtStart raftcore.Offset
-	lastStableAtStart    raftcore.Offset // like highWatermarkAtStart, for the last stable offset
+	highWatermarkAtStart    raftcore.Offset
+	lastStableOffsetAtStart raftcore.Offset // like highWatermarkAtStart, for the last stable offset
 }
 
 // Records holds record batches in pooled memory. The caller may release the memory when it no
@@ -118,7 +118,7 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	if err != nil {
 		return Records{}, err
 	}
-	if r.compactionMayExtendEnd {
+	if r.extendsEndAfterCompaction {
 		r.endOffset = partition.ExtendReadEndOffset(r.endOffset, c.Compaction)
 	}
 	if err := r.trimToEndOffset(&c.Chunk); err != nil {
@@ -136,7 +136,7 @@ func (r *readCursor) readChunk() (c Records, err error) {
 
 func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	version, cacheable := r.replica.Board.StoreVersion()
-	key := tailcache.Key{Group: r.replica.Group, Version: version, CommittedOnly: r.committedOnly, WithMarkers: r.includesTransactionMarkers, WithAppendTimes: r.wantsAppendTimes}
+	key := tailcache.Key{RaftGroup: r.replica.Group, StoreVersion: version, CommittedOnly: r.isReadCommitted, WithMarkers: r.includesTransactionMarkers, WithAppendTimes: r.wantsAppendTimes}
 	if cacheable {
 		if chunk, ok := r.reader.tailCache.Get(key, r.nextOffset, bytesMax); ok {
 			return Records{Chunk: chunk}, nil
@@ -146,7 +146,7 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
 		source := partition.NewRaftEntrySource(c.Memory.View(v), r.replica.Group, generation)
 		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
-			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, CommittedOnly: r.committedOnly, WithMarkers: r.includesTransactionMarkers,
+			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, ReadCommitted: r.isReadCommitted, WithTransactionMarkers: r.includesTransactionMarkers,
 			Prefetch: func(first, last raftcore.Index) error {
 				return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
 			},
@@ -204,9 +204,9 @@ func (r *readCursor) withRaftEntrySource(f func(v store.View, prefix []byte, src
 	})
 }
 
-// withDecompressionSlot calls f with a snapshot of the store and its Raft log entries. It holds a
+// withDecompressionLimit calls f with a snapshot of the store and its Raft log entries. It holds a
 // slot of decompressSemaphore meanwhile, so f may decompress batches.
-func (r *readCursor) withDecompressionSlot(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
+func (r *readCursor) withDecompressionLimit(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
 	decompressSemaphore <- struct{}{}
 	defer func() { <-decompressSemaphore }()
 	return r.withRaftEntrySource(f)
@@ -215,7 +215,7 @@ func (r *readCursor) withDecompressionSlot(f func(v store.View, prefix []byte, s
 func (r *readCursor) localLogBounds() (b logBounds, err error) {
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		s, err := partition.LoadSummary(v, prefix)
-		b.logStart, b.lastStable, b.highWatermark, b.compactedUpToOffset = s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd
+		b.logStart, b.lastStableOffset, b.highWatermark, b.compactedUpToOffset = s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd
 		return err
 	})
 	return b, err
@@ -237,11 +237,11 @@ func (r *readCursor) awaitReadable(o raftcore.Offset) error { return r.awaitOffs
 // awaitOffset waits until offset o can be read from the local replica. If stable is true, it also
 // waits until the last stable offset has passed o.
 func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
-	if err := r.checkInSync(); err != nil {
+	if err := r.checkFollowerInSync(); err != nil {
 		return err
 	}
 	id, reply := r.reader.lastReadWaiterID.Add(1), make(chan error, 1)
-	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadable{ID: id, Offset: o, Stable: stable, Reply: reply}})
+	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadableRequest{ID: id, Offset: o, WaitForLastStable: stable, Reply: reply}})
 	began, lastLed := time.Now(), time.Now()
 	ticker := time.NewTicker(flow.StuckProposalCheckInterval)
 	defer ticker.Stop()
@@ -257,7 +257,7 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
-			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkInSync()); err != nil {
+			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkFollowerInSync()); err != nil {
 				r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CancelWaitReadable{ID: id}})
 				return err
 			}
@@ -268,14 +268,14 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 func (r *readCursor) checkReplicaUsable(o raftcore.Offset, stable bool, st *actors.Status, waited, leaderlessFor time.Duration) error {
 	existingEnd := r.highWatermarkAtStart
 	if stable {
-		existingEnd = r.lastStableAtStart
+		existingEnd = r.lastStableOffsetAtStart
 	}
 	switch {
 	case st.Failure != "":
 		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.replica.Group, r.reader.backend.Node(), st.Failure)
 	case o < existingEnd && waited > replicaCatchUpTimeout:
 		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d and its last stable offset is %d, but the read needs offset %d", r.reader.backend.Node(), st.HighWatermark, st.LastStable, o)
-	case leaderlessFor > leaderlessElectionTimeoutsMax*r.reader.cfg.ElectionTimeout:
+	case leaderlessFor > leaderWaitElectionTimeouts*r.reader.cfg.ElectionTimeout:
 		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.reader.backend.Node())
 	}
 	return nil

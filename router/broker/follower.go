@@ -18,8 +18,8 @@ type ReplicaSelector struct{ direct *Direct }
 // NewReplicaSelector returns the ReplicaSelector for the clients of d.
 func NewReplicaSelector(d *Direct) ReplicaSelector { return ReplicaSelector{d} }
 
-// Enabled reports whether the cluster version allows followers to serve consumers.
-func (s ReplicaSelector) Enabled() bool {
+// FollowerFetchEnabled reports whether the cluster version allows followers to serve consumers.
+func (s ReplicaSelector) FollowerFetchEnabled() bool {
 	return s.direct.deps.backend.Version().Has(raftcore.FeatureFollowerFetch)
 }
 
@@ -34,7 +34,7 @@ func (s ReplicaSelector) LocalRack() string {
 // reachable for an election timeout.
 func (s ReplicaSelector) FollowersInRack(l *Led, rack string) []*metav1.Node {
 	b := s.direct.deps.backend
-	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return nodeIfStable(b, id) })
+	return followersInRack(l.replica.Board.Load(), rack, func(id raftcore.NodeID) *metav1.Node { return lookupHealthyNode(b, id) })
 }
 
 // followersInRack returns the nodes in a rack to which a Kafka or gRPC consumer may be redirected.
@@ -50,19 +50,19 @@ func followersInRack(st *actors.Status, rack string, lookUp func(raftcore.NodeID
 	return nodes
 }
 
-// nodeIfStable returns a node's metadata. It returns nil if the node is unknown, or is another node
-// that is stopping or was recently unreachable.
-func nodeIfStable(b Backend, id raftcore.NodeID) *metav1.Node {
+// lookupHealthyNode returns a node's metadata. It returns nil if the node is unknown, or is another
+// node that is stopping or was recently unreachable.
+func lookupHealthyNode(b Backend, id raftcore.NodeID) *metav1.Node {
 	if n, ok := b.Table().Meta.Node(id); ok && (id == b.Node() || b.Liveness().IsStable(id)) {
 		return n
 	}
 	return nil
 }
 
-// OtherLeader returns the node that leads a partition, or 0 if the leader is unknown or is this
-// node. If there is no current leader and orLastKnown is true, it uses the last leader that the
-// local replica knew.
-func (s ReplicaSelector) OtherLeader(p *metav1.Partition, orLastKnown bool) raftcore.NodeID {
+// RemoteLeaderNode returns the node that leads a partition, or 0 if the leader is unknown or is
+// this node. If there is no current leader and orLastKnown is true, it uses the last leader that
+// the local replica knew.
+func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool) raftcore.NodeID {
 	backend, g := s.direct.deps.backend, raftcore.GroupID(p.GetGroupId())
 	leader := backend.Leader(g).Node
 	if h, hosted := backend.Table().Hosted(g); leader == 0 && orLastKnown && hosted {
@@ -94,8 +94,9 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 // as out of range, because only the leader knows the partition's current bounds. It returns
 // partition.ErrFetchFromLeader instead.
 type Follower struct {
-	// local implements the reads from the local store. Its leader-only methods must not be called.
-	local Led
+	// localReader implements the reads from the local store. Its leader-only methods must not be
+	// called.
+	localReader Led
 }
 
 // AwaitOffset waits until the follower has every record before the given offset, or until the
@@ -103,63 +104,65 @@ type Follower struct {
 // slightly ahead of the follower. If records are still missing afterward, the next read returns an
 // error.
 func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadline time.Time) {
-	if from <= f.local.replica.Board.StoredBounds().HighWatermark || !time.Now().Before(deadline) {
+	if from <= f.localReader.replica.Board.StoredBounds().HighWatermark || !time.Now().Before(deadline) {
 		return
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	r := readCursor{reader: f.local.reader, ctx: ctx, replica: f.local.replica}
+	r := readCursor{reader: f.localReader.reader, ctx: ctx, replica: f.localReader.replica}
 	_ = r.awaitReadable(from - 1) // the caller's next read fails if the offset is still missing
 }
 
 // Read returns batches from this follower, starting with the batch that contains the given offset.
 // bytesMax is a soft limit, as in Led.Read.
 func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
-	c, err := f.local.readLocal(ctx, from, bytesMax)
+	c, err := f.localReader.readLocal(ctx, from, bytesMax)
 	if outside, ok := errors.AsType[*partition.OutOfRangeError](err); ok {
 		return Records{}, partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark)
 	}
 	if err != nil || len(c.Batches) > 0 || c.Next > from {
-		return c, toClientError(f.local.reader.backend, err)
+		return c, toClientError(f.localReader.reader.backend, err)
 	}
 	return f.ReadBoundsOnly(ctx, from)
 }
 
 // ReadBoundsOnly returns the partition's offsets as Read would, but no batches.
 func (f *Follower) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records, error) {
-	b, err := f.local.Offsets(ctx)
+	b, err := f.localReader.Offsets(ctx)
 	if err == nil {
 		err = partition.CheckFollowerFetchOffset(from, b.LogStart, b.HighWatermark)
 	}
 	return Records{Chunk: partition.Chunk{Next: from, LastStable: b.LastStable, HighWatermark: b.HighWatermark, LogStart: b.LogStart}}, err
 }
 
-// CheckLastRecord checks that the follower has the last record that a consumer read. That record is
-// the one before the consumer's fetch offset, and must have the given term. On a mismatch it
-// returns partition.ErrFetchFromLeader, because only the leader may report a log divergence.
-func (f *Follower) CheckLastRecord(ctx context.Context, term uint64, from raftcore.Offset) error {
-	r, err := f.local.newCursor(ctx)
+// CheckLastFetchedEpoch checks that the follower has the last record that a consumer read. That
+// record is the one before the consumer's fetch offset, and must have the given term. On a mismatch
+// it returns partition.ErrFetchFromLeader, because only the leader may report a log divergence.
+func (f *Follower) CheckLastFetchedEpoch(ctx context.Context, term uint64, from raftcore.Offset) error {
+	r, err := f.localReader.newCursor(ctx)
 	if err != nil {
 		return err
 	}
-	if d, err := f.local.findDivergenceInStore(r, term, from); d == nil {
-		return toClientError(f.local.reader.backend, err)
+	if d, err := f.localReader.findDivergenceInStore(r, term, from); d == nil {
+		return toClientError(f.localReader.reader.backend, err)
 	}
 	return partition.ErrFetchFromLeader
 }
 
 // MayHaveRecords reports whether a read from this follower at the given offset might return
 // records. A false result is certain, but a true result is not.
-func (f *Follower) MayHaveRecords(from raftcore.Offset) bool { return f.local.MayHaveRecords(from) }
+func (f *Follower) MayHaveRecords(from raftcore.Offset) bool {
+	return f.localReader.MayHaveRecords(from)
+}
 
 // ReadableEnd returns the offset at which reads from this follower end: highWatermark for reads of
 // uncommitted records, and otherwise lastStable.
 func (f *Follower) ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset {
-	return f.local.ReadableEnd(lastStable, highWatermark)
+	return f.localReader.ReadableEnd(lastStable, highWatermark)
 }
 
 // FetchedInSession records, for consumer lag monitoring, that a consumer fetches from this follower
 // in a fetch session. See Led.FetchedInSession.
 func (f *Follower) FetchedInSession(fetcher Fetcher, session *SessionActivity, w *PartitionWatch, from raftcore.Offset) {
-	f.local.FetchedInSession(fetcher, session, w, from)
+	f.localReader.FetchedInSession(fetcher, session, w, from)
 }

@@ -21,15 +21,15 @@ type RemoteCaller interface {
 	// Every error is a [reason.Error]. If the connection fails after req was sent, the error has
 	// the reason given in onLoss.
 	Call(ctx context.Context, n raftcore.NodeID, o RequestOrigin, onLoss reason.Reason, req proto.Message, resp any) error
-	// Failing reports whether the last attempt to connect to node n failed.
-	Failing(n raftcore.NodeID) bool
+	// LastConnectFailed reports whether the last attempt to connect to node n failed.
+	LastConnectFailed(n raftcore.NodeID) bool
 }
 
 // These are the error reasons for a forwarded request whose connection fails before the response
 // arrives.
 const (
-	onConnLossOutcomeUnknown = reason.OutcomeUnknown // the request may have taken effect
-	onConnLossRetriable      = reason.NoLeader       // the request is safe to retry
+	connLostOutcomeUnknown = reason.OutcomeUnknown // the request may have taken effect
+	connLostSafeToRetry    = reason.NoLeader       // the request is safe to retry
 )
 
 // forwardToNode sends req to node n and returns its response, which has the type T.
@@ -42,18 +42,18 @@ func forwardToNode[T any](ctx context.Context, s *routeFinder, o RequestOrigin, 
 }
 
 // runAtLeader calls serveLocally if this node leads Raft group g, and otherwise forwards req to the
-// leader. If leadership moves meanwhile, it makes up to leaderAttemptsMax attempts. It does not
-// retry after other errors.
+// leader. If leadership moves meanwhile, it makes up to leaderRoutingAttemptsMax attempts. It does
+// not retry after other errors.
 func runAtLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
 	serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
-	return routeAndAudit(ctx, s, g, req, serveLocally, func(o RequestOrigin, n raftcore.NodeID) (*T, error) {
+	return routeToLeaderAndAudit(ctx, s, g, req, serveLocally, func(o RequestOrigin, n raftcore.NodeID) (*T, error) {
 		return forwardToNode[T](ctx, s, o, n, onLoss, req)
 	})
 }
 
-// routeAndAudit calls routeToLeaderWithRetry. If req is administrative and succeeds on this node,
-// it writes the outcome to the audit log.
-func routeAndAudit[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, req proto.Message,
+// routeToLeaderAndAudit calls routeToLeaderWithRetry. If req is administrative and succeeds on this
+// node, it writes the outcome to the audit log.
+func routeToLeaderAndAudit[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, req proto.Message,
 	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(RequestOrigin, raftcore.NodeID) (T, error)) (T, error) {
 	ctx, call := s.startAuditedCall(ctx, req)
 	v, err := routeToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.Hosted) (T, error) {
@@ -85,7 +85,7 @@ func routeToLeaderWithRetry[T any](ctx context.Context, s *routeFinder, g raftco
 			v, err = callRemote(o, r.RemoteNode)
 		}
 		var moved *actors.NotLeaderError
-		if err == nil || attempt == leaderAttemptsMax || !errors.As(err, &moved) || moved.Leader == 0 {
+		if err == nil || attempt == leaderRoutingAttemptsMax || !errors.As(err, &moved) || moved.Leader == 0 {
 			return v, toClientError(s.backend, err)
 		}
 	}
@@ -103,10 +103,10 @@ func forwardStatusQueryToLeader[T any](ctx context.Context, s *routeFinder, req 
 	if r.LocalReplica != nil {
 		return resp, false, nil
 	}
-	viewCtx, cancel := context.WithTimeout(ctx, leaderStatusTimeout(ctx))
+	viewCtx, cancel := context.WithTimeout(ctx, leaderStatusQueryTimeout(ctx))
 	defer cancel()
 	for _, n := range s.nextHopsToLeader(o, r.RemoteNode, routeErr == nil) {
-		resp, err := forwardToNode[T](viewCtx, s, o, n, onConnLossRetriable, req)
+		resp, err := forwardToNode[T](viewCtx, s, o, n, connLostSafeToRetry, req)
 		if err == nil {
 			return resp, true, nil
 		}
@@ -127,6 +127,6 @@ func queryMetadataLeader[T any](ctx context.Context, s *routeFinder, req proto.M
 	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	v, err := forwardToNode[T](ctx, s, o, r.RemoteNode, onConnLossRetriable, req)
+	v, err := forwardToNode[T](ctx, s, o, r.RemoteNode, connLostSafeToRetry, req)
 	return v, err == nil
 }

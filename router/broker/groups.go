@@ -63,9 +63,9 @@ func (s *ConsumerGroups) ListConsumerGroups(ctx context.Context, req *multiraftv
 
 // listGroupsOfCoordinator lists the consumer groups of one coordinator.
 func (s *ConsumerGroups) listGroupsOfCoordinator(ctx context.Context, coordinatorIndex uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	return runAtLeader(ctx, s.routeFinder, raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()), onConnLossRetriable, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
+	return runAtLeader(ctx, s.routeFinder, raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()), connLostSafeToRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
-			all, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
+			all, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]coordinator.GroupDescription, error)) coordinator.Request {
 				return &coordinator.ListGroupsRequest{Reply: reply}
 			})
 			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.lagTracker.LagMillisByGroup()
@@ -155,12 +155,12 @@ func (s *ConsumerGroups) runAtCoordinator(ctx context.Context, group string, req
 		return err
 	}
 	type none = struct{}
-	_, err = routeAndAudit(ctx, s.routeFinder, g, req, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
+	_, err = routeToLeaderAndAudit(ctx, s.routeFinder, g, req, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
 		return callCoordinator(ctx, s.sharedDeps, h, func(reply func(none, error)) coordinator.Request {
 			return newRequest(func(err error) { reply(none{}, err) })
 		})
 	}, func(o RequestOrigin, n raftcore.NodeID) (none, error) {
-		return none{}, s.routeFinder.remoteCaller.Call(ctx, n, o, onConnLossOutcomeUnknown, req, resp)
+		return none{}, s.routeFinder.remoteCaller.Call(ctx, n, o, connLostOutcomeUnknown, req, resp)
 	})
 	return err
 }

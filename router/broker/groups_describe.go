@@ -38,14 +38,14 @@ func (s *ConsumerGroups) DescribeConsumerGroup(ctx context.Context, req *multira
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 			return s.describeAsCoordinator(ctx, h, req.GetGroup())
 		})
 }
 
 func (s *ConsumerGroups) describeAsCoordinator(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	d, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.Description, error)) coordinator.Request {
+	d, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
 		return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
 	})
 	if err != nil {
@@ -66,7 +66,7 @@ func (s *ConsumerGroups) describeAsCoordinator(ctx context.Context, h *dispatch.
 }
 
 // describeConsumerGroup builds the description of a consumer group, without its lag.
-func describeConsumerGroup(core Backend, d coordinator.Description, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
+func describeConsumerGroup(core Backend, d coordinator.GroupDescription, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
 	meta := core.Table().Meta
 	resp := &multiraftv1.DescribeConsumerGroupResponse{Group: d.Group, State: consumerGroupStateToAPI[d.State], Coordinator: uint64(core.Node())}
 	for _, m := range d.Members {
@@ -77,7 +77,7 @@ func describeConsumerGroup(core Backend, d coordinator.Description, committed []
 		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
 			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: kip848MemberPartitions(meta, m)})
 	}
-	resp.Positions = consumerPositions(meta, resp.GetMembers(), committed)
+	resp.Positions = listConsumerPositions(meta, resp.GetMembers(), committed)
 	return resp
 }
 
@@ -115,10 +115,10 @@ func kip848MemberPartitions(meta *metadata.State, m *coordinatorv1.Consumer) (al
 	return all
 }
 
-// consumerPositions lists a consumer group's partitions, each with its committed offset and
+// listConsumerPositions lists a consumer group's partitions, each with its committed offset and
 // assigned member. It includes every partition that has a committed offset or an assigned member,
 // unless the topic is deleted.
-func consumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
+func listConsumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
 	at := map[coordinator.Partition]*multiraftv1.ConsumerPosition{}
 	position := func(p coordinator.Partition) *multiraftv1.ConsumerPosition {
 		topic, ok := meta.Topic(p.TopicID)
@@ -181,7 +181,7 @@ func (s lagClusterAdapter) CoordinatedGroups(ctx context.Context, offsetsMax int
 		skippedGroups += surveyed.OmittedGroupCount
 		for _, g := range surveyed.Groups {
 			offsetsMax -= len(g.CommittedOffsets)
-			groups = append(groups, describeConsumerGroup(s.backend, g.Description, g.CommittedOffsets))
+			groups = append(groups, describeConsumerGroup(s.backend, g.GroupDescription, g.CommittedOffsets))
 		}
 	}
 	return groups, skippedGroups
@@ -204,7 +204,7 @@ func (s lagClusterAdapter) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) [
 }
 
 func (s lagClusterAdapter) MeasureLagOnNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
-	return forwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, onConnLossRetriable, req)
+	return forwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, connLostSafeToRetry, req)
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates.

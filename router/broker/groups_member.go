@@ -13,10 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// pendingOffsetsHeartbeatMillis is the heartbeat interval of a consumer group member that cannot
+// fastHeartbeatIntervalMillis is the heartbeat interval of a consumer group member that cannot
 // start reading a newly assigned partition yet, because an open transaction may still change the
 // partition's committed offset.
-const pendingOffsetsHeartbeatMillis = 200
+const fastHeartbeatIntervalMillis = 200
 
 // ConsumerHeartbeat processes a consumer group member's heartbeat and returns its partition
 // assignment.
@@ -37,14 +37,14 @@ func (s *ConsumerGroups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
-			return s.heartbeatAsCoordinator(ctx, h, req)
+			return s.handleHeartbeatAsCoordinator(ctx, h, req)
 		})
 }
 
 func validateHeartbeatRequest(req *multiraftv1.ConsumerHeartbeatRequest) error {
-	leaving := req.GetMemberEpoch() == coordinator.LeaveEpoch
+	leaving := req.GetMemberEpoch() == coordinator.MemberEpochLeave
 	switch {
 	case req.GetMemberId() == "" || len(req.GetMemberId()) > coordinator.GroupIDBytesMax:
 		return reason.InvalidField("member_id", "the member ID must be 1 to %d bytes long", coordinator.GroupIDBytesMax)
@@ -60,7 +60,7 @@ func validateHeartbeatRequest(req *multiraftv1.ConsumerHeartbeatRequest) error {
 	return nil
 }
 
-func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (s *ConsumerGroups) handleHeartbeatAsCoordinator(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	reads := []coordinator.Partition{}
 	for _, t := range req.GetReads() {
 		for _, p := range t.GetPartitions() {
@@ -91,7 +91,7 @@ func (s *ConsumerGroups) heartbeatAsCoordinator(ctx context.Context, h *dispatch
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.MemberEpoch, HeartbeatIntervalMs: uint32(assigned.HeartbeatIntervalMillis),
 		Reads: partitionsByTopic(s.backend.Table().Meta, subtractPartitions(assigned.Assignment, unstable)), Committed: committed, AwaitsStableOffsets: len(unstable) > 0}
 	if resp.GetAwaitsStableOffsets() {
-		resp.HeartbeatIntervalMs = min(resp.GetHeartbeatIntervalMs(), pendingOffsetsHeartbeatMillis)
+		resp.HeartbeatIntervalMs = min(resp.GetHeartbeatIntervalMs(), fastHeartbeatIntervalMillis)
 	}
 	return resp, nil
 }
@@ -147,10 +147,10 @@ func (s *ConsumerGroups) fetchStableOffsets(ctx context.Context, h *dispatch.Hos
 	var unstable []coordinator.Partition
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply,
-			RequireStable: true, WithholdFromMemberID: memberID, OnUnstableOffset: func(p coordinator.Partition) { unstable = append(unstable, p) }}
+			RequireStable: true, MemberAwaitingStableOffsets: memberID, OnUnstableOffset: func(p coordinator.Partition) { unstable = append(unstable, p) }}
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	return consumerPositions(s.backend.Table().Meta, nil, committed), unstable, nil
+	return listConsumerPositions(s.backend.Table().Meta, nil, committed), unstable, nil
 }

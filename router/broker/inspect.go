@@ -31,7 +31,7 @@ func (s *statusCollector) nodeStatus(ctx context.Context, req *multiraftv1.NodeS
 	if meta := s.localReplicaStatus(t, raftcore.MetadataGroup); meta != nil {
 		resp.MetadataApplied = meta.GetApplied()
 	}
-	resp.Hears, resp.Misses = s.peerLiveness()
+	resp.Hears, resp.Misses = s.reachableAndDeadPeers()
 	for _, f := range s.backend.Findings() {
 		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{What: f.What, Why: f.Why, Try: f.Try})
 	}
@@ -62,9 +62,9 @@ var replicaRoleToAPI = map[raftcore.Role]multiraftv1.ReplicaRole{
 }
 
 var diskSpaceLevelToAPI = map[actors.SpaceLevel]multiraftv1.DiskSpace{
-	actors.SpaceEnough: multiraftv1.DiskSpace_DISK_SPACE_ENOUGH,
-	actors.SpaceLow:    multiraftv1.DiskSpace_DISK_SPACE_LOW,
-	actors.SpaceShort:  multiraftv1.DiskSpace_DISK_SPACE_SHORT,
+	actors.DiskSpaceEnough:   multiraftv1.DiskSpace_DISK_SPACE_ENOUGH,
+	actors.DiskSpaceLow:      multiraftv1.DiskSpace_DISK_SPACE_LOW,
+	actors.DiskSpaceCritical: multiraftv1.DiskSpace_DISK_SPACE_SHORT,
 }
 
 // localReplicaStatus returns the status of the local replica of g, or nil if there is none or it is
@@ -83,7 +83,7 @@ func (s *statusCollector) localReplicaStatus(t *dispatch.Table, g raftcore.Group
 
 func replicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.ReplicaStatus {
 	return &multiraftv1.ReplicaStatus{
-		GroupId: uint64(st.Group), NodeId: uint64(st.Node), ReplicaId: uint64(st.Replica), Role: roleOf(st), Term: st.Term,
+		GroupId: uint64(st.Group), NodeId: uint64(st.Node), ReplicaId: uint64(st.Replica), Role: apiRoleOfReplica(st), Term: st.Term,
 		Leader: uint64(st.Leader), LastIndex: uint64(st.Last), Commit: uint64(st.Commit), Applied: uint64(st.Applied),
 		HighWatermark: int64(st.HighWatermark), LogStart: int64(st.LogStart), Hash: st.Hash, MachineHash: st.MachineHash, Version: uint32(max(st.Version, raftcore.Version2)),
 		Voters: nodeIDsToUint64(st.Voters), Learners: nodeIDsToUint64(st.Learners), Failure: st.Failure, Damage: st.Damage,
@@ -104,7 +104,7 @@ func laggingNodes(st *actors.Status) (nodes []uint64) {
 	return nodes
 }
 
-func roleOf(st *actors.Status) multiraftv1.ReplicaRole {
+func apiRoleOfReplica(st *actors.Status) multiraftv1.ReplicaRole {
 	if st.Failure != "" {
 		return multiraftv1.ReplicaRole_REPLICA_ROLE_FAILED
 	}
@@ -149,7 +149,7 @@ func replicaDetailToAPI(in *actors.ReplicaInspection) *multiraftv1.ReplicaDetail
 	for _, m := range in.Members {
 		d.Members = append(d.Members, &multiraftv1.MemberProgress{
 			ReplicaId: uint64(m.Replica), NodeId: uint64(m.Node), Voter: m.Voter, State: raftProgressStateToAPI[m.State], Match: uint64(m.Match), Next: uint64(m.NextIndex),
-			Active: m.Active, Paused: m.Paused, Inflight: uint32(m.InflightAppends), PendingSnapshot: uint64(m.PendingSnapshotIndex),
+			Active: m.Active, Paused: m.SendingPaused, Inflight: uint32(m.InflightAppends), PendingSnapshot: uint64(m.PendingSnapshotIndex),
 		})
 	}
 	for _, e := range in.LastEntries {
@@ -189,9 +189,9 @@ func (s *statusCollector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) 
 	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
 }
 
-// peerLiveness returns the nodes from which this node has recently received a message, and the
-// nodes that this node considers dead.
-func (s *statusCollector) peerLiveness() (reachable, dead []uint64) {
+// reachableAndDeadPeers returns the nodes from which this node has recently received a message, and
+// the nodes that this node considers dead.
+func (s *statusCollector) reachableAndDeadPeers() (reachable, dead []uint64) {
 	live := s.backend.Liveness()
 	for _, n := range s.backend.Table().Meta.Nodes() {
 		switch id := raftcore.NodeID(n.GetNodeId()); {

@@ -19,9 +19,9 @@ import (
 const (
 	StatusTimeout        = 2 * time.Second // how long to wait for the nodes' responses
 	concurrentQueriesMax = 16
-	// leaderRecheckDelay gives a leadership transfer time to finish before its Raft group is
+	// leaderlessRecheckDelay gives a leadership transfer time to finish before its Raft group is
 	// reported as leaderless.
-	leaderRecheckDelay = 100 * time.Millisecond
+	leaderlessRecheckDelay = 100 * time.Millisecond
 )
 
 // queryRaftGroupStatus queries nodes for the status of the given Raft groups, or of all Raft groups
@@ -69,7 +69,7 @@ func (s *statusCollector) queryNodeStatus(ctx context.Context, n raftcore.NodeID
 	if n == s.backend.Node() {
 		return s.nodeStatus(ctx, req), nil
 	}
-	return forwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, onConnLossRetriable, req)
+	return forwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder, OriginFromContext(ctx), n, connLostSafeToRetry, req)
 }
 
 // relayStatusQuery queries the status of node n for a third node that cannot reach n directly. It
@@ -136,14 +136,14 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routeFinder.replicaNodes(t, g) },
 	}
 	view := health.NewClusterView(in)
-	groups := view.GroupsToRecheck()
+	groups := view.LeaderlessGroupsToRecheck()
 	if len(groups) == 0 {
 		return view
 	}
 	select {
 	case <-ctx.Done():
 		return view
-	case <-time.After(leaderRecheckDelay):
+	case <-time.After(leaderlessRecheckDelay):
 	}
 	responded := slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool { return responses[n] == nil })
 	in.UpdateReplicaStatuses(groups, s.queryRaftGroupStatus(ctx, responded, groups))

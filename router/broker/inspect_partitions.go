@@ -132,7 +132,7 @@ func (s *statusCollector) fillOffsetsFromLocalLeaders(ctx context.Context, infos
 	ends, err := s.proposer.linearizableLogBounds(ctx, reloadSettings, groups...)
 	for i, b := range ends {
 		infos[i].HighWatermark, infos[i].LogStart, infos[i].Term = int64(b.highWatermark), int64(b.logStart), b.term
-		infos[i].CleanEnd, infos[i].LastStableOffset = int64(b.compactedUpToOffset), new(int64(b.lastStable))
+		infos[i].CleanEnd, infos[i].LastStableOffset = int64(b.compactedUpToOffset), new(int64(b.lastStableOffset))
 	}
 	return err
 }
@@ -142,7 +142,7 @@ func (s *statusCollector) fillOffsetsFromRemoteLeader(ctx context.Context, o Req
 	for _, info := range infos {
 		req.Partitions = append(req.Partitions, info.GetPartition())
 	}
-	resp, err := forwardToNode[multiraftv1.DescribeResponse](access.ContextWithoutCaller(ctx), s.routeFinder, o, n, onConnLossRetriable, req)
+	resp, err := forwardToNode[multiraftv1.DescribeResponse](access.ContextWithoutCaller(ctx), s.routeFinder, o, n, connLostSafeToRetry, req)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type Led struct {
 	// WithMarkers, they include the markers (see partition.ReadOptions).
 	Uncommitted, WithMarkers bool
 
-	cachedReadIndexBounds *logBounds // cached ReadIndex result; nil until first needed
+	linearizableBounds *logBounds // cached ReadIndex result; nil until first needed
 }
 
 // Led returns the handle for a partition that this node leads. It returns an error if this node is
@@ -89,7 +89,7 @@ func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
 // AppendWithOptions is like Append, with options.
 func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
 	a := &Appending{leaderPartition: l, result: make(flow.ResultChan, 1)}
-	a.inFlight.oldestUnacked, a.inFlight.Msg.Transaction = opts.OldestUnacked, opts.Transaction
+	a.inFlight.isOldestUnackedBatch, a.inFlight.Msg.Transaction = opts.OldestUnacked, opts.Transaction
 	a.inFlight.ResultReceiver, a.inFlight.Replica = a.result, l.replica
 	if err := l.appender.validateAndAdmit(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, time.Time{}); err != nil {
 		a.inFlight.Span.Fail(err)
@@ -153,7 +153,7 @@ func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int)
 	if err != nil {
 		return Records{}, err
 	}
-	r.nextOffset, r.chunkBytesMax, r.committedOnly, r.includesTransactionMarkers = from, bytesMax, !l.Uncommitted, l.WithMarkers
+	r.nextOffset, r.chunkBytesMax, r.isReadCommitted, r.includesTransactionMarkers = from, bytesMax, !l.Uncommitted, l.WithMarkers
 	return r.readChunk()
 }
 
@@ -250,11 +250,11 @@ func (l *Led) checkFetchOffset(ctx context.Context, offset raftcore.Offset, loca
 		return local, err
 	}
 	l.reader.proposer.confirmLeadership(ctx, l)
-	confirmed := l.cachedReadIndexBounds
+	confirmed := l.linearizableBounds
 	if confirmed.err != nil {
 		return local, confirmed.err
 	}
-	latest := Offsets{local.LogStart, max(local.LastStable, confirmed.lastStable), max(local.HighWatermark, confirmed.highWatermark)}
+	latest := Offsets{local.LogStart, max(local.LastStable, confirmed.lastStableOffset), max(local.HighWatermark, confirmed.highWatermark)}
 	return latest, partition.CheckFetchOffset(offset, local.LogStart, local.HighWatermark, confirmed.highWatermark)
 }
 
@@ -272,7 +272,7 @@ func (l *Led) Offsets(ctx context.Context) (Offsets, error) {
 		return Offsets{}, err
 	}
 	b, err := r.localLogBounds()
-	return Offsets{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
+	return Offsets{b.logStart, b.lastStableOffset, b.highWatermark}, toClientError(l.reader.backend, err)
 }
 
 // Bounds is like Offsets, but returns only the log start offset and the high watermark.

@@ -18,9 +18,9 @@ const (
 	// the work. The limit cannot be much shorter: librdkafka retries only twice, and would give up
 	// before the index is complete.
 	timeIndexBuildTimeout = 5 * time.Second
-	// storePollInterval is how often proposeAndAwait checks whether its entry has been applied to
-	// the store. That normally takes a single store write.
-	storePollInterval = time.Millisecond
+	// entryAppliedPollInterval is how often proposeAndAwaitStored checks whether its entry has been
+	// applied to the store. That normally takes a single store write.
+	entryAppliedPollInterval = time.Millisecond
 )
 
 // timeIndexSemaphore allows only one partition in the process at a time to build the time index for
@@ -37,8 +37,8 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.reader.proposer.confirmLeadership(ctx, l); l.cachedReadIndexBounds.err != nil {
-		return nil, l.cachedReadIndexBounds.err
+	if l.reader.proposer.confirmLeadership(ctx, l); l.linearizableBounds.err != nil {
+		return nil, l.linearizableBounds.err
 	}
 	return r, r.awaitReadable(actors.AllAppliedRecords)
 }
@@ -55,7 +55,7 @@ func (l *Led) CurrentOffsets(ctx context.Context) (Offsets, error) {
 		return Offsets{}, toClientError(l.reader.backend, err)
 	}
 	b, err := r.localLogBounds()
-	return Offsets{b.logStart, b.lastStable, b.highWatermark}, toClientError(l.reader.backend, err)
+	return Offsets{b.logStart, b.lastStableOffset, b.highWatermark}, toClientError(l.reader.backend, err)
 }
 
 // CurrentBounds is like CurrentOffsets, but returns only the log start offset and the high watermark.
@@ -88,7 +88,7 @@ func (l *Led) findByTime(ctx context.Context, find func(store.View, []byte, part
 	budget, cancel := context.WithTimeout(ctx, timeIndexBuildTimeout)
 	defer cancel()
 	for {
-		err = r.withDecompressionSlot(func(v store.View, prefix []byte, src partition.RaftEntrySource) error {
+		err = r.withDecompressionLimit(func(v store.View, prefix []byte, src partition.RaftEntrySource) error {
 			t, ok, err = find(v, prefix, src)
 			return err
 		})
@@ -123,21 +123,21 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 	if err != nil || !needed {
 		return err
 	}
-	_, err = l.proposeAndAwait(ctx, r, sum.AppendTo(nil))
+	_, err = l.proposeAndAwaitStored(ctx, r, sum.AppendTo(nil))
 	return err
 }
 
-// proposeAndAwait proposes an internal command, which clients cannot send, and waits until its
-// effect is visible in the store.
-func (l *Led) proposeAndAwait(ctx context.Context, r *readCursor, payload []byte) (raftcore.Outcome, error) {
+// proposeAndAwaitStored proposes an internal command, which clients cannot send, and waits until
+// its effect is visible in the store.
+func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, payload []byte) (raftcore.Outcome, error) {
 	res, err := l.reader.proposer.propose(ctx, l.replica, payload)
 	if err != nil {
 		return raftcore.Outcome{}, err
 	}
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return raftcore.Outcome{}, errorFromOutcome(res.Outcome)
+		return raftcore.Outcome{}, rejectedProposalError(res.Outcome)
 	}
-	look := time.NewTicker(storePollInterval)
+	look := time.NewTicker(entryAppliedPollInterval)
 	defer look.Stop()
 	for {
 		var state store.State
@@ -160,7 +160,7 @@ func (l *Led) proposeAndAwait(ctx context.Context, r *readCursor, payload []byte
 func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
 	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{TopicID: l.topicID, Partition: l.partition, Before: int64(before)})
 	// Audit the call as having changed nothing, unless deleteRecords proposes a truncation.
-	audit.SetUnchanged(ctx, true)
+	audit.SetChangedNothing(ctx, true)
 	start, err := l.deleteRecords(ctx, before)
 	err = toClientError(l.reader.backend, err)
 	call.LogIfSucceeded(nil, err)
@@ -197,8 +197,8 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	if err != nil || !found {
 		return before, err
 	}
-	o, err := l.proposeAndAwait(ctx, r, t.AppendTo(nil))
-	audit.SetUnchanged(ctx, o.Verdict == raftcore.Duplicate)
+	o, err := l.proposeAndAwaitStored(ctx, r, t.AppendTo(nil))
+	audit.SetChangedNothing(ctx, o.Verdict == raftcore.Duplicate)
 	return o.Offset, err
 }
 

@@ -33,7 +33,7 @@ func (s *NodeAdmin) RegisterNode(ctx context.Context, req *multiraftv1.RegisterN
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
 			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()}}})
 			return &multiraftv1.RegisterNodeResponse{}, err
@@ -91,7 +91,7 @@ func (s *NodeAdmin) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeReque
 	if err := metadata.ValidateNodeFields(nodeFromJoinRequest(req)); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
 			return s.handleJoinAsLeader(ctx, h, req)
 		})
@@ -150,13 +150,13 @@ func (s *NodeAdmin) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeReq
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
-			return s.drainAsLeader(ctx, h, req)
+			return s.drainNodeAsLeader(ctx, h, req)
 		})
 }
 
-func (s *NodeAdmin) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+func (s *NodeAdmin) drainNodeAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
 	want := metav1.NodeState_NODE_STATE_DRAINING
 	if req.GetCancel() {
 		want = metav1.NodeState_NODE_STATE_UNSPECIFIED
@@ -164,7 +164,7 @@ func (s *NodeAdmin) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *
 	// Clients repeat the request to poll for progress, so propose only if the state changes.
 	n, known := s.backend.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
 	// Audit the request as having changed nothing, unless proposeCommand runs below.
-	audit.SetUnchanged(ctx, true)
+	audit.SetChangedNothing(ctx, true)
 	if !known || n.GetState() != want {
 		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
 			NodeId: req.GetNodeId(), State: want}}}); err != nil {
@@ -218,7 +218,7 @@ func (s *NodeAdmin) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeR
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
 			if err := s.persistMetadataVoters(ctx, h); err != nil {
 				return nil, err
@@ -234,7 +234,7 @@ const (
 	featureNameAlterReplication    = "changing a topic's replication factor"
 	featureNameTopicSettings       = "setting Kafka topic configs"
 	featureNameAddPartitions       = "adding partitions to a topic"
-	featureNameFirstOffsets        = "creating a topic whose offsets do not start at 0"
+	featureNameCustomStartOffsets  = "creating a topic whose offsets do not start at 0"
 	featureNameUndelete            = "keeping and undeleting deleted topics"
 	featureNameAccessControl       = "managing users and ACLs"
 	featureNameTransactionalIDACLs = "an ACL on a transactional ID"
@@ -278,7 +278,7 @@ func (s *TopicAdmin) checkSettingsSupported(settings []*multiraftv1.TopicSetting
 // rejects custom start offsets unless every node's build supports them.
 func (s *TopicAdmin) checkInitialLogOffsets(req *multiraftv1.CreateTopicRequest) error {
 	if known, _ := s.backend.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureNonzeroFirstOffset) {
-		return errNeedsUpgrade(s.backend, featureNameFirstOffsets, raftcore.FeatureNonzeroFirstOffset)
+		return errNeedsUpgrade(s.backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
 	return toClientError(s.backend, metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
 }
@@ -291,7 +291,7 @@ func (s *NodeAdmin) FinalizeUpgrade(ctx context.Context, req *multiraftv1.Finali
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
 			v, err := s.finalizeUpgradeAsLeader(ctx, h)
 			return &multiraftv1.FinalizeUpgradeResponse{Version: uint32(v)}, err
@@ -317,7 +317,7 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 	// For the audit log, the request changed nothing if the metadata already had this version
 	// before the request. The proposal's result cannot show that: after the Raise call above, the
 	// placement controller may have proposed the same version first.
-	audit.SetUnchanged(ctx, known <= meta.Version())
+	audit.SetChangedNothing(ctx, known <= meta.Version())
 	return known, err
 }
 

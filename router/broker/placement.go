@@ -43,13 +43,13 @@ func (s *PlacementAdmin) MovePartition(ctx context.Context, req *multiraftv1.Mov
 	case n > metadata.ReplicasMax:
 		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
-			return s.moveAsLeader(ctx, h, req)
+			return s.movePartitionAsLeader(ctx, h, req)
 		})
 }
 
-func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+func (s *PlacementAdmin) movePartitionAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
 	g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, r
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
 		if req.GetCancel() {
 			if target = s.buildCancelMoveCommand(g); target == nil {
-				audit.SetUnchanged(ctx, true)
+				audit.SetChangedNothing(ctx, true)
 				latest, _ := s.backend.Table().Meta.LatestTarget(g)
 				return s.moveProgress(ctx, g, latest), nil
 			}
@@ -94,7 +94,7 @@ func (s *PlacementAdmin) checkMoveReplicaCount(g raftcore.GroupID, nodes []uint6
 	if !ok || len(nodes) == 0 || len(t.GetConfig().GetSettings()) == 0 {
 		return nil
 	}
-	_, _, err := applySettings(s.sharedDeps, t.GetConfig(), uint32(len(nodes)), nil)
+	_, _, err := applyTopicSettingChanges(s.sharedDeps, t.GetConfig(), uint32(len(nodes)), nil)
 	return err
 }
 
@@ -159,8 +159,8 @@ func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, m
 	meta := s.backend.Table().Meta
 	group, _ := meta.Group(g)
 	resp.Done, resp.Pinned = !group.Moving, group.Pinned
-	if racks := metadata.NewRackLayout(meta.Nodes()); racks.CanRelieveCriticalRack(group.DesiredNodes()) {
-		resp.CriticalRack, _ = racks.CriticalRack(group.DesiredNodes())
+	if racks := metadata.NewRackLayout(meta.Nodes()); racks.CanImproveRackTolerance(group.DesiredNodes()) {
+		resp.CriticalRack, _ = racks.RackWithMostVoters(group.DesiredNodes())
 	}
 	for _, m := range group.Current {
 		resp.Voters = append(resp.Voters, uint64(m.Node))
@@ -208,9 +208,9 @@ func (s *PlacementAdmin) TransferLeader(ctx context.Context, req *multiraftv1.Tr
 	if err != nil {
 		return nil, toClientError(s.backend, err)
 	}
-	return runAtLeader(ctx, s.routeFinder, g, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
-			to, err := s.transferWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
+			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
 			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
 		})
 }
@@ -223,23 +223,23 @@ type leaderTransferResult struct {
 	err       error
 }
 
-// Transferred implements actors.TransferReply.
-func (t leaderTransferReply) Transferred(to raftcore.NodeID, err error) {
+// OnTransferResult implements actors.TransferReply.
+func (t leaderTransferReply) OnTransferResult(to raftcore.NodeID, err error) {
 	t <- leaderTransferResult{to, err}
 }
 
-// transferTargetWaitMax is how long a leadership transfer waits for the intended new leader to
+// eligibleLeaderWaitMax is how long a leadership transfer waits for the intended new leader to
 // become eligible to lead.
-const transferTargetWaitMax = 2 * time.Second
+const eligibleLeaderWaitMax = 2 * time.Second
 
-// transferWhenEligible transfers leadership to the given node. If that node is a voter but is not
-// eligible to lead, it retries briefly, and appends continue meanwhile.
+// transferLeaderWhenEligible transfers leadership to the given node. If that node is a voter but is
+// not eligible to lead, it retries briefly, and appends continue meanwhile.
 //
 // A healthy node can look ineligible for a moment. The leader learns only after a delay that a
 // follower has restarted or caught up. Also, two late heartbeats are enough to make a node look
 // unresponsive.
-func (s *PlacementAdmin) transferWhenEligible(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (leader raftcore.NodeID, err error) {
-	wait := transferTargetWaitMax
+func (s *PlacementAdmin) transferLeaderWhenEligible(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (leader raftcore.NodeID, err error) {
+	wait := eligibleLeaderWaitMax
 	if deadline, ok := ctx.Deadline(); ok {
 		// Stop waiting before the client's deadline, so that the client still receives the error.
 		wait = min(wait, time.Until(deadline)/2)
@@ -256,7 +256,7 @@ func (s *PlacementAdmin) transferWhenEligible(ctx context.Context, h *dispatch.H
 
 func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
 	if to == s.backend.Node() {
-		audit.SetUnchanged(ctx, true)
+		audit.SetChangedNothing(ctx, true)
 		return to, nil // this node is already the leader
 	}
 	end := make(leaderTransferReply, 1)
@@ -273,8 +273,9 @@ func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatc
 
 const featureNameRebalancing = "automatic rebalancing"
 
-// rebalancingListMax limits each list of moves or partitions in a DescribeRebalancing response.
-const rebalancingListMax = 1000
+// rebalancingListEntriesMax limits each list of moves or partitions in a DescribeRebalancing
+// response.
+const rebalancingListEntriesMax = 1000
 
 // rebalanceStatusSource provides the plan of automatic replica moves. dispatch.Core implements it.
 // The method is not in Backend, because Backend is public API and adding a method would break
@@ -303,7 +304,7 @@ func (s *PlacementAdmin) DescribeRebalancing(ctx context.Context, req *multiraft
 			if !p.GetPinned() {
 				continue
 			}
-			if resp.PinnedCount++; len(resp.Pinned) < rebalancingListMax {
+			if resp.PinnedCount++; len(resp.Pinned) < rebalancingListEntriesMax {
 				resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{Topic: t.GetName(), Partition: uint32(i)})
 			}
 		}
@@ -336,7 +337,7 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 			continue // the topic was deleted after the plan was made
 		}
 		list.Count, list.Bytes = list.Count+1, list.Bytes+m.Bytes
-		if len(list.Moves) < rebalancingListMax {
+		if len(list.Moves) < rebalancingListEntriesMax {
 			list.Moves = append(list.Moves, &multiraftv1.AutomaticMove{Topic: topic.GetName(), Partition: partition,
 				FromNode: uint64(m.From), ToNode: uint64(m.To), Bytes: m.Bytes, Reason: moveReasonToAPI[m.Reason]})
 		}
@@ -344,11 +345,11 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 	return list
 }
 
-// runRebalancingChange calls change on the metadata leader, to serve a request that alters replica
+// runRebalancingRequest calls change on the metadata leader, to serve a request that alters replica
 // rebalancing. It fails if the cluster version does not support rebalancing. Before forwarding, it
 // also checks that every node's build supports rebalancing, so that the request cannot reach a
 // leader that lacks the RPC.
-func runRebalancingChange[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+func runRebalancingRequest[T any](ctx context.Context, s *PlacementAdmin, req proto.Message, change func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -358,7 +359,7 @@ func runRebalancingChange[T any](ctx context.Context, s *PlacementAdmin, req pro
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureRebalancing) {
 		return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req, func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req, func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
 		if !s.backend.Version().Has(raftcore.FeatureRebalancing) {
 			return nil, errNeedsUpgrade(s.backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 		}
@@ -368,7 +369,7 @@ func runRebalancingChange[T any](ctx context.Context, s *PlacementAdmin, req pro
 
 // SetRebalancing turns automatic replica moves on or off.
 func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.SetRebalancingRequest) (*multiraftv1.SetRebalancingResponse, error) {
-	return runRebalancingChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
+	return runRebalancingRequest(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
 		// Record the cluster version in the metadata first. A new cluster turns rebalancing on when
 		// its version is first recorded. If that happened later, it could overwrite the client's
 		// setting.
@@ -386,7 +387,7 @@ func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.Se
 
 // UnpinPartitions allows automatic moves of one partition, or of all partitions of a topic.
 func (s *PlacementAdmin) UnpinPartitions(ctx context.Context, req *multiraftv1.UnpinPartitionsRequest) (*multiraftv1.UnpinPartitionsResponse, error) {
-	return runRebalancingChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
+	return runRebalancingRequest(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnpinPartitionsResponse, error) {
 		g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 		if err != nil {
 			return nil, err

@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-func TestPlacementHidesAutomaticMove(t *testing.T) {
+func TestKafkaMetadataHidesRebalancingMove(t *testing.T) {
 	g := metadata.Group{Current: []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}}, Moving: true,
 		Open: metadata.Target{Voters: []metadata.Member{{ID: 1, Node: 1}, {ID: 3, Node: 3}}}}
 	if v := describePlacement(g, dispatch.Leader{Node: 1}); !v.Moving || !slices.Equal(v.Adding, []raftcore.NodeID{3}) {

@@ -42,7 +42,7 @@ func (s *ProducerIDAllocator) InitProducer(ctx context.Context, req *multiraftv1
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
 			id, err := s.nextProducerID(ctx, h)
 			return &multiraftv1.InitProducerResponse{ProducerId: id}, err
@@ -77,15 +77,15 @@ func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Ho
 // coordinator.
 type TransactionalProducers struct {
 	*sharedDeps
-	local  *LocalTransactions
-	groups *ConsumerGroups
+	localTransactions *LocalTransactions
+	consumerGroups    *ConsumerGroups
 }
 
 // InitTransactions registers a producer with a transactional ID, and fences the previous producer
 // with that ID.
 func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *multiraftv1.InitTransactionsRequest) (*multiraftv1.InitTransactionsResponse, error) {
-	return runProducerRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
-		next, err := s.local.Init(ctx, transaction.InitRequest{ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(), Producer: p})
+	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
+		next, err := s.localTransactions.Init(ctx, transaction.InitRequest{ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(), Producer: p})
 		if errors.Is(err, transaction.ErrInvalidTimeout) {
 			return nil, reason.InvalidField("timeout_ms", "%v", err)
 		}
@@ -96,17 +96,17 @@ func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *mult
 // CommitTransactionOffsets adds a consumer group member's offsets to a transaction.
 func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, req *multiraftv1.CommitTransactionOffsetsRequest) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
 	commit := req.GetCommit()
-	return runProducerRequest(ctx, s, req, commit.GetGroup(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
+	return runTransactionalRequest(ctx, s, req, commit.GetGroup(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.CommitTransactionOffsetsResponse, error) {
 		if commit.GetMemberId() == "" || commit.GetMemberEpoch() <= 0 {
 			return nil, reason.InvalidField("member_id", "only a member of the consumer group can commit offsets in a transaction: set the member ID and its epoch")
 		}
-		offsets, err := s.groups.parseOffsetCommit(commit)
+		offsets, err := s.consumerGroups.parseOffsetCommit(commit)
 		if err != nil {
 			return nil, err
 		}
 		// The coordinator accepts either all offsets or none. It would reject single offsets only
 		// if the request had an OnOffsetRejected callback.
-		_, err = callCoordinatorOf(ctx, s.local, commit.GetGroup(), func(reply func(struct{}, error)) any {
+		_, err = callCoordinatorOf(ctx, s.localTransactions, commit.GetGroup(), func(reply func(struct{}, error)) any {
 			return &actors.TransactionalOffsetCommit{
 				Writer: transaction.Writer{ID: req.GetTransactionalId(), Producer: p, AddsParticipant: true}, ProducerTrace: SpanFromContext(ctx).At(),
 				Request: &coordinator.OffsetCommitRequest{Group: commit.GetGroup(), Generation: commit.GetMemberEpoch(), MemberID: commit.GetMemberId(),
@@ -120,8 +120,8 @@ func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, r
 // EndTransaction commits or aborts a transaction. It waits until all partitions and consumer group
 // coordinators in the transaction have stored the result.
 func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multiraftv1.EndTransactionRequest) (*multiraftv1.EndTransactionResponse, error) {
-	return runProducerRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
-		next, err := s.local.End(ctx, transaction.EndRequest{ID: req.GetTransactionalId(), Producer: p, Commit: req.GetCommit(), RaiseEpoch: true, AwaitParticipants: true})
+	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
+		next, err := s.localTransactions.End(ctx, transaction.EndRequest{ID: req.GetTransactionalId(), Producer: p, Commit: req.GetCommit(), RaiseEpoch: true, AwaitParticipants: true})
 		if mayHaveEndedTransaction(err) {
 			return nil, reason.Errorf(reason.OutcomeUnknown, "the transaction may have ended, but not all its partitions have confirmed that; repeat the request: %v", err)
 		}
@@ -135,23 +135,23 @@ func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multir
 // does not undo the decision.
 func mayHaveEndedTransaction(err error) bool {
 	if rejection, ok := errors.AsType[transaction.Error](err); ok {
-		return rejection == transaction.ErrPreviousStillEnding
+		return rejection == transaction.ErrPreviousTxnStillEnding
 	}
 	_, wasNotSent := errors.AsType[*reason.Error](err)
 	return err != nil && !wasNotSent
 }
 
-// producerRequest is a request of a transactional producer.
-type producerRequest interface {
+// transactionalRequest is a request of a transactional producer.
+type transactionalRequest interface {
 	proto.Message
 	GetTransactionalId() string
 	GetProducer() *multiraftv1.ProducerEpoch
 }
 
-// runProducerRequest validates req and calls serve on the node that leads the responsible
+// runTransactionalRequest validates req and calls serve on the node that leads the responsible
 // coordinator. coordinatorKey selects that coordinator, and is a transactional ID or a consumer
 // group ID.
-func runProducerRequest[T any](ctx context.Context, s *TransactionalProducers, req producerRequest, coordinatorKey string, serve func(context.Context, transaction.Producer) (*T, error)) (*T, error) {
+func runTransactionalRequest[T any](ctx context.Context, s *TransactionalProducers, req transactionalRequest, coordinatorKey string, serve func(context.Context, transaction.Producer) (*T, error)) (*T, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
 	}
@@ -165,18 +165,18 @@ func runProducerRequest[T any](ctx context.Context, s *TransactionalProducers, r
 	if err != nil {
 		return nil, err
 	}
-	g, err := s.local.CoordinatorGroup(coordinatorKey)
+	g, err := s.localTransactions.CoordinatorGroup(coordinatorKey)
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, onConnLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
+	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
 		// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
 		// producer ID, and that request must not inherit the hops that req has already used.
 		return serve(WithOrigin(ctx, RequestOrigin{}), producer)
 	})
 }
 
-func producerOfRequest(req producerRequest) (transaction.Producer, error) {
+func producerOfRequest(req transactionalRequest) (transaction.Producer, error) {
 	p := req.GetProducer()
 	if _, isOptional := req.(*multiraftv1.InitTransactionsRequest); isOptional && p == nil {
 		return transaction.NoProducer, nil

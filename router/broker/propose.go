@@ -88,34 +88,34 @@ func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *me
 		return raftcore.Outcome{}, err
 	}
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return raftcore.Outcome{}, errorFromOutcome(res.Outcome)
+		return raftcore.Outcome{}, rejectedProposalError(res.Outcome)
 	}
-	audit.SetUnchanged(ctx, res.Outcome.Verdict == raftcore.Duplicate || res.Outcome.Unchanged)
+	audit.SetChangedNothing(ctx, res.Outcome.Verdict == raftcore.Duplicate || res.Outcome.Unchanged)
 	return res.Outcome, nil
 }
 
 // logBounds holds a partition's log start offset, last stable offset and high watermark, and the
 // term of the leader that reported them. err is set if the lookup failed.
 type logBounds struct {
-	logStart, lastStable, highWatermark raftcore.Offset
-	compactedUpToOffset                 raftcore.Offset // compaction is complete up to this offset
-	term                                uint64
-	err                                 error
+	logStart, lastStableOffset, highWatermark raftcore.Offset
+	compactedUpToOffset                       raftcore.Offset // compaction is complete up to this offset
+	term                                      uint64
+	err                                       error
 }
 
 // logBoundsReply delivers log bounds to the waiting call.
 type logBoundsReply chan logBounds
 
-// ReadEnd implements actors.EndOffsetReply.
-func (a logBoundsReply) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
-	a.deliver(logBounds{logStart: start, lastStable: high, highWatermark: high, term: term, err: err})
+// OnEndOffset implements actors.EndOffsetReply.
+func (a logBoundsReply) OnEndOffset(start, high raftcore.Offset, term uint64, err error) {
+	a.deliver(logBounds{logStart: start, lastStableOffset: high, highWatermark: high, term: term, err: err})
 }
 
 var _ actors.SummaryReply = logBoundsReply(nil)
 
-// ReadSummary implements actors.SummaryReply.
-func (a logBoundsReply) ReadSummary(s partition.Summary, term uint64) {
-	a.deliver(logBounds{logStart: s.LogStart, lastStable: s.LastStable, highWatermark: s.HighWatermark, compactedUpToOffset: s.CleanEnd, term: term})
+// OnPartitionSummary implements actors.SummaryReply.
+func (a logBoundsReply) OnPartitionSummary(s partition.Summary, term uint64) {
+	a.deliver(logBounds{logStart: s.LogStart, lastStableOffset: s.LastStable, highWatermark: s.HighWatermark, compactedUpToOffset: s.CleanEnd, term: term})
 }
 
 func (a logBoundsReply) deliver(b logBounds) {
@@ -158,10 +158,10 @@ func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings boo
 }
 
 // confirmLeadership runs a Raft ReadIndex on the partitions concurrently, and caches the resulting
-// offsets in each partition's cachedReadIndexBounds. It skips partitions that already have cached
+// offsets in each partition's linearizableBounds. It skips partitions that already have cached
 // offsets.
 func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.cachedReadIndexBounds != nil })
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.linearizableBounds != nil })
 	if len(partitions) == 0 {
 		return
 	}
@@ -176,11 +176,11 @@ func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
 	for i, l := range partitions {
 		select {
 		case b := <-replies[i]:
-			l.cachedReadIndexBounds = &b
+			l.linearizableBounds = &b
 		case <-ctx.Done():
-			l.cachedReadIndexBounds = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.replica.Group)}
+			l.linearizableBounds = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.replica.Group)}
 		case <-s.callTracker.DrainEndedCtx.Done():
-			l.cachedReadIndexBounds = &logBounds{err: flow.ErrStopping()}
+			l.linearizableBounds = &logBounds{err: flow.ErrStopping()}
 		}
 	}
 }

@@ -31,13 +31,13 @@ func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local log
 	return local, err
 }
 
-// trimAtFirstGap cuts c before the first batch that is transactional or has an offset gap, because
-// older clients accept neither.
+// trimAtFirstOffsetGap cuts c before the first batch that is transactional or has an offset gap,
+// because older clients accept neither.
 //
 // It returns an error if nothing is left to read before that batch. The error must not be
 // OFFSET_OUT_OF_RANGE: older clients would assume that retention had deleted the records, and would
 // skip them.
-func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
+func (r *readCursor) trimAtFirstOffsetGap(c *partition.Chunk) error {
 	next, n := r.nextOffset, 0
 	for ; n < len(c.Batches); n++ {
 		info, err := recordbatch.ParseStoredHeader(c.Batches[n])
@@ -53,7 +53,7 @@ func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
 		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: compaction or a transaction has left gaps between offsets there, and this client does not support gaps. Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
-	if n == 0 && r.committedOnly && r.nextOffset >= r.lastStableAtStart && r.nextOffset < r.endOffset {
+	if n == 0 && r.isReadCommitted && r.nextOffset >= r.lastStableOffsetAtStart && r.nextOffset < r.endOffset {
 		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: an open transaction holds back the records there, and this client does not support transactions. Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}

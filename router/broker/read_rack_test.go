@@ -49,12 +49,12 @@ func TestNearestReplicaNode(t *testing.T) {
 	}
 }
 
-type backendAtVersion struct {
+type fixedVersionBackend struct {
 	Backend
 	version raftcore.Version
 }
 
-func (b backendAtVersion) Version() raftcore.Version { return b.version }
+func (b fixedVersionBackend) Version() raftcore.Version { return b.version }
 
 // A read fails instead of waiting for records on an out-of-sync replica, but only if the client
 // specifies its rack and the cluster version supports rack-aware reads.
@@ -65,14 +65,14 @@ func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	replica := &dispatch.Hosted{Board: new(actors.Board)}
 	replica.Board.Fail(2, 1, 1, "broken")
 	cursor := func(rack string, v raftcore.Version) *readCursor {
-		reader.backend = backendAtVersion{backend, v}
+		reader.backend = fixedVersionBackend{backend, v}
 		return &readCursor{reader: reader, replica: replica, clientRack: rack}
 	}
 	wantReason(t, cursor("a", raftcore.LatestSupportedVersion).awaitReadable(0), reason.NoLeader)
-	if err := cursor("", raftcore.LatestSupportedVersion).checkInSync(); err != nil {
+	if err := cursor("", raftcore.LatestSupportedVersion).checkFollowerInSync(); err != nil {
 		t.Errorf("without a rack: %v", err)
 	}
-	if r := cursor("a", raftcore.Version7); r.checkInSync() != nil || r.buildRedirect() != nil {
+	if r := cursor("a", raftcore.Version7); r.checkFollowerInSync() != nil || r.buildRedirect() != nil {
 		t.Error("cluster version 7 does not ignore the rack")
 	}
 }

@@ -68,7 +68,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 		return s.relayRead(ctx, t, g, st, req, out)
 	}
 	r := &readCursor{reader: s, ctx: ctx, replica: h, topic: topic, partition: req.GetPartition(), sink: out,
-		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), acceptsGaps: req.GetTakesGaps(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId(), committedOnly: !req.GetUncommitted()}
+		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressedBatches: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), acceptsOffsetGaps: req.GetTakesGaps(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId(), isReadCommitted: !req.GetUncommitted()}
 	r.clientRack, r.redirectNotBefore = req.GetRack(), time.Now().Add(time.Duration(req.GetRedirectAfterMs())*time.Millisecond)
 	first, err := r.resolveOffsetRange(req)
 	if err != nil {
@@ -136,7 +136,7 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		return nil, err
 	}
 	end := local
-	if needsLeaderLogBounds(req, r.readableEnd(local)) || r.topic.GetConfig().GetCompacting() || local.compactedUpToOffset > 0 {
+	if needsLeaderLogBounds(req, r.readableEndOffset(local)) || r.topic.GetConfig().GetCompacting() || local.compactedUpToOffset > 0 {
 		if end, err = r.fetchLeaderLogBounds(); err != nil {
 			return nil, err
 		}
@@ -146,13 +146,13 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 			return nil, err
 		}
 	}
-	r.compactionMayExtendEnd = r.acceptsGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
-	r.highWatermarkAtStart, r.lastStableAtStart = max(local.highWatermark, end.highWatermark), max(local.lastStable, end.lastStable)
+	r.extendsEndAfterCompaction = r.acceptsOffsetGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
+	r.highWatermarkAtStart, r.lastStableOffsetAtStart = max(local.highWatermark, end.highWatermark), max(local.lastStableOffset, end.lastStableOffset)
 	if r.nextOffset, err = r.resolveStartOffset(req, local, end); err != nil {
 		return nil, err
 	}
-	localEnd, latestEnd := r.readableEnd(local), r.readableEnd(end)
-	if !r.acceptsGaps {
+	localEnd, latestEnd := r.readableEndOffset(local), r.readableEndOffset(end)
+	if !r.acceptsOffsetGaps {
 		// Only older clients do not accept offset gaps, and they assume that a read ends at the
 		// high watermark. They would mistake a stop at the last stable offset for the end of the
 		// log. So read up to the high watermark, and let the read fail if it reaches an open
@@ -175,11 +175,11 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		Recovery: &r.reader.cfg.DisasterRecoveryNumber}, nil
 }
 
-// readableEnd returns the offset at which the read ends: b's last stable offset for a read of
+// readableEndOffset returns the offset at which the read ends: b's last stable offset for a read of
 // committed records only, and otherwise b's high watermark.
-func (r *readCursor) readableEnd(b logBounds) raftcore.Offset {
-	if r.committedOnly {
-		return b.lastStable
+func (r *readCursor) readableEndOffset(b logBounds) raftcore.Offset {
+	if r.isReadCommitted {
+		return b.lastStableOffset
 	}
 	return b.highWatermark
 }
@@ -224,7 +224,7 @@ func (r *readCursor) resolveStartOffset(req *multiraftv1.ReadRequest, local, lat
 		return r.offsetForTimestamp(from.TimestampMs)
 	case *multiraftv1.ReadRequest_Position:
 		if from.Position == multiraftv1.Position_POSITION_END {
-			return r.readableEnd(latest), nil
+			return r.readableEndOffset(latest), nil
 		}
 	}
 	// Start at the local or the leader's log start offset, whichever is higher. The local one alone
@@ -253,11 +253,11 @@ func (r *readCursor) streamChunks() error {
 			return err
 		}
 		chunk, err := r.readChunk()
-		if err == nil && !r.acceptsGaps {
-			err = r.trimAtFirstGap(&chunk.Chunk)
+		if err == nil && !r.acceptsOffsetGaps {
+			err = r.trimAtFirstOffsetGap(&chunk.Chunk)
 		}
-		if err == nil && (!r.acceptsCompressed || !r.acceptsLogAppendTime) {
-			err = r.convertForClient(&chunk.Chunk, reserved)
+		if err == nil && (!r.acceptsCompressedBatches || !r.acceptsLogAppendTime) {
+			err = r.convertBatchesForClient(&chunk.Chunk, reserved)
 		}
 		if err != nil {
 			return err
@@ -268,14 +268,14 @@ func (r *readCursor) streamChunks() error {
 			if err := r.sink.Flush(); err != nil {
 				return err
 			}
-			if err := r.awaitOffset(r.nextOffset, r.committedOnly); err != nil {
+			if err := r.awaitOffset(r.nextOffset, r.isReadCommitted); err != nil {
 				return err
 			}
 			continue
 		}
 		resp := &multiraftv1.ReadResponse{Batches: chunk.Batches, NextOffset: int64(chunk.Next), HighWatermark: int64(chunk.HighWatermark),
 			LogStart: int64(chunk.LogStart), EndOffset: int64(r.endOffset), Compaction: compactionToAPI(chunk.Compaction)}
-		if r.acceptsGaps {
+		if r.acceptsOffsetGaps {
 			resp.FromOffset = new(int64(r.nextOffset))
 		}
 		r.nextOffset = chunk.Next
@@ -305,7 +305,7 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		return nil
 	}
 	b := r.reader.backend
-	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node { return nodeIfStable(b, id) })
+	n := nearestReplicaNode(b.Node(), r.replica.Board.Load(), r.clientRack, func(id raftcore.NodeID) *metav1.Node { return lookupHealthyNode(b, id) })
 	if n.GetClientAddr() == "" || raftcore.NodeID(n.GetNodeId()) == b.Node() && OriginFromContext(r.ctx).ForwardedHops == 0 {
 		return nil
 	}
@@ -332,11 +332,11 @@ func nearestReplicaNode(self raftcore.NodeID, st *actors.Status, rack string, li
 	return liveNode(st.Leader)
 }
 
-// checkInSync returns an error if the client has specified its rack and the local replica is a
-// follower that is out of sync. A read calls it before waiting for new records, because waiting on
-// such a follower would make the partition look idle. Reading the records that the follower already
-// has needs no check, because they are committed.
-func (r *readCursor) checkInSync() error {
+// checkFollowerInSync returns an error if the client has specified its rack and the local replica
+// is a follower that is out of sync. A read calls it before waiting for new records, because
+// waiting on such a follower would make the partition look idle. Reading the records that the
+// follower already has needs no check, because they are committed.
+func (r *readCursor) checkFollowerInSync() error {
 	if !r.isRackAware() {
 		return nil
 	}
@@ -375,20 +375,20 @@ func (r *readCursor) adjustQuotaCharge(actualBytes int64) {
 	r.prechargedQuotaBytes = int(actualBytes)
 }
 
-// convertForClient converts the stored batches in c to a format that the client can read:
+// convertBatchesForClient converts the stored batches in c to a format that the client can read:
 //   - If the client cannot decompress, it decompresses them.
 //   - If the client does not support the timestamp type LogAppendTime, it changes the type to
 //     CreateTime. This also decompresses the batch.
 //
 // Decompressed batches may no longer fit in reservedBytes. Those that do not fit are dropped from
 // c, and the next chunk reads them again.
-func (r *readCursor) convertForClient(c *partition.Chunk, reservedBytes int64) error {
+func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes int64) error {
 	for i, b := range c.Batches {
 		info, err := recordbatch.ParseStoredHeader(b)
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
-		if info.Compression != 0 && (!r.acceptsCompressed || info.LogAppendTime && !r.acceptsLogAppendTime) {
+		if info.Compression != 0 && (!r.acceptsCompressedBatches || info.LogAppendTime && !r.acceptsLogAppendTime) {
 			b, err = decompressBatch(b, recordbatch.Inflate)
 		}
 		if err == nil && info.LogAppendTime && !r.acceptsLogAppendTime {
@@ -434,7 +434,7 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 			return all[0], nil
 		},
 		func(o RequestOrigin, n raftcore.NodeID) (logBounds, error) {
-			resp, err := forwardToNode[multiraftv1.DescribeResponse](ctx, s.routeFinder, o, n, onConnLossRetriable, &multiraftv1.DescribeRequest{
+			resp, err := forwardToNode[multiraftv1.DescribeResponse](ctx, s.routeFinder, o, n, connLostSafeToRetry, &multiraftv1.DescribeRequest{
 				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()}, Linearizable: true, Partitions: []uint32{partition}})
 			if err != nil {
 				return logBounds{}, err
@@ -443,7 +443,7 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 				return logBounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
-			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), lastStable: raftcore.Offset(p.CommittedEnd()), highWatermark: raftcore.Offset(p.GetHighWatermark()), compactedUpToOffset: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
+			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), lastStableOffset: raftcore.Offset(p.CommittedEnd()), highWatermark: raftcore.Offset(p.GetHighWatermark()), compactedUpToOffset: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
 		})
 }
 

@@ -31,7 +31,7 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 	}{
 		"failed replica":       {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
 		"lagging replica":      {4, actors.Status{Leader: 1}, replicaCatchUpTimeout + 1, 0, reason.NoLeader},
-		"partitioned replica":  {9, actors.Status{}, time.Hour, leaderlessElectionTimeoutsMax*testElectionTimeout + 1, reason.NoLeader},
+		"partitioned replica":  {9, actors.Status{}, time.Hour, leaderWaitElectionTimeouts*testElectionTimeout + 1, reason.NoLeader},
 		"no new records":       {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Unspecified},
 		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Unspecified},
 		"catching up":          {4, actors.Status{Leader: 1}, replicaCatchUpTimeout, 0, reason.Unspecified},
@@ -52,7 +52,7 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 // replica.
 func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
-	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableAtStart: 3, highWatermarkAtStart: 5}
+	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableOffsetAtStart: 3, highWatermarkAtStart: 5}
 	if err := r.checkReplicaUsable(3, true, &actors.Status{Leader: 1, LastStable: 3, HighWatermark: 5}, time.Hour, 0); err != nil {
 		t.Errorf("a current replica: %v", err)
 	}

@@ -14,8 +14,8 @@ import (
 // These constants limit request forwarding. A request needs at most two hops: from a node without a
 // replica to a node with one, and from there to the leader.
 const (
-	ForwardHopsMax    = 2
-	leaderAttemptsMax = 3 // attempts per request if leadership keeps moving
+	ForwardHopsMax           = 2
+	leaderRoutingAttemptsMax = 3 // attempts per request if leadership keeps moving
 )
 
 // RequestOrigin records how a request reached this node and whether it may be forwarded.
@@ -89,7 +89,7 @@ func (s *routeFinder) routeToOtherReplica(t *dispatch.Table, g raftcore.GroupID,
 	}
 	nodes := s.replicaNodes(t, g)
 	for _, n := range nodes {
-		if n != s.backend.Node() && !s.remoteCaller.Failing(n) {
+		if n != s.backend.Node() && !s.remoteCaller.LastConnectFailed(n) {
 			return Route{RemoteNode: n}, nil
 		}
 	}
@@ -136,17 +136,17 @@ func (s *routeFinder) nextHopsToLeader(o RequestOrigin, leader raftcore.NodeID, 
 	}
 	for _, n := range s.backend.Table().Meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if o.ForwardedHops == 0 && len(candidates) < leaderAttemptsMax && id != s.backend.Node() && id != leader && live.Hears(id) {
+		if o.ForwardedHops == 0 && len(candidates) < leaderRoutingAttemptsMax && id != s.backend.Node() && id != leader && live.Hears(id) {
 			candidates = append(candidates, id)
 		}
 	}
 	return candidates
 }
 
-// leaderStatusTimeout returns how long to wait for the metadata leader's response to a status
+// leaderStatusQueryTimeout returns how long to wait for the metadata leader's response to a status
 // query. It is at most half of the time left in ctx, so that this node can still build the response
 // itself if the leader does not respond.
-func leaderStatusTimeout(ctx context.Context) time.Duration {
+func leaderStatusQueryTimeout(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(2*StatusTimeout, time.Until(deadline)/2)
 	}

@@ -16,8 +16,8 @@ import (
 // cannot reach the leader, even through other nodes, returns its own view and reports that it is
 // isolated.
 
-// detailedStatusRaftGroupsMax limits the Raft groups in one request for detailed status.
-const detailedStatusRaftGroupsMax = 16
+// raftGroupsPerDetailQueryMax limits the Raft groups in one request for detailed status.
+const raftGroupsPerDetailQueryMax = 16
 
 // StatusReporter reports the status and health of nodes, Raft groups and the cluster.
 type StatusReporter struct{ *sharedDeps }
@@ -30,8 +30,8 @@ func (s *StatusReporter) NodeStatus(ctx context.Context, req *multiraftv1.NodeSt
 	defer s.callTracker.EndCall()
 	if n := len(req.GetGroupIds()); n > metadata.ClusterPartitionsMax {
 		return nil, reason.InvalidField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.ClusterPartitionsMax)
-	} else if req.GetDetail() && (n == 0 || n > detailedStatusRaftGroupsMax) {
-		return nil, reason.InvalidField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", detailedStatusRaftGroupsMax, n)
+	} else if req.GetDetail() && (n == 0 || n > raftGroupsPerDetailQueryMax) {
+		return nil, reason.InvalidField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", raftGroupsPerDetailQueryMax, n)
 	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()

@@ -37,7 +37,7 @@ func (s *TopicAdmin) CreateTopic(ctx context.Context, req *multiraftv1.CreateTop
 	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkInitialLogOffsets(req)); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
 			return s.createTopicAsLeader(ctx, h, req)
 		})
@@ -52,7 +52,7 @@ func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 		return nil, err
 	}
 	if len(req.GetFirstOffsets()) > 0 && !s.backend.Version().Has(raftcore.FeatureNonzeroFirstOffset) {
-		return nil, errNeedsUpgrade(s.backend, featureNameFirstOffsets, raftcore.FeatureNonzeroFirstOffset)
+		return nil, errNeedsUpgrade(s.backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
@@ -80,7 +80,7 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	case !s.backend.Version().Has(raftcore.FeatureTopicSettings):
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
-	config, _, err := applySettings(s.sharedDeps, config, req.GetReplicas(), toMetadataSettings(req.GetSettings()))
+	config, _, err := applyTopicSettingChanges(s.sharedDeps, config, req.GetReplicas(), toMetadataSettings(req.GetSettings()))
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 		}
 		return limit
 	}
-	if err := checkRetentionApplies(config, limitWithoutSetting(metadata.RetentionMs, config.GetRetentionMs()), limitWithoutSetting(metadata.RetentionBytes, config.GetRetentionBytes())); err != nil {
+	if err := checkPolicyAllowsRetention(config, limitWithoutSetting(metadata.SettingRetentionMs, config.GetRetentionMs()), limitWithoutSetting(metadata.SettingRetentionBytes, config.GetRetentionBytes())); err != nil {
 		return nil, err
 	}
 	config.Compacting = metadata.CleanupPolicyOf(config).Compact && s.backend.Version().Has(raftcore.FeatureCompaction)
@@ -129,14 +129,14 @@ func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool
 		leaderless[p.GetGroupId()] = p
 	}
 	return s.callTracker.PollUntil(ctx, func() bool {
-		s.pruneLeaderlessPartitions(ctx, leaderless)
+		s.removePartitionsWithLeader(ctx, leaderless)
 		here, _ := s.backend.Table().Meta.Topic(topic.GetTopicId())
 		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
 	})
 }
 
-// pruneLeaderlessPartitions deletes from the leaderless map the partitions that now have a leader.
-func (s *TopicAdmin) pruneLeaderlessPartitions(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
+// removePartitionsWithLeader deletes from the leaderless map the partitions that now have a leader.
+func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
 	t := s.backend.Table()
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	for g, p := range leaderless {
@@ -195,7 +195,7 @@ func (s *TopicAdmin) AddPartitions(ctx context.Context, req *multiraftv1.AddPart
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
 			return s.addPartitionsAsLeader(ctx, h, req)
 		})

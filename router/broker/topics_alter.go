@@ -54,19 +54,19 @@ func toMetadataSettings(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSe
 	return all
 }
 
-// topicProperties returns the facts that are needed to validate a topic's Kafka configs, such as
-// its replication factor and the cluster version.
-func topicProperties(s *sharedDeps, c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
+// topicValidationProperties returns the facts that are needed to validate a topic's Kafka configs,
+// such as its replication factor and the cluster version.
+func topicValidationProperties(s *sharedDeps, c *metav1.TopicConfig, replicas uint32) settings.TopicProperties {
 	// While the cluster version is being raised, the version in the local store and the version in
 	// the metadata can briefly differ. Use the higher one.
 	version := max(s.backend.Version(), s.backend.Table().Meta.Version())
 	return settings.TopicProperties{Config: c, ReplicationFactor: int(replicas), RecordBytesMax: s.cfg.RecordBytesMax, ClusterVersion: version}
 }
 
-// applySettings validates changes to a topic's Kafka configs. It returns the resulting topic
-// config, and the changes in the normalized form that is proposed to the metadata Raft group.
-func applySettings(s *sharedDeps, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
-	next, normalized, err := settings.ApplyChanges(topicProperties(s, c, replicas), changes)
+// applyTopicSettingChanges validates changes to a topic's Kafka configs. It returns the resulting
+// topic config, and the changes in the normalized form that is proposed to the metadata Raft group.
+func applyTopicSettingChanges(s *sharedDeps, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
+	next, normalized, err := settings.ApplyChanges(topicValidationProperties(s, c, replicas), changes)
 	if invalid, ok := errors.AsType[*settings.InvalidSettingError](err); ok && invalid.NeedsUpgrade {
 		return nil, nil, reason.Errorf(reason.UpgradeIncomplete, "%v", err)
 	}
@@ -91,7 +91,7 @@ func (s *TopicAdmin) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopic
 	if err := cmp.Or(s.checkReplicationChangeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
 			return s.alterTopicAsLeader(ctx, h, req)
 		})
@@ -132,7 +132,7 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfig, v raftcore.Version) bool {
 	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil || slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
 		name := s.GetName()
-		return name == metadata.CleanupPolicy && v.Has(raftcore.FeatureCompaction) || after.GetCompacting() && (name == compaction.SettingDeleteRetentionMs || name == compaction.SettingMinLagMs)
+		return name == metadata.SettingCleanupPolicy && v.Has(raftcore.FeatureCompaction) || after.GetCompacting() && (name == compaction.SettingDeleteRetentionMs || name == compaction.SettingMinLagMs)
 	})
 }
 
@@ -145,13 +145,13 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
 		// No Kafka configs need validation. Check only the retention fields, and leave the rest of
 		// the request to the metadata state machine.
-		return c, checkRetentionApplies(topic.GetConfig(), req.GetRetentionMs(), req.GetRetentionBytes())
+		return c, checkPolicyAllowsRetention(topic.GetConfig(), req.GetRetentionMs(), req.GetRetentionBytes())
 	}
 	if len(req.GetSettings()) > 0 && !s.backend.Version().Has(raftcore.FeatureTopicSettings) {
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	before := topic.GetConfig()
-	next, normalized, err := applySettings(s.sharedDeps, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
+	next, normalized, err := applyTopicSettingChanges(s.sharedDeps, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
 	if err != nil {
 		return nil, err
 	}
@@ -162,17 +162,17 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	if c.RetentionBytes == nil && next.GetRetentionBytes() != before.GetRetentionBytes() {
 		c.RetentionBytes = &next.RetentionBytes
 	}
-	return c, checkRetentionApplies(next, req.GetRetentionMs(), req.GetRetentionBytes())
+	return c, checkPolicyAllowsRetention(next, req.GetRetentionMs(), req.GetRetentionBytes())
 }
 
-// checkRetentionApplies returns an error if a request sets a retention limit (millis or bytes) that
-// the cleanup policy in c would ignore. It does not check Kafka configs such as retention.ms,
+// checkPolicyAllowsRetention returns an error if a request sets a retention limit (millis or bytes)
+// that the cleanup policy in c would ignore. It does not check Kafka configs such as retention.ms,
 // because Kafka accepts those with any cleanup policy.
-func checkRetentionApplies(c *metav1.TopicConfig, millis, bytes int64) error {
+func checkPolicyAllowsRetention(c *metav1.TopicConfig, millis, bytes int64) error {
 	if metadata.CleanupPolicyOf(c).Delete || millis <= 0 && bytes <= 0 {
 		return nil
 	}
-	return reason.InvalidField("settings", "a retention limit has no effect unless %s includes %s: remove the limit, or set %[1]s=compact,delete", metadata.CleanupPolicy, metadata.DeletePolicy)
+	return reason.InvalidField("settings", "a retention limit has no effect unless %s includes %s: remove the limit, or set %[1]s=compact,delete", metadata.SettingCleanupPolicy, metadata.DeletePolicy)
 }
 
 // reloadSettingsOnLeaders makes every partition leader of a topic load the topic's new settings, so
@@ -196,7 +196,7 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 	}) {
 		return nil
 	}
-	return audit.MarkApplied(reason.Errorf(reason.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
+	return audit.MarkChangeApplied(reason.Errorf(reason.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
 		topic.GetName(), formatPartitionList(left)))
 }
 

@@ -15,22 +15,22 @@ import (
 // This file manages the list of topic names that must not be auto-created. The documentation of
 // metadata.AutoCreateBlocks explains why names are put on that list.
 
-const featureNameAutoCreateBlocks = "blocking and unblocking topic auto-creation"
+const featureNameAutoCreateBlocklist = "blocking and unblocking topic auto-creation"
 
-// checkAutoCreateBlocksSupported returns an error unless every node's build supports blocking topic
+// checkBlocklistSupported returns an error unless every node's build supports blocking topic
 // auto-creation. Without this check, a request could reach a metadata leader that lacks the RPC.
-func checkAutoCreateBlocksSupported(core Backend) error {
+func checkBlocklistSupported(core Backend) error {
 	if known, _ := core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAutoCreateBlocklist) {
-		return errNeedsUpgrade(core, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocklist)
+		return errNeedsUpgrade(core, featureNameAutoCreateBlocklist, raftcore.FeatureAutoCreateBlocklist)
 	}
 	return nil
 }
 
-// proposeAutoCreateBlockChange proposes a command that blocks or unblocks the auto-creation of
+// proposeBlocklistChange proposes a command that blocks or unblocks the auto-creation of
 // topic names. It fails if the cluster version does not support such commands.
-func (s *TopicAdmin) proposeAutoCreateBlockChange(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
+func (s *TopicAdmin) proposeBlocklistChange(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
 	if !s.backend.Version().Has(raftcore.FeatureAutoCreateBlocklist) {
-		return raftcore.Outcome{}, errNeedsUpgrade(s.backend, featureNameAutoCreateBlocks, raftcore.FeatureAutoCreateBlocklist)
+		return raftcore.Outcome{}, errNeedsUpgrade(s.backend, featureNameAutoCreateBlocklist, raftcore.FeatureAutoCreateBlocklist)
 	}
 	return s.proposer.proposeCommand(ctx, h, c)
 }
@@ -53,12 +53,12 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 	if err := metadata.ValidateAutoCreateBlocks(blocks); err != nil {
 		return nil, toClientError(s.backend, err)
 	}
-	if err := checkAutoCreateBlocksSupported(s.backend); err != nil {
+	if err := checkBlocklistSupported(s.backend); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossRetriable, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
-			if _, err := s.proposeAutoCreateBlockChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}}); err != nil {
+			if _, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}}); err != nil {
 				return nil, err
 			}
 			meta := awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {
@@ -86,13 +86,13 @@ func (s *TopicAdmin) UnblockAutoCreate(ctx context.Context, req *multiraftv1.Unb
 	if err := metadata.ValidateTopicName(req.GetName()); err != nil && !req.GetAll() {
 		return nil, toClientError(s.backend, err)
 	}
-	if err := checkAutoCreateBlocksSupported(s.backend); err != nil {
+	if err := checkBlocklistSupported(s.backend); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnblockAutoCreateResponse, error) {
 			c := &metav1.UnblockAutoCreate{Name: req.GetName(), All: req.GetAll()}
-			o, err := s.proposeAutoCreateBlockChange(ctx, h, &metav1.Command{Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c}})
+			o, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{Command: &metav1.Command_UnblockAutoCreate{UnblockAutoCreate: c}})
 			if err != nil {
 				return nil, err
 			}

@@ -26,7 +26,7 @@ func (s *TopicAdmin) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTop
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
 			return s.deleteTopicAsLeader(ctx, h, req)
 		})
@@ -135,13 +135,13 @@ func (s *TopicAdmin) UndeleteTopic(ctx context.Context, req *multiraftv1.Undelet
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
-			return s.undeleteAsLeader(ctx, h, req)
+			return s.undeleteTopicAsLeader(ctx, h, req)
 		})
 }
 
-func (s *TopicAdmin) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+func (s *TopicAdmin) undeleteTopicAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
 	if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
 		return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 	}
@@ -244,7 +244,7 @@ func (s *TopicAdmin) KeepDeletedTopics(ctx context.Context, req *multiraftv1.Kee
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, onConnLossOutcomeUnknown, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 			if !s.backend.Version().Has(raftcore.FeatureUndeleteTopic) {
 				return nil, errNeedsUpgrade(s.backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)

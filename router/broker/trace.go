@@ -15,8 +15,8 @@ const (
 	// TraceparentKey is the gRPC metadata key and the record header that carry a W3C trace context.
 	TraceparentKey = "traceparent"
 	// spanLinksMax limits how many trace contexts from record headers an append's span links to.
-	spanLinksMax    = 16
-	messagingSystem = "multiraft"
+	spanLinksMax            = 16
+	otelMessagingSystemName = "multiraft"
 )
 
 // StartSpan starts the trace span of an append, or returns nil if the append is not sampled. The
@@ -55,7 +55,7 @@ func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *t
 		}
 	}
 	return span.Set(
-		trace.Text(trace.AttrMessagingSystem, messagingSystem), trace.Text(trace.AttrMessagingOperation, "append"), trace.Text(trace.AttrMessagingType, "send"),
+		trace.Text(trace.AttrMessagingSystem, otelMessagingSystemName), trace.Text(trace.AttrMessagingOperation, "append"), trace.Text(trace.AttrMessagingType, "send"),
 		trace.Text(trace.AttrDestination, topic), trace.Text(trace.AttrPartition, strconv.FormatUint(uint64(it.GetPartition()), 10)),
 		trace.Number(trace.AttrBatchCount, records), trace.Number(trace.AttrBodyBytes, size))
 }

@@ -42,7 +42,7 @@ const (
 	unsampledTraceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 )
 
-func TestAppendSpanFallsBackToRecordHeaders(t *testing.T) {
+func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 	t.Parallel()
 	header := func(values ...string) []recordbatch.Record {
 		var records []recordbatch.Record

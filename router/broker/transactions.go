@@ -43,7 +43,7 @@ func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error
 
 // Init registers a producer with a transactional ID, and fences the previous producer with that ID.
 func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest) (transaction.Producer, error) {
-	return s.callWithSpareProducerID(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+	return s.callWithProducerIDIfNeeded(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
 		attempt := r
 		attempt.SpareProducerID, attempt.Reply = spare, reply
 		return &attempt
@@ -61,7 +61,7 @@ func (s *LocalTransactions) Add(ctx context.Context, r transaction.AddRequest) e
 
 // End commits or aborts a producer's transaction.
 func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (transaction.Producer, error) {
-	return s.callWithSpareProducerID(ctx, r.ID, false, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
+	return s.callWithProducerIDIfNeeded(ctx, r.ID, false, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
 		attempt := r
 		attempt.SpareProducerID, attempt.Reply = spare, reply
 		return &attempt
@@ -81,10 +81,10 @@ func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.Transac
 	})
 }
 
-// callWithSpareProducerID sends a transaction coordinator a request that may need a new producer
+// callWithProducerIDIfNeeded sends a transaction coordinator a request that may need a new producer
 // ID. If isLikely is true, it allocates the ID in advance. Otherwise it first sends the request
 // without an ID, and allocates one only if the coordinator returns ErrNeedsProducerID.
-func (s *LocalTransactions) callWithSpareProducerID(ctx context.Context, id string, isLikely bool, build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request) (transaction.Producer, error) {
+func (s *LocalTransactions) callWithProducerIDIfNeeded(ctx context.Context, id string, isLikely bool, build func(spare *int64, reply func(transaction.Producer, error)) transaction.Request) (transaction.Producer, error) {
 	call := func(spare *int64) (transaction.Producer, error) {
 		p, err := callCoordinatorOf(ctx, s, id, func(reply func(transaction.Producer, error)) any {
 			return &actors.TransactionRequest{Request: build(spare, reply)}

@@ -190,13 +190,13 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 	case req.Coordinator != nil && int64(req.GetCoordinator()) >= int64(count):
 		return nil, reason.InvalidField("coordinator", "the coordinator index is out of range: the cluster has %d coordinators, numbered from 0", count)
 	case req.Coordinator != nil:
-		return s.listOneCoordinator(ctx, req)
+		return s.listFromOneCoordinator(ctx, req)
 	}
 	responses, errs := make([]*multiraftv1.ListTransactionsResponse, count), make([]error, count)
 	var wg sync.WaitGroup
 	for i := range count {
 		wg.Go(func() {
-			responses[i], errs[i] = s.listOneCoordinator(ctx, &multiraftv1.ListTransactionsRequest{Prefix: req.GetPrefix(), IncludeIdle: req.GetIncludeIdle(), Coordinator: new(uint32(i))})
+			responses[i], errs[i] = s.listFromOneCoordinator(ctx, &multiraftv1.ListTransactionsRequest{Prefix: req.GetPrefix(), IncludeIdle: req.GetIncludeIdle(), Coordinator: new(uint32(i))})
 		})
 	}
 	wg.Wait()
@@ -211,9 +211,9 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 	return merged, nil
 }
 
-func (s *TransactionAdmin) listOneCoordinator(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
+func (s *TransactionAdmin) listFromOneCoordinator(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
 	g, gate := raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId()), s.cfg.AccessGate
-	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
+	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
 		all, err := listCoordinatorTransactions(ctx, s.sharedDeps, g, func(t transaction.Summary) bool {
 			return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
 		})
@@ -259,7 +259,7 @@ func (s *TransactionAdmin) DescribeTransaction(ctx context.Context, req *multira
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, onConnLossRetriable, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
+	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
 		return describeTransaction(ctx, s.sharedDeps, g, req.GetTransactionalId())
 	})
 }
@@ -275,7 +275,7 @@ func (s *TransactionAdmin) AbortTransaction(ctx context.Context, req *multiraftv
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, onConnLossOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
+	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
 		_, err := callReplica(ctx, s.sharedDeps, g, func(reply func(struct{}, error)) any {
 			return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: req.GetTransactionalId(), Producer: transaction.NoProducer, Sequence: req.GetSequence(),
 				Reply: func(err error) { reply(struct{}{}, err) }}}

@@ -7,7 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func TestTransactionListKeepsOldest(t *testing.T) {
+func TestTransactionListLimitKeepsOldest(t *testing.T) {
 	resp := &multiraftv1.ListTransactionsResponse{Omitted: 5}
 	for i := range listedTransactionsMax {
 		resp.Transactions = append(resp.Transactions, &multiraftv1.TransactionSummary{TransactionalId: fmt.Sprint("idle", i)})

@@ -23,10 +23,10 @@ type batchValidator struct {
 // validatedBatch is a record batch that has passed validation, so consumers will be able to parse
 // it.
 type validatedBatch struct {
-	bytesAsSent  []byte
-	codec        recordbatch.Codec // the codec of bytesAsSent
-	decompressed []byte            // the uncompressed batch; equals bytesAsSent if it was sent uncompressed
-	header       recordbatch.Info  // the parsed header of the decompressed batch
+	bytesAsSent       []byte
+	codec             recordbatch.Codec // the codec of bytesAsSent
+	decompressedBytes []byte            // the uncompressed batch; equals bytesAsSent if it was sent uncompressed
+	header            recordbatch.Info  // the parsed header of the decompressed batch
 	// keepsOriginalOffsets stores the records at the offsets that the client sent, instead of
 	// assigning new ones. Restoring a backup uses this.
 	keepsOriginalOffsets bool
@@ -58,7 +58,7 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 		recordbatch.SetBase(b.bytesAsSent, 0, 0)
 	}
 	if b.codec == recordbatch.Plain {
-		b.decompressed = b.bytesAsSent
+		b.decompressedBytes = b.bytesAsSent
 		err = b.validateRecords(s.sizeLimits(rules))
 	} else {
 		err = s.decompressAndValidate(&b, rules)
@@ -67,17 +67,17 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 		return b, s.annotateSizeError(err, rules)
 	}
 	recordbatch.SetMaxTimestamp(b.bytesAsSent, b.header.MaxTimestamp)
-	recordbatch.SetMaxTimestamp(b.decompressed, b.header.MaxTimestamp)
+	recordbatch.SetMaxTimestamp(b.decompressedBytes, b.header.MaxTimestamp)
 	return b, nil
 }
 
-// encodeForForwarding replaces an item's list of records with the equivalent record batch, before
-// the item is forwarded to the leader.
+// encodeRecordsForForwarding replaces an item's list of records with the equivalent record batch,
+// before the item is forwarded to the leader.
 //
 // The leader limits the number of protobuf elements in a message from another node. Each record of
 // a list counts as one element, but a whole batch counts only once. Without this step, the leader
 // could reject a forwarded list that it would accept directly from a client.
-func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
+func (s *batchValidator) encodeRecordsForForwarding(it *multiraftv1.AppendItem) error {
 	list, ok := it.GetContent().(*multiraftv1.AppendItem_Records)
 	if !ok {
 		return nil
@@ -99,10 +99,10 @@ func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 // validateRecords validates the records in b.decompressed, and stores the parsed batch header in
 // b.header.
 func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
-	if h, headerErr := recordbatch.ParseStoredHeader(b.decompressed); b.keepsOriginalOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
-		b.header, err = recordbatch.ValidateStored(b.decompressed, lim)
+	if h, headerErr := recordbatch.ParseStoredHeader(b.decompressedBytes); b.keepsOriginalOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
+		b.header, err = recordbatch.ValidateStored(b.decompressedBytes, lim)
 	} else {
-		b.header, err = recordbatch.Validate(b.decompressed, lim)
+		b.header, err = recordbatch.Validate(b.decompressedBytes, lim)
 	}
 	return err
 }
@@ -119,7 +119,7 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 	if len(b.bytesAsSent) > s.sizeLimits(rules).BatchBytesMax {
 		return recordbatch.ErrBatchTooLarge
 	}
-	if b.decompressed, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrict); err != nil {
+	if b.decompressedBytes, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrict); err != nil {
 		return err
 	}
 	err = b.validateRecords(recordbatch.Limits{RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax), BatchBytesMax: recordbatch.InflatedBytesMax})

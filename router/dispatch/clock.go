@@ -120,7 +120,7 @@ func (h *livenessTracker) currentClockOffsets() wallClockOffsets {
 	}
 	h.localClockOffsetMillis = c.localOffsetMillis
 	for n, peer := range h.peerClocks { // entries are independent, so order does not matter
-		if peer.receivedAtTick >= h.lastClockJumpTick || h.currentTick-h.lastClockJumpTick >= h.electionTicks()/2 {
+		if peer.receivedAtTick >= h.lastClockJumpTick || h.currentTick-h.lastClockJumpTick >= h.electionTimeoutTicks()/2 {
 			c.peerOffsetsMillis[n] = peer.offsetFromMonotonicMillis
 		}
 	}
@@ -148,7 +148,7 @@ func (h *livenessTracker) warnOnClockSkew() {
 		h.ticksWithClockSkew = 0
 		return
 	}
-	if h.ticksWithClockSkew++; h.ticksWithClockSkew != h.electionTicks() {
+	if h.ticksWithClockSkew++; h.ticksWithClockSkew != h.electionTimeoutTicks() {
 		return
 	}
 	if !t.Agreed {

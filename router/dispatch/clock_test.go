@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	yearMillis  = 365 * 24 * 3600 * 1000
-	todayMillis = 56 * yearMillis
+	millisPerYear       = 365 * 24 * 3600 * 1000
+	startTimeUnixMillis = 56 * millisPerYear
 )
 
-func TestMajorityTime(t *testing.T) {
-	const now = todayMillis
+func TestTimeAgreedByMajorityOfClocks(t *testing.T) {
+	const now = startTimeUnixMillis
 	agreed, open := actors.Time{Millis: now, Known: true, Agreed: true, Final: true}, actors.Time{Millis: now, Known: true, Agreed: true}
 	for _, c := range []struct {
 		name   string
@@ -27,12 +27,12 @@ func TestMajorityTime(t *testing.T) {
 		{"an only voter's", []int64{now}, 1, agreed},
 		{"both of two", []int64{now - 10_000, now}, 2, agreed},
 		{"two of three", []int64{now, now - 10_000}, 3, open},
-		{"one of three is ahead", []int64{now + yearMillis, now - 9, now}, 3, agreed},
-		{"one of three is behind", []int64{now, now + 9, now - yearMillis}, 3, agreed},
-		{"two of five are off", []int64{now + yearMillis, now, now, now, now - yearMillis}, 5, agreed},
+		{"one of three is ahead", []int64{now + millisPerYear, now - 9, now}, 3, agreed},
+		{"one of three is behind", []int64{now, now + 9, now - millisPerYear}, 3, agreed},
+		{"two of five are off", []int64{now + millisPerYear, now, now, now, now - millisPerYear}, 5, agreed},
 		{"of two that are apart the later one", []int64{now, now - 10_001}, 3, actors.Time{Millis: now, Known: true}},
-		{"two clocks disagree and there is no third", []int64{now - yearMillis, now}, 2, actors.Time{Millis: now, Known: true, Final: true}},
-		{"three of five, one of which is off", []int64{now, now, now + yearMillis}, 5, actors.Time{Millis: now, Known: true}},
+		{"two clocks disagree and there is no third", []int64{now - millisPerYear, now}, 2, actors.Time{Millis: now, Known: true, Final: true}},
+		{"three of five, one of which is off", []int64{now, now, now + millisPerYear}, 5, actors.Time{Millis: now, Known: true}},
 	} {
 		if got := medianClockReading(c.shown, c.voters); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
@@ -45,8 +45,8 @@ type clockFixture struct{ *clusterFixture }
 
 func newClockFixture(t *testing.T) *clockFixture {
 	r := &clockFixture{newClusterFixture(t)}
-	r.wallMillis = todayMillis
-	r.tick(electionTicksDefault)
+	r.wallMillis = startTimeUnixMillis
+	r.tick(electionTimeoutTicksDefault)
 	return r
 }
 
@@ -74,20 +74,20 @@ func (r *clockFixture) majorityAgreedTime(voters ...raftcore.NodeID) actors.Time
 // records.
 func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	r := newClockFixture(t)
-	r.receivePeerClock(2, todayMillis+70)
-	r.receivePeerClock(3, todayMillis-70)
+	r.receivePeerClock(2, startTimeUnixMillis+70)
+	r.receivePeerClock(3, startTimeUnixMillis-70)
 	r.advanceClocks(1)
-	r.wallMillis += yearMillis
+	r.wallMillis += millisPerYear
 	if got := r.majorityAgreedTime(1, 2, 3); got.Known {
 		t.Errorf("the clock has jumped, and before the next tick it is %+v", got)
 	}
 	if got := r.majorityAgreedTime(1); !got.Agreed || got.Millis != r.NowMillis() {
 		t.Errorf("of an only voter: %+v", got)
 	}
-	r.advanceClocks(electionTicksDefault)
+	r.advanceClocks(electionTimeoutTicksDefault)
 	for range 3 {
-		r.advanceClocks(4 * electionTicksDefault) // long enough for the peers to count as dead
-		if got, want := r.majorityAgreedTime(1, 2, 3), todayMillis+70+r.monotonicMillis; !got.Agreed || exceedsClockSkewLimit(got.Millis, want) {
+		r.advanceClocks(4 * electionTimeoutTicksDefault) // long enough for the peers to count as dead
+		if got, want := r.majorityAgreedTime(1, 2, 3), startTimeUnixMillis+70+r.monotonicMillis; !got.Agreed || exceedsClockSkewLimit(got.Millis, want) {
 			t.Errorf("after %d ms without peer clocks: got %+v, want about %d", r.monotonicMillis, got, want)
 		}
 	}
@@ -95,8 +95,8 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 
 func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
 	r := newClockFixture(t)
-	r.receivePeerClock(2, todayMillis)
-	r.startCoreAndElect()
+	r.receivePeerClock(2, startTimeUnixMillis)
+	r.startCoreAndElectLeaders()
 	if got := r.majorityAgreedTime(1, 2, 3); got.Known {
 		t.Errorf("without peer heartbeats: got %+v, want unknown time", got)
 	}
@@ -105,7 +105,7 @@ func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
 		t.Errorf("after a heartbeat without a time: got %+v, want unknown time", got)
 	}
 	// A peer's first clock reading is used without waiting for a tick.
-	r.receivePeerClock(2, todayMillis+3)
+	r.receivePeerClock(2, startTimeUnixMillis+3)
 	if got := r.majorityAgreedTime(1, 2, 3); !got.Agreed || got.Final || got.Millis != r.NowMillis() {
 		t.Errorf("with one peer clock: got %+v, want the local time, agreed but not final", got)
 	}
@@ -116,8 +116,8 @@ func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
 // offsets from the monotonic clock, so they become wrong.
 func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	r := newClockFixture(t)
-	r.receivePeerClock(2, todayMillis)
-	r.receivePeerClock(3, todayMillis)
+	r.receivePeerClock(2, startTimeUnixMillis)
+	r.receivePeerClock(3, startTimeUnixMillis)
 	r.advanceClocks(1)
 	const weekend = 60 * 3600 * 1000
 	r.wallMillis += weekend
@@ -125,7 +125,7 @@ func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	if got := r.majorityAgreedTime(1, 2, 3); got.Known {
 		t.Errorf("before any peer clock arrives: got %+v, want unknown time", got)
 	}
-	r.receivePeerClock(3, todayMillis+weekend)
+	r.receivePeerClock(3, startTimeUnixMillis+weekend)
 	r.tick(1)
 	if got := r.majorityAgreedTime(1, 2, 3); !got.Agreed || got.Millis != r.NowMillis() {
 		t.Errorf("%+v, want %d", got, r.NowMillis())

@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// sendToCleaner passes a leader's compaction job to the node's cleaner. Many nodes never compact,
-// so the cleaner is spawned on first use.
-func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob) {
+// sendToLogCleaner passes a leader's compaction job to the node's cleaner. Many nodes never
+// compact, so the cleaner is spawned on first use.
+func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.CompactionJob) {
 	if r.logCleaner == nil {
 		cfg := cleaner.Config{
 			Log: r.cfg.Replica.Log, HasDiskSpace: r.hasDiskSpaceForCompaction, Limits: r.cfg.Cleaner, TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
@@ -39,5 +39,5 @@ func (r *routerState) hasDiskSpaceForCompaction(voters []raftcore.NodeID) bool {
 			unusable = append(unusable, n)
 		}
 	}
-	return r.cfg.Replica.Space.Level() == actors.SpaceEnough && quorumHasSpace(unusable, voters)
+	return r.cfg.Replica.Space.Level() == actors.DiskSpaceEnough && quorumHasSpace(unusable, voters)
 }

@@ -18,7 +18,7 @@ func (r *statusReporter) startController(ctx actor.Context) {
 		r.nodeStartedAtMillis = r.cfg.monotonicClock.SteadyMillis()
 	}
 	cfg := r.cfg.Controller
-	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTicks(), r.cfg.Replica.Logger
+	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTimeoutTicks(), r.cfg.Replica.Logger
 	cfg.Board, cfg.Counters, cfg.LedPerReportMax = &r.cfg.Tables.Findings, r.cfg.Replica.Counters, r.cfg.Limits.LedPerReportMax
 	r.controller = ctx.SpawnPrefix(controller.Props(cfg, r.cfg.Props...), "controller")
 }
@@ -38,8 +38,8 @@ func (r *statusReporter) tickController(ctx actor.Context, live *Liveness) {
 	ctx.Send(r.controller, w)
 }
 
-// forwardTransferRequest forwards a leadership transfer request to the Raft group's current leader.
-func (r *Router) forwardTransferRequest(ctx actor.Context, m *controller.LeaderTransferRequest) {
+// forwardLeaderTransfer forwards a leadership transfer request to the Raft group's current leader.
+func (r *Router) forwardLeaderTransfer(ctx actor.Context, m *controller.LeaderTransferRequest) {
 	if m.LeaderNode != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.LeaderNode, &raftv1.Control{
 			Kind: raftv1.Control_KIND_TRANSFER, GroupId: uint64(m.Group), ReplicaId: uint64(m.TargetReplica), Term: m.Term})
@@ -82,14 +82,14 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 	case raftv1.Control_KIND_WAKE:
 		r.wakeReplica(ctx, from, raftcore.GroupID(c.GetGroupId()))
 	case raftv1.Control_KIND_ASK_METADATA:
-		r.metadataChecker.serveQuery(ctx, from, c.GetQuestion())
+		r.metadataChecker.serveAppliedIndexQuery(ctx, from, c.GetQuestion())
 	case raftv1.Control_KIND_METADATA:
 		r.metadataChecker.handleResponse(c)
 	case raftv1.Control_KIND_LEADS:
 		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta)
 	case raftv1.Control_KIND_TRANSFER:
 		if _, member := r.meta.Node(from); member {
-			r.forwardTransferRequest(ctx, &controller.LeaderTransferRequest{LeaderNode: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
+			r.forwardLeaderTransfer(ctx, &controller.LeaderTransferRequest{LeaderNode: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
 				Term: c.GetTerm(), TargetReplica: raftcore.ReplicaID(c.GetReplicaId())})
 		}
 	}

@@ -26,7 +26,7 @@ type Core struct {
 // StartCore spawns the actors, including one for each replica in the store.
 func StartCore(cfg Config) *Core {
 	cfg.Replica.Sender, cfg.Writer.Sender = cfg.Sender, cfg.Sender
-	cfg.Limits, cfg.monotonicClock = cfg.Limits.withDefaults(), actors.WithSteadyClock(cfg.Replica.Clock)
+	cfg.Limits, cfg.monotonicClock = cfg.Limits.withDefaults(), actors.WithMonotonicClock(cfg.Replica.Clock)
 	backlog := &actors.Backlog{Clock: cfg.monotonicClock}
 	if p, ok := cfg.Replica.Log.(store.ProgressReporter); ok {
 		backlog.Progress = p.Progress
@@ -68,12 +68,12 @@ func (c *Core) LogPace() int64 { return c.cfg.Replica.Backlog.Pace() }
 // CaughtUp reports whether the metadata leader has confirmed, at least once since this node
 // started, that the local metadata is current. Until then, the local metadata may even lack changes
 // that the node had applied before it restarted.
-func (c *Core) CaughtUp() bool { return c.cfg.Tables.metadataConfirmedAt.Load() != nil }
+func (c *Core) CaughtUp() bool { return c.cfg.Tables.metadataConfirmedAtMillis.Load() != nil }
 
 // Informed reports whether this node's metadata is recent enough to trust. It is true if the node
 // is known to have applied every change that was committed more than Config.InformedMax ago.
 func (c *Core) Informed() bool {
-	at := c.cfg.Tables.metadataConfirmedAt.Load()
+	at := c.cfg.Tables.metadataConfirmedAtMillis.Load()
 	return at != nil && c.cfg.monotonicClock.SteadyMillis()-*at < c.cfg.InformedMax.Milliseconds()
 }
 

@@ -63,10 +63,10 @@ func TestStopWaitsForSlowCommit(t *testing.T) {
 // stopAfterSteps runs the given number of actor steps and stops the Core. It reports whether work
 // was still queued.
 func (r *coreFixture) stopAfterSteps(steps int) (workRemained bool) {
-	for ; steps > 0 && len(r.runnableActors) > 0; steps-- {
+	for ; steps > 0 && len(r.scheduledActorRuns) > 0; steps-- {
 		r.runNextActor()
 	}
-	workRemained = len(r.runnableActors) > 0
+	workRemained = len(r.scheduledActorRuns) > 0
 	r.core.system.Root.Stop(r.core.routerPID)
 	return workRemained
 }

@@ -101,7 +101,7 @@ func (b *replicaReconciler) handleCorruptionMarkSynced(m store.Mark) {
 // replica gets no actor, so messages to it become dead letters.
 func (b *replicaReconciler) addCorruptReplica(ctx actor.Context, m store.Mark) {
 	h := &Hosted{
-		Group: m.Group, Replica: m.Replica, Board: &actors.Board{Changes: b.replicaSummary.statusChanges}, tickCounter: &actors.TickCount{}, actorStopped: true,
+		Group: m.Group, Replica: m.Replica, Board: &actors.Board{Changes: b.replicaStatusCache.statusChanges}, tickCounter: &actors.TickCount{}, actorStopped: true,
 		PID: actor.NewPID(ctx.Self().Address, fmt.Sprintf("g%d-damaged", m.Group)), corruption: &store.CorruptionError{Group: m.Group, File: m.File, Err: errors.New(m.Reason)},
 	}
 	h.Board.Mark(m, b.cfg.Replica.Node)
@@ -114,23 +114,23 @@ func (b *replicaReconciler) replaceReplica(ctx actor.Context, h *Hosted, newID r
 	h.replacementReplicaID = newID
 	switch {
 	case h.actorStopped:
-		b.startReplacement(ctx, h)
+		b.createReplacementReplica(ctx, h)
 	case !stopping:
 		ctx.Stop(h.PID)
 	}
 }
 
-// startReplacement overwrites the stored identity of a stopped, corrupt replica with that of its
-// replacement. This is a single write, so exactly one of the two replicas exists after a crash. It
-// deletes no data.
-func (b *replicaReconciler) startReplacement(ctx actor.Context, h *Hosted) {
+// createReplacementReplica overwrites the stored identity of a stopped, corrupt replica with that
+// of its replacement. This is a single write, so exactly one of the two replicas exists after a
+// crash. It deletes no data.
+func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hosted) {
 	if h.corruption == nil {
 		// If h.corruption is set, recordCorruptReplica has already incremented this counter.
 		b.cfg.Counters.ReplicasDamaged.Add(1)
 	}
 	b.cfg.Replica.Logger.Warn("replacing a corrupt replica", "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica, "by", h.replacementReplicaID)
 	b.unregisterReplica(h)
-	b.scheduleTablePublish(ctx)
+	b.scheduleRoutingTablePublish(ctx)
 	b.lastDeletedReplica[h.Group], b.groupsBeingCreated[h.Group] = max(b.lastDeletedReplica[h.Group], h.Replica), true
 	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self(), CompletionMessage: &replicaCreatedMsg{group: h.Group, replica: h.replacementReplicaID, joinedExistingGroup: true}}
 	store.PutReplacementReplica(w.Batch, h.Group, h.replacementReplicaID)

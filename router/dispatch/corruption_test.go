@@ -18,8 +18,8 @@ import (
 // and 3. Only the replica on node 1 runs.
 func newCorruptionFixture(t *testing.T) (*clusterFixture, raftcore.GroupID) {
 	r := newClusterFixture(t)
-	r.clusterVersionGate = actors.NewGate(raftcore.Version4, nil)
-	r.startCoreAndElect()
+	r.clusterVersionGate = actors.NewVersionGate(raftcore.Version4, nil)
+	r.startCoreAndElectLeaders()
 	r.mustApplyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.Version4, "c"))
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 1, Replicas: 3, RequestId: []byte("0123456789abcdef"), Away: []uint64{4}}}})
@@ -56,9 +56,9 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 		old := r.publishedReplicaStatus(g).Replica
 		r.simulateDiskRollback(g)
 		done := 0
-		for ; done < steps && len(r.runnableActors) > 0; done++ {
-			f := r.runnableActors[0]
-			r.runnableActors = r.runnableActors[1:]
+		for ; done < steps && len(r.scheduledActorRuns) > 0; done++ {
+			f := r.scheduledActorRuns[0]
+			r.scheduledActorRuns = r.scheduledActorRuns[1:]
 			f()
 		}
 		all = done < steps
@@ -72,7 +72,7 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 			continue
 		}
 		marked++
-		if _, data := r.readStoredGroup(g); !data {
+		if _, data := r.readStoredReplica(g); !data {
 			t.Fatal("its values are gone before another one takes its place")
 		}
 		r.replaceReplica(g)
@@ -122,7 +122,7 @@ func TestSharedDataCorruptionStopsNode(t *testing.T) {
 
 // A corrupt replica keeps running until a new replica replaces it. The replacement must not delete
 // the corrupt replica's data.
-func TestReplacementKeepsOldData(t *testing.T) {
+func TestReplacingCorruptReplicaKeepsItsData(t *testing.T) {
 	r, g := newCorruptionFixture(t)
 	old := r.publishedReplicaStatus(g).Replica
 	r.reportCorruption(g)

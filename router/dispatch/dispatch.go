@@ -46,7 +46,7 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 		if member && actors.IsRepairMessage(e) {
 			repairs = append(repairs, e)
 		} else if member && e.GetType() == raftv1.MessageType_MESSAGE_TYPE_TRANSACTION {
-			transactionCluster{&r.cfg, ctx.ActorSystem().Root}.deliver(m.From, e)
+			transactionMessageRouter{&r.cfg, ctx.ActorSystem().Root}.deliver(m.From, e)
 		} else if in := r.inboundBatchForGroup(ctx, m.From, e.GetGroupId()); in != nil {
 			in.Envelopes = append(in.Envelopes, e)
 		}
@@ -134,13 +134,13 @@ func (r *Router) handleDroppedAppends(ctx actor.Context, m *AppendsDropped) {
 // leader was on n, in ascending order of Raft group ID. It also treats n as having been silent for
 // a full election timeout, so that local leaders stop waiting for their followers on n.
 func (h *livenessTracker) handleNodeExit(ctx actor.Context, n raftcore.NodeID) {
-	h.backdateLastSeen(n, h.electionTicks())
+	h.backdatePeerLastSeen(n, h.electionTimeoutTicks())
 	h.publishUnavailableNodes()
 	led := 0
 	for _, g := range h.groupIDs {
 		to := h.replicasByGroup[g]
 		if s := to.Board.Load(); s != nil && s.Leader == n {
-			ctx.Send(to.PID, &actors.NodeGone{Node: n, CampaignAfterTicks: led / h.cfg.Limits.ElectionsPerTick})
+			ctx.Send(to.PID, &actors.NodeExited{Node: n, CampaignAfterTicks: led / h.cfg.Limits.ElectionsPerTick})
 			led++
 		}
 	}

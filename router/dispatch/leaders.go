@@ -12,10 +12,10 @@ import (
 // These constants limit how many Raft groups a node lists when it announces its leaderships to its
 // peers. They keep one announcement from filling a peer's queue of control messages.
 const (
-	// newAnnouncementsMax limits the leaderships that a node announces for the first time in one
-	// round. It is the default of Limits.LeadsToldMax.
-	newAnnouncementsMax      = 2000
-	repeatedAnnouncementsMax = 50 // limit on announcements that are repeated in case they were lost
+	// newLeaderAnnouncementsMax limits the leaderships that a node announces for the first time in
+	// one round. It is the default of Limits.LeadsToldMax.
+	newLeaderAnnouncementsMax = 2000
+	repeatedAnnouncementsMax  = 50 // limit on announcements that are repeated in case they were lost
 )
 
 // Leader identifies the leader of a Raft group and its term. Node is 0 if there is no known leader.
@@ -83,21 +83,21 @@ type leaderAnnouncer struct {
 	// Incrementing announcementRound makes the node announce all its leaderships again.
 	announcementRound int
 	lastAnnounceTick  int // tick of the last announcement
-	// lastReannouncedIndex is the index in groupIDs of the last Raft group whose announcement was
+	// reannounceCursor is the index in groupIDs of the last Raft group whose announcement was
 	// repeated.
-	lastReannouncedIndex int
+	reannounceCursor int
 }
 
 // announceLeaderships sends every peer the Raft groups of which this node has just become the
 // leader. It also repeats some older announcements, in case they were lost. It is called on every
 // tick, but sends only reportsPerElectionTimeout times per election timeout.
 func (l *leaderAnnouncer) announceLeaderships() {
-	if l.liveness.currentTick%max(1, l.electionTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
+	if l.liveness.currentTick%max(1, l.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
 		return
 	}
 	l.reannounceIfPeerRecovered()
 	var news []*raftv1.Control
-	for _, h := range l.summarizeReplicas().leaderReplicas {
+	for _, h := range l.refreshReplicaStatusCache().leaderReplicas {
 		if len(news) == l.cfg.Limits.LeadsToldMax {
 			break
 		}
@@ -138,12 +138,12 @@ func (l *leaderAnnouncer) reannounceIfPeerRecovered() {
 // order would always lose the same announcements.
 func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Control) []*raftv1.Control {
 	if len(l.groupIDs) <= repeatedAnnouncementsMax {
-		l.lastReannouncedIndex++
+		l.reannounceCursor++
 	}
 	for range min(repeatedAnnouncementsMax, len(l.groupIDs)) {
-		l.lastReannouncedIndex = (l.lastReannouncedIndex + 1) % len(l.groupIDs)
-		if g := l.groupIDs[l.lastReannouncedIndex]; leaderTerm(l.replicasByGroup[g]) != 0 {
-			announcements = append(announcements, newLeaderAnnouncementMessage(g, leaderTerm(l.replicasByGroup[g])))
+		l.reannounceCursor = (l.reannounceCursor + 1) % len(l.groupIDs)
+		if g := l.groupIDs[l.reannounceCursor]; leaderTermOrZero(l.replicasByGroup[g]) != 0 {
+			announcements = append(announcements, newLeaderAnnouncementMessage(g, leaderTermOrZero(l.replicasByGroup[g])))
 		}
 	}
 	return announcements

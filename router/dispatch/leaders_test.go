@@ -26,10 +26,10 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r := newCoreFixture(t)
 	r.addSecondNode(t)
 	r.createTopic("t", 6*repeatedAnnouncementsMax) // half of the partitions are placed on node 2
-	r.tick(4 * electionTicksDefault)
+	r.tick(4 * electionTimeoutTicksDefault)
 	groups := len(r.core.Table().Groups()) - 1
 	r.core.Frame(2, newFrame(2, 1).Frame)
-	const turn = electionTicksDefault / reportsPerElectionTimeout
+	const turn = electionTimeoutTicksDefault / reportsPerElectionTimeout
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups || told[1] != 0 {
 		t.Errorf("announced %d groups to a new node, want %d", len(told), groups)
 	}
@@ -66,7 +66,7 @@ func TestAnnouncedLeaderExpiresWhenNodeDies(t *testing.T) {
 	if l := r.core.Leader(71); l != (Leader{}) {
 		t.Errorf("got leader %+v for a group that was never announced", l)
 	}
-	r.tick(2 * electionTicksDefault)
+	r.tick(2 * electionTimeoutTicksDefault)
 	if l := r.core.Leader(70); l != (Leader{0, 5}) {
 		t.Errorf("node 2 is silent: %+v", l)
 	}

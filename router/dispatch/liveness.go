@@ -113,9 +113,9 @@ type livenessTracker struct {
 	lastShutdownNoticeTick map[raftcore.NodeID]int // when each node last announced that it is stopping
 	// recoveredAtTick holds the tick at which each node last restarted or resumed sending messages.
 	recoveredAtTick map[raftcore.NodeID]int
-	// peerLacksMetadataQueries is true for each peer whose build is too old to respond to a query
+	// peerTooOldForMetadataQuery is true for each peer whose build is too old to respond to a query
 	// for its applied metadata index.
-	peerLacksMetadataQueries map[raftcore.NodeID]bool
+	peerTooOldForMetadataQuery map[raftcore.NodeID]bool
 
 	peerClocks             map[raftcore.NodeID]peerClockReading
 	localClockOffsetMillis int64 // local wall clock minus monotonic clock at the last tick, in milliseconds
@@ -124,7 +124,7 @@ type livenessTracker struct {
 }
 
 func newLivenessTracker(r *routerState, p *replicaThrottler) livenessTracker {
-	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peerLacksMetadataQueries: map[raftcore.NodeID]bool{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
+	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peerTooOldForMetadataQuery: map[raftcore.NodeID]bool{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
 }
 
 // recordPeerActivity records that a frame (a batch of messages) arrived from node n. It returns
@@ -144,9 +144,9 @@ func (h *livenessTracker) recordPeerActivity(n raftcore.NodeID, restartCount uin
 	return restarted, silentTicks
 }
 
-// backdateLastSeen moves back the time of the last message from node n, whose process has exited.
-// At the next tick, n appears to have been silent for at least the given number of ticks.
-func (h *livenessTracker) backdateLastSeen(n raftcore.NodeID, ticks int) {
+// backdatePeerLastSeen moves back the time of the last message from node n, whose process has
+// exited. At the next tick, n appears to have been silent for at least the given number of ticks.
+func (h *livenessTracker) backdatePeerLastSeen(n raftcore.NodeID, ticks int) {
 	if last, ok := h.lastSeenTick[n]; ok {
 		h.lastSeenTick[n] = min(last, h.currentTick+1-ticks)
 	}
@@ -172,7 +172,7 @@ func (h *livenessTracker) recentlyRecoveredNodes(ticks int) []raftcore.NodeID {
 
 func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	r.liveness.currentTick++
-	live := &Liveness{publishedAtTick: r.liveness.currentTick, ticksSinceLastMessage: make(map[raftcore.NodeID]int, len(r.meta.Nodes())), deadAfterTicks: r.electionTicks() * halfElectionTimeoutsUntilDead / 2}
+	live := &Liveness{publishedAtTick: r.liveness.currentTick, ticksSinceLastMessage: make(map[raftcore.NodeID]int, len(r.meta.Nodes())), deadAfterTicks: r.electionTimeoutTicks() * halfElectionTimeoutsUntilDead / 2}
 	for _, n := range r.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if id == r.cfg.Replica.Node {
@@ -183,13 +183,13 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 			last = r.liveness.currentTick
 			r.liveness.lastSeenTick[id] = last
 		}
-		if live.ticksSinceLastMessage[id] = r.liveness.currentTick - last; live.ticksSinceLastMessage[id] == r.electionTicks() {
-			r.liveness.suspectNode(ctx, id)
+		if live.ticksSinceLastMessage[id] = r.liveness.currentTick - last; live.ticksSinceLastMessage[id] == r.electionTimeoutTicks() {
+			r.liveness.notifyNodeMayBeDown(ctx, id)
 		}
 		r.liveness.sendHeartbeat(id)
 	}
 	live.stoppingNodes, live.clockOffsets = r.liveness.stoppingNodes(), r.liveness.currentClockOffsets()
-	live.unresponsiveNodes, live.recentlyRecoveredNodes = r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTicks())
+	live.unresponsiveNodes, live.recentlyRecoveredNodes = r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTimeoutTicks())
 	r.cfg.Tables.liveness.Store(live)
 	ctx.Send(r.clockActor, m)
 	if r.logCleaner != nil {
@@ -201,7 +201,7 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	r.liveness.warnOnClockSkew()
 	r.metadataChecker.tick(ctx)
 	r.replicaThrottler.startNextReplicas(ctx)
-	r.replicaThrottler.sendQueuedPeerEvents(ctx)
+	r.replicaThrottler.sendQueuedLivenessNotices(ctx)
 	r.refreshDiskFullStatus()
 	r.liveness.announceFailedReplicas()
 	r.statusReporter.sendReportIfDue(ctx)
@@ -221,7 +221,7 @@ func (h *livenessTracker) sendHeartbeat(n raftcore.NodeID) {
 
 // handleHeartbeat records node n's clock reading, and whether n's build supports metadata queries.
 func (h *livenessTracker) handleHeartbeat(n raftcore.NodeID, c *raftv1.Control) {
-	h.peerLacksMetadataQueries[n] = !c.GetAnswers()
+	h.peerTooOldForMetadataQuery[n] = !c.GetAnswers()
 	h.recordPeerClock(n, c.GetTimeMs())
 }
 
@@ -257,18 +257,18 @@ func (h *livenessTracker) publishUnavailableNodes() {
 // election timeout after it last announced its shutdown.
 func (h *livenessTracker) stoppingNodes() []raftcore.NodeID {
 	maps.DeleteFunc(h.lastShutdownNoticeTick, func(n raftcore.NodeID, announcedAt int) bool {
-		return n != h.cfg.Replica.Node && h.currentTick-announcedAt >= h.electionTicks()
+		return n != h.cfg.Replica.Node && h.currentTick-announcedAt >= h.electionTimeoutTicks()
 	})
 	return slices.Sorted(maps.Keys(h.lastShutdownNoticeTick))
 }
 
-func (r *routerState) electionTicks() int {
+func (r *routerState) electionTimeoutTicks() int {
 	if n := r.cfg.Replica.ElectionTicks; n > 0 {
 		return n
 	}
-	return electionTicksDefault
+	return electionTimeoutTicksDefault
 }
 
-// electionTicksDefault is the default election timeout in ticks. It must match the default that
-// replicas use.
-const electionTicksDefault = 10
+// electionTimeoutTicksDefault is the default election timeout in ticks. It must match the default
+// that replicas use.
+const electionTimeoutTicksDefault = 10

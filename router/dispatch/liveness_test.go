@@ -25,7 +25,7 @@ func (r *coreFixture) addSecondNode(t *testing.T) {
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	// Wait for the Controller to record the voters of the metadata Raft group. No node can join
 	// before that.
-	r.tick(4 * electionTicksDefault)
+	r.tick(4 * electionTimeoutTicksDefault)
 	res := r.proposeCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}}})
 	if n, ok := res.Outcome.Value.(*metav1.Node); !ok || n.GetNodeId() != 2 {
 		t.Fatalf("%+v", res)
@@ -41,14 +41,14 @@ func TestLivenessDetectsSilentNode(t *testing.T) {
 	if !live().Alive(2) || !live().Alive(1) || !live().Alive(99) {
 		t.Fatal("a node that has only just become known counts as dead, or this one, or an unknown one")
 	}
-	r.tick(electionTicksDefault)
+	r.tick(electionTimeoutTicksDefault)
 	r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_ALIVE}}})
-	r.tick(electionTicksDefault)
+	r.tick(electionTimeoutTicksDefault)
 	if !live().Alive(2) {
 		t.Fatal("node considered dead within an election timeout of its heartbeat")
 	}
-	r.tick(electionTicksDefault - 1)
-	if silent, known := live().Silence(2); live().Alive(2) || !known || silent >= 2*electionTicksDefault {
+	r.tick(electionTimeoutTicksDefault - 1)
+	if silent, known := live().Silence(2); live().Alive(2) || !known || silent >= 2*electionTimeoutTicksDefault {
 		t.Fatalf("silent for %d ticks, alive: %v", silent, live().Alive(2))
 	}
 	r.core.Frame(2, &raftv1.Frame{})
@@ -85,7 +85,7 @@ func TestLivenessTracksStoppingNode(t *testing.T) {
 	if r.runUntilIdle(); !live().Leaving(2) || live().Leaving(1) || !live().Alive(2) {
 		t.Fatalf("it is known only with the next tick: %+v", live())
 	}
-	r.tick(electionTicksDefault - 1)
+	r.tick(electionTimeoutTicksDefault - 1)
 	if !live().Leaving(2) {
 		t.Fatal("forgotten within an election timeout")
 	}
@@ -127,7 +127,7 @@ func TestLivenessTracksPeerOutageAndRecovery(t *testing.T) {
 			t.Fatalf("%s: silent %v, returned %v", what, live().isUnresponsive(2), live().recentlyRecovered(2))
 		}
 	}
-	for range 2 * electionTicksDefault {
+	for range 2 * electionTimeoutTicksDefault {
 		frame(1)
 		r.tick(1)
 	}
@@ -139,7 +139,7 @@ func TestLivenessTracksPeerOutageAndRecovery(t *testing.T) {
 	frame(1)
 	r.tick(1)
 	state("it is back", false, true)
-	for range electionTicksDefault {
+	for range electionTimeoutTicksDefault {
 		frame(1)
 		r.tick(1)
 	}
@@ -147,7 +147,7 @@ func TestLivenessTracksPeerOutageAndRecovery(t *testing.T) {
 	frame(2)
 	r.tick(1)
 	state("after a restart", false, true)
-	for range electionTicksDefault {
+	for range electionTimeoutTicksDefault {
 		frame(2)
 		r.tick(1)
 	}
@@ -245,7 +245,7 @@ func TestLeaderTransferFromUnknownNodeIgnored(t *testing.T) {
 	}
 }
 
-func TestLivenessIsStable(t *testing.T) {
+func TestLivenessReportsWhetherNodeIsStable(t *testing.T) {
 	l := &Liveness{stoppingNodes: []raftcore.NodeID{2}, unresponsiveNodes: []raftcore.NodeID{3}, recentlyRecoveredNodes: []raftcore.NodeID{4}}
 	for n := raftcore.NodeID(1); n <= 4; n++ {
 		if got := l.IsStable(n); got != (n == 1) {

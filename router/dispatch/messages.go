@@ -51,8 +51,8 @@ type PeerProcessExited struct{ Node raftcore.NodeID }
 type DispatchBatch struct{ Items []Routed }
 
 // Routed is a message addressed to the local replica of a Raft group. Msg is a request from package
-// actors, such as *Propose, *ReadEndOffset, *WaitReadable or *CancelWaitReadable. If the Raft group
-// has no local replica, the request fails with ErrNotHosted.
+// actors, such as *Propose, *ReadEndOffset, *WaitReadableRequest or *CancelWaitReadable. If the
+// Raft group has no local replica, the request fails with ErrNotHosted.
 type Routed struct {
 	Group raftcore.GroupID
 	Msg   any

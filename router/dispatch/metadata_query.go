@@ -58,7 +58,7 @@ func newMetadataFreshnessChecker(r *routerState, h *livenessTracker) metadataFre
 // startQueryIfNeeded starts a new query to the metadata leader if a replica is waiting or a
 // periodic refresh is due. It reports whether it started one.
 func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
-	if len(q.requestsAwaitingNextQuery) == 0 && !q.refreshDue() {
+	if len(q.requestsAwaitingNextQuery) == 0 && !q.isMetadataRefreshDue() {
 		return false
 	}
 	q.queryInFlight, q.requestsAwaitingCurrentQuery, q.requestsAwaitingNextQuery, q.leaderAppliedIndex = true, q.requestsAwaitingNextQuery, nil, 0
@@ -69,16 +69,16 @@ func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
 	return true
 }
 
-// refreshDue reports whether it is time to ask the metadata leader again whether the local metadata
-// is current. The leader's confirmation is valid for Config.InformedMax. A refresh starts well
-// before that time is up, to allow for a slow query.
-func (q *metadataFreshnessChecker) refreshDue() bool {
-	return q.cfg.InformedMax > 0 && (q.cfg.Tables.metadataConfirmedAt.Load() == nil || q.cfg.monotonicClock.SteadyMillis()-q.queryStartedAtMillis >= q.cfg.InformedMax.Milliseconds()/metadataRefreshesPerPeriod)
+// isMetadataRefreshDue reports whether it is time to ask the metadata leader again whether the
+// local metadata is current. The leader's confirmation is valid for Config.InformedMax. A refresh
+// starts well before that time is up, to allow for a slow query.
+func (q *metadataFreshnessChecker) isMetadataRefreshDue() bool {
+	return q.cfg.InformedMax > 0 && (q.cfg.Tables.metadataConfirmedAtMillis.Load() == nil || q.cfg.monotonicClock.SteadyMillis()-q.queryStartedAtMillis >= q.cfg.InformedMax.Milliseconds()/refreshesPerValidityPeriod)
 }
 
-// metadataRefreshesPerPeriod is how many times the node confirms its metadata with the metadata
+// refreshesPerValidityPeriod is how many times the node confirms its metadata with the metadata
 // leader within Config.InformedMax, the period for which one confirmation is valid.
-const metadataRefreshesPerPeriod = 4
+const refreshesPerValidityPeriod = 4
 
 // tick starts or resends the query to the metadata leader. Once the response has arrived, it checks
 // whether this node has reached the leader's applied index.
@@ -95,22 +95,22 @@ func (q *metadataFreshnessChecker) tick(ctx actor.Context) {
 		return
 	}
 	switch {
-	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex, q.liveness.peerLacksMetadataQueries[st.Leader]:
+	case q.leaderAppliedIndex > 0 && st.Applied >= q.leaderAppliedIndex, q.liveness.peerTooOldForMetadataQuery[st.Leader]:
 		// The local metadata has caught up, or the leader's build is too old to be queried. The
 		// Router receives the new metadata before this message, because the metadata replica sends
 		// MetadataApplied before it publishes st.Applied.
 		ctx.Send(ctx.Self(), metadataCaughtUpMsg{q.currentQueryID})
 	case q.leaderAppliedIndex > 0:
 	case st.Leader == q.cfg.Replica.Node:
-		q.serveQuery(ctx, st.Leader, q.currentQueryID)
+		q.serveAppliedIndexQuery(ctx, st.Leader, q.currentQueryID)
 	default:
 		q.cfg.Sender.SendControl(st.Leader, &raftv1.Control{Kind: raftv1.Control_KIND_ASK_METADATA, Question: q.currentQueryID})
 	}
 }
 
-// serveQuery handles a metadata query from node n. The local metadata replica responds with its
-// applied index, but only if it is the leader.
-func (q *metadataFreshnessChecker) serveQuery(ctx actor.Context, n raftcore.NodeID, queryID uint64) {
+// serveAppliedIndexQuery handles a metadata query from node n. The local metadata replica responds
+// with its applied index, but only if it is the leader.
+func (q *metadataFreshnessChecker) serveAppliedIndexQuery(ctx actor.Context, n raftcore.NodeID, queryID uint64) {
 	if h := q.replicasByGroup[raftcore.MetadataGroup]; h != nil {
 		ctx.Send(h.PID, &actors.ReadAppliedIndex{Reply: metadataQueryReply{q.routerState, ctx.ActorSystem().Root, ctx.Self(), n, queryID}})
 	}
@@ -157,7 +157,7 @@ func (q *metadataFreshnessChecker) completeQuery(ctx actor.Context, queryID uint
 	}
 	q.queryInFlight = false
 	asked := q.queryStartedAtMillis
-	q.cfg.Tables.metadataConfirmedAt.Store(&asked)
+	q.cfg.Tables.metadataConfirmedAtMillis.Store(&asked)
 	for _, ask := range q.requestsAwaitingCurrentQuery {
 		if h := q.replicasByGroup[ask.group]; h != nil {
 			ctx.Send(h.PID, &actors.RetentionSettingsConfirmed{RequestID: ask.requestID})

@@ -20,9 +20,9 @@ type metadataQueryFixture struct {
 	*peerFailureFixture
 	metadataReplicaFixture *coreFixture // hosts the local metadata replica
 	lastMetadataLogIndex   uint64       // last index of the metadata log
-	// confirmedSettingsCheckIDs lists the fake replica's requests for which the Router has
+	// confirmedRequestIDs lists the fake replica's requests for which the Router has
 	// confirmed that the topic settings are current.
-	confirmedSettingsCheckIDs []uint64
+	confirmedRequestIDs []uint64
 }
 
 func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
@@ -39,7 +39,7 @@ func newMetadataQueryFixture(t *testing.T) *metadataQueryFixture {
 	root := r.core.system.Root
 	r.routerActor.replicasByGroup[7].PID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if m, ok := ctx.Message().(*actors.RetentionSettingsConfirmed); ok {
-			r.confirmedSettingsCheckIDs = append(r.confirmedSettingsCheckIDs, m.RequestID)
+			r.confirmedRequestIDs = append(r.confirmedRequestIDs, m.RequestID)
 		}
 	}, opts))
 	r.routerPID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
@@ -89,12 +89,12 @@ func (r *metadataQueryFixture) sendLeaderResponse(queryID, commitIndex uint64) {
 
 func (r *metadataQueryFixture) wantQueriesAfterTick(step string, wantQueries, wantConfirmed []uint64) {
 	r.t.Helper()
-	if got := r.tickAndCollectQueries(); !slices.Equal(got, wantQueries) || !slices.Equal(r.confirmedSettingsCheckIDs, wantConfirmed) {
-		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v", step, got, wantQueries, r.confirmedSettingsCheckIDs, wantConfirmed)
+	if got := r.tickAndCollectQueries(); !slices.Equal(got, wantQueries) || !slices.Equal(r.confirmedRequestIDs, wantConfirmed) {
+		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v", step, got, wantQueries, r.confirmedRequestIDs, wantConfirmed)
 	}
 }
 
-func TestSettingsConfirmedAfterMetadataApplied(t *testing.T) {
+func TestTopicSettingsCheckWaitsForMetadata(t *testing.T) {
 	r := newMetadataQueryFixture(t)
 	r.wantQueriesAfterTick("no pending request", nil, nil)
 	r.sendToRouter(&topicSettingsCheckRequest{7, 11})
@@ -157,7 +157,7 @@ func TestMetadataQuerySkipsLeaderOnOldBuild(t *testing.T) {
 	r.wantQueriesAfterTick("it has been upgraded", []uint64{2}, []uint64{11})
 }
 
-func TestMetadataQueryOnlyLeaderResponds(t *testing.T) {
+func TestOnlyLeaderRespondsToMetadataQuery(t *testing.T) {
 	r := newCoreFixture(t)
 	ask := &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_ASK_METADATA, Question: 3}}}
 	r.core.Frame(9, ask)

@@ -23,22 +23,22 @@ const (
 	// electionTimeoutsBeforeCampaign is how long a replica waits at startup for a leader to appear.
 	// Only then does it compete for permission to campaign.
 	electionTimeoutsBeforeCampaign = 1
-	// electionTimeoutsPerStartupSlot is how long a leaderless replica may campaign at startup
+	// electionTimeoutsToFindLeader is how long a leaderless replica may campaign at startup
 	// before it must give way to a waiting replica.
-	electionTimeoutsPerStartupSlot = 3
-	// electionTimeoutsPerLeaderSlot is how long a newly elected leader that stays active still
+	electionTimeoutsToFindLeader = 3
+	// electionTimeoutsToQuiesce is how long a newly elected leader that stays active still
 	// counts toward startupCampaignsMax.
-	electionTimeoutsPerLeaderSlot = 1
+	electionTimeoutsToQuiesce = 1
 	// replicaWakesPerTickMax limits how many quiesced replicas are woken per tick when a peer fails
 	// or comes back. Replicas whose leader is on that peer are exempt from the limit.
 	replicaWakesPerTickMax = 100
 	electionsPerTickMax    = 400 // elections that this node starts per tick after another node fails
 )
 
-// startupQueue limits how many replicas campaign at the same time after a node starts. A leaderless
-// replica receives ticks, and so can campaign, only while it holds one of a limited number of
-// startup slots. A waiting replica still responds to peers, so it can vote for a candidate on
-// another node.
+// replicaStartupQueue limits how many replicas campaign at the same time after a node starts. A
+// leaderless replica receives ticks, and so can campaign, only while it holds one of a limited
+// number of startup slots. A waiting replica still responds to peers, so it can vote for a
+// candidate on another node.
 //
 // A replica that finds no leader in time gives up its slot and waits again. A replica that becomes
 // a follower frees its slot.
@@ -46,7 +46,7 @@ const (
 // A replica that becomes the leader keeps its slot until its Raft group quiesces, for at most an
 // election timeout. If slots were freed right after the election, all Raft groups would soon be
 // active together and overload the CPUs.
-type startupQueue struct {
+type replicaStartupQueue struct {
 	waitingToCampaign []startingReplica
 	campaigning       []startingReplica
 }
@@ -54,18 +54,18 @@ type startupQueue struct {
 // startingReplica is an entry in the startupQueue: a replica that has not found a leader yet.
 type startingReplica struct {
 	*Hosted
-	// slotChangedAtTick is the tick at which the replica last gained or lost its startup slot (its
-	// permission to campaign). It is initially 0.
-	slotChangedAtTick int
+	// campaignChangedAtTick is the tick at which the replica last gained or lost its startup slot
+	// (its permission to campaign). It is initially 0.
+	campaignChangedAtTick int
 }
 
 // replicaThrottler spreads work over several ticks to avoid CPU spikes. It starts replicas in
 // batches, and notifies them in batches when a peer fails or comes back.
 type replicaThrottler struct {
 	*routerState
-	liveness          *livenessTracker
-	startupQueue      startupQueue
-	pendingPeerEvents []pendingPeerEvent
+	liveness               *livenessTracker
+	startupQueue           replicaStartupQueue
+	pendingLivenessNotices []pendingLivenessNotice
 }
 
 // mayActivateMoreReplicas reports whether more replicas may be woken or start campaigning at this
@@ -73,7 +73,7 @@ type replicaThrottler struct {
 // finish the work that it has begun. It does not stop entirely, because the overload may come from
 // clients and never end.
 func (p *replicaThrottler) mayActivateMoreReplicas() bool {
-	return !p.cfg.Replica.Backlog.Overloaded() || p.liveness.currentTick%p.electionTicks() == 0
+	return !p.cfg.Replica.Backlog.Overloaded() || p.liveness.currentTick%p.electionTimeoutTicks() == 0
 }
 
 // startNextReplicas activates the next replicas in the startup queue, by letting them receive
@@ -92,11 +92,11 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 	s.waitingToCampaign, s.campaigning = nil, nil
 	for _, h := range running {
 		switch {
-		case h.actorStopped || p.canReleaseStartupSlot(h.Hosted):
+		case h.actorStopped || p.hasFinishedStarting(h.Hosted):
 		// A leader that stays busy instead of quiescing stops counting toward the limit on starting
 		// replicas after a while.
-		case h.knowsLeaderOrHasFailed() && now-h.slotChangedAtTick >= electionTimeoutsPerLeaderSlot*p.electionTicks():
-		case now-h.slotChangedAtTick < electionTimeoutsPerStartupSlot*p.electionTicks():
+		case h.knowsLeaderOrHasFailed() && now-h.campaignChangedAtTick >= electionTimeoutsToQuiesce*p.electionTimeoutTicks():
+		case now-h.campaignChangedAtTick < electionTimeoutsToFindLeader*p.electionTimeoutTicks():
 			s.campaigning = append(s.campaigning, h)
 		default:
 			ctx.Send(p.clockActor, &actors.UnsubscribeTicks{PID: h.PID})
@@ -114,7 +114,7 @@ func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
 			case h.actorStopped:
 			case h.knowsLeaderOrHasFailed():
 				p.startTickingReplica(ctx, h.Hosted)
-			case len(s.campaigning) < slots && (first && h.slotChangedAtTick == 0 && h.isFirstVoter() || !first && now-h.slotChangedAtTick >= electionTimeoutsBeforeCampaign*p.electionTicks()):
+			case len(s.campaigning) < slots && (first && h.campaignChangedAtTick == 0 && h.isFirstVoter() || !first && now-h.campaignChangedAtTick >= electionTimeoutsBeforeCampaign*p.electionTimeoutTicks()):
 				p.startTickingReplica(ctx, h.Hosted)
 				if first {
 					ctx.Send(h.PID, &actors.StartCampaign{})
@@ -134,10 +134,10 @@ func (h *Hosted) knowsLeaderOrHasFailed() bool {
 	return st != nil && (st.Leader != 0 || st.Failure != "")
 }
 
-// canReleaseStartupSlot reports whether a replica has finished starting, and so no longer counts
+// hasFinishedStarting reports whether a replica has finished starting, and so no longer counts
 // toward the limit on starting replicas. That is the case if it has failed, follows a leader, or is
 // quiesced. If quiescing is disabled, becoming the leader is enough.
-func (p *replicaThrottler) canReleaseStartupSlot(h *Hosted) bool {
+func (p *replicaThrottler) hasFinishedStarting(h *Hosted) bool {
 	st := h.Board.Load()
 	return h.knowsLeaderOrHasFailed() && (st.Quiet || st.Role != raftcore.Leader || !p.cfg.Replica.GoesQuiet)
 }
@@ -152,9 +152,10 @@ func (p *replicaThrottler) startTickingReplica(ctx actor.Context, h *Hosted) {
 	ctx.Send(p.clockActor, &actors.SubscribeTicks{PID: h.PID, Ticks: h.tickCounter})
 }
 
-// pendingPeerEvent is a queued notification that a peer has failed or come back. It is delivered to
-// a few replicas per tick. Replicas whose leader is on that peer are notified immediately instead.
-type pendingPeerEvent struct {
+// pendingLivenessNotice is a queued notification that a peer has failed or come back. It is
+// delivered to a few replicas per tick. Replicas whose leader is on that peer are notified
+// immediately instead.
+type pendingLivenessNotice struct {
 	peer           raftcore.NodeID
 	groupsToNotify []raftcore.GroupID // Raft groups still to notify; never empty
 	msg            any
@@ -179,34 +180,35 @@ func (p *replicaThrottler) notifyAllReplicas(ctx actor.Context, n raftcore.NodeI
 		ctx.Send(h.PID, newMessage(first/p.cfg.Limits.ElectionsPerTick))
 		first++
 	}
-	p.queuePeerEvent(pendingPeerEvent{n, later, newMessage(0)})
-	p.sendQueuedPeerEvents(ctx)
+	p.queueLivenessNotice(pendingLivenessNotice{n, later, newMessage(0)})
+	p.sendQueuedLivenessNotices(ctx)
 }
 
-// queuePeerEvent queues a notification for the local replicas that a peer has failed or come back.
+// queueLivenessNotice queues a notification for the local replicas that a peer has failed or come
+// back.
 //
 // It replaces any queued notification about the same peer, so a peer that crashes repeatedly cannot
 // grow the queue. Delivery resumes at the Raft group where the replaced notification stopped, so
 // that every Raft group is eventually notified.
-func (p *replicaThrottler) queuePeerEvent(m pendingPeerEvent) {
-	if i := slices.IndexFunc(p.pendingPeerEvents, func(old pendingPeerEvent) bool { return old.peer == m.peer }); i >= 0 {
-		next, _ := slices.BinarySearch(m.groupsToNotify, p.pendingPeerEvents[i].groupsToNotify[0])
+func (p *replicaThrottler) queueLivenessNotice(m pendingLivenessNotice) {
+	if i := slices.IndexFunc(p.pendingLivenessNotices, func(old pendingLivenessNotice) bool { return old.peer == m.peer }); i >= 0 {
+		next, _ := slices.BinarySearch(m.groupsToNotify, p.pendingLivenessNotices[i].groupsToNotify[0])
 		m.groupsToNotify = slices.Concat(m.groupsToNotify[next:], m.groupsToNotify[:next])
-		p.pendingPeerEvents = slices.Delete(p.pendingPeerEvents, i, i+1)
+		p.pendingLivenessNotices = slices.Delete(p.pendingLivenessNotices, i, i+1)
 	}
 	if len(m.groupsToNotify) > 0 {
-		p.pendingPeerEvents = append(p.pendingPeerEvents, m)
+		p.pendingLivenessNotices = append(p.pendingLivenessNotices, m)
 	}
 }
 
-// sendQueuedPeerEvents notifies at most Limits.WakesPerTick replicas that a peer has failed or come
-// back. The remaining notifications stay queued.
-func (p *replicaThrottler) sendQueuedPeerEvents(ctx actor.Context) {
+// sendQueuedLivenessNotices notifies at most Limits.WakesPerTick replicas that a peer has failed or
+// come back. The remaining notifications stay queued.
+func (p *replicaThrottler) sendQueuedLivenessNotices(ctx actor.Context) {
 	if !p.mayActivateMoreReplicas() {
 		return
 	}
-	for left := p.cfg.Limits.WakesPerTick; left > 0 && len(p.pendingPeerEvents) > 0; {
-		next := &p.pendingPeerEvents[0]
+	for left := p.cfg.Limits.WakesPerTick; left > 0 && len(p.pendingLivenessNotices) > 0; {
+		next := &p.pendingLivenessNotices[0]
 		for ; left > 0 && len(next.groupsToNotify) > 0; next.groupsToNotify = next.groupsToNotify[1:] {
 			if h := p.replicasByGroup[next.groupsToNotify[0]]; h != nil {
 				ctx.Send(h.PID, next.msg)
@@ -214,7 +216,7 @@ func (p *replicaThrottler) sendQueuedPeerEvents(ctx actor.Context) {
 			}
 		}
 		if len(next.groupsToNotify) == 0 {
-			p.pendingPeerEvents = p.pendingPeerEvents[1:]
+			p.pendingLivenessNotices = p.pendingLivenessNotices[1:]
 		}
 	}
 }

@@ -39,7 +39,7 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 			t.Errorf("after %d ticks %d lead, more than %d", i+1, lead, want)
 		}
 	}
-	for range electionTicksDefault {
+	for range electionTimeoutTicksDefault {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
@@ -57,7 +57,7 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 	r.quiescenceEnabled = true
 	r.spawnCore()
 	most, led := 0, 0
-	for range 5 * electionTicksDefault {
+	for range 5 * electionTimeoutTicksDefault {
 		r.runUntilIdle()
 		awake := 0
 		led = 0
@@ -88,7 +88,7 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.runUntilIdle()
-	for range electionTimeoutsPerStartupSlot * electionTicksDefault {
+	for range electionTimeoutsToFindLeader * electionTimeoutTicksDefault {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
@@ -124,7 +124,7 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
 	r.runUntilIdle()
-	for range 3 * electionTimeoutsPerStartupSlot * electionTicksDefault {
+	for range 3 * electionTimeoutsToFindLeader * electionTimeoutTicksDefault {
 		r.core.Tick()
 		r.runUntilIdle()
 		if r.publishedReplicaStatus(second).Role != raftcore.Follower {
@@ -162,7 +162,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 	told := map[string]bool{}
 	for g := range raftcore.GroupID(many) {
 		pid := w.core.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
-			if _, ok := ctx.Message().(*actors.SuspectNode); ok {
+			if _, ok := ctx.Message().(*actors.NodeSuspectedDown); ok {
 				told[ctx.Self().Id] = true
 			}
 		}, actor.WithDispatcher(w)))
@@ -171,7 +171,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 	for start := range uint64(10) { // node 2 restarts faster than all replicas can be notified
 		w.sendToRouter(newFrame(2, 1+start))
 		w.sendToRouter(&actors.ClockTick{})
-		if n := len(w.routerActor.replicaThrottler.pendingPeerEvents); n > 1 {
+		if n := len(w.routerActor.replicaThrottler.pendingLivenessNotices); n > 1 {
 			t.Fatalf("%d notices queued for one node, want at most 1", n)
 		}
 	}
@@ -197,7 +197,7 @@ func overloadedBacklog(t *testing.T, system *actor.ActorSystem) *actors.Backlog 
 	return backlog
 }
 
-func TestOverloadedNodeWakesOneBatchPerElectionTimeout(t *testing.T) {
+func TestOverloadedNodeWakesReplicasSlowly(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	replica := w.routerActor.replicasByGroup[7].PID
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
@@ -208,7 +208,7 @@ func TestOverloadedNodeWakesOneBatchPerElectionTimeout(t *testing.T) {
 	w.sendToRouter(newFrame(2, 2))
 	w.routerActor.cfg.Replica.Backlog = overloadedBacklog(t, w.core.system)
 	notified := 0
-	for range electionTicksDefault {
+	for range electionTimeoutTicksDefault {
 		w.sendToRouter(newFrame(2, 2)) // the peer stays alive
 		notified += len(w.sendToRouter(&actors.ClockTick{}))
 	}

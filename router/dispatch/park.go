@@ -21,10 +21,10 @@ import (
 //
 // A failed replica is not parked. It is already inactive, and is still failed after an undelete.
 
-// proposalIDRangeSize is how many proposal sequence numbers a replica may use per start of its
+// proposalIDsPerActorStart is how many proposal sequence numbers a replica may use per start of its
 // actor. Each restart gets a new range, which keeps the numbers unique. A range lasts twelve days
 // at a million proposals per second.
-const proposalIDRangeSize = 1 << 40
+const proposalIDsPerActorStart = 1 << 40
 
 // deletedTopicReplica is a replica of a deleted topic. It keeps its local data but has no running
 // actor.
@@ -71,7 +71,7 @@ func (b *replicaReconciler) stopReplicaKeepingData(ctx actor.Context, g raftcore
 func (b *replicaReconciler) unregisterAndFlushReplica(ctx actor.Context, h *Hosted) {
 	b.unregisterReplica(h)
 	b.deletedTopicReplicas[h.Group] = deletedTopicReplica{replica: h.Replica}
-	b.scheduleTablePublish(ctx)
+	b.scheduleRoutingTablePublish(ctx)
 	ctx.Send(b.logWriter, &actors.WriteRequest{Batch: new(store.Batch), Requester: ctx.Self(), CompletionMessage: &stoppedReplicaFlushedMsg{h.Group, h.Replica}})
 }
 
@@ -103,7 +103,7 @@ func (b *replicaReconciler) restartIfUndeleted(ctx actor.Context, g metadata.Gro
 	delete(b.deletedTopicReplicas, g.ID)
 	b.restartsAfterUndelete[g.ID]++
 	b.replicaThrottler.startTickingReplica(ctx, b.spawnReplica(ctx, g.ID, r.replica, r.replica == g.Current[0].ID))
-	b.scheduleTablePublish(ctx)
+	b.scheduleRoutingTablePublish(ctx)
 	return true
 }
 
@@ -116,11 +116,11 @@ func (b *replicaReconciler) storedReplicaID(g raftcore.GroupID) raftcore.Replica
 	return b.deletedTopicReplicas[g].replica
 }
 
-// loadDeletedTopicGroups returns the Raft groups of topics that are deleted but can still be
+// loadDeletedTopicRaftGroups returns the Raft groups of topics that are deleted but can still be
 // undeleted, according to the stored metadata. Their replicas are not spawned when the node starts.
-func loadDeletedTopicGroups(v store.View) (map[raftcore.GroupID]bool, error) {
+func loadDeletedTopicRaftGroups(v store.View) (map[raftcore.GroupID]bool, error) {
 	generation, err := store.CurrentKeyGeneration(v, raftcore.MetadataGroup)
-	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrTombstone) {
+	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrReplicaDeleted) {
 		return nil, nil
 	}
 	if err != nil {

@@ -21,7 +21,7 @@ type undeleteFixture struct {
 func newUndeleteFixture(t *testing.T) *undeleteFixture {
 	t.Helper()
 	r := &undeleteFixture{clusterFixture: newClusterFixture(t)}
-	r.clusterVersionGate = actors.NewGate(raftcore.Version6, nil)
+	r.clusterVersionGate = actors.NewVersionGate(raftcore.Version6, nil)
 	r.simulatePowerLoss(func(n int) int { return n })
 	r.group = r.createPartition("t")
 	r.appendRecord()
@@ -47,7 +47,7 @@ func (r *undeleteFixture) deleteTopic() {
 func (r *undeleteFixture) undeleteTopic() {
 	r.t.Helper()
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}}})
-	r.tick(2 * electionTicksDefault)
+	r.tick(2 * electionTimeoutTicksDefault)
 }
 
 // wantStoppedWithData fails the test unless the replica's data is stored and its actor is not
@@ -55,7 +55,7 @@ func (r *undeleteFixture) undeleteTopic() {
 func (r *undeleteFixture) wantStoppedWithData() {
 	r.t.Helper()
 	_, runs := r.core.Table().Hosted(r.group)
-	if id, data := r.readStoredGroup(r.group); runs || id.IsTombstone || !data || len(r.core.Table().Deleted) > 0 {
+	if id, data := r.readStoredReplica(r.group); runs || id.IsTombstone || !data || len(r.core.Table().Deleted) > 0 {
 		r.t.Fatalf("it runs: %v; stored is %+v, data %v; reported deleted is %v", runs, id, data, r.core.Table().Deleted)
 	}
 }
@@ -84,7 +84,7 @@ func TestPurgingDeletedTopicRemovesReplica(t *testing.T) {
 	r := newUndeleteFixture(t)
 	r.deleteTopic()
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
-	if id, data := r.readStoredGroup(r.group); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
+	if id, data := r.readStoredReplica(r.group); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
 		t.Fatalf("stored is %+v, data %v; reported deleted is %v", id, data, r.core.Table().Deleted)
 	}
 }
@@ -126,7 +126,7 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 		}
 	}
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
-	r.tick(3 * electionTicksDefault)
+	r.tick(3 * electionTimeoutTicksDefault)
 	for range cap(appended) {
 		if res := <-appended; res.Err == nil {
 			t.Fatalf("a record was acknowledged: this proves nothing: %+v", res)

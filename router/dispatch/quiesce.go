@@ -18,9 +18,9 @@ import (
 // If a local replica fails, the node announces that to its peers repeatedly. The other members of a
 // quiesced Raft group would not notice the failure otherwise.
 
-// suspectNode notifies every replica that node n may have failed.
-func (h *livenessTracker) suspectNode(ctx actor.Context, n raftcore.NodeID) {
-	h.replicaThrottler.notifyAllReplicas(ctx, n, func(after int) any { return &actors.SuspectNode{Node: n, CampaignAfterTicks: after} })
+// notifyNodeMayBeDown notifies every replica that node n may have failed.
+func (h *livenessTracker) notifyNodeMayBeDown(ctx actor.Context, n raftcore.NodeID) {
+	h.replicaThrottler.notifyAllReplicas(ctx, n, func(after int) any { return &actors.NodeSuspectedDown{Node: n, CampaignAfterTicks: after} })
 }
 
 // handlePeerActivity records that a cluster member has sent messages. It notifies the replicas if
@@ -28,9 +28,9 @@ func (h *livenessTracker) suspectNode(ctx actor.Context, n raftcore.NodeID) {
 func (h *livenessTracker) handlePeerActivity(ctx actor.Context, from raftcore.NodeID, restartCount uint64) {
 	restarted, silence := h.recordPeerActivity(from, restartCount)
 	if restarted {
-		h.suspectNode(ctx, from)
+		h.notifyNodeMayBeDown(ctx, from)
 	}
-	if silence >= h.electionTicks() {
+	if silence >= h.electionTimeoutTicks() {
 		h.replicaThrottler.notifyAllReplicas(ctx, from, func(int) any { return &actors.NodeReachable{Node: from} })
 	}
 }
@@ -39,7 +39,7 @@ func (h *livenessTracker) handlePeerActivity(ctx actor.Context, from raftcore.No
 // tick. It is safe to call from a replica's goroutine.
 func (r *routerState) isPresumedDown(n raftcore.NodeID) bool {
 	silence, known := r.cfg.Tables.Liveness().Silence(n)
-	return known && silence >= r.electionTicks()
+	return known && silence >= r.electionTimeoutTicks()
 }
 
 // isStopping reports whether node n is about to stop. It is safe to call from a replica's
@@ -68,10 +68,10 @@ func (r *routerState) wakeReplica(ctx actor.Context, from raftcore.NodeID, g raf
 // announceFailedReplicas notifies the peers of each local replica that has failed. It repeats this
 // once per election timeout.
 func (h *livenessTracker) announceFailedReplicas() {
-	if h.currentTick%h.electionTicks() != 0 {
+	if h.currentTick%h.electionTimeoutTicks() != 0 {
 		return
 	}
-	for _, failed := range h.summarizeReplicas().failedReplicas {
+	for _, failed := range h.refreshReplicaStatusCache().failedReplicas {
 		h.notifyPeersOfReplicaFailure(failed.Board.Load())
 	}
 }

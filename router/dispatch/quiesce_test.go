@@ -30,14 +30,14 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	root := w.core.system.Root
 	replica := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
-		case *actors.SuspectNode, *actors.NodeReachable, *actors.WakeReplica, *actors.LeaderQuiesced, *actors.NodeGone:
+		case *actors.NodeSuspectedDown, *actors.NodeReachable, *actors.WakeReplica, *actors.LeaderQuiesced, *actors.NodeExited:
 			w.messagesSentToReplica = append(w.messagesSentToReplica, m)
 		}
 	}, opts...))
 	sink := root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, opts...))
 	w.routerActor = newRouter(w.core.cfg)
 	w.routerActor.meta, w.routerActor.clockActor = w.core.Table().Meta, sink
-	w.replicaStatusBoard.Changes = w.routerActor.replicaSummary.statusChanges
+	w.replicaStatusBoard.Changes = w.routerActor.replicaStatusCache.statusChanges
 	w.routerActor.registerReplica(&Hosted{Group: 7, PID: replica, Board: w.replicaStatusBoard})
 	w.routerActor.cfg.Tables = NewTables()
 	w.routerActor.publishRoutingTable()
@@ -70,14 +70,14 @@ func wantMessages(t *testing.T, what string, got []any, want ...any) {
 	t.Helper()
 	same := slices.EqualFunc(got, want, func(g, w any) bool {
 		switch w := w.(type) {
-		case *actors.SuspectNode:
-			m, ok := g.(*actors.SuspectNode)
+		case *actors.NodeSuspectedDown:
+			m, ok := g.(*actors.NodeSuspectedDown)
 			return ok && *m == *w
 		case *actors.NodeReachable:
 			m, ok := g.(*actors.NodeReachable)
 			return ok && *m == *w
-		case *actors.NodeGone:
-			m, ok := g.(*actors.NodeGone)
+		case *actors.NodeExited:
+			m, ok := g.(*actors.NodeExited)
 			return ok && *m == *w
 		case *actors.LeaderQuiesced:
 			m, ok := g.(*actors.LeaderQuiesced)
@@ -93,34 +93,34 @@ func wantMessages(t *testing.T, what string, got []any, want ...any) {
 	}
 }
 
-func TestSilentNodeSuspectedOnce(t *testing.T) {
+func TestSilentNodeSuspectedDownOnlyOnce(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	w.sendToRouter(newFrame(2, 1))
 	var all []any
-	for range 5 * electionTicksDefault {
+	for range 5 * electionTimeoutTicksDefault {
 		all = append(all, w.sendToRouter(&actors.ClockTick{})...)
 	}
-	wantMessages(t, "silence", all, &actors.SuspectNode{Node: 2})
+	wantMessages(t, "silence", all, &actors.NodeSuspectedDown{Node: 2})
 	if !w.routerActor.isPresumedDown(2) || w.routerActor.isPresumedDown(1) || w.routerActor.isPresumedDown(9) {
 		t.Error("want only node 2 to be gone")
 	}
 	wantMessages(t, "heard again", w.sendToRouter(newFrame(2, 1)), &actors.NodeReachable{Node: 2})
 	wantMessages(t, "another frame", w.sendToRouter(newFrame(2, 1)))
 	all = nil
-	for i := range 3 * electionTicksDefault {
-		if i < electionTicksDefault-1 { // still less than an election timeout of silence
+	for i := range 3 * electionTimeoutTicksDefault {
+		if i < electionTimeoutTicksDefault-1 { // still less than an election timeout of silence
 			wantMessages(t, "less than an election timeout", all)
 		}
 		all = append(all, w.sendToRouter(&actors.ClockTick{})...)
 	}
-	wantMessages(t, "silence again", all, &actors.SuspectNode{Node: 2})
+	wantMessages(t, "silence again", all, &actors.NodeSuspectedDown{Node: 2})
 }
 
-func TestRestartedNodeSuspected(t *testing.T) {
+func TestPeerRestartNotifiesReplicas(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	wantMessages(t, "the first frame", w.sendToRouter(newFrame(2, 1)))
 	wantMessages(t, "the same start", w.sendToRouter(newFrame(2, 1)))
-	wantMessages(t, "another start", w.sendToRouter(newFrame(2, 2)), &actors.SuspectNode{Node: 2})
+	wantMessages(t, "another start", w.sendToRouter(newFrame(2, 2)), &actors.NodeSuspectedDown{Node: 2})
 	wantMessages(t, "again the same", w.sendToRouter(newFrame(2, 2)))
 	w.sendToRouter(newFrame(99, 1))
 	wantMessages(t, "a stranger", w.sendToRouter(newFrame(99, 2)))
@@ -129,18 +129,18 @@ func TestRestartedNodeSuspected(t *testing.T) {
 	}
 }
 
-func TestExitedNodeIsSuspectedOnNextTick(t *testing.T) {
+func TestExitedNodeSuspectedDownOnNextTick(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	w.sendToRouter(newFrame(2, 1))
 	wantMessages(t, "no board yet", w.sendToRouter(&PeerProcessExited{2}))
-	wantMessages(t, "the next tick", w.sendToRouter(&actors.ClockTick{}), &actors.SuspectNode{Node: 2})
+	wantMessages(t, "the next tick", w.sendToRouter(&actors.ClockTick{}), &actors.NodeSuspectedDown{Node: 2})
 	if !w.routerActor.isPresumedDown(2) {
 		t.Error("leaders wait for their members on node 2")
 	}
 	wantMessages(t, "heard again", w.sendToRouter(newFrame(2, 1)), &actors.NodeReachable{Node: 2})
 }
 
-func TestQuiesceAndWakeReachReplica(t *testing.T) {
+func TestQuiesceAndWakeMessagesReachReplica(t *testing.T) {
 	w := newPeerFailureFixture(t)
 	quiesce := &raftv1.Control{Kind: raftv1.Control_KIND_QUIESCE, GroupId: 7, Term: 3, Commit: 9}
 	wantMessages(t, "quiesce", w.sendToRouter(newFrame(2, 1, quiesce)), &actors.LeaderQuiesced{From: 2, Term: 3, Commit: 9})
@@ -159,14 +159,14 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: 7, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2}})
 	must(t, other.kv.Commit(b, true))
-	other.startCoreAndElect()
+	other.startCoreAndElectLeaders()
 	h, _ := other.core.Table().Hosted(7)
-	h.Board.Changes = w.routerActor.replicaSummary.statusChanges
+	h.Board.Changes = w.routerActor.replicaStatusCache.statusChanges
 	w.routerActor.registerReplica(h)
 	w.routerActor.publishRoutingTable()
 	said := func() (n int) {
 		w.sentControlMessages = nil
-		for range 3 * electionTicksDefault {
+		for range 3 * electionTimeoutTicksDefault {
 			w.sendToRouter(&actors.ClockTick{})
 		}
 		for _, c := range w.sentControlMessages {

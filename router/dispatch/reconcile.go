@@ -38,9 +38,9 @@ type tombstoneSyncedMsg struct{ metadata.Removal }
 type removalPhase uint8
 
 const (
-	phaseStopping    removalPhase = iota // the actor is stopping and may still write
-	phaseTombstoning                     // the record of the deletion is being written to the store
-	phaseDeleted                         // deleted locally, but the metadata has not confirmed the deletion yet
+	phaseStopping         removalPhase = iota // the actor is stopping and may still write
+	phaseWritingTombstone                     // the record of the deletion is being written to the store
+	phaseDeleted                              // deleted locally, but the metadata has not confirmed the deletion yet
 )
 
 // pendingRemoval is a replica deletion in progress.
@@ -182,7 +182,7 @@ func (b *replicaReconciler) handleReplicaCreated(ctx actor.Context, m *replicaCr
 	h := b.spawnReplica(ctx, m.group, m.replica, m.campaignImmediately)
 	h.Joined = m.joinedExistingGroup
 	b.replicaThrottler.startTickingReplica(ctx, h)
-	b.scheduleTablePublish(ctx)
+	b.scheduleRoutingTablePublish(ctx)
 	if b.meta.Waits(m.group) {
 		b.stopReplicaKeepingData(ctx, m.group)
 	}
@@ -237,13 +237,13 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 	// complete, so that it is reported to the Controller.
 	if removal.Replica <= b.lastDeletedReplica[removal.Group] || removal.Replica < here {
 		b.pendingRemovals[removal.Group] = &pendingRemoval{removal, phaseDeleted}
-		b.scheduleTablePublish(ctx)
+		b.scheduleRoutingTablePublish(ctx)
 		return
 	}
 	switch {
 	case h == nil && (here == 0 || here == removal.Replica):
 		delete(b.deletedTopicReplicas, removal.Group)
-		b.pendingRemovals[removal.Group] = &pendingRemoval{removal, phaseTombstoning}
+		b.pendingRemovals[removal.Group] = &pendingRemoval{removal, phaseWritingTombstone}
 		b.writeTombstone(ctx, removal)
 	case here == removal.Replica && removal.Group != raftcore.MetadataGroup:
 		b.pendingRemovals[removal.Group] = &pendingRemoval{removal, phaseStopping}
@@ -264,7 +264,7 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *Hosted) {
 	h.actorStopped = true
 	if h.replacementReplicaID != 0 {
-		b.startReplacement(ctx, h)
+		b.createReplacementReplica(ctx, h)
 		return
 	}
 	rm := b.pendingRemovals[h.Group]
@@ -281,8 +281,8 @@ func (b *replicaReconciler) handleReplicaStopped(ctx actor.Context, h *Hosted) {
 		return
 	}
 	b.unregisterReplica(h)
-	rm.phase = phaseTombstoning
-	b.scheduleTablePublish(ctx)
+	rm.phase = phaseWritingTombstone
+	b.scheduleRoutingTablePublish(ctx)
 	b.writeTombstone(ctx, rm.Removal)
 }
 
@@ -308,7 +308,7 @@ func (b *replicaReconciler) handleTombstoneSynced(ctx actor.Context, m *tombston
 			b.reconcilePartition(ctx, t.GetPartitions()[n])
 		}
 	}
-	b.scheduleTablePublish(ctx)
+	b.scheduleRoutingTablePublish(ctx)
 }
 
 // unconfirmedDeletions returns the replicas whose deletion is durable but not yet confirmed in the
@@ -329,15 +329,15 @@ func (b *replicaReconciler) unconfirmedDeletions() (all []metadata.Removal) {
 func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool) *Hosted {
 	b.replicaSpawnCount++
 	cfg := b.cfg.Replica
-	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.replicaSpawnCount, campaign, b.restartsAfterUndelete[g]*proposalIDRangeSize
-	cfg.Writer, cfg.Board, cfg.Ticks = b.logWriter, &actors.Board{Changes: b.replicaSummary.statusChanges}, &actors.TickCount{}
+	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.replicaSpawnCount, campaign, b.restartsAfterUndelete[g]*proposalIDsPerActorStart
+	cfg.Writer, cfg.Board, cfg.Ticks = b.logWriter, &actors.Board{Changes: b.replicaStatusCache.statusChanges}, &actors.TickCount{}
 	self, root := ctx.Self(), ctx.ActorSystem().Root
 	cfg.Time = majorityClock{b.cfg.monotonicClock, cfg.Node, b.cfg.Tables}.majorityAgreedTime
 	cfg.AskSettings = func(question uint64) { root.Send(self, &topicSettingsCheckRequest{g, question}) }
-	cfg.TransactionCluster = transactionCluster{&b.cfg, root}
+	cfg.TransactionCluster = transactionMessageRouter{&b.cfg, root}
 	cfg.Compact = func(job *actors.CompactionJob) { root.Send(self, job) }
 	if cfg.TopicDeleted, cfg.TopicMissedTo = b.isTopicPermanentlyDeleted, b.topicUnreadableUntil; cfg.Topics == nil {
-		cfg.Topics = b.coordinatorTopics
+		cfg.Topics = b.subscribableTopics
 	}
 	cfg.Vouch, cfg.Gone, cfg.Leaving, cfg.Silent, cfg.Returned = b.newReplicaPlacementValidator(g), b.isPresumedDown, b.isStopping, b.isUnresponsive, b.recentlyRecovered
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) { return b.cfg.OpenMachine(g, v, prefix) }

@@ -75,9 +75,9 @@ func (r *clusterFixture) confirmDeletion(removal metadata.Removal) {
 		NodeId: 1, GroupId: uint64(removal.Group), ReplicaId: uint64(removal.Replica)}}})
 }
 
-// readStoredGroup returns the stored identity of a Raft group's local replica, and whether any of
+// readStoredReplica returns the stored identity of a Raft group's local replica, and whether any of
 // the replica's data is still in the store.
-func (r *clusterFixture) readStoredGroup(g raftcore.GroupID) (id store.StoredReplica, hasData bool) {
+func (r *clusterFixture) readStoredReplica(g raftcore.GroupID) (id store.StoredReplica, hasData bool) {
 	r.t.Helper()
 	v, err := r.kv.View()
 	must(r.t, err)
@@ -97,10 +97,10 @@ func (r *clusterFixture) readStoredGroup(g raftcore.GroupID) (id store.StoredRep
 // simulatePowerLoss crashes the store and restarts the Core. survivingCommits receives the number
 // of unsynced commits and returns how many of them survive.
 func (r *clusterFixture) simulatePowerLoss(survivingCommits func(int) int) {
-	r.runnableActors = nil
+	r.scheduledActorRuns = nil
 	r.memStore = r.memStore.Crash(survivingCommits)
 	r.kv = &commitCountingKV{KV: r.memStore}
-	r.startCoreAndElect()
+	r.startCoreAndElectLeaders()
 }
 
 func TestMovedReplicaDeletedAndReported(t *testing.T) {
@@ -121,24 +121,24 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 	if _, ok := r.core.Table().Hosted(g); ok {
 		t.Fatal("still here")
 	}
-	if id, data := r.readStoredGroup(g); !id.IsTombstone || id.Replica != 1 || data {
+	if id, data := r.readStoredReplica(g); !id.IsTombstone || id.Replica != 1 || data {
 		t.Fatalf("stored is %+v, data %v", id, data)
 	}
 	order := metadata.Removal{Group: g, Replica: 1}
 	if got := r.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{order}) {
 		t.Fatalf("reports %v", got)
 	}
-	commits := r.kv.commits
+	commits := r.kv.commitCount
 	r.confirmDeletion(order)
 	if got := r.core.Table().Deleted; len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.fatalErrors) != 0 {
 		t.Fatalf("after the confirmation it reports %v, counted %d", got, r.counters.ReplicasDeleted.Load())
 	}
-	if r.kv.commits-commits > 3 { // more commits would mean that the tombstone was written again
-		t.Fatalf("%d commits", r.kv.commits-commits)
+	if r.kv.commitCount-commits > 3 { // more commits would mean that the tombstone was written again
+		t.Fatalf("%d commits", r.kv.commitCount-commits)
 	}
 }
 
-func TestDeletionResumesAfterPowerLoss(t *testing.T) {
+func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 	points, unfinished := 0, 0
 	for steps := 0; ; steps++ {
 		r := newClusterFixture(t)
@@ -147,15 +147,15 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 		payload := marshalCommand(t, moveCompletedCommand(g, target))
 		r.core.Dispatch(Routed{raftcore.MetadataGroup, newProposal(payload)})
 		done := 0
-		for ; done < steps && len(r.runnableActors) > 0; done++ {
-			f := r.runnableActors[0]
-			r.runnableActors = r.runnableActors[1:]
+		for ; done < steps && len(r.scheduledActorRuns) > 0; done++ {
+			f := r.scheduledActorRuns[0]
+			r.scheduledActorRuns = r.scheduledActorRuns[1:]
 			f()
 		}
 		// If the actors ran out of work before the step limit, every crash point has now been
 		// tested.
 		all := done < steps
-		if id, _ := r.readStoredGroup(g); !id.IsTombstone {
+		if id, _ := r.readStoredReplica(g); !id.IsTombstone {
 			unfinished++
 		}
 		reported := len(r.core.Table().Deleted) > 0
@@ -165,18 +165,18 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 			// of all unsynced writes.
 			keep = nil
 		}
-		r.runnableActors = nil
+		r.scheduledActorRuns = nil
 		r.memStore = r.memStore.Crash(keep)
 		r.kv = &commitCountingKV{KV: r.memStore}
-		if id, _ := r.readStoredGroup(g); reported && !id.IsTombstone {
+		if id, _ := r.readStoredReplica(g); reported && !id.IsTombstone {
 			t.Fatalf("after %d steps it was reported deleted, and is not: %+v", steps, id)
 		}
-		r.startCoreAndElect()
+		r.startCoreAndElectLeaders()
 		if _, open := r.core.Table().Meta.Target(g); open {
 			// The crash lost the command that completed the move, so repeat it.
 			r.completeMove(g, target)
 		}
-		id, data := r.readStoredGroup(g)
+		id, data := r.readStoredReplica(g)
 		_, hosted := r.core.Table().Hosted(g)
 		if !id.IsTombstone || data || hosted || !slices.Equal(r.core.Table().Deleted, []metadata.Removal{{Group: g, Replica: 1}}) {
 			t.Fatalf("power lost after %d steps: stored %+v, data %v, hosted %v, reports %v", steps, id, data, hosted, r.core.Table().Deleted)
@@ -205,7 +205,7 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 		}
 		target := r.startMove(g, 1)
 		me := target.Voters[0]
-		if id, _ := r.readStoredGroup(g); id.IsTombstone || id.Replica != me.ID || me.ID < 3 {
+		if id, _ := r.readStoredReplica(g); id.IsTombstone || id.Replica != me.ID || me.ID < 3 {
 			t.Fatalf("stored is %+v, placed was %+v", id, me)
 		}
 		if st := r.publishedReplicaStatus(g); st.Replica != me.ID || st.Applied != 0 || len(st.VoterIDs) != 0 || st.Role != raftcore.Follower {
@@ -264,7 +264,7 @@ func TestReplicaKeptWhenAbsentFromMetadata(t *testing.T) {
 	if _, ok := r.core.Table().Hosted(g); !ok {
 		t.Fatal("gone with the metadata")
 	}
-	if id, data := r.readStoredGroup(g); id.IsTombstone || !data {
+	if id, data := r.readStoredReplica(g); id.IsTombstone || !data {
 		t.Fatalf("stored is %+v", id)
 	}
 }
@@ -281,7 +281,7 @@ func TestDeletedReplicaRejectsMessages(t *testing.T) {
 	if res := r.propose(g, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
 		t.Fatalf("a proposal: %+v", res)
 	}
-	if id, data := r.readStoredGroup(g); !id.IsTombstone || data {
+	if id, data := r.readStoredReplica(g); !id.IsTombstone || data {
 		t.Fatalf("it came back: %+v", id)
 	}
 }
@@ -297,7 +297,7 @@ func TestFailedReplicaCanBeDeleted(t *testing.T) {
 		t.Fatal("it has not failed")
 	}
 	r.completeMove(g, target)
-	if id, data := r.readStoredGroup(g); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
+	if id, data := r.readStoredReplica(g); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
 		t.Fatalf("stored is %+v, reports %v", id, r.core.Table().Deleted)
 	}
 }

@@ -20,7 +20,7 @@ import (
 func (r *routerState) sendToRepairer(ctx actor.Context, msg any) {
 	if r.logRepairer == nil {
 		cfg := repairer.Config{
-			Log: r.cfg.Replica.Log, Sender: r.cfg.Sender, NodesWithRaftLog: r.repairSources, ElectionTimeoutTicks: r.electionTicks(),
+			Log: r.cfg.Replica.Log, Sender: r.cfg.Sender, NodesWithRaftLog: r.repairSources, ElectionTimeoutTicks: r.electionTimeoutTicks(),
 			Counters: r.cfg.Replica.Counters, Logger: r.cfg.Replica.Logger,
 		}
 		r.logRepairer = ctx.SpawnPrefix(repairer.Props(cfg, r.cfg.Props...), "repairer")

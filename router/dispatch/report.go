@@ -38,7 +38,7 @@ type statusReporter struct {
 
 // sendReportIfDue sends this node's status to the metadata leader, if a report is due.
 func (r *statusReporter) sendReportIfDue(ctx actor.Context) {
-	if r.liveness.currentTick%max(1, r.electionTicks()/reportsPerElectionTimeout) != 0 {
+	if r.liveness.currentTick%max(1, r.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 {
 		return
 	}
 	h := r.replicasByGroup[raftcore.MetadataGroup]
@@ -64,7 +64,7 @@ func (r *statusReporter) forwardToController(ctx actor.Context, from raftcore.No
 }
 
 func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
-	all := r.summarizeReplicas()
+	all := r.refreshReplicaStatusCache()
 	rep := &raftv1.NodeReport{DiskStalled: all.diskStalled, LedCount: uint32(len(all.leaderReplicas)), FailedCount: uint32(len(all.failedReplicas))}
 	for _, d := range r.unconfirmedDeletions() {
 		if len(rep.GetDeleted()) < r.cfg.Limits.DeletedPerReportMax {
@@ -89,7 +89,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 				GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Damage: fmt.Sprintf("%.*s", fileNameBytesMax, st.Damage), Repairing: st.Repair == actors.Repairing})
 		}
 	}
-	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.SpaceEnough
+	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.DiskSpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {
 		// Report how long this node has run its new build. The cluster finalizes an upgrade

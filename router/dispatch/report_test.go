@@ -8,7 +8,7 @@ import (
 
 // An upgrade is finalized automatically after the nodes have run the new build for some time. That
 // time must not include the two days for which this test's node was stopped.
-func TestUpgradeDelayCountsOnlyUptime(t *testing.T) {
+func TestAutoFinalizeDelayExcludesDowntime(t *testing.T) {
 	clock := &coreFixture{wallMillis: 48 * 3600 * 1000, monotonicMillis: 7000}
 	r := newRouter(Config{KnownSince: 1, Replica: actors.ReplicaConfig{Clock: clock}, monotonicClock: clock})
 	r.statusReporter.nodeStartedAtMillis = 2000

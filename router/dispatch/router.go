@@ -36,8 +36,8 @@ type Router struct {
 func newRouter(cfg Config) *Router {
 	r := &Router{inboundByGroup: map[raftcore.GroupID]*actors.InboundMessages{}}
 	r.routerState = routerState{
-		cfg: cfg, meta: metadata.EmptyState(), replicasByGroup: map[raftcore.GroupID]*Hosted{}, replicasByPID: map[string]*Hosted{}, diskFullExpiryTicksByPeer: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
-		replicaSummary: replicaSummary{statusChanges: &actors.Changes{}, needsRebuild: true},
+		cfg: cfg, meta: metadata.EmptyState(), replicasByGroup: map[raftcore.GroupID]*Hosted{}, replicasByPID: map[string]*Hosted{}, diskFullReportTicksLeft: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
+		replicaStatusCache: replicaStatusCache{statusChanges: &actors.Changes{}, needsRebuild: true},
 	}
 	r.liveness = newLivenessTracker(&r.routerState, &r.replicaThrottler)
 	r.replicaThrottler = replicaThrottler{routerState: &r.routerState, liveness: &r.liveness}
@@ -78,7 +78,7 @@ func (r *Router) Receive(ctx actor.Context) {
 	case *actors.ClockTick:
 		r.tick(ctx, m)
 	case *controller.LeaderTransferRequest:
-		r.forwardTransferRequest(ctx, m)
+		r.forwardLeaderTransfer(ctx, m)
 	case *controller.UpgradeClusterVersionRequest:
 		r.raiseClusterVersion(ctx, m)
 	case *AppendsDropped:
@@ -108,7 +108,7 @@ func (r *Router) Receive(ctx actor.Context) {
 	case *corruptionDetectedMsg:
 		r.reconciler.handleCorruption(ctx, m.CorruptionError)
 	case *actors.CompactionJob:
-		r.sendToCleaner(ctx, m)
+		r.sendToLogCleaner(ctx, m)
 	case *actors.RepairStatus:
 		r.reconciler.handleRepairStatus(ctx, m)
 	case *corruptionMarkSyncedMsg:
@@ -176,7 +176,7 @@ func (r *Router) loadStoredReplicas() (groups []store.StoredReplica, marks []sto
 	}
 	groups, errGroups := store.LoadReplicas(v)
 	marks, errMarks := store.LoadCorruptMarks(v)
-	parked, errParked := loadDeletedTopicGroups(v)
+	parked, errParked := loadDeletedTopicRaftGroups(v)
 	return groups, marks, parked, errors.Join(errGroups, errMarks, errParked, v.Close())
 }
 

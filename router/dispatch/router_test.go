@@ -22,7 +22,7 @@ import (
 // runNextActor.
 type coreFixture struct {
 	t                   *testing.T
-	runnableActors      []func()
+	scheduledActorRuns  []func()
 	kv                  *commitCountingKV
 	core                *Core
 	counters            Counters
@@ -38,19 +38,19 @@ type coreFixture struct {
 	wallMillis, monotonicMillis int64 // wall and monotonic clock readings, in milliseconds
 }
 
-func (r *coreFixture) Schedule(f func()) { r.runnableActors = append(r.runnableActors, f) }
+func (r *coreFixture) Schedule(f func()) { r.scheduledActorRuns = append(r.scheduledActorRuns, f) }
 func (r *coreFixture) Throughput() int   { return 1 << 30 }
 
 func (r *coreFixture) runUntilIdle() {
-	for len(r.runnableActors) > 0 {
+	for len(r.scheduledActorRuns) > 0 {
 		r.runNextActor()
 	}
 }
 
 // runNextActor runs the actor that has waited longest.
 func (r *coreFixture) runNextActor() {
-	f := r.runnableActors[0]
-	r.runnableActors = r.runnableActors[1:]
+	f := r.scheduledActorRuns[0]
+	r.scheduledActorRuns = r.scheduledActorRuns[1:]
 	f()
 }
 
@@ -76,13 +76,13 @@ func (r *coreFixture) SteadyMillis() int64 { return r.monotonicMillis }
 // commitCountingKV counts commits, and fails them if injectedCommitErr is set.
 type commitCountingKV struct {
 	store.KV
-	commits           int
+	commitCount       int
 	injectedCommitErr error
 	beforeCommit      func() // if not nil, runs before each commit to simulate concurrent work
 }
 
 func (k *commitCountingKV) Commit(b *store.Batch, sync bool) error {
-	if k.commits++; k.injectedCommitErr != nil {
+	if k.commitCount++; k.injectedCommitErr != nil {
 		return k.injectedCommitErr
 	}
 	if k.beforeCommit != nil {
@@ -101,11 +101,11 @@ func newCoreFixture(t *testing.T, groups ...raftcore.GroupID) *coreFixture {
 		store.PutBirth(b, store.Birth{Group: g, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
 	}
 	must(t, r.kv.KV.Commit(b, true))
-	r.startCoreAndElect()
+	r.startCoreAndElectLeaders()
 	return r
 }
 
-func (r *coreFixture) startCoreAndElect() {
+func (r *coreFixture) startCoreAndElectLeaders() {
 	r.spawnCore()
 	for range 3 * 10 { // enough ticks for every Raft group to elect its only member
 		r.runUntilIdle()
@@ -140,7 +140,7 @@ func (r *coreFixture) propose(g raftcore.GroupID, payload []byte) *actors.Propos
 // proposeResultChan receives a proposal's result directly from the replica.
 type proposeResultChan chan actors.ProposeResult
 
-func (p proposeResultChan) Proposed(res actors.ProposeResult) { p <- res }
+func (p proposeResultChan) OnProposalResult(res actors.ProposeResult) { p <- res }
 
 func (r *coreFixture) proposeCommand(c *metav1.Command) *actors.ProposeResult {
 	return r.propose(raftcore.MetadataGroup, marshalCommand(r.t, c))
@@ -178,7 +178,7 @@ func (r *coreFixture) publishedReplicaStatus(g raftcore.GroupID) *actors.Status 
 
 func TestUnknownGroupMessageCreatesNoReplica(t *testing.T) {
 	r := newCoreFixture(t)
-	table, commits := r.core.Table(), r.kv.commits
+	table, commits := r.core.Table(), r.kv.commitCount
 	env := &raftv1.Envelope{GroupId: 77, FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: 9}
 	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{env}, Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 78, Term: 9}}})
 	r.runUntilIdle()
@@ -186,8 +186,8 @@ func TestUnknownGroupMessageCreatesNoReplica(t *testing.T) {
 		r.sentControlMessages[0].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
 		t.Fatalf("the sender received %v, want KIND_GROUP_UNKNOWN for groups 78 and 77", r.sentControlMessages)
 	}
-	if r.core.Table() != table || r.kv.commits != commits || r.counters.UnknownGroup.Load() != 2 {
-		t.Fatalf("table %v, %d commits, counted %d", r.core.Table() == table, r.kv.commits-commits, r.counters.UnknownGroup.Load())
+	if r.core.Table() != table || r.kv.commitCount != commits || r.counters.UnknownGroup.Load() != 2 {
+		t.Fatalf("table %v, %d commits, counted %d", r.core.Table() == table, r.kv.commitCount-commits, r.counters.UnknownGroup.Load())
 	}
 	if res := r.propose(77, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
 		t.Fatalf("a proposal to it: %+v", res)
@@ -228,7 +228,7 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 		r.propose(mine, []byte("an entry each"))
 	}
 	was := r.publishedReplicaStatus(mine)
-	r.startCoreAndElect()
+	r.startCoreAndElectLeaders()
 	if got := r.core.Table().Groups(); len(got) != len(before) || r.publishedReplicaStatus(mine).Applied < was.Applied || r.publishedReplicaStatus(mine).Term <= was.Term {
 		t.Fatalf("after a restart: groups %v, and group %d went from %+v to %+v", got, mine, was, r.publishedReplicaStatus(mine))
 	}
@@ -244,7 +244,7 @@ func TestTopicCreationBatchesRoutingUpdates(t *testing.T) {
 	if n := len(after.Groups()) - len(before.Groups()); n != 200 || !slices.IsSorted(after.Groups()) {
 		t.Fatalf("%d groups were born: %v", n, after.Groups())
 	}
-	if copies := after.generation - before.generation; copies > 10 {
+	if copies := after.changeCount - before.changeCount; copies > 10 {
 		t.Errorf("the table of groups was copied %d times", copies)
 	}
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
@@ -262,14 +262,14 @@ func TestDeletedReplicaNeverRecreated(t *testing.T) {
 	b := new(store.Batch)
 	store.PutTombstone(b, g, 1)
 	must(t, r.kv.Commit(b, true))
-	r.startCoreAndElect() // the metadata still assigns the Raft group to this node
+	r.startCoreAndElectLeaders() // the metadata still assigns the Raft group to this node
 	if got := r.core.Table().Groups(); len(got) != 1 {
 		t.Fatalf("groups %v", got)
 	}
 	v, err := r.kv.View()
 	must(t, err)
 	defer v.Close()
-	if _, err := store.CurrentKeyGeneration(v, g); !errors.Is(err, store.ErrTombstone) {
+	if _, err := store.CurrentKeyGeneration(v, g); !errors.Is(err, store.ErrReplicaDeleted) {
 		t.Fatalf("%v", err)
 	}
 }
@@ -320,7 +320,7 @@ func TestReplicaOpenFailureReported(t *testing.T) {
 	b.DeleteRange(prefix[:len(prefix)-9], append(prefix[:len(prefix)-1:len(prefix)-1], 0xff))
 	must(t, gone.Commit(b, true))
 	r.kv = gone
-	r.startCoreAndElect()
+	r.startCoreAndElectLeaders()
 	if st := r.publishedReplicaStatus(2); st.Failure == "" {
 		t.Fatalf("%+v", st)
 	}
@@ -369,7 +369,7 @@ func TestProposalAfterStopFails(t *testing.T) {
 	r.core.Stop() // a second Stop must return immediately
 }
 
-func TestPeerErrorNoticesLeaveReplicaRunning(t *testing.T) {
+func TestReplicaKeepsRunningAfterPeerErrors(t *testing.T) {
 	r := newCoreFixture(t, 2)
 	r.core.Lost(2, []uint64{2, 99})
 	r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{
@@ -380,7 +380,7 @@ func TestPeerErrorNoticesLeaveReplicaRunning(t *testing.T) {
 	}
 }
 
-func TestFrameCallbackRunsOnce(t *testing.T) {
+func TestFrameProcessedCallbackRunsOnce(t *testing.T) {
 	r := newCoreFixture(t, 2, 3)
 	r.panicOnClockRead = true
 	r.propose(2, []byte("x")) // makes the replica of Raft group 2 fail
@@ -431,7 +431,7 @@ func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
 	store.PutBirth(b, store.Birth{Group: 5, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2}})
 	must(t, r.kv.Commit(b, true))
 	r.logger = slog.New(log)
-	r.startCoreAndElect()
+	r.startCoreAndElectLeaders()
 	log.messages = nil
 	for _, from := range []uint64{2, 2, 9} {
 		f := &raftv1.Frame{}

@@ -11,34 +11,36 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// diskFullExpiryTicks returns how long a peer's report of a full disk stays valid: one election
-// timeout.
-func (r *routerState) diskFullExpiryTicks() int { return cmp.Or(r.cfg.Replica.ElectionTicks, 10) }
+// diskFullReportLifetimeTicks returns how long a peer's report of a full disk stays valid: one
+// election timeout.
+func (r *routerState) diskFullReportLifetimeTicks() int {
+	return cmp.Or(r.cfg.Replica.ElectionTicks, 10)
+}
 
 // refreshDiskFullStatus notifies all peers if the local disk has no space for appends. It also
 // expires old disk-full reports that peers have sent.
 func (r *routerState) refreshDiskFullStatus() {
-	if r.cfg.Replica.Space.Level() != actors.SpaceEnough {
+	if r.cfg.Replica.Space.Level() != actors.DiskSpaceEnough {
 		for _, n := range r.meta.Nodes() {
 			if id := raftcore.NodeID(n.GetNodeId()); id != r.cfg.Replica.Node {
 				r.cfg.Sender.SendControl(id, &raftv1.Control{Kind: raftv1.Control_KIND_DISK_FULL})
 			}
 		}
 	}
-	before := len(r.diskFullExpiryTicksByPeer)
-	maps.DeleteFunc(r.diskFullExpiryTicksByPeer, func(n raftcore.NodeID, ticks int) bool {
-		r.diskFullExpiryTicksByPeer[n] = ticks - 1
+	before := len(r.diskFullReportTicksLeft)
+	maps.DeleteFunc(r.diskFullReportTicksLeft, func(n raftcore.NodeID, ticks int) bool {
+		r.diskFullReportTicksLeft[n] = ticks - 1
 		return ticks <= 1
 	})
-	if len(r.diskFullExpiryTicksByPeer) != before {
+	if len(r.diskFullReportTicksLeft) != before {
 		r.publishRoutingTable()
 	}
 }
 
 // markPeerDiskFull records that a peer's disk is full.
 func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
-	_, known := r.diskFullExpiryTicksByPeer[n]
-	if r.diskFullExpiryTicksByPeer[n] = r.diskFullExpiryTicks(); !known {
+	_, known := r.diskFullReportTicksLeft[n]
+	if r.diskFullReportTicksLeft[n] = r.diskFullReportLifetimeTicks(); !known {
 		r.publishRoutingTable()
 	}
 }
@@ -52,13 +54,13 @@ func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
 // transfer, so idle partitions keep their leader.
 func (c *Core) RoomFor(h *Hosted) error {
 	level, voters, full := c.cfg.Replica.Space.Level(), h.Board.Load().Voters, c.Table().Full
-	if level != actors.SpaceEnough {
+	if level != actors.DiskSpaceEnough {
 		full = append(slices.Clone(full), c.Node())
 	}
 	switch {
 	case !quorumHasSpace(full, voters):
 		return newDiskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the partition's replicas (on nodes %v) has free disk space", full, voters)
-	case level != actors.SpaceEnough:
+	case level != actors.DiskSpaceEnough:
 		c.Dispatch(Routed{h.Group, &actors.TransferLeadership{AvoidNodes: full}})
 		return newDiskFullError("the disk of node %d is nearly full (%v); transferring partition leadership to a node with free space", c.Node(), level)
 	default:

@@ -26,9 +26,9 @@ func TestQuorumHasSpace(t *testing.T) {
 	}
 }
 
-func TestPeerDiskFullExpires(t *testing.T) {
+func TestPeerDiskFullReportExpires(t *testing.T) {
 	r := newCoreFixture(t, raftcore.MetadataGroup)
-	r.startCoreAndElect()
+	r.startCoreAndElectLeaders()
 	r.core.Frame(9, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_DISK_FULL}}})
 	r.runUntilIdle()
 	for tick := range 11 {

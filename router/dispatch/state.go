@@ -26,11 +26,11 @@ type routerState struct {
 	replicasByGroup map[raftcore.GroupID]*Hosted
 	groupIDs        []raftcore.GroupID // the keys of replicasByGroup, ascending
 	replicasByPID   map[string]*Hosted
-	// diskFullExpiryTicksByPeer maps each peer that has reported a full disk to the number of ticks
+	// diskFullReportTicksLeft maps each peer that has reported a full disk to the number of ticks
 	// until that report expires.
-	diskFullExpiryTicksByPeer map[raftcore.NodeID]int
-	unconfirmedDeletions      func() []metadata.Removal
-	replicaSummary            replicaSummary
+	diskFullReportTicksLeft map[raftcore.NodeID]int
+	unconfirmedDeletions    func() []metadata.Removal
+	replicaStatusCache      replicaStatusCache
 
 	publishedReplicas localReplicaSet // the replicas in the latest published Table
 	// replicaSetChanged is set if replicasByGroup has changed since the Table was published.
@@ -44,7 +44,7 @@ func (r *routerState) registerReplica(h *Hosted) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); !ok {
 		r.groupIDs = slices.Insert(r.groupIDs, i, h.Group)
 	}
-	r.replicasByGroup[h.Group], r.replicasByPID[h.PID.Id], r.replicaSetChanged, r.replicaSummary.needsRebuild = h, h, true, true
+	r.replicasByGroup[h.Group], r.replicasByPID[h.PID.Id], r.replicaSetChanged, r.replicaStatusCache.needsRebuild = h, h, true, true
 }
 
 // unregisterReplica removes a replica from the Router's set of local replicas.
@@ -54,12 +54,12 @@ func (r *routerState) unregisterReplica(h *Hosted) {
 	}
 	delete(r.replicasByGroup, h.Group)
 	delete(r.replicasByPID, h.PID.Id)
-	r.replicaSetChanged, r.replicaSummary.needsRebuild = true, true
+	r.replicaSetChanged, r.replicaStatusCache.needsRebuild = true, true
 }
 
-// scheduleTablePublish schedules publishing the routing table after the messages that are already
-// in the Router's mailbox. This batches changes, because publishing copies the whole table.
-func (r *routerState) scheduleTablePublish(ctx actor.Context) {
+// scheduleRoutingTablePublish schedules publishing the routing table after the messages that are
+// already in the Router's mailbox. This batches changes, because publishing copies the whole table.
+func (r *routerState) scheduleRoutingTablePublish(ctx actor.Context) {
 	if !r.tablePublishScheduled {
 		r.tablePublishScheduled = true
 		ctx.Send(ctx.Self(), publishRoutingTableMsg{})
@@ -70,9 +70,9 @@ func (r *routerState) publishRoutingTable() {
 	r.tablePublishScheduled = false
 	if r.replicaSetChanged {
 		r.replicaSetChanged = false
-		r.publishedReplicas = localReplicaSet{maps.Clone(r.replicasByGroup), slices.Clone(r.groupIDs), r.publishedReplicas.generation + 1}
+		r.publishedReplicas = localReplicaSet{maps.Clone(r.replicasByGroup), slices.Clone(r.groupIDs), r.publishedReplicas.changeCount + 1}
 	}
-	r.cfg.Tables.routingTable.Store(&Table{localReplicaSet: r.publishedReplicas, Full: slices.Sorted(maps.Keys(r.diskFullExpiryTicksByPeer)), Meta: r.meta, Deleted: r.unconfirmedDeletions()})
+	r.cfg.Tables.routingTable.Store(&Table{localReplicaSet: r.publishedReplicas, Full: slices.Sorted(maps.Keys(r.diskFullReportTicksLeft)), Meta: r.meta, Deleted: r.unconfirmedDeletions()})
 }
 
 // isTopicPermanentlyDeleted reports whether, according to the local metadata, the topic existed and

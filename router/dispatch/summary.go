@@ -5,10 +5,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// replicaSummary caches three lists of local replicas: the leaders, the failed replicas and the
+// replicaStatusCache caches three lists of local replicas: the leaders, the failed replicas and the
 // corrupt replicas. Each list is sorted by Raft group ID. The Router needs these lists several
 // times a second, so it rebuilds them only after a replica's published status has changed.
-type replicaSummary struct {
+type replicaStatusCache struct {
 	statusChanges *actors.Changes // status changes of all local replicas
 	needsRebuild  bool            // a replica was added or removed, or nothing is cached yet
 
@@ -24,11 +24,11 @@ type leaderReplica struct {
 	term uint64
 }
 
-// summarizeReplicas returns the cached lists of the local replicas that lead, have failed or are
-// corrupt. It rebuilds the lists if necessary. A replica's status can change at any time, so load
-// it from Hosted.Board if the latest value is needed.
-func (r *routerState) summarizeReplicas() *replicaSummary {
-	c := &r.replicaSummary
+// refreshReplicaStatusCache returns the cached lists of the local replicas that lead, have failed
+// or are corrupt. It rebuilds the lists if necessary. A replica's status can change at any time, so
+// load it from Hosted.Board if the latest value is needed.
+func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
+	c := &r.replicaStatusCache
 	if changed := c.statusChanges.Take(); len(changed) == 0 && !c.needsRebuild {
 		return c
 	}
@@ -52,8 +52,8 @@ func (r *routerState) summarizeReplicas() *replicaSummary {
 	return c
 }
 
-// leaderTerm returns the term in which h leads its partition, or 0 if it does not lead one.
-func leaderTerm(h *Hosted) uint64 {
+// leaderTermOrZero returns the term in which h leads its partition, or 0 if it does not lead one.
+func leaderTermOrZero(h *Hosted) uint64 {
 	if h.Group == raftcore.MetadataGroup {
 		return 0
 	}

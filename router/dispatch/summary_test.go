@@ -11,12 +11,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestSummaryTracksReplicaChanges(t *testing.T) {
+func TestStatusCacheTracksReplicaChanges(t *testing.T) {
 	r := newRouter(Config{})
 	failed := func(want ...raftcore.GroupID) {
 		t.Helper()
 		var got []raftcore.GroupID
-		for _, h := range r.summarizeReplicas().failedReplicas {
+		for _, h := range r.refreshReplicaStatusCache().failedReplicas {
 			got = append(got, h.Group)
 		}
 		if !slices.Equal(got, want) {
@@ -25,7 +25,7 @@ func TestSummaryTracksReplicaChanges(t *testing.T) {
 	}
 	here := map[raftcore.GroupID]*Hosted{}
 	for _, g := range []raftcore.GroupID{9, 3, 5} {
-		here[g] = &Hosted{Group: g, PID: actor.NewPID("", fmt.Sprint(g)), Board: &actors.Board{Changes: r.replicaSummary.statusChanges}}
+		here[g] = &Hosted{Group: g, PID: actor.NewPID("", fmt.Sprint(g)), Board: &actors.Board{Changes: r.replicaStatusCache.statusChanges}}
 		r.registerReplica(here[g])
 	}
 	failed()

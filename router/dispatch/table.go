@@ -56,7 +56,7 @@ func (h *Hosted) ServesFollowerReads(v raftcore.Version) bool {
 type localReplicaSet struct {
 	replicasByGroup map[raftcore.GroupID]*Hosted
 	groupIDs        []raftcore.GroupID // the keys of replicasByGroup, ascending
-	generation      uint64
+	changeCount     uint64
 }
 
 // Table is a snapshot of the Router's replicas and metadata. It is immutable once published.
@@ -82,16 +82,16 @@ func (t *Table) Groups() []raftcore.GroupID { return t.groupIDs }
 
 // SameGroups reports whether routing tables t and o list the same local replicas. Both tables must
 // come from the same Router.
-func (t *Table) SameGroups(o *Table) bool { return t.generation == o.generation }
+func (t *Table) SameGroups(o *Table) bool { return t.changeCount == o.changeCount }
 
 // Tables holds the state that the Router publishes. The zero value is not usable; see NewTables.
 type Tables struct {
 	routingTable atomic.Pointer[Table]
 	liveness     atomic.Pointer[Liveness]
-	// metadataConfirmedAt is the last time at which the local metadata was known to include all
-	// committed changes, in milliseconds of the monotonic clock. It is nil until the metadata
+	// metadataConfirmedAtMillis is the last time at which the local metadata was known to include
+	// all committed changes, in milliseconds of the monotonic clock. It is nil until the metadata
 	// leader first confirms that.
-	metadataConfirmedAt atomic.Pointer[int64]
+	metadataConfirmedAtMillis atomic.Pointer[int64]
 	// Findings holds the replica placement problems that the Controller cannot resolve.
 	Findings actors.FindingBoard
 	// Leaders caches the leaderships that other nodes have announced.

@@ -11,17 +11,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
-// transactionCluster routes the messages between transaction coordinators and the other Raft groups
-// that take part in their transactions. Its methods run on the replicas' goroutines, so they read
-// only the immutable state that the Router publishes.
-type transactionCluster struct {
+// transactionMessageRouter routes the messages between transaction coordinators and the other Raft
+// groups that take part in their transactions. Its methods run on the replicas' goroutines, so they
+// read only the immutable state that the Router publishes.
+type transactionMessageRouter struct {
 	cfg  *Config
 	root *actor.RootContext
 }
 
 // Send implements transaction.Cluster. A retry goes to every replica of the destination Raft group,
 // because this node may not have learned of a new leader.
-func (c transactionCluster) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, isRetry bool) {
+func (c transactionMessageRouter) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, isRetry bool) {
 	if leader := c.cfg.Tables.Leader(to).Node; leader != 0 && !isRetry {
 		c.Respond(transaction.Address{Node: leader, Group: to}, m)
 		return
@@ -34,7 +34,7 @@ func (c transactionCluster) Send(to raftcore.GroupID, m *coordinatorv1.Transacti
 
 // Respond implements transaction.Cluster. It serializes the message even if the destination is on
 // this node, so that two replicas never share memory.
-func (c transactionCluster) Respond(to transaction.Address, m *coordinatorv1.TransactionMessage) {
+func (c transactionMessageRouter) Respond(to transaction.Address, m *coordinatorv1.TransactionMessage) {
 	encoded, err := proto.Marshal(m)
 	if err != nil {
 		c.cfg.Replica.Logger.Error("cannot encode a transaction message", "group", m.GetFromGroup(), "err", err)
@@ -51,7 +51,7 @@ func (c transactionCluster) Respond(to transaction.Address, m *coordinatorv1.Tra
 // deliver passes a transaction message to the local replica of the destination Raft group, if that
 // replica is the leader. Otherwise it drops the message. A follower could not handle it, and would
 // be woken needlessly if it is quiesced.
-func (c transactionCluster) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
+func (c transactionMessageRouter) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
 	h, ok := c.cfg.Tables.Load().Hosted(raftcore.GroupID(e.GetGroupId()))
 	if !ok || h.Board.Load().Standing().Leads == 0 {
 		return
@@ -65,7 +65,7 @@ func (c transactionCluster) deliver(from raftcore.NodeID, e *raftv1.Envelope) {
 }
 
 // CoordinatorOf implements transaction.Cluster.
-func (c transactionCluster) CoordinatorOf(id string) (raftcore.GroupID, bool) {
+func (c transactionMessageRouter) CoordinatorOf(id string) (raftcore.GroupID, bool) {
 	meta := c.cfg.Tables.Load().Meta
 	p, ok := meta.CoordinatorOf(id)
 	if !ok {
@@ -80,13 +80,13 @@ func (c transactionCluster) CoordinatorOf(id string) (raftcore.GroupID, bool) {
 // An ID that the local metadata has not allocated yet counts as running. IDs are allocated in order
 // and never reused, so that Raft group must be newer than the local metadata, and is not a deleted
 // one.
-func (c transactionCluster) GroupStatus(g raftcore.GroupID) transaction.GroupStatus {
+func (c transactionMessageRouter) GroupStatus(g raftcore.GroupID) transaction.GroupStatus {
 	meta := c.cfg.Tables.Load().Meta
 	switch _, _, exists := meta.Partition(g); {
 	case exists || g >= meta.Allocators().Group:
 		return transaction.GroupRunning
 	case meta.Waits(g):
-		return transaction.GroupSuspended
+		return transaction.GroupSoftDeleted
 	}
 	return transaction.GroupDeleted
 }

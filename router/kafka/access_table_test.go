@@ -18,9 +18,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// sampleRequestPerAPI returns one request of each type. The requests use the given name as the
+// sampleRequestsByAPI returns one request of each type. The requests use the given name as the
 // topic name, the consumer group ID and the transactional ID.
-func sampleRequestPerAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
+func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("x")}})
 	must(t, err)
 	text := kmsg.StringPtr
@@ -128,7 +128,7 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 			// ListGroups and OffsetDelete need a consumer group that has a committed offset.
 			if key == kmsg.ListGroups || key == kmsg.OffsetDelete {
 				testkit.Eventually(g.t, "an offset is committed", func() bool {
-					resp := sendRequestToNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, sampleRequestPerAPI(t, name)[kmsg.OffsetCommit])
+					resp := sendRequestToNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, sampleRequestsByAPI(t, name)[kmsg.OffsetCommit])
 					return resp.Topics[0].Partitions[0].ErrorCode == 0
 				})
 			}
@@ -136,14 +136,14 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 		}
 		// Map order does not matter.
 		for who, cl := range map[string]*kgo.Client{"nobody": anonymous, "a user without rules": ada} {
-			if got := denied(cl, sampleRequestPerAPI(t, name)[key]); got != (len(need) > 0) {
+			if got := denied(cl, sampleRequestsByAPI(t, name)[key]); got != (len(need) > 0) {
 				t.Errorf("%s: %s is refused: %v", key.Name(), who, got)
 			}
 		}
 		for _, rules := range sufficientACLSets(need, name) {
-			req := sampleRequestPerAPI(t, name)[key]
+			req := sampleRequestsByAPI(t, name)[key]
 			if rules[0].GetKind() == "cluster" {
-				req = retargetConfigToBroker(req)
+				req = withBrokerAsConfigResource(req)
 			}
 			allowed := func() bool { return !denied(ada, req) }
 			g.changeACLs(rules, nil)
@@ -175,9 +175,9 @@ func (g *authCluster) isDenied(cl *kgo.Client, req kmsg.Request) bool {
 	return hasAuthorizationError(reflect.ValueOf(resp).Elem())
 }
 
-// retargetConfigToBroker changes a request that describes or alters configs so that it refers to
-// broker 1 instead of a topic. It returns other requests unchanged.
-func retargetConfigToBroker(req kmsg.Request) kmsg.Request {
+// withBrokerAsConfigResource changes a request that describes or alters configs so that it refers
+// to broker 1 instead of a topic. It returns other requests unchanged.
+func withBrokerAsConfigResource(req kmsg.Request) kmsg.Request {
 	switch r := req.(type) {
 	case *kmsg.DescribeConfigsRequest:
 		r.Resources[0].ResourceType, r.Resources[0].ResourceName = kmsg.ConfigResourceTypeBroker, "1"

@@ -80,7 +80,7 @@ func permissionType(r acl.Rule) kmsg.ACLPermissionType {
 }
 
 func invalidACLError(format string, args ...any) error {
-	return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
+	return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
 }
 
 // unsupportedResourceTypes names the Kafka ACL resource types that multiraftd does not have.

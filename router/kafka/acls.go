@@ -17,10 +17,10 @@ type securityHandler struct {
 	authorizer *authorizer
 }
 
-// securityCodeAndMessage returns the error code and message for the response to an ACL, credential
-// or quota request. On success, it returns an empty message rather than null, as Kafka does for
-// these requests.
-func securityCodeAndMessage(err error) (int16, *string) {
+// securityErrorCodeAndMessage returns the error code and message for the response to an ACL,
+// credential or quota request. On success, it returns an empty message rather than null, as Kafka
+// does for these requests.
+func securityErrorCodeAndMessage(err error) (int16, *string) {
 	if err == nil {
 		return 0, new(string)
 	}
@@ -38,7 +38,7 @@ func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeAC
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
-	resp.ErrorCode, resp.ErrorMessage = securityCodeAndMessage(err)
+	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
 	resp.Resources = groupACLsByResourcePattern(f.selectMatching(all))
 	return resp
 }
@@ -71,7 +71,7 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	for i, wanted := range req.Creations {
 		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
 		if errs[i] = err; err == nil {
-			rules, isNewType[i] = append(rules, rule), needsClusterVersion8(rule)
+			rules, isNewType[i] = append(rules, rule), hasHostRangeOrTxnID(rule)
 		}
 	}
 	err := denied
@@ -83,7 +83,7 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	// the other ACLs are still created.
 	newTypeErr := err
 	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
-		if rules = slices.DeleteFunc(rules, needsClusterVersion8); len(rules) > 0 {
+		if rules = slices.DeleteFunc(rules, hasHostRangeOrTxnID); len(rules) > 0 {
 			err = h.broker.ChangeRules(ctx, rules, nil)
 		}
 	}
@@ -94,15 +94,15 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 			own = err
 		}
 		result := kmsg.NewCreateACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = securityCodeAndMessage(own)
+		result.ErrorCode, result.ErrorMessage = securityErrorCodeAndMessage(own)
 		resp.Results = append(resp.Results, result)
 	}
 	return resp
 }
 
-// needsClusterVersion8 reports whether an ACL uses a feature that was added in cluster version 8: a
+// hasHostRangeOrTxnID reports whether an ACL uses a feature that was added in cluster version 8: a
 // range of hosts, or a transactional ID as the resource.
-func needsClusterVersion8(r acl.Rule) bool {
+func hasHostRangeOrTxnID(r acl.Rule) bool {
 	return r.HostRange.IsSet() || r.Kind == acl.TransactionalID
 }
 

@@ -179,10 +179,10 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Rules: []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")}})
 	must(t, err)
 	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) int16 {
-		return doRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, &req).Results[0].ErrorCode
+		return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, &req).Results[0].ErrorCode
 	}
 	described := func() int16 {
-		return doRequest[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}}}).Results[0].ErrorCode
+		return mustSendRequest[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}}}).Results[0].ErrorCode
 	}
 	gone := kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}}}
 	none := kerr.ResourceNotFound.Code
@@ -195,7 +195,7 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	}
 }
 
-func TestLastAdminKeepsOneSCRAMCredential(t *testing.T) {
+func TestLastAdminCannotLoseAllCredentials(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	deleteCredentials := func(mechanisms ...int8) kmsg.AlterUserSCRAMCredentialsResponseResult {
@@ -203,7 +203,7 @@ func TestLastAdminKeepsOneSCRAMCredential(t *testing.T) {
 		for _, m := range mechanisms {
 			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: "root", Mechanism: m})
 		}
-		return doRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), &req).Results[0]
+		return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), &req).Results[0]
 	}
 	const sha256, sha512 = 1, 2
 	both, first, last := deleteCredentials(sha256, sha512), deleteCredentials(sha512), deleteCredentials(sha256)
@@ -275,12 +275,12 @@ func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 	g.createTopicAsAdmin("t")
 	g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "t"))
 	root := g.kafkaClient(saslPasswordOption("root", rootPassword))
-	set := doRequest[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
+	set := mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
 		quotaChange(nil, "producer_byte_rate", 1), quotaChange(kmsg.StringPtr("ada"), "consumer_byte_rate", 1e9)}})
 	for _, e := range set.Entries {
 		must(t, kerr.ErrorForCode(e.ErrorCode))
 	}
-	resp, err := g.kafkaClient(saslLoginAs("ada")).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestPerAPI(t, "t")[kmsg.Produce]))
+	resp, err := g.kafkaClient(saslLoginAs("ada")).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestsByAPI(t, "t")[kmsg.Produce]))
 	must(t, err)
 	if p := resp.(*kmsg.ProduceResponse); p.Topics[0].Partitions[0].ErrorCode != 0 || p.ThrottleMillis == 0 {
 		t.Errorf("a byte a second for all, and ada's append is answered by %+v", p)

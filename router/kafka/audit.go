@@ -25,25 +25,25 @@ import (
 // the item's result. The broker package may already have logged an item while executing it, and
 // audit.Request then skips the duplicate.
 var auditedAPIs = map[kmsg.Key]func(*requestAudit, kmsg.Request, kmsg.Response){
-	kmsg.CreateTopics:              itemLogger((*requestAudit).createTopics),
-	kmsg.DeleteTopics:              itemLogger((*requestAudit).deleteTopics),
-	kmsg.CreatePartitions:          itemLogger((*requestAudit).createPartitions),
-	kmsg.DeleteRecords:             itemLogger((*requestAudit).deleteRecords),
-	kmsg.AlterConfigs:              itemLogger((*requestAudit).alterConfigs),
-	kmsg.IncrementalAlterConfigs:   itemLogger((*requestAudit).incrementalAlterConfigs),
-	kmsg.ElectLeaders:              itemLogger((*requestAudit).electLeaders),
-	kmsg.AlterPartitionAssignments: itemLogger((*requestAudit).alterReassignments),
-	kmsg.OffsetCommit:              itemLogger((*requestAudit).offsetCommit),
-	kmsg.OffsetDelete:              itemLogger((*requestAudit).offsetDelete),
-	kmsg.DeleteGroups:              itemLogger((*requestAudit).deleteGroups),
-	kmsg.WriteTxnMarkers:           itemLogger((*requestAudit).writeTxnMarkers),
-	kmsg.CreateACLs:                itemLogger((*requestAudit).createACLs),
-	kmsg.DeleteACLs:                itemLogger((*requestAudit).deleteACLs),
-	kmsg.AlterClientQuotas:         itemLogger((*requestAudit).alterClientQuotas),
-	kmsg.AlterUserSCRAMCredentials: itemLogger((*requestAudit).alterCredentials),
+	kmsg.CreateTopics:              adaptAuditLogFunc((*requestAudit).logCreateTopics),
+	kmsg.DeleteTopics:              adaptAuditLogFunc((*requestAudit).logDeleteTopics),
+	kmsg.CreatePartitions:          adaptAuditLogFunc((*requestAudit).logCreatePartitions),
+	kmsg.DeleteRecords:             adaptAuditLogFunc((*requestAudit).logDeleteRecords),
+	kmsg.AlterConfigs:              adaptAuditLogFunc((*requestAudit).logAlterConfigs),
+	kmsg.IncrementalAlterConfigs:   adaptAuditLogFunc((*requestAudit).logIncrementalAlterConfigs),
+	kmsg.ElectLeaders:              adaptAuditLogFunc((*requestAudit).logElectLeaders),
+	kmsg.AlterPartitionAssignments: adaptAuditLogFunc((*requestAudit).logAlterReassignments),
+	kmsg.OffsetCommit:              adaptAuditLogFunc((*requestAudit).logOffsetCommit),
+	kmsg.OffsetDelete:              adaptAuditLogFunc((*requestAudit).logOffsetDelete),
+	kmsg.DeleteGroups:              adaptAuditLogFunc((*requestAudit).logDeleteGroups),
+	kmsg.WriteTxnMarkers:           adaptAuditLogFunc((*requestAudit).logWriteTxnMarkers),
+	kmsg.CreateACLs:                adaptAuditLogFunc((*requestAudit).logCreateACLs),
+	kmsg.DeleteACLs:                adaptAuditLogFunc((*requestAudit).logDeleteACLs),
+	kmsg.AlterClientQuotas:         adaptAuditLogFunc((*requestAudit).logAlterClientQuotas),
+	kmsg.AlterUserSCRAMCredentials: adaptAuditLogFunc((*requestAudit).logAlterCredentials),
 }
 
-func itemLogger[Req kmsg.Request, Resp kmsg.Response](log func(*requestAudit, Req, Resp)) func(*requestAudit, kmsg.Request, kmsg.Response) {
+func adaptAuditLogFunc[Req kmsg.Request, Resp kmsg.Response](log func(*requestAudit, Req, Resp)) func(*requestAudit, kmsg.Request, kmsg.Response) {
 	return func(a *requestAudit, req kmsg.Request, resp kmsg.Response) { log(a, req.(Req), resp.(Resp)) }
 }
 
@@ -79,12 +79,12 @@ func withAuditLog(l *listener, apis apiTable) apiTable {
 	return apis
 }
 
-// autoCreateAndAudit calls autoCreate, and logs the outcome.
+// autoCreateAndAudit calls autoCreateTopic, and logs the outcome.
 func (h *topicHandler) autoCreateAndAudit(ctx context.Context, name string) (*metav1.Topic, error) {
 	ctx, request := audit.StartBatchRequest(ctx, h.authorizer.accessGate)
-	t, err := h.autoCreate(ctx, name)
+	t, err := h.autoCreateTopic(ctx, name)
 	code, message := codeAndMessage(err)
-	request.LogItem(newAuditItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code, message, topicResource(name)))
+	request.LogActionResult(newAuditItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code, message, topicResource(name)))
 	request.End()
 	return t, err
 }
@@ -99,12 +99,12 @@ type requestAudit struct {
 	// have taken effect. The response's error codes do not distinguish this from a definite
 	// failure.
 	groupsWithUnknownOutcome map[string]bool
-	// hadOffsetBeforeDelete holds the partitions that had a committed offset before an OffsetDelete
-	// request. It is nil if the offsets could not be read.
-	hadOffsetBeforeDelete map[coordinator.Partition]bool
-	// abortItems holds the audit log items for the transactions that a WriteTxnMarkers request
+	// partitionsWithPriorOffset holds the partitions that had a committed offset before an
+	// OffsetDelete request. It is nil if the offsets could not be read.
+	partitionsWithPriorOffset map[coordinator.Partition]bool
+	// txnAbortItems holds the audit log items for the transactions that a WriteTxnMarkers request
 	// aborts. They cannot be built from the response, which has no transactional IDs.
-	abortItems []audit.Item
+	txnAbortItems []audit.ActionResult
 }
 
 type requestAuditContextKey struct{}
@@ -134,9 +134,9 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHand
 		// deletion as "done", even one that had nothing to delete.
 		return
 	}
-	a.hadOffsetBeforeDelete = map[coordinator.Partition]bool{}
+	a.partitionsWithPriorOffset = map[coordinator.Partition]bool{}
 	for _, o := range offsets {
-		a.hadOffsetBeforeDelete[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = true
+		a.partitionsWithPriorOffset[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = true
 	}
 }
 
@@ -145,8 +145,8 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *groupHand
 // The item's Decision (its outcome) is only a fallback, for an action that never reached the broker
 // package. If such an action succeeds, there was nothing to do. A success code therefore maps to
 // Unchanged.
-func newAuditItem(action audit.Action, code int16, message *string, resources ...acl.Resource) audit.Item {
-	item := audit.Item{Action: action, Resources: resources, Err: kerr.ErrorForCode(code), Decision: access.Failed}
+func newAuditItem(action audit.Action, code int16, message *string, resources ...acl.Resource) audit.ActionResult {
+	item := audit.ActionResult{Action: action, Resources: resources, Err: kerr.ErrorForCode(code), Decision: access.Failed}
 	if code != 0 && valueOr(message, "") != "" {
 		item.Err = errors.New(*message)
 	}
@@ -160,29 +160,29 @@ func newAuditItem(action audit.Action, code int16, message *string, resources ..
 }
 
 func (a *requestAudit) log(action audit.Action, code int16, message *string, resources ...acl.Resource) {
-	a.request.LogItem(newAuditItem(action, code, message, resources...))
+	a.request.LogActionResult(newAuditItem(action, code, message, resources...))
 }
 
-// logGroupItem writes the audit log line for an action on a consumer group. Such actions go
-// directly to the coordinator, so the broker package, which logs most other actions, does not see
-// them.
-func (a *requestAudit) logGroupItem(action audit.Action, group string, r itemResult, resources ...acl.Resource) {
+// logConsumerGroupAction writes the audit log line for an action on a consumer group. Such actions
+// go directly to the coordinator, so the broker package, which logs most other actions, does not
+// see them.
+func (a *requestAudit) logConsumerGroupAction(action audit.Action, group string, r auditItemResult, resources ...acl.Resource) {
 	item := newAuditItem(action, r.code, nil, append([]acl.Resource{{Kind: acl.Group, Name: group}}, resources...)...)
 	if r.code == 0 && !r.unchanged {
 		item.Decision = access.Done
 	} else if a.groupsWithUnknownOutcome[group] && (r.code == kerr.NotCoordinator.Code || r.code == kerr.CoordinatorNotAvailable.Code) {
 		item.Decision = access.Unknown
 	}
-	a.request.LogItem(item)
+	a.request.LogActionResult(item)
 }
 
 func topicResource(name string) acl.Resource { return acl.Resource{Kind: acl.Topic, Name: name} }
 
-func (a *requestAudit) createTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
+func (a *requestAudit) logCreateTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
 		action := audit.NewAction(audit.CreateTopic, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).
-			With("partitions", wanted[i].NumPartitions).With("replicas", wanted[i].ReplicationFactor)
+			WithDetail("partitions", wanted[i].NumPartitions).WithDetail("replicas", wanted[i].ReplicationFactor)
 		for _, c := range wanted[i].Configs {
 			action = action.WithSetting(c.Name, c.Value)
 		}
@@ -190,7 +190,7 @@ func (a *requestAudit) createTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.Cr
 	}
 }
 
-func (a *requestAudit) deleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
+func (a *requestAudit) logDeleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
 	for _, got := range resp.Topics {
 		if got.Topic != nil {
 			a.log(audit.NewAction(audit.DeleteTopic, audit.TopicTarget(*got.Topic)), got.ErrorCode, got.ErrorMessage, topicResource(*got.Topic))
@@ -200,15 +200,15 @@ func (a *requestAudit) deleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.Dele
 	}
 }
 
-func (a *requestAudit) createPartitions(req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
+func (a *requestAudit) logCreatePartitions(req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
-		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).With("partitions", wanted[i].Count)
+		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).WithDetail("partitions", wanted[i].Count)
 		a.log(action, got.ErrorCode, got.ErrorMessage, topicResource(got.Topic))
 	}
 }
 
-func (a *requestAudit) deleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
+func (a *requestAudit) logDeleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
 	type topicPartition struct {
 		topic     string
 		partition int32
@@ -221,22 +221,22 @@ func (a *requestAudit) deleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			action := audit.NewAction(audit.DeleteRecords, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)).With("before", offsets[topicPartition{t.Topic, p.Partition}])
+			action := audit.NewAction(audit.DeleteRecords, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)).WithDetail("before", offsets[topicPartition{t.Topic, p.Partition}])
 			a.log(action, p.ErrorCode, nil, topicResource(t.Topic))
 		}
 	}
 }
 
-func configAction(kind kmsg.ConfigResourceType, name string, validateOnly bool) audit.Action {
+func configAuditAction(kind kmsg.ConfigResourceType, name string, validateOnly bool) audit.Action {
 	if kind == kmsg.ConfigResourceTypeTopic {
 		return audit.NewAction(audit.AlterTopic, audit.TopicTarget(name)).WithFlag("validate_only", validateOnly)
 	}
-	return audit.NewAction(audit.AlterConfigs, audit.ClusterTarget).WithFlag("validate_only", validateOnly).With("type", kind).With("name", name)
+	return audit.NewAction(audit.AlterConfigs, audit.ClusterTarget).WithFlag("validate_only", validateOnly).WithDetail("type", kind).WithDetail("name", name)
 }
 
-func (a *requestAudit) alterConfigs(req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
+func (a *requestAudit) logAlterConfigs(req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
 	for i, r := range req.Resources {
-		action := configAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
+		action := configAuditAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
 		for _, c := range r.Configs {
 			action = action.WithSetting(c.Name, c.Value)
 		}
@@ -244,9 +244,9 @@ func (a *requestAudit) alterConfigs(req *kmsg.AlterConfigsRequest, resp *kmsg.Al
 	}
 }
 
-func (a *requestAudit) incrementalAlterConfigs(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
+func (a *requestAudit) logIncrementalAlterConfigs(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
 	for i, r := range req.Resources {
-		action := configAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
+		action := configAuditAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
 		for _, c := range r.Configs {
 			if c.Op == kmsg.IncrementalAlterConfigOpDelete {
 				c.Value = nil
@@ -257,7 +257,7 @@ func (a *requestAudit) incrementalAlterConfigs(req *kmsg.IncrementalAlterConfigs
 	}
 }
 
-func (a *requestAudit) electLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
+func (a *requestAudit) logElectLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			a.log(audit.NewAction(audit.TransferLeader, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)), p.ErrorCode, p.ErrorMessage)
@@ -270,12 +270,12 @@ func (a *requestAudit) electLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.Elec
 	}
 }
 
-func (a *requestAudit) alterReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
+func (a *requestAudit) logAlterReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
 	for i, t := range req.Topics {
 		for j, p := range t.Partitions {
 			action := audit.NewAction(audit.CancelMove, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition))
 			if p.Replicas != nil {
-				action = audit.NewAction(audit.MovePartition, action.Target).With("nodes", audit.JoinWithCommas(p.Replicas))
+				action = audit.NewAction(audit.MovePartition, action.Target).WithDetail("nodes", audit.JoinWithCommas(p.Replicas))
 			}
 			got := resp.Topics[i].Partitions[j]
 			a.log(action, got.ErrorCode, got.ErrorMessage)
@@ -286,18 +286,18 @@ func (a *requestAudit) alterReassignments(req *kmsg.AlterPartitionAssignmentsReq
 // partitionResults groups the partitions of one topic by their result, so that the audit log gets
 // one line for each distinct result instead of one for each partition.
 type partitionResults struct {
-	resultsInOrder     []itemResult
-	partitionsByResult map[itemResult][]string
+	resultsInOrder     []auditItemResult
+	partitionsByResult map[auditItemResult][]string
 }
 
-type itemResult struct {
+type auditItemResult struct {
 	code      int16
 	unchanged bool
 }
 
-func (p *partitionResults) add(result itemResult, entry string) {
+func (p *partitionResults) add(result auditItemResult, entry string) {
 	if p.partitionsByResult == nil {
-		p.partitionsByResult = map[itemResult][]string{}
+		p.partitionsByResult = map[auditItemResult][]string{}
 	}
 	if !slices.Contains(p.resultsInOrder, result) {
 		p.resultsInOrder = append(p.resultsInOrder, result)
@@ -305,7 +305,7 @@ func (p *partitionResults) add(result itemResult, entry string) {
 	p.partitionsByResult[result] = append(p.partitionsByResult[result], entry)
 }
 
-func (a *requestAudit) offsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
+func (a *requestAudit) logOffsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
 	for i, t := range req.Topics {
 		name, topic := t.Topic, audit.TopicTarget(t.Topic)
 		if req.Version >= offsetTopicIDMinVersion {
@@ -315,37 +315,37 @@ func (a *requestAudit) offsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.Of
 		}
 		var results partitionResults
 		for j, p := range t.Partitions {
-			results.add(itemResult{code: resp.Topics[i].Partitions[j].ErrorCode}, fmt.Sprint(p.Partition, ":", p.Offset))
+			results.add(auditItemResult{code: resp.Topics[i].Partitions[j].ErrorCode}, fmt.Sprint(p.Partition, ":", p.Offset))
 		}
 		for _, r := range results.resultsInOrder {
-			action := audit.NewAction(audit.ResetOffsets, audit.ConsumerGroupTarget(req.Group)).WithTopic(topic).With("offsets", audit.JoinWithCommas(results.partitionsByResult[r]))
-			a.logGroupItem(action, req.Group, r, topicResource(name))
+			action := audit.NewAction(audit.ResetOffsets, audit.ConsumerGroupTarget(req.Group)).WithTopic(topic).WithDetail("offsets", audit.JoinWithCommas(results.partitionsByResult[r]))
+			a.logConsumerGroupAction(action, req.Group, r, topicResource(name))
 		}
 	}
 }
 
-func (a *requestAudit) offsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
+func (a *requestAudit) logOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
 	for i, t := range req.Topics {
 		var results partitionResults
 		for j, p := range t.Partitions {
-			r := itemResult{code: resp.ErrorCode}
+			r := auditItemResult{code: resp.ErrorCode}
 			if r.code == 0 { // a response with a top-level error lists no topics
 				r.code = resp.Topics[i].Partitions[j].ErrorCode
 			}
 			key, exists := a.metadataLookup.coordinatorPartitionKey(t.Topic, p.Partition)
-			r.unchanged = r.code == 0 && exists && a.hadOffsetBeforeDelete != nil && !a.hadOffsetBeforeDelete[key]
+			r.unchanged = r.code == 0 && exists && a.partitionsWithPriorOffset != nil && !a.partitionsWithPriorOffset[key]
 			results.add(r, fmt.Sprint(p.Partition))
 		}
 		for _, r := range results.resultsInOrder {
-			action := audit.NewAction(audit.DeleteOffsets, audit.ConsumerGroupTarget(req.Group)).With("topic", t.Topic).With("partitions", audit.JoinWithCommas(results.partitionsByResult[r]))
-			a.logGroupItem(action, req.Group, r, topicResource(t.Topic))
+			action := audit.NewAction(audit.DeleteOffsets, audit.ConsumerGroupTarget(req.Group)).WithDetail("topic", t.Topic).WithDetail("partitions", audit.JoinWithCommas(results.partitionsByResult[r]))
+			a.logConsumerGroupAction(action, req.Group, r, topicResource(t.Topic))
 		}
 	}
 }
 
-func (a *requestAudit) deleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
+func (a *requestAudit) logDeleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
 	for _, got := range resp.Groups {
-		a.logGroupItem(audit.NewAction(audit.DeleteGroup, audit.ConsumerGroupTarget(got.Group)), got.Group, itemResult{code: got.ErrorCode})
+		a.logConsumerGroupAction(audit.NewAction(audit.DeleteGroup, audit.ConsumerGroupTarget(got.Group)), got.Group, auditItemResult{code: got.ErrorCode})
 	}
 }
 
@@ -354,17 +354,17 @@ func (a *requestAudit) deleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.Dele
 func auditTransactionAbort(ctx context.Context, action audit.Action, err error) {
 	if a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit); isAudited {
 		code, message := codeAndMessage(err)
-		a.abortItems = append(a.abortItems, newAuditItem(action, code, message))
+		a.txnAbortItems = append(a.txnAbortItems, newAuditItem(action, code, message))
 	}
 }
 
-func (a *requestAudit) writeTxnMarkers(*kmsg.WriteTxnMarkersRequest, *kmsg.WriteTxnMarkersResponse) {
-	for _, item := range a.abortItems {
-		a.request.LogItem(item)
+func (a *requestAudit) logWriteTxnMarkers(*kmsg.WriteTxnMarkersRequest, *kmsg.WriteTxnMarkersResponse) {
+	for _, item := range a.txnAbortItems {
+		a.request.LogActionResult(item)
 	}
 }
 
-func (a *requestAudit) createACLs(req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
+func (a *requestAudit) logCreateACLs(req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
 	for i, got := range resp.Results {
 		if got.ErrorCode != 0 { // log only failures; the broker package logs each created ACL
 			// The rule is needed only to name the ACL in the log. Ignore its validation error,
@@ -375,17 +375,17 @@ func (a *requestAudit) createACLs(req *kmsg.CreateACLsRequest, resp *kmsg.Create
 	}
 }
 
-// deleteACLs writes an audit log line for each DeleteAcls filter that failed or matched no ACL.
+// logDeleteACLs writes an audit log line for each DeleteAcls filter that failed or matched no ACL.
 // ACLs that were deleted need no line here, because the broker package logs them.
-func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
+func (a *requestAudit) logDeleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
 	for i, f := range req.Filters {
 		got := resp.Results[i]
 		if len(got.MatchingACLs) > 0 {
 			continue
 		}
-		action := audit.NewAction(audit.RemoveACL, "acl-filter").With("permission", f.PermissionType).With("principal", valueOr(f.Principal, "(any)")).
-			With("operation", f.Operation).With("type", f.ResourceType).With("name", valueOr(f.ResourceName, "(any)")).
-			With("pattern", f.ResourcePatternType).With("host", valueOr(f.Host, "(any)"))
+		action := audit.NewAction(audit.RemoveACL, "acl-filter").WithDetail("permission", f.PermissionType).WithDetail("principal", valueOr(f.Principal, "(any)")).
+			WithDetail("operation", f.Operation).WithDetail("type", f.ResourceType).WithDetail("name", valueOr(f.ResourceName, "(any)")).
+			WithDetail("pattern", f.ResourcePatternType).WithDetail("host", valueOr(f.Host, "(any)"))
 		// Take the outcome from the filter's error code. The broker package records its result per
 		// matched ACL, but an error response does not list the matched ACLs, so that result cannot
 		// be looked up.
@@ -393,7 +393,7 @@ func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.Delete
 		if got.ErrorCode == kerr.RequestTimedOut.Code {
 			item.Decision = access.Unknown
 		}
-		a.request.LogItem(item)
+		a.request.LogActionResult(item)
 	}
 }
 
@@ -404,33 +404,33 @@ func valueOr(text *string, ifNil string) string {
 	return *text
 }
 
-func (a *requestAudit) alterClientQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
+func (a *requestAudit) logAlterClientQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
 	wanted, _ := deduplicate(req.Entries, quotaEntityKey)
 	for i, got := range resp.Entries {
 		action := audit.NewAction(audit.SetQuota, audit.ClusterTarget).WithFlag("validate_only", req.ValidateOnly)
-		for _, e := range got.Entity[:min(len(got.Entity), quotaDetailsMax)] {
+		for _, e := range got.Entity[:min(len(got.Entity), auditedQuotaFieldsMax)] {
 			if e.Type != userEntity {
-				action = action.With(e.Type, valueOr(e.Name, "(default)"))
+				action = action.WithDetail(e.Type, valueOr(e.Name, "(default)"))
 			} else if e.Name != nil {
 				action.Target = audit.UserTarget(*e.Name)
 			}
 		}
-		for _, op := range wanted[i].Ops[:min(len(wanted[i].Ops), quotaDetailsMax)] {
+		for _, op := range wanted[i].Ops[:min(len(wanted[i].Ops), auditedQuotaFieldsMax)] {
 			if op.Remove {
-				action = action.With(op.Key, "(default)")
+				action = action.WithDetail(op.Key, "(default)")
 			} else {
-				action = action.With(op.Key, fmt.Sprintf("%.20g", op.Value))
+				action = action.WithDetail(op.Key, fmt.Sprintf("%.20g", op.Value))
 			}
 		}
 		a.log(action, got.ErrorCode, got.ErrorMessage)
 	}
 }
 
-// quotaDetailsMax limits how many entity types, and how many quota keys, one audit log line lists.
-// Kafka defines fewer than that.
-const quotaDetailsMax = 8
+// auditedQuotaFieldsMax limits how many entity types, and how many quota keys, one audit log line
+// lists. Kafka defines fewer than that.
+const auditedQuotaFieldsMax = 8
 
-func (a *requestAudit) alterCredentials(_ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+func (a *requestAudit) logAlterCredentials(_ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
 	for _, got := range resp.Results {
 		a.log(audit.NewAction(audit.SetPassword, audit.UserTarget(got.User)), got.ErrorCode, got.ErrorMessage)
 	}

@@ -57,8 +57,8 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	c.awaitTopic("moved")
 	// Give consumer group g an offset in a second topic, so that g still exists after a test case
 	// deletes its offset in topic t.
-	c.addGroup("g", moved)
-	leader, coordinator := c.awaitTopic("t"), c.addGroup("g", id)
+	c.addConsumerGroup("g", moved)
+	leader, coordinator := c.awaitTopic("t"), c.addConsumerGroup("g", id)
 	for _, more := range [][]auditCase{
 		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
 		abortTransactionCases(leader), grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),

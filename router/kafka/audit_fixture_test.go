@@ -95,8 +95,8 @@ func (c *auditedCluster) awaitTopic(name string) (leader raftcore.NodeID) {
 	return leader
 }
 
-// addGroup creates a consumer group with an offset in a topic, and returns its coordinator.
-func (c *auditedCluster) addGroup(name string, topic uint64) raftcore.NodeID {
+// addConsumerGroup creates a consumer group with an offset in a topic, and returns its coordinator.
+func (c *auditedCluster) addConsumerGroup(name string, topic uint64) raftcore.NodeID {
 	must(c.t, c.goClient.CommitOffsets(c.ctx, name, &multiraftv1.OffsetToCommit{TopicId: topic}))
 	group, err := c.goClient.DescribeConsumerGroup(c.ctx, name)
 	must(c.t, err)
@@ -155,12 +155,12 @@ func (c *auditedCluster) send(ctx context.Context, req any) (err error) {
 	case kmsg.Request:
 		_, err = c.kafka.Broker(int(c.receivingNode)).Request(ctx, r)
 	case consoleForm:
-		c.post(r, "Authorization", login)
+		c.postForm(r, "Authorization", login)
 	}
 	return err
 }
 
-func (c *auditedCluster) post(f consoleForm, header, value string) {
+func (c *auditedCluster) postForm(f consoleForm, header, value string) {
 	u := url.URL{Scheme: "http", Host: c.Nodes[c.receivingNode].HTTPAddr(), Path: f.path}
 	req, err := http.NewRequestWithContext(c.ctx, http.MethodPost, u.String(), strings.NewReader(f.encodedValues))
 	must(c.t, err)

@@ -50,7 +50,7 @@ func allRequestNames(t *testing.T) (names []string) {
 	return slices.Compact(names)
 }
 
-func checkAllRequestsAreClassified(t *testing.T, cases []auditCase) {
+func checkCasesCoverAllRequests(t *testing.T, cases []auditCase) {
 	var classified []string
 	for _, tc := range cases {
 		if tc.want != "" {
@@ -66,7 +66,7 @@ func checkAllRequestsAreClassified(t *testing.T, cases []auditCase) {
 	}
 	missing, extra := diffIgnoringOrder(allRequestNames(t), classified)
 	for _, name := range missing {
-		t.Errorf("%s needs a case in auditCases, or an entry in notAdministrative", name)
+		t.Errorf("%s needs a case in auditCases, or an entry in nonAdminRequests", name)
 	}
 	for _, name := range extra {
 		t.Errorf("%s is classified twice, or does not exist", name)
@@ -101,9 +101,9 @@ func (c *auditedCluster) sendAll(cases []auditCase) (want []string) {
 	return want
 }
 
-// checkOutcomeLines checks the audit log lines that record the outcomes of auditUser's requests
+// checkAuditedOutcomes checks the audit log lines that record the outcomes of auditUser's requests
 // against want. It first stops the cluster, to flush the audit logs.
-func (c *auditedCluster) checkOutcomeLines(want []string, format func(auditLine) string) {
+func (c *auditedCluster) checkAuditedOutcomes(want []string, format func(auditLine) string) {
 	c.Stop(c.IDs()...)
 	var got []string
 	for _, l := range c.auditLines("User:" + auditUser) {
@@ -138,9 +138,9 @@ func TestAuditLogHasEveryAdminRequest(t *testing.T) {
 	dir := t.TempDir()
 	c := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
 	cases := auditCases(c)
-	checkAllRequestsAreClassified(t, cases)
-	c.post(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
-	c.checkOutcomeLines(c.sendAll(cases), auditLine.String)
+	checkCasesCoverAllRequests(t, cases)
+	c.postForm(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
+	c.checkAuditedOutcomes(c.sendAll(cases), auditLine.String)
 	if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
 		t.Error("the form from another host has no line")
 	}
@@ -156,7 +156,7 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 	for _, line := range c.sendAll(auditCases(c)) {
 		want = append(want, "refused "+strings.Fields(line)[1])
 	}
-	c.checkOutcomeLines(want, func(l auditLine) string {
+	c.checkAuditedOutcomes(want, func(l auditLine) string {
 		if permission, _, _ := strings.Cut(l.What, " "); !strings.Contains(l.Why, "is not authorized to "+permission) {
 			t.Errorf("the line does not name the missing permission: %#v", l)
 		}
@@ -166,11 +166,11 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 
 // The web console rejects a form for a topic that the user may not describe, without calling any
 // service. The audit log must still record the attempt.
-func TestAuditLogHasRefusedFormForHiddenTopic(t *testing.T) {
+func TestAuditLogRecordsDeniedConsoleForm(t *testing.T) {
 	t.Parallel()
 	c := startAuditedAuthCluster(t)
 	want := c.sendAll([]auditCase{{consoleForm{"/delete-topic", "name=t&confirm=t&topic_id=1"}, "refused submit-form /delete-topic"}})
-	c.checkOutcomeLines(want, auditLine.String)
+	c.checkAuditedOutcomes(want, auditLine.String)
 }
 
 // pausableStore is a store whose writes wait while paused is locked.
@@ -195,8 +195,8 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 	// The test blocks the disk, and a Raft group rejects further proposals once one has waited too
 	// long for the disk. Each request must therefore go to a different Raft group.
 	topic := c.addTopic("t", 1)
-	c.addGroup("g", topic)
-	c.addGroup("h", topic)
+	c.addConsumerGroup("g", topic)
+	c.addConsumerGroup("h", topic)
 	func() {
 		kv.paused.Lock()
 		defer kv.paused.Unlock()
@@ -210,21 +210,21 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 			c.kafka = c.kafkaClient(saslLoginAs(auditUser))
 			result := make(chan error, 1)
 			go func() { result <- c.send(ctx, req) }()
-			c.awaitLines("allowed", i+1)
+			c.awaitAuditLines("allowed", i+1)
 			cancel()
 			c.kafka.Close() // a Kafka client gives up by disconnecting
 			if <-result == nil {
 				t.Errorf("%s has received a response without the disk", requestName(req))
 			}
-			c.awaitLines("unknown", i+1)
+			c.awaitAuditLines("unknown", i+1)
 		}
 	}()
-	c.checkOutcomeLines([]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"}, auditLine.String)
+	c.checkAuditedOutcomes([]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"}, auditLine.String)
 }
 
-// awaitLines waits until the audit logs have at least count lines for auditUser with the given
+// awaitAuditLines waits until the audit logs have at least count lines for auditUser with the given
 // decision, such as "allowed".
-func (c *auditedCluster) awaitLines(decision string, count int) {
+func (c *auditedCluster) awaitAuditLines(decision string, count int) {
 	testkit.Eventually(c.t, fmt.Sprintf("%d lines have the decision %s", count, decision), func() bool {
 		return len(slices.DeleteFunc(c.auditLines("User:"+auditUser), func(l auditLine) bool { return l.Decision != decision })) >= count
 	})

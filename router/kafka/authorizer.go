@@ -148,7 +148,7 @@ func (a *authorizer) findTopic(ctx context.Context, req kmsg.Request, name *stri
 	if t, ok := a.broker.Table().Meta.Topic(a.metadataLookup.topicIDFromUUID(id)); ok && a.canDescribeTopic(ctx, t.GetName()) {
 		return t, a.authorizeTopic(ctx, req, t.GetName())
 	}
-	return nil, &codedError{kerr.UnknownTopicID.Code, "no topic has this ID"}
+	return nil, &errorWithKafkaCode{kerr.UnknownTopicID.Code, "no topic has this ID"}
 }
 
 // checkCanWriteAnyTopic returns an error unless the caller may write to at least one topic or has
@@ -194,7 +194,7 @@ var errGroupReadsUnauthorizedTopics = errors.New("cannot describe the consumer g
 
 // groupUsesUnauthorizedTopic reports whether a KIP-848 consumer group uses a topic that the caller
 // may not describe. It checks the subscriptions and assignments of all members.
-func (a *authorizer) groupUsesUnauthorizedTopic(ctx context.Context, d coordinator.Description) bool {
+func (a *authorizer) groupUsesUnauthorizedTopic(ctx context.Context, d coordinator.GroupDescription) bool {
 	return a.accessGate.On() && slices.ContainsFunc(d.ServerAssignedMembers, func(m *coordinatorv1.Consumer) bool {
 		names := slices.Clone(m.GetTopics())
 		for _, of := range slices.Concat(m.GetReads(), m.GetTarget()) {

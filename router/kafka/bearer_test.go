@@ -73,7 +73,7 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 	const subject = "system:serviceaccount:shop:ada" // as in the tokens of Kubernetes
 	g.changeACLs([]*multiraftv1.AccessRule{allowRule(subject, acl.Write, acl.Topic, "t")}, nil)
 	quota := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(kmsg.StringPtr(subject), "producer_byte_rate", 1e9)}}
-	must(t, kerr.ErrorForCode(doRequest[*kmsg.AlterClientQuotasResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
+	must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
 	cl := g.kafkaClient(i.oauthLoginAs(subject, time.Now().Add(time.Hour)))
 	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 		t.Errorf("with a rule: %v", err)

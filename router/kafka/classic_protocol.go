@@ -27,7 +27,7 @@ func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) bui
 		join := newJoinRequest(req, client, guard.ClientHost(ctx))
 		ctx, cancel := context.WithTimeout(ctx, rebalanceTimeoutMargin+time.Duration(min(coordinator.RebalanceTimeoutMillisMax, max(join.SessionTimeoutMillis, join.RebalanceTimeoutMillis)))*time.Millisecond)
 		defer cancel()
-		joined, err := checkAndCallCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
+		joined, err := authorizeAndCallCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
 			join.Reply = reply
 			return join
 		})
@@ -102,7 +102,7 @@ func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest
 	resp := kmsg.NewPtrHeartbeatResponse()
 	err := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	if err == nil {
-		err = callCoordinatorForError(ctx, h, req.Group, func(reply func(error)) coordinator.Request {
+		err = callCoordinatorWithoutResult(ctx, h, req.Group, func(reply func(error)) coordinator.Request {
 			return &coordinator.HeartbeatRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID), Reply: reply}
 		})
 	}
@@ -118,7 +118,7 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	errs, err := checkAndCallCoordinator(ctx, h, req, req.Group, func(reply func([]error, error)) coordinator.Request {
+	errs, err := authorizeAndCallCoordinator(ctx, h, req, req.Group, func(reply func([]error, error)) coordinator.Request {
 		l := &coordinator.LeaveRequest{Group: req.Group, Reply: reply}
 		for _, m := range req.Members {
 			l.Members = append(l.Members, coordinator.MemberIdentity{MemberID: sanitizeUTF8(m.MemberID), InstanceID: stringOrEmpty(m.InstanceID)})

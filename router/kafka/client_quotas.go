@@ -33,7 +33,7 @@ func (h *securityHandler) describeClientQuotas(ctx context.Context, req *kmsg.De
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = securityCodeAndMessage(err); err != nil {
+	if resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err); err != nil {
 		return resp
 	}
 	// Entries must not be nil, because the Java client fails on a null array.
@@ -56,17 +56,17 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 	for i, c := range all {
 		switch {
 		case c.EntityType == "":
-			return &codedError{kerr.InvalidRequest.Code, "the quota filter has an empty entity type"}
+			return &errorWithKafkaCode{kerr.InvalidRequest.Code, "the quota filter has an empty entity type"}
 		case !slices.Contains([]string{userEntity, "client-id", ipEntity}, c.EntityType):
-			return &codedError{kerr.UnsupportedVersion.Code, fmt.Sprintf("unknown quota entity type %.40q", c.EntityType)}
+			return &errorWithKafkaCode{kerr.UnsupportedVersion.Code, fmt.Sprintf("unknown quota entity type %.40q", c.EntityType)}
 		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool { return o.EntityType == c.EntityType }):
-			return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType)}
+			return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType)}
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny || (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for entity type %s: match type 0 (exact) requires a name, and match types 1 (default) and 2 (any) must not have a name", c.EntityType)}
+			return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("invalid quota filter for entity type %s: match type 0 (exact) requires a name, and match types 1 (default) and 2 (any) must not have a name", c.EntityType)}
 		}
 	}
 	if len(all) > 1 && slices.ContainsFunc(all, func(c kmsg.DescribeClientQuotasRequestComponent) bool { return c.EntityType == ipEntity }) {
-		return &codedError{kerr.InvalidRequest.Code, "the quota filter must not combine entity type ip with other types"}
+		return &errorWithKafkaCode{kerr.InvalidRequest.Code, "the quota filter must not combine entity type ip with other types"}
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.Alter
 		}
 		change, err := parseQuotaChange(e, h.broker.Table().Meta.Version())
 		if mentions[key] > 1 {
-			err = &codedError{kerr.InvalidRequest.Code, "the request changes the quota of this entity more than once"}
+			err = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the request changes the quota of this entity more than once"}
 		}
 		mentions[key] = 0
 		if denied != nil {
@@ -148,7 +148,7 @@ func quotaEntityKey(e kmsg.AlterClientQuotasRequestEntry) string {
 // update.
 func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftcore.Version) (*multiraftv1.AlterUserRequest, error) {
 	refused := func(format string, args ...any) (*multiraftv1.AlterUserRequest, error) {
-		return nil, &codedError{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
+		return nil, &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
 	}
 	if len(e.Entity) != 1 || e.Entity[0].Type != userEntity {
 		return refused("only user quotas are supported, not client-id or ip quotas")
@@ -176,7 +176,7 @@ func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftc
 // setQuotaLimit sets or removes one limit. A removed limit falls back to the default quota.
 func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEntryOp) error {
 	if !op.Remove && (!(op.Value >= 1) || op.Value > math.MaxInt64 || op.Value != math.Trunc(op.Value)) {
-		return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("%.40s must be a positive whole number of bytes per second; delete the quota to remove the limit", op.Key)}
+		return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("%.40s must be a positive whole number of bytes per second; delete the quota to remove the limit", op.Key)}
 	}
 	bytes := uint64(op.Value)
 	if op.Remove {
@@ -191,7 +191,7 @@ func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEnt
 		if op.Remove {
 			return nil // as in Kafka, removing a quota that is not set succeeds
 		}
-		return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerByteRateKey, consumerByteRateKey)}
+		return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerByteRateKey, consumerByteRateKey)}
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// decodedRoundTrip sends req in exactly the given version, and returns the decoded response.
-func decodedRoundTrip[T kmsg.Response](w *rawConn, version int16, req kmsg.Request) T {
+// roundTripAtVersion sends req in exactly the given version, and returns the decoded response.
+func roundTripAtVersion[T kmsg.Response](w *rawConn, version int16, req kmsg.Request) T {
 	w.t.Helper()
 	req.SetVersion(version)
 	resp, headerBytes := req.ResponseKind(), 4
@@ -33,14 +33,14 @@ func quorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
 
 func (w *rawConn) metadataQuorum() kmsg.DescribeQuorumResponseTopicPartition {
 	w.t.Helper()
-	return decodedRoundTrip[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0)).Topics[0].Partitions[0]
+	return roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0)).Topics[0].Partitions[0]
 }
 
 // listedBrokers requests the metadata of all topics and returns it with the IDs of its brokers. It
 // fails the test if the response names a leader or controller that it does not list.
 func (w *rawConn) listedBrokers() (ids []int32, resp *kmsg.MetadataResponse) {
 	w.t.Helper()
-	resp = decodedRoundTrip[*kmsg.MetadataResponse](w, 13, kmsg.NewPtrMetadataRequest())
+	resp = roundTripAtVersion[*kmsg.MetadataResponse](w, 13, kmsg.NewPtrMetadataRequest())
 	for _, b := range resp.Brokers {
 		ids = append(ids, b.NodeID)
 	}
@@ -81,7 +81,7 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 	checkFailedNodeIsFenced(t, w, down)
 	checkFailedNodeIsOfflineReplica(t, w, down)
 	brokers := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
-	if got := decodedRoundTrip[*kmsg.ListConfigResourcesResponse](w, 1, brokers).ConfigResources; len(got) != 3 {
+	if got := roundTripAtVersion[*kmsg.ListConfigResourcesResponse](w, 1, brokers).ConfigResources; len(got) != 3 {
 		t.Errorf("ListConfigResources with node %d down returned %+v", down, got)
 	}
 	for _, id := range []int32{survivor, other} {
@@ -111,7 +111,7 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 
 func checkFailedNodeIsFenced(t *testing.T, w *rawConn, down int32) {
 	for _, includeFenced := range []bool{false, true} {
-		resp := decodedRoundTrip[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeFencedBrokers: includeFenced})
+		resp := roundTripAtVersion[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeFencedBrokers: includeFenced})
 		wantBrokers := 2
 		if includeFenced {
 			wantBrokers = 3
@@ -123,11 +123,11 @@ func checkFailedNodeIsFenced(t *testing.T, w *rawConn, down int32) {
 }
 
 func checkFailedNodeIsOfflineReplica(t *testing.T, w *rawConn, down int32) {
-	old := decodedRoundTrip[*kmsg.MetadataResponse](w, 0, kmsg.NewPtrMetadataRequest()).Topics[0].Partitions[0]
+	old := roundTripAtVersion[*kmsg.MetadataResponse](w, 0, kmsg.NewPtrMetadataRequest()).Topics[0].Partitions[0]
 	if old.ErrorCode != kerr.ReplicaNotAvailable.Code || len(old.Replicas) != 2 || slices.Contains(old.Replicas, down) {
 		t.Errorf("Metadata version 0 with node %d down returned %+v", down, old)
 	}
-	p := decodedRoundTrip[*kmsg.DescribeTopicPartitionsResponse](w, 0, kmsg.NewPtrDescribeTopicPartitionsRequest()).Topics[0].Partitions[0]
+	p := roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, kmsg.NewPtrDescribeTopicPartitionsRequest()).Topics[0].Partitions[0]
 	if len(p.Replicas) != 3 || len(p.ISR) != 2 || !slices.Equal(p.OfflineReplicas, []int32{down}) {
 		t.Errorf("DescribeTopicPartitions with node %d down returned %+v", down, p)
 	}
@@ -192,7 +192,7 @@ func TestClusterRequestsOnOneNode(t *testing.T) {
 
 func testMetadataByTopicID(t *testing.T, w *rawConn) {
 	lookUp := func(version int16, name *string, id [16]byte) kmsg.MetadataResponseTopic {
-		return decodedRoundTrip[*kmsg.MetadataResponse](w, version, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: name, TopicID: id}}}).Topics[0]
+		return roundTripAtVersion[*kmsg.MetadataResponse](w, version, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: name, TopicID: id}}}).Topics[0]
 	}
 	id := lookUp(13, kmsg.StringPtr("a"), [16]byte{}).TopicID
 	for _, name := range []*string{nil, kmsg.StringPtr(""), kmsg.StringPtr("b")} {
@@ -222,7 +222,7 @@ func testMetadataOfMissingTopics(t *testing.T, w *rawConn) {
 		{"a b", kerr.InvalidTopicException, false},
 	} {
 		req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &x.name}}, IncludeTopicAuthorizedOperations: true}
-		got := decodedRoundTrip[*kmsg.MetadataResponse](w, 13, req).Topics[0]
+		got := roundTripAtVersion[*kmsg.MetadataResponse](w, 13, req).Topics[0]
 		if got.ErrorCode != x.want.Code || got.IsInternal != x.internal || got.AuthorizedOperations&(1<<acl.Create) == 0 {
 			t.Errorf("topic %q: got %+v, want %v", x.name, got, x.want)
 		}
@@ -253,7 +253,7 @@ func testTopicPartitionsPaging(t *testing.T, w *rawConn) {
 		for _, name := range x.topics {
 			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 		}
-		if got := formatPartitionPage(t, decodedRoundTrip[*kmsg.DescribeTopicPartitionsResponse](w, 0, req)); got != x.want {
+		if got := formatPartitionPage(t, roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, req)); got != x.want {
 			t.Errorf("topics %q, limit %d, cursor %v: got %q, want %q", x.topics, x.limit, x.cursor, got, x.want)
 		}
 	}
@@ -282,7 +282,7 @@ func formatPartitionPage(t *testing.T, resp *kmsg.DescribeTopicPartitionsRespons
 
 func testAPIVersionsFeatures(t *testing.T, w *rawConn) {
 	for version := int16(3); version <= 5; version++ {
-		resp := decodedRoundTrip[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
+		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
 		if f := resp.FinalizedFeatures; len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" || f[0].MaxVersionLevel != 1 ||
 			f[1].Name != "transaction.version" || f[1].MaxVersionLevel != 2 || resp.FinalizedFeaturesEpoch < 0 {
 			t.Errorf("version %d returned the features %+v and %+v in epoch %d", version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
@@ -304,7 +304,7 @@ func testAPIVersionsIntendedBroker(t *testing.T, w *rawConn) {
 		{metadata.ClusterID, -1, kerr.InvalidRequest},
 		{nil, 1, kerr.InvalidRequest},
 	} {
-		resp := decodedRoundTrip[*kmsg.ApiVersionsResponse](w, 5, &kmsg.ApiVersionsRequest{ClusterID: x.cluster, NodeID: x.node})
+		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, 5, &kmsg.ApiVersionsRequest{ClusterID: x.cluster, NodeID: x.node})
 		if got := kerr.ErrorForCode(resp.ErrorCode); got != x.want || (len(resp.ApiKeys) > 0) != (x.want == nil) {
 			t.Errorf("case %d: got %v and %d requests, want %v", i, got, len(resp.ApiKeys), x.want)
 		}
@@ -313,10 +313,10 @@ func testAPIVersionsIntendedBroker(t *testing.T, w *rawConn) {
 
 func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 	testkit.Eventually(t, "the cluster has created its coordinators", func() bool {
-		return decodedRoundTrip[*kmsg.FindCoordinatorResponse](w, 0, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).ErrorCode == 0
+		return roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 0, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).ErrorCode == 0
 	})
 	for keyType := range int8(4) {
-		resp := decodedRoundTrip[*kmsg.FindCoordinatorResponse](w, 6, &kmsg.FindCoordinatorRequest{CoordinatorType: keyType, CoordinatorKeys: []string{"g", "", "g"}})
+		resp := roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 6, &kmsg.FindCoordinatorRequest{CoordinatorType: keyType, CoordinatorKeys: []string{"g", "", "g"}})
 		wantCode, wantNode := kerr.InvalidRequest.Code, int32(-1)
 		if keyType <= 1 { // a consumer group or a transactional ID
 			wantCode, wantNode = 0, 1
@@ -331,7 +331,7 @@ func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 
 func testDescribeClusterEndpointTypes(t *testing.T, w *rawConn) {
 	for endpointType, want := range []error{kerr.UnsupportedEndpointType, nil, kerr.MismatchedEndpointType, kerr.UnsupportedEndpointType} {
-		resp := decodedRoundTrip[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{EndpointType: int8(endpointType)})
+		resp := roundTripAtVersion[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{EndpointType: int8(endpointType)})
 		if kerr.ErrorForCode(resp.ErrorCode) != want || resp.EndpointType != 1 || (resp.ClusterID != "") != (want == nil) {
 			t.Errorf("endpoint type %d: got %+v, want %v", endpointType, resp, want)
 		}
@@ -340,11 +340,11 @@ func testDescribeClusterEndpointTypes(t *testing.T, w *rawConn) {
 
 func testDescribeQuorumPartitions(t *testing.T, w *rawConn) {
 	for _, req := range []*kmsg.DescribeQuorumRequest{quorumRequest("a", 0), quorumRequest("__cluster_metadata", 1)} {
-		if p := decodedRoundTrip[*kmsg.DescribeQuorumResponse](w, 0, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+		if p := roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 0, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
 			t.Errorf("%+v: got %+v", req.Topics, p)
 		}
 	}
-	resp := decodedRoundTrip[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0))
+	resp := roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0))
 	if len(resp.Nodes) != 1 || len(resp.Nodes[0].Listeners) != 1 || resp.Nodes[0].Listeners[0].Port == 0 {
 		t.Errorf("the voters' addresses are %+v", resp.Nodes)
 	}
@@ -352,13 +352,13 @@ func testDescribeQuorumPartitions(t *testing.T, w *rawConn) {
 
 func testDescribeLogDirsDuplicates(t *testing.T, w *rawConn) {
 	req := &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "a", Partitions: []int32{1, 0, 1}}, {Topic: "a", Partitions: []int32{0}}, {Topic: "b"}}}
-	dir := decodedRoundTrip[*kmsg.DescribeLogDirsResponse](w, 5, req).Dirs[0]
+	dir := roundTripAtVersion[*kmsg.DescribeLogDirsResponse](w, 5, req).Dirs[0]
 	if len(dir.Topics) != 1 || len(dir.Topics[0].Partitions) != 2 || dir.IsCordoned {
 		t.Errorf("got %+v, want two partitions of topic a", dir)
 	}
 }
 
-func TestDescribeRequestsHideUnauthorized(t *testing.T) {
+func TestDescribeOmitsUnauthorizedResources(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	g.createTopicAsAdmin("hidden")

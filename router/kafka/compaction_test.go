@@ -30,7 +30,7 @@ func TestCompactedTopics(t *testing.T) {
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ElectionTimeout = 100 * time.Millisecond })
 	t.Run("RequireKeys", func(t *testing.T) { testCompactedRequiresKeys(t, c) })
 	t.Run("OptIn", func(t *testing.T) { testCompactionNeedsOptIn(t, c) })
-	t.Run("IgnoredRetention", func(t *testing.T) { testIgnoredRetention(t, c) })
+	t.Run("IgnoredRetention", func(t *testing.T) { testCompactedIgnoresRetention(t, c) })
 	t.Run("Gaps", func(t *testing.T) { testRequestsInCompactionGaps(t, c) })
 }
 
@@ -113,7 +113,7 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 
 // A compacted topic accepts retention settings from Kafka clients but does not apply them. The
 // settings survive a backup and restore. Setting the retention through the gRPC API fails.
-func testIgnoredRetention(t *testing.T, c *cluster) {
+func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 	hour := time.Hour
 	topic := client.NewTopic{Name: "ignoring", Partitions: 1, Replicas: 1, Retention: client.Retention{Age: hour}, Settings: map[string]string{"cleanup.policy": "compact"}}
 	if _, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), topic); !errors.Is(err, client.InvalidArgument) {
@@ -175,11 +175,11 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 6, "x", "c"))
 	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 8, "x"))
 	s.mustAlter("cleanup.policy=compact,delete segment.ms=1")
-	testkit.Eventually(t, "the topic is compacted", func() bool { return f.fetchOffsets(fetchAt(0, 0)) == "[0 2] [7] [8]" })
+	testkit.Eventually(t, "the topic is compacted", func() bool { return f.fetchOffsets(partitionAtOffset(0, 0)) == "[0 2] [7] [8]" })
 
 	epoch := f.metadata().Partitions[0].LeaderEpoch
 	for offset, want := range []string{"[0 2]", "[0 2]", "[0 2]", "[7]", "[7]", "[7]", "[7]", "[7]", "[8]", ""} {
-		p := fetchAt(0, int64(offset))
+		p := partitionAtOffset(0, int64(offset))
 		p.PartitionMaxBytes, p.LastFetchedEpoch = 1, epoch
 		if got := f.fetchOffsets(p); got != want {
 			t.Errorf("a fetch of one batch from offset %d returns %q, want %q", offset, got, want)
@@ -187,11 +187,11 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 	}
 	// MinBytes cannot be reached within the 1-byte partition limit. The Fetch must still respond
 	// immediately, because the limit leaves records unread.
-	limited := withLongWait(f.request(fetchAt(0, 4)))
+	limited := withLongWait(f.request(partitionAtOffset(0, 4)))
 	limited.MinBytes, limited.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1
 	f.fetchAndCheck(limited, "0:[0,9)+")
-	session := f.openSession("0:[0,9)++", fetchAt(0, 3))
-	f.fetchAndCheck(session.next(fetchAt(0, 9)), "")
+	session := f.openSession("0:[0,9)++", partitionAtOffset(0, 3))
+	f.fetchAndCheck(session.nextRequest(partitionAtOffset(0, 9)), "")
 
 	for _, x := range []struct{ millis, want int64 }{{-2, 0}, {-1, 9}, {-3, 8}, {1, 2}, {3, 7}, {6, 7}} {
 		if got := s.listOffset(8, s.name, x.millis); got.ErrorCode != 0 || got.Offset != x.want {
@@ -204,6 +204,6 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 	if got := s.deleteRecords(2, s.name, 5); got.ErrorCode != 0 || got.LowWatermark != 5 {
 		t.Errorf("DeleteRecords in a gap returns %+v", got)
 	}
-	f.fetchAndCheck(f.request(fetchAt(0, 4)), "0:OFFSET_OUT_OF_RANGE")
-	f.fetchAndCheck(f.request(fetchAt(0, 5)), "0:[5,9)++")
+	f.fetchAndCheck(f.request(partitionAtOffset(0, 4)), "0:OFFSET_OUT_OF_RANGE")
+	f.fetchAndCheck(f.request(partitionAtOffset(0, 5)), "0:[5,9)++")
 }

@@ -144,7 +144,7 @@ func (h *configHandler) listConfigResources(ctx context.Context, req *kmsg.ListC
 }
 
 func invalidConfigRequestError(format string, args ...any) error {
-	return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
+	return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
 }
 
 func unsupportedResourceError(kind kmsg.ConfigResourceType) error {
@@ -154,7 +154,7 @@ func unsupportedResourceError(kind kmsg.ConfigResourceType) error {
 // checkConfigTopicName returns INVALID_TOPIC_EXCEPTION if no topic can have this name.
 func checkConfigTopicName(name string) error {
 	if err := metadata.ValidateTopic(name, 1, 1); err != nil {
-		return &codedError{kerr.InvalidTopicException.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.InvalidTopicException.Code, err.Error()}
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func applySettings(t settings.TopicProperties, changes []*metav1.TopicSetting) (
 }
 
 func invalidConfigError(format string, args ...any) error {
-	return &codedError{kerr.InvalidConfig.Code, fmt.Sprintf(format, args...)}
+	return &errorWithKafkaCode{kerr.InvalidConfig.Code, fmt.Sprintf(format, args...)}
 }
 
 // newSetting returns a TopicSetting that sets the named config to a value. Like Kafka, it trims

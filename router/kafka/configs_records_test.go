@@ -267,7 +267,7 @@ func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 }
 
 // A client needs the AlterConfigs permission on a topic to bypass the topic's timestamp settings.
-func TestKeepTimestampsNeedsAlterConfigs(t *testing.T) {
+func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	g.createTopicAsAdmin("t")

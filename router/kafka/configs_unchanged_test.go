@@ -7,11 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestAlterConfigsUnchangedCompactedTopics checks that a request which changes nothing returns
+// TestAlterConfigsWithSameValuesSucceeds checks that a request which changes nothing returns
 // without waiting for a change. It resends the current settings of two compacted topics in one
 // request, as MirrorMaker 2 does periodically. A wait on the first topic would make the request
 // time out before it reached the second.
-func TestAlterConfigsUnchangedCompactedTopics(t *testing.T) {
+func TestAlterConfigsWithSameValuesSucceeds(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	cl := c.kafkaClient()

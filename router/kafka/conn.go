@@ -33,9 +33,9 @@ const (
 	// readBufferBytes is the size of each connection's read buffer. It is large enough for one
 	// system call to read a small request, such as an incremental Fetch.
 	readBufferBytes = 512
-	// decodedSizeFactor is the memory reserved for a decoded request, as a multiple of its encoded
-	// size. It does not apply to Produce requests, which consist mostly of records.
-	decodedSizeFactor = 32
+	// decodeMemoryMultiplier is the memory reserved for a decoded request, as a multiple of its
+	// encoded size. It does not apply to Produce requests, which consist mostly of records.
+	decodeMemoryMultiplier = 32
 	// waitingRequestElementBytes is the memory reserved for each array element of a waiting
 	// request, such as each partition of a Fetch that waits for records. It covers the decoded
 	// element and the handler's state for it.
@@ -240,7 +240,7 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if err := c.authSession.admitRequest(r.key); err != nil {
 		return r, err
 	}
-	factor := decodedSizeFactor
+	factor := decodeMemoryMultiplier
 	if r.key == kmsg.Produce {
 		factor = 1
 	}
@@ -273,7 +273,7 @@ func detectNonKafkaProtocol(prefix [requestPrefixBytes]byte) error {
 // arrives, it goes through three stages:
 //
 //  1. After responderIdleTimeout, it lets the goroutine that writes responses exit.
-//  2. After a further stuckclient.SilenceDurationMax, it reports the silence to
+//  2. After a further stuckclient.SilentClientTimeout, it reports the silence to
 //     stuckClientObserver. The client may be unable to reach the advertised addresses.
 //  3. After a further idleTimeout, it fails.
 func (c *conn) readSizeAndAPIKey(b []byte) error {
@@ -281,7 +281,7 @@ func (c *conn) readSizeAndAPIKey(b []byte) error {
 	b = b[n:]
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.markIdle()
-		n, err = c.readWithTimeout(b, stuckclient.SilenceDurationMax)
+		n, err = c.readWithTimeout(b, stuckclient.SilentClientTimeout)
 		b = b[n:]
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -326,7 +326,7 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	if c.clientID, err = decodeRequest(req, r.body[correlationIDBytes:]); err != nil {
 		return p, fmt.Errorf("cannot decode %s request version %d: %w", r.key.Name(), r.version, err)
 	}
-	if retained, waits := retainedBytes(req, len(r.body)); waits && retained < p.reservedBytes {
+	if retained, waits := waitingRequestBytes(req, len(r.body)); waits && retained < p.reservedBytes {
 		c.requestBuffer.Give(p.reservedBytes - retained)
 		p.reservedBytes = retained
 	}
@@ -337,13 +337,13 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	return p, nil
 }
 
-// retainedBytes returns how much memory a decoded request occupies while it waits for records or
-// for other consumer group members. waits is false for request types that never wait.
+// waitingRequestBytes returns how much memory a decoded request occupies while it waits for records
+// or for other consumer group members. waits is false for request types that never wait.
 //
 // The connection reserves the worst-case size to decode a request, and a waiting request must give
 // up the excess. Otherwise the waiting members of one consumer group could fill the node's request
 // buffer. The node could then not read the JoinGroup request that they all wait for.
-func retainedBytes(req kmsg.Request, encodedBytes int) (retained int, waits bool) {
+func waitingRequestBytes(req kmsg.Request, encodedBytes int) (retained int, waits bool) {
 	items := 0
 	// count estimates the memory of one struct in the request, in array elements. The struct counts
 	// as one. Each of its tagged fields counts as two, because tagged fields are decoded into a

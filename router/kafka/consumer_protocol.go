@@ -85,7 +85,7 @@ func (f describableTopicFilter) Allows(topic string) bool {
 // validateHeartbeat returns an error message for a missing or invalid field, or "" if the request
 // is valid.
 func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
-	joins := req.MemberEpoch == coordinator.JoinEpoch
+	joins := req.MemberEpoch == coordinator.MemberEpochJoin
 	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	switch {
 	case blank(&req.MemberID) && (req.Version > 0 || !joins):
@@ -102,9 +102,9 @@ func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 		return "a joining member must send an empty list of owned partitions"
 	case joins && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
 		return "a joining member must subscribe to topic names or to a pattern"
-	case req.MemberEpoch == coordinator.StaticLeaveEpoch && req.InstanceID == nil:
+	case req.MemberEpoch == coordinator.MemberEpochStaticLeave && req.InstanceID == nil:
 		return "member epoch -2 (temporary leave) requires an instance ID"
-	case req.MemberEpoch < coordinator.StaticLeaveEpoch:
+	case req.MemberEpoch < coordinator.MemberEpochStaticLeave:
 		return "the member epoch must be -2 or higher"
 	}
 	return ""
@@ -191,7 +191,7 @@ func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16
 	// As in Kafka, a revoked partition counts as assigned until the member has released it.
 	d.Assignment, d.TargetAssignment = h.describeAssignment(slices.Concat(m.GetReads(), m.GetRevoked())), h.describeAssignment(m.GetTarget())
 	if m.GetAway() {
-		d.MemberEpoch = coordinator.StaticLeaveEpoch
+		d.MemberEpoch = coordinator.MemberEpochStaticLeave
 	}
 	if d.MemberType = memberTypeConsumer; m.GetClassic() != nil {
 		d.MemberType = memberTypeClassic
@@ -224,7 +224,7 @@ func (h *groupHandler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.As
 
 // asClassicMembers presents the members of a KIP-848 consumer group as classic members, for tools
 // that support only the classic protocol.
-func (h *groupHandler) asClassicMembers(d coordinator.Description) (all []*coordinatorv1.Member) {
+func (h *groupHandler) asClassicMembers(d coordinator.GroupDescription) (all []*coordinatorv1.Member) {
 	for _, m := range d.ServerAssignedMembers {
 		var reads []consumerprotocol.Partitions
 		for _, of := range m.GetReads() {

@@ -16,7 +16,7 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.createTopic("t", 6)
-	c.produceN("t", 1000)
+	c.produceRecords("t", 1000)
 	ctx, cancel := context.WithCancel(c.ctx)
 	first := newConsumedValueCounter(1000)
 	a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer()), c.startGroupConsumer(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
@@ -26,7 +26,7 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 	describe.Groups = []string{"readers"}
 	testkit.Eventually(t, "two members share all partitions", func() bool {
 		reads := 0
-		g := doRequest[*kmsg.ConsumerGroupDescribeResponse](c, cl, describe).Groups[0]
+		g := mustSendRequest[*kmsg.ConsumerGroupDescribeResponse](c, cl, describe).Groups[0]
 		if g.ErrorCode != 0 || g.AssignorName != "uniform" {
 			t.Fatalf("described %+v", g)
 		}
@@ -42,7 +42,7 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 	cancel()
 	a.Close()
 	b.Close()
-	c.produceN("t", 10)
+	c.produceRecords("t", 10)
 	ctx, cancel = context.WithCancel(c.ctx)
 	defer cancel()
 	second := newConsumedValueCounter(10)

@@ -125,7 +125,7 @@ func testMixedGroup(t *testing.T, balancer kgo.GroupOpt) {
 	ended := c.runConsumer(ctx, ours, r)
 	stop := c.startGreedyCommitConsumer(r, balancer)
 	c.awaitAssignment(2, 3)
-	c.produceN("t", 1000)
+	c.produceRecords("t", 1000)
 	<-r.allValuesRead
 	stop()
 	c.awaitAssignment(1, 6)
@@ -142,7 +142,7 @@ func TestConsumerSurvivesCoordinatorFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.createTopic("t", 6)
-	c.produceN("t", 1000)
+	c.produceRecords("t", 1000)
 	k, _ := c.newConsumer(client.ConsumerConfig{})
 	r := newConsumedValueCounter(2000)
 	for range 500 {

@@ -30,10 +30,10 @@ const (
 	// JoinGroup and SyncGroup, which wait for other members.
 	coordinatorTimeout = 30 * time.Second
 
-	// repeatedMentionsMax limits how often a request that reads consumer group state may name the
+	// repeatsPerRequestMax limits how often a request that reads consumer group state may name the
 	// same consumer group or partition. The response repeats the state each time, so a small
 	// request could otherwise cause a response of gigabytes.
-	repeatedMentionsMax = 8
+	repeatsPerRequestMax = 8
 )
 
 // coordinatorErrorCodes maps group coordinator errors to Kafka errors.
@@ -96,15 +96,15 @@ var (
 	errNoCoordinatorResponse  = errors.New("the group coordinator did not respond")
 	errUnknownTopicID         = errors.New("no topic has this ID")
 	errOffsetsForUnknownTopic = errors.New("the consumer group has offsets for a topic that is not in this node's metadata yet")
-	errTooManyRepeats         = fmt.Errorf("the request names the same consumer group or partition more than %d times", repeatedMentionsMax)
+	errTooManyRepeats         = fmt.Errorf("the request names the same consumer group or partition more than %d times", repeatsPerRequestMax)
 )
 
 // repeatCounter counts how often a request has named each consumer group or partition.
 type repeatCounter[K comparable] map[K]int
 
-// add counts one mention of key, and returns errTooManyRepeats if it exceeds repeatedMentionsMax.
+// add counts one mention of key, and returns errTooManyRepeats if it exceeds repeatsPerRequestMax.
 func (c repeatCounter[K]) add(key K) error {
-	if c[key]++; c[key] > repeatedMentionsMax {
+	if c[key]++; c[key] > repeatsPerRequestMax {
 		return errTooManyRepeats
 	}
 	return nil
@@ -123,9 +123,9 @@ func (h *groupHandler) authorizeAndValidateGroup(ctx context.Context, req kmsg.R
 	return nil
 }
 
-// checkAndCallCoordinator authorizes req and validates the consumer group ID. It then sends a
+// authorizeAndCallCoordinator authorizes req and validates the consumer group ID. It then sends a
 // request to the consumer group's coordinator and waits for the reply.
-func checkAndCallCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
+func authorizeAndCallCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
 	if err := h.authorizeAndValidateGroup(ctx, req, group); err != nil {
 		var none T
 		return none, err
@@ -152,9 +152,9 @@ func callCoordinator[T any](ctx context.Context, h *groupHandler, group string, 
 	return none, auditCoordinatorError(ctx, group, errNoCoordinatorResponse)
 }
 
-// callCoordinatorForError is callCoordinator for a request whose only result is an error. It waits
-// for at most coordinatorTimeout.
-func callCoordinatorForError(ctx context.Context, h *groupHandler, group string, build func(reply func(error)) coordinator.Request) error {
+// callCoordinatorWithoutResult is callCoordinator for a request whose only result is an error. It
+// waits for at most coordinatorTimeout.
+func callCoordinatorWithoutResult(ctx context.Context, h *groupHandler, group string, build func(reply func(error)) coordinator.Request) error {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	_, err := callCoordinator(ctx, h, group, func(reply func(struct{}, error)) coordinator.Request {

@@ -36,8 +36,8 @@ func TestWaitingFetchReleasesReservation(t *testing.T) {
 	t.Parallel()
 	req := &kmsg.FetchRequest{Version: 12, Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: make([]kmsg.FetchRequestTopicPartition, 1000)}}}
 	size := len(req.AppendTo(nil))
-	retained, waits := retainedBytes(req, size)
-	if !waits || retained < size+1000*waitingRequestElementBytes || retained > size*decodedSizeFactor/3 {
+	retained, waits := waitingRequestBytes(req, size)
+	if !waits || retained < size+1000*waitingRequestElementBytes || retained > size*decodeMemoryMultiplier/3 {
 		t.Errorf("a Fetch of %d bytes retains %d bytes; waits: %v", size, retained, waits)
 	}
 }

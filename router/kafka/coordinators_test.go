@@ -20,10 +20,10 @@ func (c *cluster) awaitCoordinators() {
 	})
 }
 
-// awaitVoters waits until the metadata Raft group and all consumer group coordinators have the
+// awaitVoterCount waits until the metadata Raft group and all consumer group coordinators have the
 // given number of voters. It checks the Raft groups with IDs 1 to lastGroupID, except the partition
 // of topic "t".
-func (c *cluster) awaitVoters(lastGroupID uint64, voters int) {
+func (c *cluster) awaitVoterCount(lastGroupID uint64, voters int) {
 	c.t.Helper()
 	for g := uint64(1); g <= lastGroupID; g++ {
 		testkit.Eventually(c.t, fmt.Sprintf("group %d has %d voters", g, voters), func() error {
@@ -46,7 +46,7 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	c.createTopic("t", 1)
-	c.produceN("t", 10)
+	c.produceRecords("t", 10)
 	member := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 	if got := member.PollRecords(c.ctx, 7); got.NumRecords() == 0 {
 		t.Fatalf("read %v", got.Errors())
@@ -56,7 +56,7 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 	member.Close()
 	c.AddNode()
 	c.AddNode()
-	c.awaitVoters(2+16, 3)
+	c.awaitVoterCount(2+16, 3)
 	h, err := c.goClient.ClusterHealth(c.ctx)
 	must(t, err)
 	for _, r := range h.GetReasons() {

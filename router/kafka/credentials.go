@@ -24,7 +24,7 @@ func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.Des
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = securityCodeAndMessage(err); err != nil {
+	if resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err); err != nil {
 		// Kafka repeats the error for each requested user, without the user's name.
 		resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
 		return resp
@@ -166,6 +166,6 @@ func (k *credentialChange) validateUserAndMechanism(user string, mechanism int8)
 // recordError records an error, unless one is already recorded.
 func (k *credentialChange) recordError(code *kerr.Error, format string, args ...any) {
 	if k.err == nil {
-		k.err = &codedError{code.Code, fmt.Sprintf(format, args...)}
+		k.err = &errorWithKafkaCode{code.Code, fmt.Sprintf(format, args...)}
 	}
 }

@@ -32,10 +32,10 @@ func decodeRequest(req kmsg.Request, b []byte) (clientID string, err error) {
 	return clientID, req.ReadFrom(r.remaining)
 }
 
-// produceEmptyEntriesMax limits how many topics and partitions without a record batch one Produce
+// emptyProduceEntriesMax limits how many topics and partitions without a record batch one Produce
 // request may contain. Up to this limit, each of them gets an error code. Beyond it, the node
 // closes the connection.
-const produceEmptyEntriesMax = 64
+const emptyProduceEntriesMax = 64
 
 // produceElementBytesMin is the size of the smallest element of a Produce request: a topic with an
 // empty name and no partitions, in a flexible version.
@@ -53,7 +53,7 @@ func validateProduceLengths(p *kmsg.ProduceRequest, b []byte) error {
 		r.skip(r.readLength(2)) // skip the transactional ID
 	}
 	r.skip(2 + 4) // skip acks and the timeout
-	r.elementsLeft = produceEmptyEntriesMax + 2*(len(b)/recordbatch.HeaderBytes)
+	r.elementsLeft = emptyProduceEntriesMax + 2*(len(b)/recordbatch.HeaderBytes)
 	for range r.readArrayLength() {
 		if p.Version >= produceTopicIDMinVersion {
 			r.skip(len(kmsg.ProduceRequestTopic{}.TopicID))

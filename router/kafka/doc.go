@@ -22,9 +22,9 @@
 //
 // A request is read only when the connection's receive budget has space for it, and holds that
 // space until its response is built. A request can declare arrays longer than its data, and can
-// decode to many times its size. Requests are therefore charged decodedSizeFactor times their size,
-// except Produce requests, whose array lengths are validated before decoding (decode.go). Once
-// decoded, JoinGroup, SyncGroup and Fetch requests keep only what they occupy while they wait.
+// decode to many times its size. Requests are therefore charged decodeMemoryMultiplier times their
+// size, except Produce requests, whose array lengths are validated before decoding (decode.go).
+// Once decoded, JoinGroup, SyncGroup and Fetch requests keep only what they occupy while they wait.
 //
 // Fetch sessions have their own memory limit (see package fetchsession).
 //

@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	errClientEpochOlder = &codedError{kerr.FencedLeaderEpoch.Code, "the request's leader epoch is older than the leader's"}
-	errClientEpochNewer = &codedError{kerr.UnknownLeaderEpoch.Code, "the request's leader epoch is newer than this node's"}
+	errClientEpochOlder = &errorWithKafkaCode{kerr.FencedLeaderEpoch.Code, "the request's leader epoch is older than the leader's"}
+	errClientEpochNewer = &errorWithKafkaCode{kerr.UnknownLeaderEpoch.Code, "the request's leader epoch is newer than this node's"}
 )
 
 // findLeaderAndCheckEpoch returns a handle for a partition that this node leads. It returns an
@@ -34,7 +34,7 @@ func (h *recordHandler) findLeaderAndCheckEpoch(topic string, partition, clientE
 }
 
 func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
-	var found partitionLookupQueue
+	var found partitionLookupResults
 	for _, t := range req.Topics {
 		denied := h.authorizer.authorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
@@ -64,7 +64,7 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 //
 // The result is -1 only if the requested epoch is -1 or later than the current epoch. A result of
 // -1 makes consumers reset their position.
-func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupQueue, requested kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupResults, requested kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	got.Partition, got.LeaderEpoch, got.EndOffset = requested.Partition, -1, -1
 	led, err := lookups.popResult()

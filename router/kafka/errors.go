@@ -58,18 +58,18 @@ func errorCode(err error) int16 {
 	return kerr.UnknownServerError.Code
 }
 
-// codedError is an error with an explicit Kafka error code and a message for the client.
-type codedError struct {
+// errorWithKafkaCode is an error with an explicit Kafka error code and a message for the client.
+type errorWithKafkaCode struct {
 	code    int16
 	message string
 }
 
-func (p *codedError) Error() string { return p.message }
+func (p *errorWithKafkaCode) Error() string { return p.message }
 
 // codeAndMessage returns the error code and error message of a response. For a nil error it returns
 // 0 and nil.
 func codeAndMessage(err error) (code int16, text *string) {
-	var p *codedError
+	var p *errorWithKafkaCode
 	switch {
 	case err == nil:
 		return 0, nil
@@ -83,19 +83,19 @@ func codeAndMessage(err error) (code int16, text *string) {
 // request can name millions of partitions. Further partitions get only an error code.
 const errorMessagesMax = 1000
 
-// messageLimiter enforces errorMessagesMax for one response. The zero value is ready to use.
-type messageLimiter struct{ count int }
+// errorMessageLimiter enforces errorMessagesMax for one response. The zero value is ready to use.
+type errorMessageLimiter struct{ count int }
 
 // codeAndMessage returns the Kafka error code and the message for err. After errorMessagesMax
 // errors, it returns only the code.
-func (l *messageLimiter) codeAndMessage(err error) (code int16, text *string) {
+func (l *errorMessageLimiter) codeAndMessage(err error) (code int16, text *string) {
 	if err == nil {
 		return 0, nil
 	}
 	if l.count++; l.count <= errorMessagesMax {
 		return codeAndMessage(err)
 	}
-	if coded, ok := errors.AsType[*codedError](err); ok {
+	if coded, ok := errors.AsType[*errorWithKafkaCode](err); ok {
 		return coded.code, nil
 	}
 	return errorCode(err), nil
@@ -108,27 +108,27 @@ func mapAdminError(err error) error {
 		return nil
 	}
 	if r := reason.FromError(err); r == reason.Unspecified || r == reason.OutcomeUnknown {
-		return &codedError{kerr.RequestTimedOut.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.RequestTimedOut.Code, err.Error()}
 	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
 		// NOT_CONTROLLER makes clients look up the controller again and retry.
-		return &codedError{kerr.NotController.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.NotController.Code, err.Error()}
 	}
 	return err
 }
 
 // mapSecurityError maps the error of an operation on users, quotas or ACLs to a Kafka error.
 func mapSecurityError(err error) error {
-	if _, isDenial := authorizationErrorCode(err); err == nil || isDenial || isCodedError(err) {
+	if _, isDenial := authorizationErrorCode(err); err == nil || isDenial || hasKafkaCode(err) {
 		return err
 	}
 	codes := map[reason.Reason]*kerr.Error{reason.InvalidArgument: kerr.InvalidRequest, reason.UnknownUser: kerr.ResourceNotFound, reason.UpgradeIncomplete: kerr.UnsupportedVersion}
 	if e, ok := codes[reason.FromError(err)]; ok {
-		return &codedError{e.Code, err.Error()}
+		return &errorWithKafkaCode{e.Code, err.Error()}
 	}
 	return mapAdminError(err)
 }
 
-func isCodedError(err error) bool {
-	var p *codedError
+func hasKafkaCode(err error) bool {
+	var p *errorWithKafkaCode
 	return errors.As(err, &p)
 }

@@ -23,10 +23,10 @@ const (
 	fetchReservationBytes = 8 << 20
 	fetchBytesMax         = 2 * fetchReservationBytes
 	fetchWaitMax          = 30 * time.Second // caps how long a Fetch waits for records
-	// rereadInterval is the minimum time between two rounds of reading by a Fetch that has not
+	// fetchRereadInterval is the minimum time between two rounds of reading by a Fetch that has not
 	// reached MinBytes. Frequent rounds would be expensive, because each round reads a changed
 	// partition again from its fetch offset.
-	rereadInterval = 20 * time.Millisecond
+	fetchRereadInterval = 20 * time.Millisecond
 	// fetchElectionWaitMax is how long a Fetch waits for a leader election before it reports an
 	// error. It is long enough for a leadership transfer, so that the response can name the new
 	// leader.
@@ -75,12 +75,12 @@ type activeFetch struct {
 
 	results []fetchResult
 	// How many results are rejected, and how many have an election in progress.
-	rejectedCount, electingCount int
-	// foundBytes is the size of all records found so far. It includes records that were dropped
-	// from memory while the Fetch waited.
-	foundBytes     int
-	heldBytes      int // bytes of the records that the Fetch currently holds in memory
-	discardedBytes int // bytes of the batches that were read but did not fit in the response
+	rejectedPartitionCount, electingPartitionCount int
+	// foundRecordBytes is the size of all records found so far. It includes records that were
+	// dropped from memory while the Fetch waited.
+	foundRecordBytes    int
+	inMemoryRecordBytes int // bytes of the records that the Fetch currently holds in memory
+	discardedBytes      int // bytes of the batches that were read but did not fit in the response
 
 	// unreadPartitions holds the partitions that the Fetch has not read yet.
 	// awaitAcknowledgedRecords waits for their pending writes and then empties the list, so that
@@ -108,14 +108,14 @@ type fetchResult struct {
 	divergence       *broker.Divergence
 	errorCode        int16
 	preferredReplica int32 // the node to which the consumer is redirected, or 0
-	// rejected means that the partition does not exist or the ACLs deny access to it. As in Kafka,
-	// the Fetch still waits for records on its other partitions. An immediate response would make
-	// the client retry in a tight loop.
-	rejected           bool
+	// unknownOrDenied means that the partition does not exist or the ACLs deny access to it. As in
+	// Kafka, the Fetch still waits for records on its other partitions. An immediate response would
+	// make the client retry in a tight loop.
+	unknownOrDenied    bool
 	electionInProgress bool // the partition is electing a leader, which may resolve the error
 }
 
-func (r *fetchResult) setBounds(logStart, lastStable, highWatermark raftcore.Offset) {
+func (r *fetchResult) setOffsetBounds(logStart, lastStable, highWatermark raftcore.Offset) {
 	r.logStart, r.lastStable, r.highWatermark = int64(logStart), int64(lastStable), int64(highWatermark)
 }
 
@@ -158,8 +158,8 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 		f.awaitRecords(ctx)
 	}
 	f.rereadReleasedRecords(ctx)
-	f.shrinkResponseMemoryReservation(f.heldBytes)
-	f.conn.listener.server.Counters.countFetchedBytes(f.consumerLocation, f.heldBytes)
+	f.shrinkMemoryReservation(f.inMemoryRecordBytes)
+	f.conn.listener.server.Counters.countFetchedBytes(f.consumerLocation, f.inMemoryRecordBytes)
 	return f.responseFromResults(ctx)
 }
 
@@ -167,14 +167,14 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 // its fetch session.
 func (f *activeFetch) updateSession(s *fetchsession.Session) {
 	for _, t := range f.req.Topics {
-		s.Put(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, len(t.Partitions), func(i int) (int32, fetchsession.Position) {
+		s.PutPartitions(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, len(t.Partitions), func(i int) (int32, fetchsession.FetchPosition) {
 			p := &t.Partitions[i]
-			return p.Partition, fetchsession.Position{Offset: p.FetchOffset, BytesMax: p.PartitionMaxBytes, CurrentLeaderEpoch: p.CurrentLeaderEpoch, LastFetchedEpoch: p.LastFetchedEpoch}
+			return p.Partition, fetchsession.FetchPosition{Offset: p.FetchOffset, BytesMax: p.PartitionMaxBytes, CurrentLeaderEpoch: p.CurrentLeaderEpoch, LastFetchedEpoch: p.LastFetchedEpoch}
 		})
 	}
 	if s.Incremental() {
 		for _, t := range f.req.ForgottenTopics {
-			s.Forget(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, t.Partitions)
+			s.RemovePartitions(fetchsession.TopicKey{Name: t.Topic, ID: t.TopicID}, t.Partitions)
 		}
 	}
 }
@@ -182,12 +182,12 @@ func (f *activeFetch) updateSession(s *fetchsession.Session) {
 // isReadyToRespond reports whether to respond with the current results.
 func (f *activeFetch) isReadyToRespond() bool {
 	now := time.Now()
-	if f.electingCount == 0 {
+	if f.electingPartitionCount == 0 {
 		f.electionDeadline = time.Time{}
 	} else if f.electionDeadline.IsZero() {
 		f.electionDeadline = now.Add(fetchElectionWaitMax)
 	}
-	return f.respondNow || f.quotaThrottleTime > 0 || f.foundBytes >= f.bytesMin || f.rejectedCount == f.session.Len() || !now.Before(f.responseDeadline())
+	return f.respondNow || f.quotaThrottleTime > 0 || f.foundRecordBytes >= f.bytesMin || f.rejectedPartitionCount == f.session.Len() || !now.Before(f.responseDeadline())
 }
 
 // responseDeadline returns the time at which the Fetch stops waiting and responds.
@@ -201,8 +201,8 @@ func (f *activeFetch) responseDeadline() time.Time {
 // awaitRecords waits until a watched replica changes or it is time to respond.
 func (f *activeFetch) awaitRecords(ctx context.Context) {
 	f.hasWaited = true
-	if f.foundBytes > 0 {
-		sleep(ctx, min(rereadInterval, time.Until(f.responseDeadline())))
+	if f.foundRecordBytes > 0 {
+		sleep(ctx, min(fetchRereadInterval, time.Until(f.responseDeadline())))
 	}
 	timeout := time.NewTimer(time.Until(f.responseDeadline()))
 	defer timeout.Stop()
@@ -218,13 +218,13 @@ func (f *activeFetch) awaitRecords(ctx context.Context) {
 
 // releaseRecords frees the memory of all records, so that a waiting Fetch holds none.
 func (f *activeFetch) releaseRecords() {
-	for i := 0; f.heldBytes > 0; i++ {
+	for i := 0; f.inMemoryRecordBytes > 0; i++ {
 		if r := &f.results[i]; r.records != nil {
 			r.records.Release()
-			r.records, f.heldBytes = nil, f.heldBytes-r.recordBytes
+			r.records, f.inMemoryRecordBytes = nil, f.inMemoryRecordBytes-r.recordBytes
 		}
 	}
-	f.shrinkResponseMemoryReservation(0)
+	f.shrinkMemoryReservation(0)
 }
 
 // rereadReleasedRecords reloads the records that the Fetch dropped from memory while it waited.
@@ -236,9 +236,9 @@ func (f *activeFetch) rereadReleasedRecords(ctx context.Context) {
 	}
 }
 
-// shrinkResponseMemoryReservation reduces the memory reserved for the response to the given number
+// shrinkMemoryReservation reduces the memory reserved for the response to the given number
 // of bytes.
-func (f *activeFetch) shrinkResponseMemoryReservation(bytes int) {
+func (f *activeFetch) shrinkMemoryReservation(bytes int) {
 	if excess := f.conn.reservedResponseBytes - bytes; excess > 0 {
 		f.conn.responseBuffer.Give(excess)
 		f.conn.reservedResponseBytes -= excess
@@ -249,7 +249,7 @@ func (f *activeFetch) shrinkResponseMemoryReservation(bytes int) {
 // reserved memory, it tries to reserve more.
 func (f *activeFetch) responseBytesMax() int {
 	c := f.conn
-	if c.reservedResponseBytes == fetchReservationBytes && f.heldBytes >= fetchReservationBytes/2 && f.bytesMax > fetchReservationBytes {
+	if c.reservedResponseBytes == fetchReservationBytes && f.inMemoryRecordBytes >= fetchReservationBytes/2 && f.bytesMax > fetchReservationBytes {
 		if more := f.bytesMax - fetchReservationBytes; c.responseBuffer.TakeSpare(more, fetchReservationBytes) {
 			c.reservedResponseBytes += more
 		}
@@ -262,7 +262,7 @@ func (f *activeFetch) responseBytesMax() int {
 func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 	f.lastTopicLookup, f.quotaThrottleTime = topicLookup{}, f.broker.Quotas().Owed(ctx, access.Reads)
 	f.session.SetAccessState(f.authorizer.accessGate.State())
-	pending := f.session.TakePending()
+	pending := f.session.TakePartitionsToRead()
 	if f.results == nil {
 		f.results, f.unreadPartitions = make([]fetchResult, 0, len(pending)), pending
 	}
@@ -304,25 +304,25 @@ func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partitio
 	*r = fetchResult{partition: p}
 	if err := f.readPartition(ctx, r); err != nil {
 		r.errorCode, r.logStart, r.lastStable, r.highWatermark = fetchErrorCode(err, f.req.Version), -1, -1, -1
-		r.rejected = r.metadata == nil && r.errorCode != kerr.NotLeaderForPartition.Code
+		r.unknownOrDenied = r.metadata == nil && r.errorCode != kerr.NotLeaderForPartition.Code
 		// An error makes the Fetch respond immediately, with two exceptions:
 		//
 		//   - The partition is electing a leader, which may resolve the error.
 		//   - The partition is unknown or denied by ACLs, and the Fetch has not started to wait.
-		f.respondNow = f.respondNow || !r.electionInProgress && (!r.rejected || f.hasWaited)
+		f.respondNow = f.respondNow || !r.electionInProgress && (!r.unknownOrDenied || f.hasWaited)
 	}
 	f.addToTotals(r, 1)
 }
 
-// addToTotals adds a partition's result to foundBytes, rejectedCount and electingCount if sign is
-// 1, and subtracts it if sign is -1.
+// addToTotals adds a partition's result to foundRecordBytes, rejectedPartitionCount and
+// electingPartitionCount if sign is 1, and subtracts it if sign is -1.
 func (f *activeFetch) addToTotals(r *fetchResult, sign int) {
-	f.foundBytes += sign * r.recordBytes
-	if r.rejected {
-		f.rejectedCount += sign
+	f.foundRecordBytes += sign * r.recordBytes
+	if r.unknownOrDenied {
+		f.rejectedPartitionCount += sign
 	}
 	if r.electionInProgress {
-		f.electingCount += sign
+		f.electingPartitionCount += sign
 	}
 }
 
@@ -438,7 +438,7 @@ func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led
 		// term may be larger than epoch.
 		term = led.Term
 	}
-	r.setBounds(b.LogStart, b.LastStable, b.HighWatermark)
+	r.setOffsetBounds(b.LogStart, b.LastStable, b.HighWatermark)
 	r.divergence, err = led.FindDivergence(ctx, term, from)
 	f.respondNow = f.respondNow || r.divergence != nil
 	return err
@@ -459,11 +459,11 @@ type partitionReader interface {
 // If a limit leaves records unread, the Fetch responds immediately. Waiting for MinBytes would be
 // pointless, because batches cannot be split and the next one does not fit.
 func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
-	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.responseBytesMax()-f.heldBytes
+	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.responseBytesMax()-f.inMemoryRecordBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	if full := f.quotaThrottleTime > 0 || f.heldBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !replica.MayHaveRecords(from) {
+	if full := f.quotaThrottleTime > 0 || f.inMemoryRecordBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
-		r.setBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
+		r.setOffsetBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
 		f.respondNow = f.respondNow || full && from < replica.ReadableEnd(bounds.LastStable, bounds.HighWatermark)
 		return err
 	}
@@ -476,16 +476,16 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	if err != nil {
 		return err
 	}
-	r.setBounds(records.LogStart, records.LastStable, records.HighWatermark)
+	r.setOffsetBounds(records.LogStart, records.LastStable, records.HighWatermark)
 	switch size := totalBytes(records.Batches); {
 	case size == 0:
-	case f.heldBytes == 0 || size <= limit || size > largeBatchBytes && size <= spaceLeft:
+	case f.inMemoryRecordBytes == 0 || size <= limit || size > largeBatchBytes && size <= spaceLeft:
 		// The batches may be a small part of a large Raft entry, as is usual in a compacted
 		// partition. In that case, copy them and release the entry's buffer. Otherwise the Fetch
-		// would use far more memory than heldBytes shows.
+		// would use far more memory than inMemoryRecordBytes shows.
 		records.ReleaseIfMostlyUnused(records.Batches)
 		r.records, r.recordBytes = &records, size
-		f.heldBytes += size
+		f.inMemoryRecordBytes += size
 		f.respondNow = f.respondNow || records.Next < replica.ReadableEnd(records.LastStable, records.HighWatermark)
 	default:
 		records.Release()

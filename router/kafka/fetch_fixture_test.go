@@ -49,7 +49,7 @@ func (c *cluster) createFetchTestTopic(t *testing.T, name string, partitions int
 		described := topic.metadata()
 		topic.id = described.TopicID
 		for _, p := range described.Partitions {
-			if p.Leader < 1 || describeFetch(topic.fetchFrom(p.Leader, topic.request(fetchAt(p.Partition, 0)))) != fmt.Sprintf("%d:[0,0)", p.Partition) {
+			if p.Leader < 1 || summarizeFetch(topic.fetchFrom(p.Leader, topic.request(partitionAtOffset(p.Partition, 0)))) != fmt.Sprintf("%d:[0,0)", p.Partition) {
 				return false
 			}
 		}
@@ -71,7 +71,7 @@ func (f *fetchTestTopic) appendBatch(partition, valueBytes int) {
 	must(f.t, err)
 }
 
-func fetchAt(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
+func partitionAtOffset(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
 	return p
@@ -111,7 +111,7 @@ func (f *fetchTestTopic) fetchFrom(node int32, req *kmsg.FetchRequest) *kmsg.Fet
 
 // fetchAndCheck sends a Fetch to node 1 and compares a summary of the response with want. For
 // example, "0:[0,2)++" means that partition 0 has the offsets [0,2) and returned two batches (see
-// describeFetch).
+// summarizeFetch).
 func (f *fetchTestTopic) fetchAndCheck(req *kmsg.FetchRequest, want string) *kmsg.FetchResponse {
 	f.t.Helper()
 	return f.checkFetchResponse(f.fetchFrom(1, req), want)
@@ -119,7 +119,7 @@ func (f *fetchTestTopic) fetchAndCheck(req *kmsg.FetchRequest, want string) *kms
 
 func (f *fetchTestTopic) checkFetchResponse(resp kmsg.Response, want string) *kmsg.FetchResponse {
 	f.t.Helper()
-	if got := describeFetch(resp.(*kmsg.FetchResponse)); got != want {
+	if got := summarizeFetch(resp.(*kmsg.FetchResponse)); got != want {
 		f.t.Errorf("got %q, want %q", got, want)
 	}
 	return resp.(*kmsg.FetchResponse)
@@ -142,9 +142,9 @@ func (f *fetchTestTopic) awaitWaitingReaders(node int32, partition int, readers 
 	})
 }
 
-// describeFetch summarizes a response as a string. Each partition appears as "NUMBER:ERROR", or as
+// summarizeFetch summarizes a response as a string. Each partition appears as "NUMBER:ERROR", or as
 // "NUMBER:[LOG_START,HIGH_WATERMARK)" followed by one "+" for each batch, as in "0:[0,2)++".
-func describeFetch(resp *kmsg.FetchResponse) string {
+func summarizeFetch(resp *kmsg.FetchResponse) string {
 	if resp.ErrorCode != 0 {
 		return kerr.TypedErrorForCode(resp.ErrorCode).Message
 	}
@@ -187,8 +187,8 @@ func (f *fetchTestTopic) openSession(want string, partitions ...kmsg.FetchReques
 	return &fetchSession{fetchTestTopic: f, sessionID: resp.SessionID}
 }
 
-// next builds the next incremental Fetch request of the fetch session.
-func (s *fetchSession) next(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
+// nextRequest builds the next incremental Fetch request of the fetch session.
+func (s *fetchSession) nextRequest(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
 	s.epoch++
 	req := s.request(partitions...)
 	req.SessionID, req.SessionEpoch = s.sessionID, s.epoch

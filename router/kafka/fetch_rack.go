@@ -36,7 +36,7 @@ const (
 )
 
 func (f *activeFetch) locateConsumer() consumerLocation {
-	if f.req.Rack == "" || !f.replicaSelector.Enabled() {
+	if f.req.Rack == "" || !f.replicaSelector.FollowerFetchEnabled() {
 		return rackIgnored
 	}
 	switch f.replicaSelector.LocalRack() {
@@ -64,7 +64,7 @@ func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r
 	if err != nil || !f.conn.redirectGuard.AllowRedirectToFollower(group, r.partition.Offset, time.Now()) {
 		return false, err
 	}
-	r.setBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
+	r.setOffsetBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
 	r.preferredReplica, f.respondNow = int32(nodes[group%uint64(len(nodes))].GetNodeId()), true
 	return true, nil
 }
@@ -86,7 +86,7 @@ func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, lead
 	follower.AwaitOffset(ctx, from, f.startedAt.Add(fetchStoreWriteTimeout))
 	var err error
 	if isLeaderEpochSet(p.LastFetchedEpoch) {
-		err = follower.CheckLastRecord(ctx, uint64(p.LastFetchedEpoch), from)
+		err = follower.CheckLastFetchedEpoch(ctx, uint64(p.LastFetchedEpoch), from)
 	}
 	if err == nil {
 		err = f.readRecords(ctx, follower, r)
@@ -106,7 +106,7 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	if r.metadata == nil || r.errorCode != kerr.NotLeaderForPartition.Code && r.errorCode != kerr.KafkaStorageError.Code {
 		return
 	}
-	leader := f.replicaSelector.OtherLeader(r.metadata, f.consumerLocation == sameRack)
+	leader := f.replicaSelector.RemoteLeaderNode(r.metadata, f.consumerLocation == sameRack)
 	node, _ := f.broker.Table().Meta.Node(leader) // an unknown node is nil and has no address
 	if b, ok := f.metadataLookup.brokerForNode(node); ok && f.conn.redirectGuard.AllowRedirectToLeader(r.metadata.GetGroupId(), time.Now()) {
 		r.preferredReplica = b.NodeID

@@ -24,18 +24,18 @@ func startClusterWithRacks(t *testing.T) *cluster {
 
 // requestFromRack returns a Fetch of partition 0 from a consumer in the rack of the given node.
 func (f *fetchTestTopic) requestFromRack(node int32, offset int64) *kmsg.FetchRequest {
-	req := f.request(fetchAt(0, offset))
+	req := f.request(partitionAtOffset(0, offset))
 	req.Rack = rackOf(node)
 	return req
 }
 
-// describeRackFetch is like describeFetch, and adds the preferred read replica.
-func describeRackFetch(resp kmsg.Response) string {
+// summarizeFetchWithRedirect is like summarizeFetch, and adds the preferred read replica.
+func summarizeFetchWithRedirect(resp kmsg.Response) string {
 	r := resp.(*kmsg.FetchResponse)
 	if len(r.Topics) == 0 || r.Topics[0].Partitions[0].PreferredReadReplica == -1 {
-		return describeFetch(r)
+		return summarizeFetch(r)
 	}
-	return fmt.Sprint(describeFetch(r), " to ", r.Topics[0].Partitions[0].PreferredReadReplica)
+	return fmt.Sprint(summarizeFetch(r), " to ", r.Topics[0].Partitions[0].PreferredReadReplica)
 }
 
 // awaitResponses calls observe until it returns want. In want, the words LEADER and FOLLOWER are
@@ -56,16 +56,16 @@ func (f *fetchTestTopic) awaitResponses(t *testing.T, want string, observe func(
 	})
 }
 
-// fetchInOneSession opens a fetch session with req, and then sends an incremental Fetch that lists
-// no partitions. It returns a summary of both responses.
-func (f *fetchTestTopic) fetchInOneSession(node int32, req *kmsg.FetchRequest) string {
+// fetchTwiceInSession opens a fetch session with req, and then sends an incremental Fetch that
+// lists no partitions. It returns a summary of both responses.
+func (f *fetchTestTopic) fetchTwiceInSession(node int32, req *kmsg.FetchRequest) string {
 	conn := f.dial(f.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
 	var all []string
 	for epoch := range int32(2) {
 		req.SessionEpoch = epoch
 		resp := req.ResponseKind().(*kmsg.FetchResponse)
 		must(f.t, resp.ReadFrom(conn.roundTrip(epoch, req)[5:])) // skip the response header
-		all, req.SessionID, req.Topics = append(all, describeRackFetch(resp)), resp.SessionID, nil
+		all, req.SessionID, req.Topics = append(all, summarizeFetchWithRedirect(resp)), resp.SessionID, nil
 	}
 	must(f.t, conn.Close())
 	return strings.Join(all, ", ")
@@ -78,34 +78,36 @@ func TestFetchFromFollower(t *testing.T) {
 	must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	const records, refused = "0:[0,1)+", "0:NOT_LEADER_FOR_PARTITION"
 	fetch := func(node, rack int32, offset int64) string {
-		return describeRackFetch(f.fetchFrom(node, f.requestFromRack(rack, offset)))
+		return summarizeFetchWithRedirect(f.fetchFrom(node, f.requestFromRack(rack, offset)))
 	}
 	for _, tc := range []struct {
 		name, want string
 		observe    func(leader, follower int32) string
 	}{
-		{"the leader redirects only once", "0:[0,1) to FOLLOWER, " + records, func(l, r int32) string { return f.fetchInOneSession(l, f.requestFromRack(r, 0)) }},
+		{"the leader redirects only once", "0:[0,1) to FOLLOWER, " + records, func(l, r int32) string { return f.fetchTwiceInSession(l, f.requestFromRack(r, 0)) }},
 		{"the leader serves its own rack", records, func(l, _ int32) string { return fetch(l, l, 0) }},
 		{"the leader serves a rack without replicas", records, func(l, _ int32) string { return fetch(l, 9, 0) }},
 		{"the leader validates the offset", "0:OFFSET_OUT_OF_RANGE", func(l, r int32) string { return fetch(l, r, 2) }},
 		{"the follower serves its rack", records, func(_, r int32) string { return fetch(r, r, 0) }},
-		{"an idle partition leaves the responses", "0:[0,1), ", func(_, r int32) string { return f.fetchInOneSession(r, f.requestFromRack(r, 1)) }},
+		{"an idle partition leaves the responses", "0:[0,1), ", func(_, r int32) string { return f.fetchTwiceInSession(r, f.requestFromRack(r, 1)) }},
 		{"the follower refuses another rack", refused + " to LEADER", func(l, r int32) string { return fetch(r, l, 0) }},
-		{"the follower refuses without a rack", refused, func(_, r int32) string { return describeRackFetch(f.fetchFrom(r, f.request(fetchAt(0, 0)))) }},
+		{"the follower refuses without a rack", refused, func(_, r int32) string {
+			return summarizeFetchWithRedirect(f.fetchFrom(r, f.request(partitionAtOffset(0, 0))))
+		}},
 		{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, -1) }},
 		{"an offset beyond the end", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, 2) }},
 		{"leader epochs", records + "0:FENCED_LEADER_EPOCH" + refused + " to LEADER", func(_, r int32) (got string) {
 			for _, epoch := range []int32{f.metadata().Partitions[0].LeaderEpoch, 1, 1000} {
 				req := f.requestFromRack(r, 0)
 				req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
-				got += describeRackFetch(f.fetchFrom(r, req))
+				got += summarizeFetchWithRedirect(f.fetchFrom(r, req))
 			}
 			return got
 		}},
 		{"a diverging epoch", records + refused + " to LEADER", func(_, r int32) string {
 			req := f.requestFromRack(r, 1)
 			req.Topics[0].Partitions[0].LastFetchedEpoch = 1000
-			return fetch(r, r, 0) + describeRackFetch(f.fetchFrom(r, req))
+			return fetch(r, r, 0) + summarizeFetchWithRedirect(f.fetchFrom(r, req))
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) { f.awaitResponses(t, tc.want, tc.observe) })
@@ -133,9 +135,9 @@ func TestFetchFromFollowerReadCommitted(t *testing.T) {
 		}
 	}
 	f.awaitResponses(t, "4/5 1:ABORT 2:committed 3:COMMIT", func(_, follower int32) string {
-		resp := f.fetchFrom(follower, readCommitted(f.requestFromRack(follower, 0)))
+		resp := f.fetchFrom(follower, withReadCommitted(f.requestFromRack(follower, 0)))
 		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
-			return describeFetch(resp)
+			return summarizeFetch(resp)
 		}
 		return describeBatches(t, resp)
 	})
@@ -156,7 +158,7 @@ func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 	f.awaitResponses(t, "5/5 3:x 4:b", func(_, follower int32) string {
 		resp := f.fetchFrom(follower, f.requestFromRack(follower, 1))
 		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
-			return describeFetch(resp)
+			return summarizeFetch(resp)
 		}
 		return describeBatches(t, resp)
 	})
@@ -164,7 +166,7 @@ func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 
 // An append, a replica move, an election or a topic deletion must wake a Fetch that is waiting on a
 // follower. If the Fetch keeps waiting, the test times out while reading the response.
-func TestFetchFromFollowerWakes(t *testing.T) {
+func TestFetchWaitingOnFollowerIsWoken(t *testing.T) {
 	testkit.SkipUnlessLong(t, "starts a cluster, and needs its leaders to stay")
 	t.Parallel()
 	c := startClusterWithRacks(t)
@@ -191,7 +193,7 @@ func TestFetchFromFollowerWakes(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			f := c.createFetchTestTopic(t, tc.name, 1)
-			f.awaitResponses(t, "0:[0,0)", func(_, r int32) string { return describeRackFetch(f.fetchFrom(r, f.requestFromRack(r, 0))) })
+			f.awaitResponses(t, "0:[0,0)", func(_, r int32) string { return summarizeFetchWithRedirect(f.fetchFrom(r, f.requestFromRack(r, 0))) })
 			p := f.metadata().Partitions[0]
 			follower := p.Leader%3 + 1
 			req := withLongWait(f.requestFromRack(follower, 0))
@@ -199,7 +201,7 @@ func TestFetchFromFollowerWakes(t *testing.T) {
 			response := f.startRequest(follower, req)
 			f.awaitWaitingReaders(follower, 0, 1)
 			must(t, tc.event(f, uint64(p.Leader), uint64(follower)))
-			if got := describeRackFetch(response()); !strings.HasPrefix(got, tc.want) {
+			if got := summarizeFetchWithRedirect(response()); !strings.HasPrefix(got, tc.want) {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
 		})

@@ -64,12 +64,12 @@ func sessionErrorResponse(err error) kmsg.Response {
 // partitions come last.
 func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: make([]*broker.Records, 0, len(f.results))}
-	resp.SessionID, resp.ThrottleMillis = f.session.ID(), f.chargeQuota(ctx)
+	resp.SessionID, resp.ThrottleMillis = f.session.ID(), f.chargeFetchQuota(ctx)
 	slices.SortFunc(f.results, func(a, b fetchResult) int {
 		switch {
-		case a.rejected == b.rejected:
-			return fetchsession.Compare(a.partition, b.partition)
-		case a.rejected:
+		case a.unknownOrDenied == b.unknownOrDenied:
+			return fetchsession.CompareReadOrder(a.partition, b.partition)
+		case a.unknownOrDenied:
 			return 1
 		}
 		return -1
@@ -82,8 +82,8 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 		if f.consumerLocation != rackIgnored {
 			f.redirectToLeader(r)
 		}
-		outcome := fetchsession.Outcome{LogStart: r.logStart, LastStable: r.lastStable, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil || r.preferredReplica != 0}
-		if !f.session.RecordOutcome(r.partition, outcome) {
+		outcome := fetchsession.ReadResult{LogStart: r.logStart, LastStable: r.lastStable, HighWatermark: r.highWatermark, HasRecords: r.records != nil, Failed: r.errorCode != 0 || r.divergence != nil || r.preferredReplica != 0}
+		if !f.session.RecordReadResult(r.partition, outcome) {
 			continue
 		}
 		if r.partition.Topic != topic {
@@ -108,7 +108,7 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 	switch {
 	case r.divergence != nil:
 		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = leaderEpoch(r.divergence.Term), int64(r.divergence.EndOffset)
-	case r.rejected && r.errorCode != kerr.InconsistentTopicID.Code, r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
+	case r.unknownOrDenied && r.errorCode != kerr.InconsistentTopicID.Code, r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
 		// Kafka sends an empty list of aborted transactions for an unknown or denied partition, and
 		// for a successful read_committed fetch. Otherwise it sends null.
 		p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}

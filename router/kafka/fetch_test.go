@@ -24,11 +24,11 @@ import (
 // viewCountingKV is a store that counts its read views.
 type viewCountingKV struct {
 	store.KV
-	views atomic.Int64
+	viewCount atomic.Int64
 }
 
 func (k *viewCountingKV) View() (store.View, error) {
-	k.views.Add(1)
+	k.viewCount.Add(1)
 	return k.KV.View()
 }
 
@@ -47,15 +47,15 @@ func TestFetchOnOneNode(t *testing.T) {
 		{"MinBytes", 2, testFetchMinBytes},
 		{"RecreatedTopic", 1, testFetchRecreatedTopic},
 		{"Session", 3, testFetchSession},
-		{"SessionRotates", 3, testFetchSessionRotates},
-		{"SessionWakes", 2, testFetchSessionWakes},
+		{"SessionRotates", 3, testFetchRotatesPartitions},
+		{"SessionWakes", 2, testFetchInSessionIsWoken},
 		{"IdlePartitions", 40, func(f *fetchTestTopic) { testFetchIdlePartitions(f, 40, kv) }},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(c.createFetchTestTopic(t, test.name, test.partitions)) })
 	}
 }
 
-func TestFetchResponseGrowsIntoSpareBuffer(t *testing.T) {
+func TestFetchResponseUsesSpareMemory(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		memoryBytes int64
@@ -69,7 +69,7 @@ func TestFetchResponseGrowsIntoSpareBuffer(t *testing.T) {
 		var positions []kmsg.FetchRequestTopicPartition
 		for partition := range 6 {
 			f.appendBatch(partition, 3<<20)
-			positions = append(positions, fetchAt(int32(partition), 0))
+			positions = append(positions, partitionAtOffset(int32(partition), 0))
 		}
 		req := f.request(positions...)
 		req.MaxBytes = 50 << 20
@@ -82,7 +82,7 @@ func TestFetchResponseGrowsIntoSpareBuffer(t *testing.T) {
 func testFetchVersions(f *fetchTestTopic) {
 	for version := int16(4); version <= 18; version++ {
 		offset := int64(version - 4)
-		req := f.request(fetchAt(0, offset))
+		req := f.request(partitionAtOffset(0, offset))
 		req.Version, req.IsolationLevel = version, int8(version%2)
 		want := fmt.Sprintf("0:[0,%d)+", offset+1)
 		if version == 4 { // this version has no log start offset
@@ -100,15 +100,15 @@ func testFetchInvalidPartitions(f *fetchTestTopic) {
 	f.appendBatch(0, 1)
 	// If a partition is named twice, its last entry wins. Unknown partitions come last in the
 	// response.
-	f.fetchAndCheck(f.request(fetchAt(-1, 0), fetchAt(0, 9), fetchAt(2, 0), fetchAt(1, -1), fetchAt(0, 0)),
+	f.fetchAndCheck(f.request(partitionAtOffset(-1, 0), partitionAtOffset(0, 9), partitionAtOffset(2, 0), partitionAtOffset(1, -1), partitionAtOffset(0, 0)),
 		"0:[0,1)+ 1:OFFSET_OUT_OF_RANGE -1:UNKNOWN_TOPIC_OR_PARTITION 2:UNKNOWN_TOPIC_OR_PARTITION")
-	req := f.request(fetchAt(0, 0))
+	req := f.request(partitionAtOffset(0, 0))
 	req.Topics[0].TopicID = [16]byte{}
 	f.fetchAndCheck(req, "0:UNKNOWN_TOPIC_ID")
 	f.fetchAndCheck(f.request(), "")
 
 	// A request that includes an unknown partition still waits for records on its valid partition.
-	response := f.startRequest(1, withLongWait(f.request(fetchAt(2, 0), fetchAt(1, 0))))
+	response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(2, 0), partitionAtOffset(1, 0))))
 	f.awaitWaitingReaders(1, 1, 1)
 	f.appendBatch(1, 1)
 	f.checkFetchResponse(response(), "1:[0,1)+ 2:UNKNOWN_TOPIC_OR_PARTITION")
@@ -128,7 +128,7 @@ func testFetchByteLimits(f *fetchTestTopic) {
 		{5000, 500, "0:[0,2)+ 1:[0,2) 2:[0,2)++"},
 		{2500, 5000, "0:[0,2)++ 1:[0,2) 2:[0,2)++"},
 	} {
-		req := f.request(fetchAt(0, 0), fetchAt(1, 0), fetchAt(2, 0))
+		req := f.request(partitionAtOffset(0, 0), partitionAtOffset(1, 0), partitionAtOffset(2, 0))
 		req.MaxBytes = c.responseBytes
 		for i := range req.Topics[0].Partitions {
 			req.Topics[0].Partitions[i].PartitionMaxBytes = c.partitionBytes
@@ -137,15 +137,15 @@ func testFetchByteLimits(f *fetchTestTopic) {
 	}
 	f.appendBatch(0, 2<<20)
 	f.appendBatch(1, 2<<20)
-	f.fetchAndCheck(f.request(fetchAt(0, 2), fetchAt(1, 2)), "0:[0,3)+ 1:[0,3)+")
+	f.fetchAndCheck(f.request(partitionAtOffset(0, 2), partitionAtOffset(1, 2)), "0:[0,3)+ 1:[0,3)+")
 }
 
 func testFetchMinBytes(f *fetchTestTopic) {
-	req := withLongWait(f.request(fetchAt(0, 0)))
+	req := withLongWait(f.request(partitionAtOffset(0, 0)))
 	req.MinBytes = 0
 	f.fetchAndCheck(req, "0:[0,0)")
 
-	req = withLongWait(f.request(fetchAt(0, 0), fetchAt(1, 0)))
+	req = withLongWait(f.request(partitionAtOffset(0, 0), partitionAtOffset(1, 0)))
 	req.MinBytes = 2500
 	response := f.startRequest(1, req)
 	for _, partition := range []int{0, 0, 1} {
@@ -157,86 +157,86 @@ func testFetchMinBytes(f *fetchTestTopic) {
 	// The Fetch must respond without waiting for MinBytes. Only two batches fit in the partition
 	// limit of 2500 bytes, and they are smaller than the MinBytes of 2500.
 	f.appendBatch(0, 1000)
-	req = withLongWait(f.request(fetchAt(0, 0)))
+	req = withLongWait(f.request(partitionAtOffset(0, 0)))
 	req.MinBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 2500, 2500
 	f.fetchAndCheck(req, "0:[0,3)++")
 }
 
 func testFetchRecreatedTopic(f *fetchTestTopic) {
-	response := f.startRequest(1, withLongWait(f.request(fetchAt(0, 0))))
+	response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 0))))
 	f.awaitWaitingReaders(1, 0, 1)
-	s := f.openSession("0:[0,0)", fetchAt(0, 0))
+	s := f.openSession("0:[0,0)", partitionAtOffset(0, 0))
 	_, err := f.goClient.DeleteTopic(f.ctx, f.name)
 	must(f.t, err)
 	f.checkFetchResponse(response(), "0:UNKNOWN_TOPIC_OR_PARTITION")
-	f.fetchAndCheck(withLongWait(s.next()), "0:UNKNOWN_TOPIC_OR_PARTITION")
+	f.fetchAndCheck(withLongWait(s.nextRequest()), "0:UNKNOWN_TOPIC_OR_PARTITION")
 
 	namesake := f.createFetchTestTopic(f.t.(*testing.T), f.name, 1)
 	namesake.appendBatch(0, 1)
-	if f.fetchAndCheck(s.next(), "0:INCONSISTENT_TOPIC_ID").Topics[0].Partitions[0].AbortedTransactions != nil {
+	if f.fetchAndCheck(s.nextRequest(), "0:INCONSISTENT_TOPIC_ID").Topics[0].Partitions[0].AbortedTransactions != nil {
 		f.t.Error("the list of aborted transactions is not null")
 	}
-	f.fetchAndCheck(f.request(fetchAt(0, 0)), "0:UNKNOWN_TOPIC_ID")
-	req := s.next()
-	req.Topics, req.ForgottenTopics = namesake.request(fetchAt(0, 0)).Topics, []kmsg.FetchRequestForgottenTopic{{TopicID: f.id, Partitions: []int32{0}}}
+	f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:UNKNOWN_TOPIC_ID")
+	req := s.nextRequest()
+	req.Topics, req.ForgottenTopics = namesake.request(partitionAtOffset(0, 0)).Topics, []kmsg.FetchRequestForgottenTopic{{TopicID: f.id, Partitions: []int32{0}}}
 	f.fetchAndCheck(req, "0:[0,1)+")
 }
 
 func testFetchSession(f *fetchTestTopic) {
-	s := f.openSession("0:[0,0) 1:[0,0)", fetchAt(0, 0), fetchAt(1, 0))
-	f.fetchAndCheck(s.next(), "")
+	s := f.openSession("0:[0,0) 1:[0,0)", partitionAtOffset(0, 0), partitionAtOffset(1, 0))
+	f.fetchAndCheck(s.nextRequest(), "")
 	f.appendBatch(1, 1)
-	f.fetchAndCheck(s.next(), "1:[0,1)+")
+	f.fetchAndCheck(s.nextRequest(), "1:[0,1)+")
 	// The batch is returned again, because the client has not advanced its offset.
-	f.fetchAndCheck(s.next(), "1:[0,1)+")
-	f.fetchAndCheck(s.next(fetchAt(1, 1), fetchAt(2, 0)), "2:[0,0)")
-	f.fetchAndCheck(s.next(fetchAt(2, 5)), "2:OFFSET_OUT_OF_RANGE")
-	f.fetchAndCheck(s.next(), "2:OFFSET_OUT_OF_RANGE")
-	f.fetchAndCheck(s.next(fetchAt(2, 0)), "2:[0,0)")
+	f.fetchAndCheck(s.nextRequest(), "1:[0,1)+")
+	f.fetchAndCheck(s.nextRequest(partitionAtOffset(1, 1), partitionAtOffset(2, 0)), "2:[0,0)")
+	f.fetchAndCheck(s.nextRequest(partitionAtOffset(2, 5)), "2:OFFSET_OUT_OF_RANGE")
+	f.fetchAndCheck(s.nextRequest(), "2:OFFSET_OUT_OF_RANGE")
+	f.fetchAndCheck(s.nextRequest(partitionAtOffset(2, 0)), "2:[0,0)")
 
-	req := s.next()
+	req := s.nextRequest()
 	req.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{TopicID: f.id, Partitions: []int32{0}}}
 	f.fetchAndCheck(req, "")
 	f.awaitWaitingReaders(1, 0, 0)
 	f.fetchAndCheck(req, "INVALID_FETCH_SESSION_EPOCH")
-	req = s.next()
+	req = s.nextRequest()
 	req.Version = 12
 	f.fetchAndCheck(req, "FETCH_SESSION_TOPIC_ID_ERROR")
 	req.SessionEpoch, req.Topics = -1, nil
 	f.fetchAndCheck(req, "")
 	f.awaitWaitingReaders(1, 1, 0)
-	f.fetchAndCheck(s.next(), "FETCH_SESSION_ID_NOT_FOUND")
+	f.fetchAndCheck(s.nextRequest(), "FETCH_SESSION_ID_NOT_FOUND")
 }
 
 // If a response has space for only one batch, the partitions take turns.
-func testFetchSessionRotates(f *fetchTestTopic) {
-	s := f.openSession("0:[0,0) 1:[0,0) 2:[0,0)", fetchAt(0, 0), fetchAt(1, 0), fetchAt(2, 0))
+func testFetchRotatesPartitions(f *fetchTestTopic) {
+	s := f.openSession("0:[0,0) 1:[0,0) 2:[0,0)", partitionAtOffset(0, 0), partitionAtOffset(1, 0), partitionAtOffset(2, 0))
 	for partition := range 3 {
 		f.appendBatch(partition, 1)
 	}
 	for _, want := range []string{"0:[0,1)+ 1:[0,1) 2:[0,1)", "1:[0,1)+", "2:[0,1)+", "0:[0,1)+"} {
-		req := s.next()
+		req := s.nextRequest()
 		req.MaxBytes = 1
 		f.fetchAndCheck(req, want)
 	}
 }
 
-func testFetchSessionWakes(f *fetchTestTopic) {
+func testFetchInSessionIsWoken(f *fetchTestTopic) {
 	f.appendBatch(0, 1)
-	s := f.openSession("0:[0,1)", fetchAt(0, 1))
+	s := f.openSession("0:[0,1)", partitionAtOffset(0, 1))
 	// An append to partition 0 must wake a Fetch that does not list it. The Fetch adds partition 1
 	// to the session, so that the test can detect when the Fetch has started to wait.
-	response := f.startRequest(1, withLongWait(s.next(fetchAt(1, 0))))
+	response := f.startRequest(1, withLongWait(s.nextRequest(partitionAtOffset(1, 0))))
 	f.awaitWaitingReaders(1, 1, 1)
 	f.appendBatch(0, 1)
 	f.checkFetchResponse(response(), "0:[0,2)+ 1:[0,0)")
-	f.fetchAndCheck(s.next(fetchAt(0, 2)), "")
+	f.fetchAndCheck(s.nextRequest(partitionAtOffset(0, 2)), "")
 	f.deleteRecords(2, f.name, 2)
-	f.fetchAndCheck(s.next(), "0:[2,2)")
+	f.fetchAndCheck(s.nextRequest(), "0:[2,2)")
 
 	// Deleting records from the start of the log wakes a Fetch that is waiting for more bytes.
 	f.appendBatch(0, 1)
-	req := withLongWait(f.request(fetchAt(0, 2)))
+	req := withLongWait(f.request(partitionAtOffset(0, 2)))
 	req.MinBytes = 1000
 	response = f.startRequest(1, req)
 	f.awaitWaitingReaders(1, 0, 1)
@@ -251,16 +251,16 @@ func testFetchSessionWakes(f *fetchTestTopic) {
 func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCountingKV) {
 	req := f.request()
 	for p := range int32(partitions) {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, fetchAt(p, 0))
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, partitionAtOffset(p, 0))
 	}
-	before := kv.views.Load()
+	before := kv.viewCount.Load()
 	req.SessionEpoch = 0
 	s := &fetchSession{fetchTestTopic: f, sessionID: f.fetchFrom(1, req).SessionID}
 	for offset := range int64(3) {
 		f.appendBatch(7, 1)
-		f.fetchAndCheck(withLongWait(s.next(fetchAt(7, offset))), fmt.Sprintf("7:[0,%d)+", offset+1))
+		f.fetchAndCheck(withLongWait(s.nextRequest(partitionAtOffset(7, offset))), fmt.Sprintf("7:[0,%d)+", offset+1))
 	}
-	if views := kv.views.Load() - before; views >= int64(partitions) {
+	if views := kv.viewCount.Load() - before; views >= int64(partitions) {
 		f.t.Errorf("4 requests for %d partitions opened %d views", partitions, views)
 	}
 }
@@ -273,7 +273,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 	before := f.metadata().Partitions[0]
 	f.awaitLeader(cl, before.Leader)
 	atEpochs := func(offset int64, current, lastFetched int32) *kmsg.FetchRequest {
-		p := fetchAt(0, offset)
+		p := partitionAtOffset(0, offset)
 		p.CurrentLeaderEpoch, p.LastFetchedEpoch = current, lastFetched
 		return f.request(p)
 	}
@@ -326,34 +326,34 @@ func TestFetchSessionAuthorization(t *testing.T) {
 	g.createUser("bob", allowRule("bob", acl.Read, acl.Topic, "t"))
 	ada, bob := g.kafkaClient(saslLoginAs("ada")), g.kafkaClient(saslLoginAs("bob"))
 	f := &fetchTestTopic{cluster: g.cluster, name: "t"}
-	f.id = doRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}).Topics[0].TopicID
+	f.id = mustSendRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}).Topics[0].TopicID
 	send := func(cl *kgo.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 		return sendRequestToNode[*kmsg.FetchResponse](g.cluster, cl, 1, req)
 	}
-	req := f.request(fetchAt(0, 0))
-	testkit.Eventually(t, "the partition has a leader", func() bool { return describeFetch(send(ada, req)) == "0:[0,0)" })
+	req := f.request(partitionAtOffset(0, 0))
+	testkit.Eventually(t, "the partition has a leader", func() bool { return summarizeFetch(send(ada, req)) == "0:[0,0)" })
 	req.SessionEpoch = 0
 	s := &fetchSession{fetchTestTopic: f, sessionID: send(ada, req).SessionID}
-	req = s.next()
+	req = s.nextRequest()
 	f.checkFetchResponse(send(bob, req), "FETCH_SESSION_ID_NOT_FOUND")
 	f.checkFetchResponse(send(ada, req), "")
 	g.changeACLs(nil, adaReads)
-	testkit.Eventually(t, "the session is denied", func() bool { return describeFetch(send(ada, s.next())) == "0:TOPIC_AUTHORIZATION_FAILED" })
+	testkit.Eventually(t, "the session is denied", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:TOPIC_AUTHORIZATION_FAILED" })
 	g.changeACLs(adaReads, nil)
-	testkit.Eventually(t, "the session is allowed again", func() bool { return describeFetch(send(ada, s.next())) == "0:[0,0)" })
+	testkit.Eventually(t, "the session is allowed again", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:[0,0)" })
 }
 
 // writeBlockingKV is a store that holds back the writes to keys with one prefix until released is
 // closed.
 type writeBlockingKV struct {
 	store.KV
-	prefix   atomic.Pointer[[]byte]
-	released chan struct{}
+	prefix          atomic.Pointer[[]byte]
+	writesUnblocked chan struct{}
 }
 
 func (k *writeBlockingKV) Commit(b *store.Batch, sync bool) error {
 	if prefix := k.prefix.Load(); prefix != nil && slices.ContainsFunc(b.Ops(), func(op store.Op) bool { return bytes.HasPrefix(op.Key, *prefix) }) {
-		<-k.released
+		<-k.writesUnblocked
 	}
 	return k.KV.Commit(b, sync)
 }
@@ -362,19 +362,19 @@ func (k *writeBlockingKV) Commit(b *store.Batch, sync bool) error {
 // key-value store, the Fetch waits for it, even if older records already satisfy MinBytes.
 func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
-	kv := &writeBlockingKV{KV: store.NewMem(), released: make(chan struct{})}
+	kv := &writeBlockingKV{KV: store.NewMem(), writesUnblocked: make(chan struct{})}
 	f := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv }).createFetchTestTopic(t, "t", 1)
-	release := sync.OnceFunc(func() { close(kv.released) })
+	release := sync.OnceFunc(func() { close(kv.writesUnblocked) })
 	defer release()
 	f.appendBatch(0, 1)
-	f.fetchAndCheck(f.request(fetchAt(0, 0)), "0:[0,1)+")
+	f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:[0,1)+")
 	topic, err := f.goClient.Describe(f.ctx, f.name, false)
 	must(t, err)
 	const firstKeyGeneration = 1
 	kv.prefix.Store(new(store.StateMachineKeyPrefix(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()), firstKeyGeneration)))
 
 	f.appendBatch(0, 1)
-	response := f.startRequest(1, withLongWait(f.request(fetchAt(0, 0))))
+	response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 0))))
 	// The single Fetch is counted twice among the partition's waiting readers. It waits once for
 	// new records, and once for the blocked write to the key-value store.
 	f.awaitWaitingReaders(1, 0, 2)

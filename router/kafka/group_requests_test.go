@@ -45,7 +45,7 @@ func (w groupConn) startRequest(req kmsg.Request) {
 	w.send(kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1))
 }
 
-func finishGroupRequest[T kmsg.Response](w groupConn, req kmsg.Request) T {
+func readGroupResponse[T kmsg.Response](w groupConn, req kmsg.Request) T {
 	w.t.Helper()
 	resp, body := req.ResponseKind(), w.readResponse()[4:]
 	if resp.IsFlexible() {
@@ -58,7 +58,7 @@ func finishGroupRequest[T kmsg.Response](w groupConn, req kmsg.Request) T {
 func groupRoundTrip[T kmsg.Response](w groupConn, req kmsg.Request) T {
 	w.t.Helper()
 	w.startRequest(req)
-	return finishGroupRequest[T](w, req)
+	return readGroupResponse[T](w, req)
 }
 
 func (w groupConn) describeGroups(version int16, groups ...string) []kmsg.DescribeGroupsResponseGroup {
@@ -116,7 +116,7 @@ func joinGroupRequest(version int16, group, member string, metadata []byte) *kms
 		ProtocolType: "connect", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: metadata}}}
 }
 
-func patternJoinRequest(group, member, pattern string) *kmsg.ConsumerGroupHeartbeatRequest {
+func regexJoinRequest(group, member, pattern string) *kmsg.ConsumerGroupHeartbeatRequest {
 	return &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: group, MemberID: member, RebalanceTimeoutMillis: 60_000, SubscribedTopicRegex: &pattern, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
 }
 
@@ -138,9 +138,9 @@ func TestGroupRequestsMatchKafka(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.MemoryBytes = 1 << 30 })
 	for name, test := range map[string]func(*testing.T, *cluster, groupConn, string){
-		"TopicIDs": testOffsetTopicIDs, "PartialCommit": testPartialCommit, "ForeignPartition": testCommitOfForeignPartition,
-		"UnknownGroup": testUnknownGroup, "EmptyGroupID": testEmptyGroupID, "Rebalancing": testRebalancingGroup, "Repeats": testRepeatedNames,
-		"OffsetDelete": testOffsetDeleteWithPattern, "LargeJoins": testLargeWaitingRequests, "InvalidHeartbeat": testInvalidConsumerHeartbeat,
+		"TopicIDs": testOffsetTopicIDs, "PartialCommit": testPartialCommit, "ForeignPartition": testCommitOfUnownedPartition,
+		"UnknownGroup": testUnknownGroup, "EmptyGroupID": testEmptyGroupID, "Rebalancing": testRebalancingGroup, "Repeats": testLimitOnRepeatedNames,
+		"OffsetDelete": testOffsetDeleteWithRegex, "LargeJoins": testLargeWaitingRequests, "InvalidHeartbeat": testInvalidConsumerHeartbeat,
 		"StaticRejoin": testStaticMemberRejoin, "ConsumerDescribe": testConsumerGroupDescribe,
 	} { // order does not matter
 		t.Run(name, func(t *testing.T) {
@@ -185,11 +185,11 @@ func testPartialCommit(t *testing.T, _ *cluster, w groupConn, name string) {
 
 // A KIP-848 member commits offsets for its own partition and for another member's partition in one
 // request. Only the offset of its own partition is stored.
-func testCommitOfForeignPartition(t *testing.T, c *cluster, w groupConn, name string) {
+func testCommitOfUnownedPartition(t *testing.T, c *cluster, w groupConn, name string) {
 	c.createTopic(name+"2", 1)
 	own, foreign := offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(name+"2", w.topicID(name+"2"), 0)
-	groupRoundTrip[kmsg.Response](w, patternJoinRequest(name, "other", name+"2"))
-	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, patternJoinRequest(name, "me", name)).MemberEpoch
+	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "other", name+"2"))
+	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, regexJoinRequest(name, "me", name)).MemberEpoch
 	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign, own), kerr.StaleMemberEpoch, nil)
 	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
 		t.Errorf("stored offsets: %s", got)
@@ -272,10 +272,10 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 		req := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
 		wantErrorCode(t, "heartbeat", groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req).ErrorCode, nil)
 	}
-	join := patternJoinRequest(name, "first", "")
+	join := regexJoinRequest(name, "first", "")
 	join.SubscribedTopicNames = []string{name, name}
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, join).MemberEpoch
-	groupRoundTrip[kmsg.Response](w, patternJoinRequest(name, "second", name))
+	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "second", name))
 	heartbeat("first", epoch) // this heartbeat revokes one of the member's two partitions
 	first := describe().Members[0]
 	if assigned := first.Assignment.TopicPartitions; len(first.SubscribedTopics) != 1 || len(assigned) != 1 || len(assigned[0].Partitions) != 2 {
@@ -288,7 +288,7 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 	}
 }
 
-func testRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string) {
+func testLimitOnRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string) {
 	w.topicID(name)
 	described := w.describeGroups(5, slices.Repeat([]string{name}, 9)...)
 	wantErrorCode(t, "8th mention of a group", described[7].ErrorCode, nil)
@@ -301,11 +301,11 @@ func testRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string) {
 
 // If a member subscribes with a regular expression, OffsetDelete is refused only for the topics
 // that match the expression.
-func testOffsetDeleteWithPattern(t *testing.T, c *cluster, w groupConn, name string) {
+func testOffsetDeleteWithRegex(t *testing.T, c *cluster, w groupConn, name string) {
 	other := name + "2"
 	c.createTopic(other, 2)
 	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: -1}, offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(other, w.topicID(other), 0)), nil, nil)
-	groupRoundTrip[kmsg.Response](w, patternJoinRequest(name, "me", name))
+	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "me", name))
 	partitions := []kmsg.OffsetDeleteRequestTopicPartition{{Partition: 0}, {Partition: 2}}
 	var errs []error
 	for _, topic := range groupRoundTrip[*kmsg.OffsetDeleteResponse](w, &kmsg.OffsetDeleteRequest{Group: name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: name, Partitions: partitions}, {Topic: other, Partitions: partitions}}}).Topics {
@@ -336,7 +336,7 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 	}
 	leader := 0
 	for i, w := range conns {
-		joined := finishGroupRequest[*kmsg.JoinGroupResponse](w, joins[i])
+		joined := readGroupResponse[*kmsg.JoinGroupResponse](w, joins[i])
 		wantErrorCode(t, "JoinGroup", joined.ErrorCode, nil)
 		syncs[i] = &kmsg.SyncGroupRequest{Group: name, Generation: joined.Generation, MemberID: joined.MemberID, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberAssignment: large}}}
 		if joined.LeaderID == joined.MemberID {
@@ -347,7 +347,7 @@ func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string
 	}
 	conns[leader].startRequest(syncs[leader])
 	for i, w := range conns {
-		wantErrorCode(t, "SyncGroup", finishGroupRequest[*kmsg.SyncGroupResponse](w, syncs[i]).ErrorCode, nil)
+		wantErrorCode(t, "SyncGroup", readGroupResponse[*kmsg.SyncGroupResponse](w, syncs[i]).ErrorCode, nil)
 	}
 }
 
@@ -365,7 +365,7 @@ func testInvalidConsumerHeartbeat(t *testing.T, _ *cluster, w groupConn, name st
 		{"empty assignor", func(r *request) { r.ServerAssignor = new(string) }, kerr.UnsupportedAssignor},
 		{"rebalance timeout 0", func(r *request) { r.RebalanceTimeoutMillis = 0 }, nil},
 	} {
-		req := patternJoinRequest(name, "me", name)
+		req := regexJoinRequest(name, "me", name)
 		tt.change(req)
 		wantErrorCode(t, tt.what, groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req).ErrorCode, tt.want)
 	}
@@ -373,7 +373,7 @@ func testInvalidConsumerHeartbeat(t *testing.T, _ *cluster, w groupConn, name st
 
 // A regular-expression subscription matches only the topics that the subscriber may describe. The
 // matched topics are updated when the ACLs change.
-func TestPatternSubscriptionObeysACLs(t *testing.T) {
+func TestRegexSubscriptionObeysACLs(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	g.createTopicAsAdmin("open")
@@ -385,7 +385,7 @@ func TestPatternSubscriptionObeysACLs(t *testing.T) {
 	w := g.dialGroupConn(t)
 	open := w.topicID("open")
 	testkit.Eventually(t, "the coordinator is elected", func() bool { return w.describeGroups(5, "g")[0].ErrorCode == 0 })
-	req := patternJoinRequest("g", "me", ".*")
+	req := regexJoinRequest("g", "me", ".*")
 	assignedTopics := func() (ids [][16]byte) {
 		resp := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req)
 		must(t, kerr.ErrorForCode(resp.ErrorCode))

@@ -21,7 +21,7 @@ const (
 
 // groupTypeOf returns "consumer" if the coordinator assigns the partitions (KIP-848), and "classic"
 // otherwise.
-func groupTypeOf(g coordinator.Description) string {
+func groupTypeOf(g coordinator.GroupDescription) string {
 	if g.UsesServerSideAssignment {
 		return groupTypeConsumer
 	}
@@ -31,13 +31,13 @@ func groupTypeOf(g coordinator.Description) string {
 // describeGroup authorizes req on a consumer group, and returns the coordinator's description of
 // the consumer group. It fails if req has named the consumer group too often, which mentions keeps
 // track of.
-func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, group string, mentions repeatCounter[string]) (coordinator.Description, error) {
+func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, group string, mentions repeatCounter[string]) (coordinator.GroupDescription, error) {
 	if err := mentions.add(group); err != nil {
-		return coordinator.Description{}, err
+		return coordinator.GroupDescription{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	return checkAndCallCoordinator(ctx, h, req, group, func(reply func(coordinator.Description, error)) coordinator.Request {
+	return authorizeAndCallCoordinator(ctx, h, req, group, func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
 		return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
 	})
 }
@@ -79,7 +79,7 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 // fillGroupDescription copies a consumer group's state and members to a DescribeGroups response. As
 // in Kafka, a classic consumer group that is rebalancing has no protocol or subscriptions, but
 // keeps its last assignments.
-func (h *groupHandler) fillGroupDescription(ctx context.Context, got *kmsg.DescribeGroupsResponseGroup, d coordinator.Description) {
+func (h *groupHandler) fillGroupDescription(ctx context.Context, got *kmsg.DescribeGroupsResponseGroup, d coordinator.GroupDescription) {
 	rebalancing := d.State == coordinator.PreparingRebalance || d.State == coordinator.CompletingRebalance
 	got.State, got.ProtocolType = d.State.String(), d.ProtocolType
 	if !rebalancing && d.State != coordinator.Empty {
@@ -110,12 +110,12 @@ func memberMetadata(m *coordinatorv1.Member) []byte {
 func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	results := make(chan []coordinator.Description, len(h.broker.Table().Meta.Coordinators().GetPartitions()))
+	results := make(chan []coordinator.GroupDescription, len(h.broker.Table().Meta.Coordinators().GetPartitions()))
 	asked := h.broker.CoordinateAll(func() coordinator.Request {
 		// An error means that the coordinator has moved to another node, which now lists its
 		// consumer groups. Ignore the error, because NOT_COORDINATOR would make admin clients fail
 		// the whole listing.
-		return &coordinator.ListGroupsRequest{Reply: func(all []coordinator.Description, _ error) { results <- all }}
+		return &coordinator.ListGroupsRequest{Reply: func(all []coordinator.GroupDescription, _ error) { results <- all }}
 	})
 	resp, mayListAll := kmsg.NewPtrListGroupsResponse(), h.authorizer.hasClusterPermission(ctx, req)
 	wantsState, wantsType := listGroupsFilter(req.StatesFilter), listGroupsFilter(req.TypesFilter)
@@ -161,7 +161,7 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 		seen[group] = true
 		err := h.authorizeAndValidateGroup(ctx, req, group)
 		if err == nil {
-			err = callCoordinatorForError(ctx, h, group, func(reply func(error)) coordinator.Request {
+			err = callCoordinatorWithoutResult(ctx, h, group, func(reply func(error)) coordinator.Request {
 				return &coordinator.DeleteGroupRequest{Group: group, Reply: reply}
 			})
 		}
@@ -224,7 +224,7 @@ func (h *groupHandler) deleteOffsets(ctx context.Context, req *kmsg.OffsetDelete
 	if len(partitions) == 0 {
 		return topics, nil
 	}
-	return topics, callCoordinatorForError(ctx, h, req.Group, func(reply func(error)) coordinator.Request {
+	return topics, callCoordinatorWithoutResult(ctx, h, req.Group, func(reply func(error)) coordinator.Request {
 		return &coordinator.DeleteOffsetsRequest{Group: req.Group, Partitions: partitions, Reply: reply}
 	})
 }
@@ -232,7 +232,7 @@ func (h *groupHandler) deleteOffsets(ctx context.Context, req *kmsg.OffsetDelete
 // subscriptionMatcher returns a function that reports whether any member of the consumer group
 // subscribes to a topic. If the subscription of a classic member cannot be decoded, the function
 // returns true for every topic.
-func subscriptionMatcher(d coordinator.Description) func(name string, id uint64) bool {
+func subscriptionMatcher(d coordinator.GroupDescription) func(name string, id uint64) bool {
 	names, ids := map[string]bool{}, map[uint64]bool{}
 	for _, m := range d.Members {
 		var subscription kmsg.ConsumerMemberMetadata

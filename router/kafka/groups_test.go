@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (c *cluster) produceN(topic string, records int) {
+func (c *cluster) produceRecords(topic string, records int) {
 	c.t.Helper()
 	cl := c.kafkaClient(kgo.DefaultProduceTopic(topic))
 	for i := range records {
@@ -57,7 +57,7 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.createTopic("t", 6)
-	c.produceN("t", 1000)
+	c.produceRecords("t", 1000)
 	ctx, cancel := context.WithCancel(c.ctx)
 	first := newConsumedValueCounter(1000)
 	a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t")), c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"))
@@ -72,7 +72,7 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 			t.Errorf("%s was read %d times", v, n)
 		}
 	}
-	c.produceN("t", 10)
+	c.produceRecords("t", 10)
 	ctx, cancel = context.WithCancel(c.ctx)
 	defer cancel()
 	second := newConsumedValueCounter(10)
@@ -85,7 +85,7 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 	}
 }
 
-func doRequest[T kmsg.Response](c *cluster, cl *kgo.Client, req kmsg.Request) T {
+func mustSendRequest[T kmsg.Response](c *cluster, cl *kgo.Client, req kmsg.Request) T {
 	c.t.Helper()
 	resp, err := cl.Request(c.ctx, req)
 	must(c.t, err)
@@ -96,19 +96,19 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	c.createTopic("t", 2)
-	c.produceN("t", 10)
+	c.produceRecords("t", 10)
 	ctx, cancel := context.WithCancel(c.ctx)
 	r := newConsumedValueCounter(10)
 	member := c.startGroupConsumer(ctx, r, kgo.ConsumeTopics("t"), kgo.ClientID("me"))
 	<-r.allValuesRead
 	cl := c.kafkaClient()
-	list := doRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())
+	list := mustSendRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())
 	if len(list.Groups) != 1 || list.Groups[0].Group != "readers" || list.Groups[0].ProtocolType != "consumer" || list.Groups[0].GroupState != "Stable" {
 		t.Errorf("listed %+v", list.Groups)
 	}
 	describe := kmsg.NewPtrDescribeGroupsRequest()
 	describe.Groups = []string{"readers", "nobody"}
-	described := doRequest[*kmsg.DescribeGroupsResponse](c, cl, describe)
+	described := mustSendRequest[*kmsg.DescribeGroupsResponse](c, cl, describe)
 	if g := described.Groups[0]; g.State != "Stable" || len(g.Members) != 1 || g.Members[0].ClientID != "me" || g.Members[0].ClientHost != "/127.0.0.1" || len(g.Members[0].MemberAssignment) == 0 {
 		t.Errorf("described %+v", g)
 	}
@@ -117,7 +117,7 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 	}
 	drop := kmsg.NewPtrDeleteGroupsRequest()
 	drop.Groups = []string{"readers"}
-	if code := doRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
+	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
 		t.Errorf("with a member: %v", kerr.ErrorForCode(code))
 	}
 	must(t, member.CommitUncommittedOffsets(c.ctx))
@@ -125,13 +125,13 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 	member.Close()
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Group, fetch.Groups = "readers", []kmsg.OffsetFetchRequestGroup{{Group: "readers"}}
-	if got := doRequest[*kmsg.OffsetFetchResponse](c, cl, fetch); len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
+	if got := mustSendRequest[*kmsg.OffsetFetchResponse](c, cl, fetch); len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
 		t.Errorf("committed %+v", got)
 	}
-	if code := doRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != 0 {
+	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != 0 {
 		t.Errorf("without members: %v", kerr.ErrorForCode(code))
 	}
-	if code := doRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.GroupIDNotFound.Code {
+	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.GroupIDNotFound.Code {
 		t.Errorf("once more: %v", kerr.ErrorForCode(code))
 	}
 }

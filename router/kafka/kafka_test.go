@@ -171,7 +171,7 @@ func TestAPIVersionsRejectsUnknownVersion(t *testing.T) {
 	if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 || resp.ApiKeys[0].ApiKey != req.Key() {
 		t.Errorf("an ApiVersions request of version 99 is answered by %+v", resp)
 	}
-	for _, k := range decodedRoundTrip[*kmsg.ApiVersionsResponse](w, resp.ApiKeys[0].MaxVersion, req).ApiKeys {
+	for _, k := range roundTripAtVersion[*kmsg.ApiVersionsResponse](w, resp.ApiKeys[0].MaxVersion, req).ApiKeys {
 		if most := kmsg.RequestForKey(k.ApiKey).MaxVersion(); k.MinVersion < 0 || k.MaxVersion < k.MinVersion || k.MaxVersion > most {
 			t.Errorf("%s is offered from %d to %d; %d is the latest", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, most)
 		}

@@ -30,7 +30,7 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 	c.awaitCoordinators()
 	fill := func(records int) [2]time.Time {
 		began := time.Now()
-		c.produceN("t", records)
+		c.produceRecords("t", records)
 		return [2]time.Time{began, time.Now()}
 	}
 	early := fill(5)

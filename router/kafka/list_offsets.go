@@ -34,25 +34,25 @@ var specialTimestampMinVersions = map[int64]int16{
 const listOffsetsTimeoutMinVersion = 10
 
 var (
-	errRepeatedPartition    = &codedError{kerr.InvalidRequest.Code, "the request names the partition more than once"}
-	errUnsupportedTimestamp = &codedError{kerr.UnsupportedVersion.Code, "this request version does not define the negative timestamp"}
+	errRepeatedPartition    = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the request names the partition more than once"}
+	errUnsupportedTimestamp = &errorWithKafkaCode{kerr.UnsupportedVersion.Code, "this request version does not define the negative timestamp"}
 )
 
-// partitionLookupQueue holds the result of looking up each partition of a request, in request
+// partitionLookupResults holds the result of looking up each partition of a request, in request
 // order. A result is a handle for the partition's leader replica, or an error.
 //
 // Before it reads a partition, the node must confirm that it is still the leader. Looking up all
 // partitions first lets these confirmations run concurrently.
-type partitionLookupQueue struct {
+type partitionLookupResults struct {
 	partitions []*broker.Led
 	errs       []error
 }
 
-func (p *partitionLookupQueue) add(led *broker.Led, err error) {
+func (p *partitionLookupResults) add(led *broker.Led, err error) {
 	p.partitions, p.errs = append(p.partitions, led), append(p.errs, err)
 }
 
-func (p *partitionLookupQueue) popResult() (*broker.Led, error) {
+func (p *partitionLookupResults) popResult() (*broker.Led, error) {
 	led, err := p.partitions[0], p.errs[0]
 	p.partitions, p.errs = p.partitions[1:], p.errs[1:]
 	return led, err
@@ -69,7 +69,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 			return t.Topic, &t.Partitions
 		},
 		func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
-	var found partitionLookupQueue
+	var found partitionLookupResults
 	for i, t := range topics {
 		denied := h.authorizer.authorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
@@ -102,7 +102,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 // lookUpPartitionOffset resolves the offset of one partition. For a timestamp, it finds the first
 // record whose producer timestamp is equal or later. If there is none, it returns offset -1 and no
 // error.
-func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupQueue, requested kmsg.ListOffsetsRequestTopicPartition, committedOnly bool) kmsg.ListOffsetsResponseTopicPartition {
+func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupResults, requested kmsg.ListOffsetsRequestTopicPartition, committedOnly bool) kmsg.ListOffsetsResponseTopicPartition {
 	got := kmsg.NewListOffsetsResponseTopicPartition()
 	got.Partition, got.Timestamp, got.Offset, got.LeaderEpoch = requested.Partition, -1, -1, -1
 	led, err := lookups.popResult()

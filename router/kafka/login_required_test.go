@@ -11,7 +11,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func TestRequiredLoginClosesAnonymousConns(t *testing.T) {
+func TestRequiringLoginClosesAnonymousConns(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
 	addr, metadata := g.Configs[1].KafkaAddrs[0], &kmsg.MetadataRequest{Version: 1}

@@ -109,7 +109,7 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 		g.createUser(name, allowRule(name, acl.Read, acl.Topic, "t"))
 		cl := g.kafkaClient(saslLoginAs(name), fetchByTopicName())
 		must(t, cl.Ping(g.ctx))
-		fetch := sampleRequestPerAPI(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
+		fetch := sampleRequestsByAPI(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
 		testkit.Eventually(g.t, "the partition has a leader", func() bool {
 			got, err := fetch.RequestWith(g.ctx, cl)
 			must(t, err)

@@ -34,13 +34,13 @@ type transactionalTopic struct {
 	producer *kgo.Client
 }
 
-// TestNativeReadsOfTransactions writes transactions with a Kafka client, and reads them through
-// gRPC, HTTP, the web console and backups.
-func TestNativeReadsOfTransactions(t *testing.T) {
+// TestNonKafkaClientsReadTransactions writes transactions with a Kafka client, and reads them
+// through gRPC, HTTP, the web console and backups.
+func TestNonKafkaClientsReadTransactions(t *testing.T) {
 	t.Parallel()
 	shared := startCluster(t, 3)
 	for name, test := range map[string]func(*transactionalTopic){ // the order does not matter
-		"reader": testCommittedReader, "replicas": testCommittedReadOnReplicas, "http": testCommittedHTTP, "console": testCommittedConsole,
+		"reader": testReadCommittedWithGoClient, "replicas": testReadCommittedOnReplicas, "http": testReadCommittedOverHTTP, "console": testReadCommittedInConsole,
 		"consumer": testConsumerReachesEnd, "unstable": testConsumerAwaitsStableOffsets, "lag": testLagOfTransactions,
 		"backup": testBackupOfTransactions, "wait": testBackupAwaitsTransaction, "expired": testBackupAfterMarkerExpired,
 	} {
@@ -51,7 +51,7 @@ func TestNativeReadsOfTransactions(t *testing.T) {
 			p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
 			// Every subtest starts with the same log: a plain record (offset 0), a committed record
 			// and its marker (1, 2), and an aborted record and its marker (3, 4).
-			p.appendPlain("plain")
+			p.appendWithoutTransaction("plain")
 			p.runTransaction(kgo.TryCommit, committedValue)
 			p.runTransaction(kgo.TryAbort, "aborted")
 			test(p)
@@ -64,7 +64,7 @@ var committedValue = strings.Repeat("committed", 20)
 
 var initialRecords = []string{"0:plain", "1:" + committedValue}
 
-func (p *transactionalTopic) appendPlain(value string) {
+func (p *transactionalTopic) appendWithoutTransaction(value string) {
 	_, err := p.goClient.AppendOnce(p.ctx, p.name, 0, client.Record{Value: []byte(value)})
 	must(p.t, err)
 }
@@ -98,8 +98,8 @@ func (p *transactionalTopic) describe() *multiraftv1.DescribeResponse {
 	return desc
 }
 
-// wantRead reads a topic to its end, and checks its records and the reader's final offset.
-func (p *transactionalTopic) wantRead(topic string, cfg client.ReadConfig, wantEnd int64, want ...string) {
+// checkReadRecords reads a topic to its end, and checks its records and the reader's final offset.
+func (p *transactionalTopic) checkReadRecords(topic string, cfg client.ReadConfig, wantEnd int64, want ...string) {
 	p.t.Helper()
 	r, err := p.goClient.NewReader(p.ctx, topic, cfg)
 	must(p.t, err)
@@ -114,17 +114,17 @@ func (p *transactionalTopic) wantRead(topic string, cfg client.ReadConfig, wantE
 	}
 }
 
-func testCommittedReader(p *transactionalTopic) {
+func testReadCommittedWithGoClient(p *transactionalTopic) {
 	p.beginTransaction("open")
-	p.appendPlain("blocked")
-	p.wantRead(p.name, client.ReadConfig{}, 5, initialRecords...)
-	p.wantRead(p.name, client.ReadConfig{To: client.Offset(7), ResponseBytes: 1}, 5, initialRecords...)
-	p.wantRead(p.name, client.ReadConfig{From: client.Offset(2)}, 5)
-	p.wantRead(p.name, client.ReadConfig{From: client.Offset(6)}, 6)
-	p.wantRead(p.name, client.ReadConfig{From: client.End()}, 5)
-	p.wantRead(p.name, client.ReadConfig{From: client.Time(time.Now().Add(time.Hour))}, 5)
-	p.wantRead(p.name, client.ReadConfig{From: client.Offset(2), Uncommitted: true}, 7, "3:aborted", "5:open", "6:blocked")
-	p.wantRead(p.name, client.ReadConfig{From: client.End(), Uncommitted: true}, 7)
+	p.appendWithoutTransaction("blocked")
+	p.checkReadRecords(p.name, client.ReadConfig{}, 5, initialRecords...)
+	p.checkReadRecords(p.name, client.ReadConfig{To: client.Offset(7), ResponseBytes: 1}, 5, initialRecords...)
+	p.checkReadRecords(p.name, client.ReadConfig{From: client.Offset(2)}, 5)
+	p.checkReadRecords(p.name, client.ReadConfig{From: client.Offset(6)}, 6)
+	p.checkReadRecords(p.name, client.ReadConfig{From: client.End()}, 5)
+	p.checkReadRecords(p.name, client.ReadConfig{From: client.Time(time.Now().Add(time.Hour))}, 5)
+	p.checkReadRecords(p.name, client.ReadConfig{From: client.Offset(2), Uncommitted: true}, 7, "3:aborted", "5:open", "6:blocked")
+	p.checkReadRecords(p.name, client.ReadConfig{From: client.End(), Uncommitted: true}, 7)
 	r, err := p.goClient.NewReader(p.ctx, p.name, client.ReadConfig{From: client.Offset(1)})
 	must(p.t, err)
 	defer r.Close()
@@ -166,7 +166,7 @@ func (p *transactionalTopic) receiveBatches(stream readStream, end int64) (offse
 	}
 }
 
-func testCommittedReadOnReplicas(p *transactionalTopic) {
+func testReadCommittedOnReplicas(p *transactionalTopic) {
 	p.beginTransaction("open")
 	var tails []readStream
 	for _, id := range p.IDs() {
@@ -205,7 +205,7 @@ func (p *transactionalTopic) httpGet(path string) string {
 	return string(body)
 }
 
-func testCommittedHTTP(p *transactionalTopic) {
+func testReadCommittedOverHTTP(p *transactionalTopic) {
 	p.beginTransaction("open")
 	for query, want := range map[string]string{ // the order does not matter
 		"": "01", "from=-4": "1", "from=end": "", "uncommitted=true": "0135", "uncommitted=1&from=-1": "5",
@@ -220,7 +220,7 @@ func testCommittedHTTP(p *transactionalTopic) {
 	}
 }
 
-func testCommittedConsole(p *transactionalTopic) {
+func testReadCommittedInConsole(p *transactionalTopic) {
 	p.beginTransaction("in-flight")
 	var page string
 	testkit.Eventually(p.t, "the live tail has reached the open transaction", func() bool {
@@ -276,7 +276,7 @@ func (p *transactionalTopic) consume(cfg client.ConsumerConfig, lastValue string
 func testConsumerReachesEnd(p *transactionalTopic) {
 	wait := p.consume(client.ConsumerConfig{}, "last")
 	testkit.Eventually(p.t, "the consumer has committed the offset after the last marker", func() bool { return p.consumerPosition().GetCommitted() == 5 })
-	p.appendPlain("last")
+	p.appendWithoutTransaction("last")
 	if got := wait(); !slices.Equal(got, []int64{0, 1, 5}) {
 		p.t.Errorf("got the offsets %v", got)
 	}
@@ -373,7 +373,7 @@ func testBackupOfTransactions(p *transactionalTopic) {
 	p.backUp(runs)
 	for name, o := range runs { // the order does not matter
 		must(p.t, p.goClient.DeleteConsumerGroup(p.ctx, p.name))
-		p.wantRead(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8, append(slices.Clone(initialRecords), "7:second")...)
+		p.checkReadRecords(p.restore(name, o), client.ReadConfig{Uncommitted: true}, 8, append(slices.Clone(initialRecords), "7:second")...)
 		var at *multiraftv1.ConsumerPosition
 		testkit.Eventually(p.t, "the coordinator's node has reached the new partition's leader", func() bool {
 			at = p.consumerPosition()
@@ -401,7 +401,7 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	testkit.Eventually(p.t, "the backup waits for the partition", func() bool { return strings.Contains(o.Progress.State().Phase, p.name+"/0") })
 	p.endTransaction(kgo.TryCommit)
 	must(p.t, <-done)
-	p.wantRead(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
+	p.checkReadRecords(p.restore("copy", o), client.ReadConfig{From: client.Offset(2)}, 6, "5:open")
 }
 
 // testBackupAfterMarkerExpired checks that a backup still succeeds after the transaction markers
@@ -417,6 +417,6 @@ func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	}
 	p.runTransaction(kgo.TryCommit, "second")
 	p.backUp(runs)
-	p.wantRead(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6, append(slices.Clone(initialRecords), "5:second")...)
-	p.wantRead(p.restore("points", runs["points"]), client.ReadConfig{}, 6, "5:second")
+	p.checkReadRecords(p.restore("incremental", runs["incremental"]), client.ReadConfig{}, 6, append(slices.Clone(initialRecords), "5:second")...)
+	p.checkReadRecords(p.restore("points", runs["points"]), client.ReadConfig{}, 6, "5:second")
 }

@@ -16,7 +16,7 @@ import (
 
 // These request versions change the format of OffsetCommit and OffsetFetch.
 const (
-	groupErrorCodeMinVersion  = 2 // OffsetFetch has an error code per consumer group
+	perGroupErrorMinVersion   = 2 // OffsetFetch has an error code per consumer group
 	multiGroupFetchMinVersion = 8 // OffsetFetch can name several consumer groups
 	// OffsetCommit and OffsetFetch identify topics by ID, not by name.
 	offsetTopicIDMinVersion = 10
@@ -161,7 +161,7 @@ func offsetFetchGroupError(parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetch
 		// response.
 		resp.ErrorCode = kerr.NotCoordinator.Code
 	}
-	if parent.Version < groupErrorCodeMinVersion {
+	if parent.Version < perGroupErrorMinVersion {
 		for _, t := range req.Topics {
 			resp.Topics = append(resp.Topics, newOffsetFetchTopic(t, resp.ErrorCode))
 		}
@@ -285,11 +285,11 @@ func (h *groupHandler) readCommittedOffsets(ctx context.Context, meta *metadata.
 	return offsets, err
 }
 
-// fetchedOffset is a committed offset. If isUnstable is set, an open transaction may change the
-// offset, and only its topic and partition are known.
+// fetchedOffset is a committed offset. If hasPendingTxnCommit is set, an open transaction may
+// change the offset, and only its topic and partition are known.
 type fetchedOffset struct {
 	*coordinatorv1.Committed
-	isUnstable bool
+	hasPendingTxnCommit bool
 }
 
 // newOffsetFetchRequest builds the coordinator request that reads a consumer group's committed
@@ -320,7 +320,7 @@ func hasTopicNewerThanMetadata(meta *metadata.State, offsets []fetchedOffset) bo
 func newOffsetFetchPartition(partition int32, o fetchedOffset) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, kmsg.StringPtr(o.GetMetadata())
-	if o.isUnstable {
+	if o.hasPendingTxnCommit {
 		p.ErrorCode = kerr.UnstableOffsetCommit.Code
 	} else if o.Committed != nil {
 		p.Offset, p.LeaderEpoch = o.GetOffset(), o.GetLeaderEpoch()

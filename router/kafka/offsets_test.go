@@ -18,7 +18,7 @@ import (
 
 // A producer may restart at sequence number 0 with the same producer ID and epoch, and its records
 // must still be stored. franz-go does this after PurgeTopicsFromClient.
-func TestProduceAfterSequenceRestart(t *testing.T) {
+func TestProduceAcceptsSequenceResetToZero(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	c.createTopic("t", 1)
@@ -63,7 +63,7 @@ func (k *staleViewKV) freezeView() (err error) {
 
 // A record can be acknowledged before the key-value store's read view includes it. A Fetch at the
 // offset after that record must not fail with OFFSET_OUT_OF_RANGE.
-func TestFetchAfterAcknowledgedRecord(t *testing.T) {
+func TestFetchAtEndWithStaleStoreView(t *testing.T) {
 	t.Parallel()
 	kv := &staleViewKV{KV: store.NewMem()}
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv })
@@ -73,7 +73,7 @@ func TestFetchAfterAcknowledgedRecord(t *testing.T) {
 	must(t, kv.freezeView())
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	for offset, want := range map[int64]error{2: nil, 3: kerr.OffsetOutOfRange} {
-		req := sampleRequestPerAPI(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
+		req := sampleRequestsByAPI(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
 		req.Topics[0].Partitions[0].FetchOffset = offset
 		got := requestAtVersion[*kmsg.FetchResponse](c, 12, req).Topics[0].Partitions[0]
 		if err := kerr.ErrorForCode(got.ErrorCode); !errors.Is(err, want) || want == nil && got.HighWatermark != 2 {
@@ -88,7 +88,7 @@ func TestOffsetFetchOfDeletedTopic(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	c.createTopic("t", 1)
-	c.produceN("t", 100)
+	c.produceRecords("t", 100)
 	topic, err := c.goClient.Describe(c.ctx, "t", false)
 	must(t, err)
 	must(t, c.goClient.CommitOffsets(c.ctx, "t", &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Offset: 40}))
@@ -96,9 +96,9 @@ func TestOffsetFetchOfDeletedTopic(t *testing.T) {
 	must(t, err)
 	cl := c.kafkaClient()
 	testkit.Eventually(t, "the node has applied the deletion", func() bool {
-		return doRequest[*kmsg.MetadataResponse](c, cl, sampleRequestPerAPI(t, "t")[kmsg.Metadata]).Topics[0].ErrorCode != 0
+		return mustSendRequest[*kmsg.MetadataResponse](c, cl, sampleRequestsByAPI(t, "t")[kmsg.Metadata]).Topics[0].ErrorCode != 0
 	})
-	got := sendRequestToNode[*kmsg.OffsetFetchResponse](c, cl, 1, sampleRequestPerAPI(t, "t")[kmsg.OffsetFetch]).Groups[0].Topics[0].Partitions[0]
+	got := sendRequestToNode[*kmsg.OffsetFetchResponse](c, cl, 1, sampleRequestsByAPI(t, "t")[kmsg.OffsetFetch]).Groups[0].Topics[0].Partitions[0]
 	if got.ErrorCode != 0 || got.Offset != 40 {
 		t.Errorf("offset %d, error code %d", got.Offset, got.ErrorCode)
 	}

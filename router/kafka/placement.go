@@ -102,7 +102,7 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 	case req.TimeoutMillis <= 0:
 		requestErr = errZeroTimeout
 	case req.ElectionType != preferredElection && req.ElectionType != uncleanElection:
-		requestErr = &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("unknown election type %d", req.ElectionType)}
+		requestErr = &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("unknown election type %d", req.ElectionType)}
 	case all:
 		for _, t := range h.broker.Table().Meta.TopicsByName() {
 			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: t.GetName(), Partitions: allPartitionNumbers(len(t.GetPartitions()))})
@@ -140,15 +140,15 @@ func (h *placementHandler) electPreferredLeader(ctx context.Context, topic strin
 	to := v.Replicas[0]
 	switch {
 	case electionType != preferredElection && v.Node == 0:
-		return &codedError{kerr.EligibleLeadersNotAvailable.Code, "unclean leader election is not supported: the partition elects a leader when a majority of its replicas is available"}
+		return &errorWithKafkaCode{kerr.EligibleLeadersNotAvailable.Code, "unclean leader election is not supported: the partition elects a leader when a majority of its replicas is available"}
 	case v.Node == to, electionType != preferredElection:
-		return &codedError{kerr.ElectionNotNeeded.Code, fmt.Sprintf("node %d is already the leader", v.Node)}
+		return &errorWithKafkaCode{kerr.ElectionNotNeeded.Code, fmt.Sprintf("node %d is already the leader", v.Node)}
 	case !h.broker.Alive(to):
-		return &codedError{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("the preferred leader, node %d, is not available", to)}
+		return &errorWithKafkaCode{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("the preferred leader, node %d, is not available", to)}
 	}
 	err = h.broker.TransferLeader(ctx, topic, n, to)
 	if r := reason.FromError(err); r == reason.NoSuccessor || r == reason.NoLeader {
-		return &codedError{kerr.PreferredLeaderNotAvailable.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.PreferredLeaderNotAvailable.Code, err.Error()}
 	}
 	return mapAdminError(err)
 }
@@ -194,18 +194,18 @@ func (h *placementHandler) reassign(ctx context.Context, topic string, to kmsg.A
 	case err != nil:
 		return err
 	case nodes == nil && !v.Moving:
-		return &codedError{kerr.NoReassignmentInProgress.Code, "no reassignment is in progress for this partition"}
+		return &errorWithKafkaCode{kerr.NoReassignmentInProgress.Code, "no reassignment is in progress for this partition"}
 	case nodes != nil && len(nodes) != current && !allowReplicationFactorChange:
-		return &codedError{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the reassignment would change the replication factor from %d to %d, which the request does not allow", current, len(nodes))}
+		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the reassignment would change the replication factor from %d to %d, which the request does not allow", current, len(nodes))}
 	}
 	err = h.broker.Move(ctx, topic, to.Partition, nodes)
 	switch reason.FromError(err) {
 	case reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved, reason.NodeDraining:
-		return &codedError{kerr.InvalidReplicaAssignment.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, err.Error()}
 	case reason.RemovalPending:
-		return &codedError{kerr.ReassignmentInProgress.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.ReassignmentInProgress.Code, err.Error()}
 	case reason.UnknownGroup: // the topic has just been deleted
-		return &codedError{kerr.UnknownTopicOrPartition.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.UnknownTopicOrPartition.Code, err.Error()}
 	}
 	return mapAdminError(err)
 }
@@ -214,15 +214,15 @@ func (h *placementHandler) reassign(ctx context.Context, topic string, to kmsg.A
 // list, which cancels the reassignment.
 func (h *placementHandler) parseReplicas(replicas []int32) (nodes []uint64, err error) {
 	if replicas != nil && len(replicas) == 0 {
-		return nil, &codedError{kerr.InvalidReplicaAssignment.Code, "the replica list is empty"}
+		return nil, &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, "the replica list is empty"}
 	}
 	meta := h.broker.Table().Meta
 	for _, id := range replicas {
 		if _, known := meta.Node(raftcore.NodeID(max(0, id))); !known {
-			return nil, &codedError{kerr.InvalidReplicaAssignment.Code, fmt.Sprintf("the replica list includes broker %d, which is not a member of the cluster", id)}
+			return nil, &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, fmt.Sprintf("the replica list includes broker %d, which is not a member of the cluster", id)}
 		}
 		if slices.Contains(nodes, uint64(id)) {
-			return nil, &codedError{kerr.InvalidReplicaAssignment.Code, fmt.Sprintf("the replica list includes broker %d more than once", id)}
+			return nil, &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, fmt.Sprintf("the replica list includes broker %d more than once", id)}
 		}
 		nodes = append(nodes, uint64(id))
 	}

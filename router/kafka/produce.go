@@ -48,10 +48,10 @@ const (
 )
 
 var (
-	errTransactionsNotEnabled = &codedError{kerr.TransactionalIDAuthorizationFailed.Code, transaction.ErrNotEnabled.Error()}
-	errNoTransactionalID      = &codedError{kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional ID"}
-	errInvalidTransactionalID = &codedError{kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error()}
-	errProduceUnknownTopicID  = &codedError{kerr.UnknownTopicID.Code, "no topic has this ID"}
+	errTransactionsNotEnabled = &errorWithKafkaCode{kerr.TransactionalIDAuthorizationFailed.Code, transaction.ErrNotEnabled.Error()}
+	errNoTransactionalID      = &errorWithKafkaCode{kerr.TransactionalIDAuthorizationFailed.Code, "the request has a transactional batch, but no transactional ID"}
+	errInvalidTransactionalID = &errorWithKafkaCode{kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error()}
+	errProduceUnknownTopicID  = &errorWithKafkaCode{kerr.UnknownTopicID.Code, "no topic has this ID"}
 )
 
 // produceTimeout returns how long to wait for an append. An append that has not completed by then
@@ -80,7 +80,7 @@ type pendingProduceTopic struct {
 // pendingProduceBatch is one record batch of a Produce request that is being appended.
 type pendingProduceBatch struct {
 	partition       int32
-	ledPartition    *broker.Led // nil unless this node leads the partition
+	localLeader     *broker.Led // nil unless this node leads the partition
 	inFlightAppend  *broker.Appending
 	err             error // set if the append could not start, or has failed
 	isSingleV2Batch bool  // the partition's data is exactly one batch of the current format
@@ -110,7 +110,7 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	return func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		resp, failed, messages := kmsg.NewPtrProduceResponse(), false, messageLimiter{}
+		resp, failed, messages := kmsg.NewPtrProduceResponse(), false, errorMessageLimiter{}
 		for _, pending := range started {
 			t := kmsg.NewProduceResponseTopic()
 			t.Topic, t.TopicID = pending.key.name, pending.key.id
@@ -152,15 +152,15 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 		for j, p := range t.Partitions {
 			b := &pending.batches[j]
 			b.partition, b.err, b.requestVersion = p.Partition, err, req.Version
-			opts := broker.AppendOptions{OldestUnacked: h.inspectBatch(c, b, pending.key, p.Records)}
+			opts := broker.AppendOptions{OldestUnacked: h.inspectBatchHeader(c, b, pending.key, p.Records)}
 			if b.transactional = req.TransactionID != nil && isTransactionalBatch(p); b.transactional {
 				opts.Transaction = &transaction.Writer{ID: *req.TransactionID, AddsParticipant: req.Version >= produceMinVersionForTxnV2}
 			}
 			if b.err == nil {
-				b.ledPartition, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
+				b.localLeader, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
 			}
 			if b.err == nil {
-				b.inFlightAppend, b.err = b.ledPartition.AppendWithOptions(ctx, p.Records, opts)
+				b.inFlightAppend, b.err = b.localLeader.AppendWithOptions(ctx, p.Records, opts)
 			}
 		}
 	}
@@ -204,17 +204,17 @@ func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceR
 	return t, nil
 }
 
-// inspectBatch checks whether batch is exactly one record batch of format version 2. It stores the
-// result in b, together with the client library and producer details that are needed to build the
-// response.
+// inspectBatchHeader checks whether batch is exactly one record batch of format version 2. It
+// stores the result in b, together with the client library and producer details that are needed to
+// build the response.
 //
 // It returns true only for a librdkafka producer, and only if the batch is known to be that
 // producer's oldest unacknowledged batch (see resendTracker).
-func (h *recordHandler) inspectBatch(c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte) (oldestUnacked bool) {
+func (h *recordHandler) inspectBatchHeader(c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte) (oldestUnacked bool) {
 	var header kmsg.RecordBatch
 	b.isSingleV2Batch = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion && len(batch) == recordbatch.HeaderBytes+len(header.Records)
 	b.library = c.clientLibrary
-	if b.library != librdkafkaLibrary || !b.isSingleV2Batch || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureResumeProducer) {
+	if b.library != librdkafkaLibrary || !b.isSingleV2Batch || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
 		return false
 	}
 	b.resendTracker, b.resendKey = &c.resendTracker, newResendKey(topic, b.partition)
@@ -223,7 +223,7 @@ func (h *recordHandler) inspectBatch(c *conn, b *pendingProduceBatch, topic prod
 }
 
 // awaitResult waits for the append to complete and returns the partition's response entry.
-func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *messageLimiter) kmsg.ProduceResponseTopicPartition {
+func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *errorMessageLimiter) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
 	p.Partition, p.BaseOffset = b.partition, -1
 	if b.err == nil {
@@ -242,14 +242,14 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *message
 		p.ErrorCode, p.ErrorMessage = messages.codeAndMessage(b.err)
 	}
 	if reason.FromError(b.err) == reason.UnknownProducer {
-		p.ErrorCode = b.unknownProducerCode()
+		p.ErrorCode = b.unknownProducerErrorCode()
 	}
 	if b.transactional && slices.Contains(transactionCoordinatorErrors, p.ErrorCode) {
-		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= produceAbortableErrMinVersion {
+		if p.ErrorCode == kerr.InvalidTxnState.Code && b.requestVersion >= produceVersionWithAbortable {
 			p.ErrorCode = kerr.TransactionAbortable.Code
 		}
-	} else if b.ledPartition != nil && b.isSingleV2Batch && !slices.Contains(errorsWithoutLogStart, p.ErrorCode) {
-		p.LogStartOffset = int64(b.ledPartition.LogStart())
+	} else if b.localLeader != nil && b.isSingleV2Batch && !slices.Contains(errorsOmittingLogStartOffset, p.ErrorCode) {
+		p.LogStartOffset = int64(b.localLeader.LogStart())
 		p.ErrorRecords = invalidRecordErrors(b.err)
 	}
 	return p
@@ -259,17 +259,17 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *message
 // transactional batch. With these errors, Kafka's Produce response has a log start offset of -1.
 var transactionCoordinatorErrors = []int16{kerr.InvalidProducerEpoch.Code, kerr.InvalidProducerIDMapping.Code, kerr.InvalidTxnState.Code}
 
-// errorsWithoutLogStart lists the append errors for which Kafka's Produce response has a log start
-// offset of -1.
-var errorsWithoutLogStart = []int16{
+// errorsOmittingLogStartOffset lists the append errors for which Kafka's Produce response has a log
+// start offset of -1.
+var errorsOmittingLogStartOffset = []int16{
 	kerr.UnknownTopicOrPartition.Code, kerr.NotLeaderForPartition.Code, kerr.KafkaStorageError.Code, kerr.MessageTooLarge.Code, kerr.CorruptMessage.Code,
 }
 
-// unknownProducerCode returns the error code for a batch that has a non-zero sequence number
+// unknownProducerErrorCode returns the error code for a batch that has a non-zero sequence number
 // although the partition has no state for its producer. There are three causes: the batch arrived
 // before the producer's first batch, the topic was recreated or restored, or the producer state has
 // expired.
-func (b *pendingProduceBatch) unknownProducerCode() int16 {
+func (b *pendingProduceBatch) unknownProducerErrorCode() int16 {
 	switch {
 	case b.resendTracker != nil:
 		// The producer uses librdkafka. Make it resend its batches, so that resendTracker can find

@@ -130,14 +130,14 @@ func newResendKey(topic produceTopicKey, partition int32) resendKey {
 // partition. An attempt is a series of batches with ascending sequence numbers. When the producer
 // resends an earlier batch, a new series starts.
 type resendState struct {
-	// firstBatch identifies the first batch that the producer has sent in its current attempt, by
-	// producer ID, epoch and base sequence.
-	firstBatch   recordbatch.Producer
-	lastSequence int32 // base sequence of the most recent batch
+	// firstBatchOfAttempt identifies the first batch that the producer has sent in its current
+	// attempt, by producer ID, epoch and base sequence.
+	firstBatchOfAttempt recordbatch.Producer
+	lastSequence        int32 // base sequence of the most recent batch
 }
 
 func (s resendState) hasSameProducer(batch recordbatch.Producer) bool {
-	return s.firstBatch.ID == batch.ID && s.firstBatch.Epoch == batch.Epoch
+	return s.firstBatchOfAttempt.ID == batch.ID && s.firstBatchOfAttempt.Epoch == batch.Epoch
 }
 
 // recordArrival records the arrival of a batch. It must be called for each batch, in request order.
@@ -149,12 +149,12 @@ func (t *resendTracker) recordArrival(key resendKey, batch recordbatch.Producer)
 	if !ok || !s.hasSameProducer(batch) {
 		return false
 	}
-	oldest = batch == s.firstBatch
+	oldest = batch == s.firstBatchOfAttempt
 	// A batch that does not come after the previous batch is a resend, and becomes the new
-	// firstBatch. Sequence numbers wrap around, so being ahead by more than half their range means
-	// being behind.
+	// firstBatchOfAttempt. Sequence numbers wrap around, so being ahead by more than half their
+	// range means being behind.
 	if ahead := (batch.Sequence - s.lastSequence) & math.MaxInt32; ahead == 0 || ahead > math.MaxInt32/2 {
-		s.firstBatch = batch
+		s.firstBatchOfAttempt = batch
 	}
 	s.lastSequence = batch.Sequence
 	t.failingPartitions[key] = s
@@ -181,5 +181,5 @@ func (t *resendTracker) recordResult(key resendKey, batch recordbatch.Producer, 
 			break
 		}
 	}
-	t.failingPartitions[key] = resendState{firstBatch: batch, lastSequence: batch.Sequence}
+	t.failingPartitions[key] = resendState{firstBatchOfAttempt: batch, lastSequence: batch.Sequence}
 }

@@ -81,13 +81,13 @@ func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
 	}
 }
 
-// chargeQuota charges the record bytes of the response to the user's fetch quota, and returns the
-// response's throttle time in milliseconds. If the user was already over the quota, the response
-// has no records and nothing is charged.
-func (f *activeFetch) chargeQuota(ctx context.Context) int32 {
+// chargeFetchQuota charges the record bytes of the response to the user's fetch quota, and returns
+// the response's throttle time in milliseconds. If the user was already over the quota, the
+// response has no records and nothing is charged.
+func (f *activeFetch) chargeFetchQuota(ctx context.Context) int32 {
 	wait := f.quotaThrottleTime
-	if f.heldBytes > 0 {
-		wait = f.broker.Quotas().Count(ctx, access.Reads, f.heldBytes)
+	if f.inMemoryRecordBytes > 0 {
+		wait = f.broker.Quotas().Count(ctx, access.Reads, f.inMemoryRecordBytes)
 	}
 	return millisUntil(f.conn.throttleForFetchQuota(wait))
 }

@@ -24,7 +24,7 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 	// Send each request on a new connection, because the node stops reading from a connection that
 	// it has throttled.
 	ask := func(name string, key kmsg.Key) kmsg.Response {
-		resp, err := g.kafkaClient(saslLoginAs(name), fetchByTopicName()).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestPerAPI(t, "t")[key]))
+		resp, err := g.kafkaClient(saslLoginAs(name), fetchByTopicName()).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestsByAPI(t, "t")[key]))
 		must(t, err)
 		return resp
 	}

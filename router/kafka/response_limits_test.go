@@ -15,11 +15,11 @@ func TestRequestsWithManyFailingPartitionsAreBounded(t *testing.T) {
 		partitions[i] = int32(i)
 	}
 	describe := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "missing", Partitions: partitions[:1001]}}}
-	described := decodedRoundTrip[*kmsg.DescribeProducersResponse](w, 0, describe).Topics[0].Partitions
+	described := roundTripAtVersion[*kmsg.DescribeProducersResponse](w, 0, describe).Topics[0].Partitions
 	if within, beyond := described[999], described[1000]; within.ErrorMessage == nil || beyond.ErrorMessage != nil || beyond.ErrorCode == 0 {
 		t.Errorf("got %+v within the limit on messages and %+v beyond it", within, beyond)
 	}
-	aborted := decodedRoundTrip[*kmsg.WriteTxnMarkersResponse](w, 1, abortMarkerRequest("missing", 1, 0, partitions...)).Markers[0].Topics[0].Partitions
+	aborted := roundTripAtVersion[*kmsg.WriteTxnMarkersResponse](w, 1, abortMarkerRequest("missing", 1, 0, partitions...)).Markers[0].Topics[0].Partitions
 	if within, beyond := aborted[19_999].ErrorCode, aborted[20_000].ErrorCode; within == kerr.InvalidRequest.Code || beyond != kerr.InvalidRequest.Code {
 		t.Errorf("got code %d within the limit on partitions and %d beyond it", within, beyond)
 	}

@@ -72,9 +72,9 @@ func (j *consumedRecordHistory) consumeUntilOffsets(ctx context.Context, c *clus
 	return committed
 }
 
-// readRestAndVerify runs two members that read the remaining records, and checks that every
+// verifyRemainingRecords runs two members that read the remaining records, and checks that every
 // produced record was read exactly once.
-func (j *consumedRecordHistory) readRestAndVerify(c *cluster, values map[string]string, committed map[int32]int64) {
+func (j *consumedRecordHistory) verifyRemainingRecords(c *cluster, values map[string]string, committed map[int32]int64) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.ctx)
 	var members sync.WaitGroup
@@ -139,7 +139,7 @@ func (c *cluster) offsetForTimestamp(topic string, partition int32, millis int64
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.Timestamp = partition, millis
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
-	got := doRequest[*kmsg.ListOffsetsResponse](c, c.kafkaClient(), req).Topics[0].Partitions[0]
+	got := mustSendRequest[*kmsg.ListOffsetsResponse](c, c.kafkaClient(), req).Topics[0].Partitions[0]
 	must(c.t, kerr.ErrorForCode(got.ErrorCode))
 	return got.Offset
 }
@@ -175,7 +175,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 	if len(restored) != 1 || len(restored[0].Groups) != 1 || restored[0].Groups[0].Left != "" || len(restored[0].Renumbered) > 0 {
 		t.Fatalf("%+v", restored)
 	}
-	j.readRestAndVerify(to, values, committed)
+	j.verifyRemainingRecords(to, values, committed)
 	// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
 	for _, millis := range []int64{-2, -1} {
 		if got := to.offsetForTimestamp("orders", 0, millis); got != starts[0] {

@@ -23,9 +23,9 @@ import (
 
 // Connection limits. The request limits are in conn.go.
 const (
-	hostConnectionsPerSecond = 100 // sustained rate of new connections per host
+	hostConnectsPerSecondMax = 100 // sustained rate of new connections per host
 	failedLoginBurstMax      = 128 // burst of failed logins per host
-	failedLoginsPerSecond    = 4   // sustained rate of failed logins per host
+	failedLoginsPerSecondMax = 4   // sustained rate of failed logins per host
 	handshakeTimeout         = 5 * time.Second
 	// writeTimeout is how long a write to a client may make no progress. It is long because a
 	// consumer reads from its socket only when it polls, and Kafka allows five minutes between
@@ -99,8 +99,8 @@ func NewServer(cfg Config) *Server {
 func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 	l := newListener(s, addrIndex)
 	guarded := guard.Listen(lis, guard.Config{
-		Limits: guard.Limits{ConnectionsMax: s.ConnectionsMax, ConnectionsPerHostMax: s.ConnectionsMax, ConnectsPerSecond: hostConnectionsPerSecond,
-			ProtocolViolationBurst: failedLoginBurstMax, ProtocolViolationsPerSecond: failedLoginsPerSecond, WriteTimeout: writeTimeout},
+		Limits: guard.Limits{ConnectionsMax: s.ConnectionsMax, ConnectionsPerHostMax: s.ConnectionsMax, ConnectsPerSecond: hostConnectsPerSecondMax,
+			ProtocolViolationBurst: failedLoginBurstMax, ProtocolViolationsPerSecond: failedLoginsPerSecondMax, WriteTimeout: writeTimeout},
 		Overflow: guard.OverflowConfig{RejectErr: errors.New("too many Kafka connections, in total or from one client host; the limit is set by --client-connections-max")},
 		NonHTTP2: true, Counters: s.LoadSheddingCounters, Logger: s.Logger,
 	})

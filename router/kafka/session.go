@@ -32,10 +32,10 @@ type authSession struct {
 	sasl        saslState
 	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
 	closeConn   context.CancelFunc
-	// servedAnonymously is set once the server has accepted a request from a client that has not
-	// logged in. ApiVersions and SASL requests do not count. The server accepts anonymous requests
-	// only while the cluster does not require authentication.
-	servedAnonymously bool
+	// servedAnonymousRequest is set once the server has accepted a request from a client that has
+	// not logged in. ApiVersions and SASL requests do not count. The server accepts anonymous
+	// requests only while the cluster does not require authentication.
+	servedAnonymousRequest bool
 }
 
 const (
@@ -90,8 +90,8 @@ func (s *authSession) admitRequest(key kmsg.Key) error {
 	if err := s.server.AccessGate.CheckAuthenticated(s.callerCtx); err != nil {
 		return fmt.Errorf("cannot serve %s: %w; configure SASL or a client certificate in the client", key.Name(), err)
 	}
-	if !s.servedAnonymously {
-		s.servedAnonymously = true
+	if !s.servedAnonymousRequest {
+		s.servedAnonymousRequest = true
 		s.server.logins.add(s, activeLogin{anonymous: true})
 	}
 	return nil

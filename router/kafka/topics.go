@@ -34,14 +34,14 @@ type topicHandler struct {
 const (
 	adminTimeoutMax   = 30 * time.Second
 	autoCreateTimeout = 5 * time.Second
-	// zeroTimeoutWorkTimeMax is how long the node works on an admin request whose own timeout is 0
+	// adminTimeoutFallback is how long the node works on an admin request whose own timeout is 0
 	// or less.
-	zeroTimeoutWorkTimeMax = 5 * time.Second
+	adminTimeoutFallback = 5 * time.Second
 )
 
 var (
-	errDuplicateTopic = &codedError{kerr.InvalidRequest.Code, "the request lists the same topic more than once"}
-	errZeroTimeout    = &codedError{kerr.RequestTimedOut.Code, "the request's timeout is 0 or less"}
+	errDuplicateTopic = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the request lists the same topic more than once"}
+	errZeroTimeout    = &errorWithKafkaCode{kerr.RequestTimedOut.Code, "the request's timeout is 0 or less"}
 )
 
 // changeTopics calls change(ctx, i) for each topic i that has no error yet (errs[i] is nil), and
@@ -53,7 +53,7 @@ var (
 func changeTopics(ctx context.Context, timeoutMillis int32, errs []error, change func(ctx context.Context, i int) error) {
 	var onSuccess error
 	if timeoutMillis <= 0 {
-		timeoutMillis, onSuccess = int32(zeroTimeoutWorkTimeMax.Milliseconds()), errZeroTimeout
+		timeoutMillis, onSuccess = int32(adminTimeoutFallback.Milliseconds()), errZeroTimeout
 	}
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
@@ -116,7 +116,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 			topics[i].id = h.metadataLookup.topicUUID(id)
 			return mapCreateTopicError(err)
 		})
-		h.blockRejectedTopicNames(ctx, topics, errs)
+		h.blockAutoCreateOfRejected(ctx, topics, errs)
 	}
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for i, t := range topics {
@@ -172,20 +172,20 @@ func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t r
 func (h *topicHandler) validateNewTopicName(name string) error {
 	meta := h.broker.Table().Meta
 	if err := metadata.ValidateTopicName(name); err != nil {
-		return &codedError{kerr.InvalidTopicException.Code, invalidFieldReason(err)}
+		return &errorWithKafkaCode{kerr.InvalidTopicException.Code, validationErrorText(err)}
 	}
 	if _, exists := meta.TopicByName(name); exists {
-		return &codedError{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
+		return &errorWithKafkaCode{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
 	}
 	if name == metadataTopicName || slices.Contains(kafkaInternalTopics, name) {
-		return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("cannot create topic %s: the name is reserved for an internal topic of Apache Kafka", name)}
+		return &errorWithKafkaCode{kerr.InvalidRequest.Code, fmt.Sprintf("cannot create topic %s: the name is reserved for an internal topic of Apache Kafka", name)}
 	}
 	return nil
 }
 
-// invalidFieldReason returns the text of err for a client. For a metadata.InvalidError, the text is
-// only the error's Reason field. For any other error, it is the whole error message.
-func invalidFieldReason(err error) string {
+// validationErrorText returns the text of err for a client. For a metadata.InvalidError, the text
+// is only the error's Reason field. For any other error, it is the whole error message.
+func validationErrorText(err error) string {
 	if invalid, ok := errors.AsType[*metadata.InvalidError](err); ok {
 		return invalid.Reason
 	}
@@ -208,13 +208,13 @@ func parseNewTopicSettings(configs []kmsg.CreateTopicsRequestTopicConfig) []*met
 func (h *topicHandler) validatePlacement(want kmsg.CreateTopicsRequestTopic, spec broker.TopicSpec) error {
 	switch manual := len(want.ReplicaAssignment) > 0; {
 	case manual && (want.NumPartitions != -1 || want.ReplicationFactor != -1):
-		return &codedError{kerr.InvalidRequest.Code, "a manual replica assignment cannot be combined with a partition count or a replication factor"}
+		return &errorWithKafkaCode{kerr.InvalidRequest.Code, "a manual replica assignment cannot be combined with a partition count or a replication factor"}
 	case manual:
-		return &codedError{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify a partition count and a replication factor"}
+		return &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify a partition count and a replication factor"}
 	case want.ReplicationFactor == 0 || want.ReplicationFactor < -1:
-		return &codedError{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the replication factor is %d, but must be positive, or -1 for the default", want.ReplicationFactor)}
+		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the replication factor is %d, but must be positive, or -1 for the default", want.ReplicationFactor)}
 	case spec.Partitions < 1 || spec.Partitions > metadata.PartitionsMax:
-		return &codedError{kerr.InvalidPartitions.Code, fmt.Sprintf("the partition count is %d, but must be 1 to %d, or -1 for the default", want.NumPartitions, metadata.PartitionsMax)}
+		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, fmt.Sprintf("the partition count is %d, but must be 1 to %d, or -1 for the default", want.NumPartitions, metadata.PartitionsMax)}
 	}
 	return h.checkEnoughNodes(spec.ReplicationFactor)
 }
@@ -229,7 +229,7 @@ func (h *topicHandler) checkEnoughNodes(replicationFactor uint32) error {
 		}
 	}
 	if replicationFactor > min(nodes, metadata.ReplicasMax) {
-		return &codedError{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the replication factor is %d, but cannot exceed %d or the number of nodes that accept replicas, which is %d", replicationFactor, metadata.ReplicasMax, nodes)}
+		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the replication factor is %d, but cannot exceed %d or the number of nodes that accept replicas, which is %d", replicationFactor, metadata.ReplicasMax, nodes)}
 	}
 	return nil
 }
@@ -239,27 +239,27 @@ func mapCreateTopicError(err error) error {
 	switch {
 	case !ok:
 	case failure.Reason == reason.TopicExists:
-		return &codedError{kerr.TopicAlreadyExists.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.TopicAlreadyExists.Code, err.Error()}
 	case failure.Reason == reason.NotEnoughNodes:
-		return &codedError{kerr.InvalidReplicationFactor.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, err.Error()}
 	// The metadata leader validates the settings again, and may reject settings that this node
 	// accepted.
 	case failure.InvalidFieldName == "settings", failure.Reason == reason.UpgradeIncomplete:
 		return invalidConfigError("%v", err)
 	case failure.Reason == reason.InvalidArgument:
-		return &codedError{kerr.PolicyViolation.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.PolicyViolation.Code, err.Error()}
 	}
 	return mapAdminError(err)
 }
 
-// blockRejectedTopicNames bans the auto-creation of each topic that CreateTopics rejected with
+// blockAutoCreateOfRejected bans the auto-creation of each topic that CreateTopics rejected with
 // INVALID_CONFIG. Otherwise a producer could auto-create the topic with the default settings. The
 // bans, called blocks, are stored in the cluster metadata.
 //
 // A client must receive INVALID_CONFIG only after the block is stored. If storing fails, each
 // INVALID_CONFIG in errs is therefore replaced with a retriable error. If the cluster version does
 // not support blocks, errs stays unchanged.
-func (h *topicHandler) blockRejectedTopicNames(ctx context.Context, topics []requestedTopic, errs []error) {
+func (h *topicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []requestedTopic, errs []error) {
 	var blocks []*metav1.AutoCreateBlock
 	for i, err := range errs {
 		if hasErrorCode(err, kerr.InvalidConfig) {
@@ -287,25 +287,25 @@ func (h *topicHandler) blockRejectedTopicNames(ctx context.Context, topics []req
 		code, _ := codeAndMessage(mapAdminError(blockErr))
 		for i, err := range errs {
 			if hasErrorCode(err, kerr.InvalidConfig) {
-				errs[i] = &codedError{code, fmt.Sprintf("%v; blocking the auto-creation of the topic failed: %v", err, blockErr)}
+				errs[i] = &errorWithKafkaCode{code, fmt.Sprintf("%v; blocking the auto-creation of the topic failed: %v", err, blockErr)}
 			}
 		}
 	}
 }
 
-// autoCreate creates a topic with the default settings on first use, if the caller may create it.
-// If another client creates the topic first, autoCreate returns that topic.
+// autoCreateTopic creates a topic with the default settings on first use, if the caller may create
+// it. If another client creates the topic first, autoCreateTopic returns that topic.
 //
 // The returned error goes into a Metadata response, where clients treat most codes as fatal. Unless
 // access is denied or the name is invalid, the error therefore has one of two retriable codes:
 // UNKNOWN_TOPIC_OR_PARTITION if the cluster refuses to create the topic, and LEADER_NOT_AVAILABLE
 // if a retry may succeed.
-func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Topic, error) {
+func (h *topicHandler) autoCreateTopic(ctx context.Context, name string) (*metav1.Topic, error) {
 	if err := h.authorizer.authorizeCreateTopic(ctx, name); err != nil {
 		return nil, err
 	}
 	if err := metadata.ValidateTopicName(name); err != nil {
-		return nil, &codedError{kerr.InvalidTopicException.Code, invalidFieldReason(err)}
+		return nil, &errorWithKafkaCode{kerr.InvalidTopicException.Code, validationErrorText(err)}
 	}
 	code := kerr.UnknownTopicOrPartition.Code
 	// A name is blocked from auto-creation after CreateTopics has rejected its settings. The
@@ -329,7 +329,7 @@ func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Top
 	if t, exists := h.broker.Table().Meta.TopicByName(name); exists {
 		return t, nil
 	}
-	return nil, &codedError{code, "the topic was not auto-created"}
+	return nil, &errorWithKafkaCode{code, "the topic was not auto-created"}
 }
 
 // topicRef identifies a topic in a DeleteTopics request.
@@ -367,7 +367,7 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 	changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 		err := h.broker.DeleteTopic(ctx, h.metadataLookup.topicIDFromUUID(results[i].TopicID))
 		if reason.FromError(err) == reason.UnknownTopic && wanted[i].Topic == nil {
-			return &codedError{kerr.UnknownTopicID.Code, err.Error()}
+			return &errorWithKafkaCode{kerr.UnknownTopicID.Code, err.Error()}
 		}
 		return mapAdminError(err)
 	})
@@ -389,7 +389,7 @@ func (h *topicHandler) findTopicToDelete(ctx context.Context, req *kmsg.DeleteTo
 	got.Topic, got.TopicID = want.Topic, want.TopicID
 	switch {
 	case (want.Topic == nil) == (want.TopicID == [16]byte{}):
-		return got, &codedError{kerr.InvalidRequest.Code, "specify either the name or the ID of the topic"}
+		return got, &errorWithKafkaCode{kerr.InvalidRequest.Code, "specify either the name or the ID of the topic"}
 	case repeated:
 		return got, errDuplicateTopic
 	}
@@ -440,11 +440,11 @@ func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePar
 func (h *topicHandler) validateNewPartitions(t *metav1.Topic, want kmsg.CreatePartitionsRequestTopic) error {
 	switch have := len(t.GetPartitions()); {
 	case int(want.Count) <= have:
-		return &codedError{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
+		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
 	case len(want.Assignment) > 0:
-		return &codedError{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify only the partition count"}
+		return &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify only the partition count"}
 	case want.Count > metadata.PartitionsMax:
-		return &codedError{kerr.InvalidPartitions.Code, fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax)}
+		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax)}
 	}
 	return h.checkEnoughNodes(t.GetReplicas())
 }
@@ -453,9 +453,9 @@ func mapAddPartitionsError(err error) error {
 	switch reason.FromError(err) {
 	// Another request added partitions first, or the cluster would have too many partitions.
 	case reason.InvalidArgument:
-		return &codedError{kerr.InvalidPartitions.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, err.Error()}
 	case reason.NotEnoughNodes:
-		return &codedError{kerr.InvalidReplicationFactor.Code, err.Error()}
+		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, err.Error()}
 	}
 	return mapAdminError(err)
 }

@@ -29,7 +29,7 @@ func autoCreateRequest(name string) *kmsg.MetadataRequest {
 // autoCreateTopicOnNode asks a node to auto-create a topic, and returns the topic's error code.
 func (c *cluster) autoCreateTopicOnNode(id raftcore.NodeID, name string) int16 {
 	c.t.Helper()
-	return exchangeWithNode[*kmsg.MetadataResponse](c, id, autoCreateRequest(name)).Topics[0].ErrorCode
+	return sendRawRequestToNode[*kmsg.MetadataResponse](c, id, autoCreateRequest(name)).Topics[0].ErrorCode
 }
 
 func (c *cluster) wantAutoCreateResult(id raftcore.NodeID, name string, want *kerr.Error) {
@@ -39,7 +39,7 @@ func (c *cluster) wantAutoCreateResult(id raftcore.NodeID, name string, want *ke
 	}
 }
 
-func (c *cluster) wantBlockedNames(want ...string) {
+func (c *cluster) wantAutoCreateBlockedFor(want ...string) {
 	c.t.Helper()
 	list, err := c.goClient.ListAutoCreateBlocks(c.ctx)
 	must(c.t, err)
@@ -60,7 +60,7 @@ func (c *cluster) awaitCurrentMetadata() {
 	req.AllowAutoTopicCreation = false
 	for id := range c.Nodes { // order does not matter
 		testkit.Eventually(c.t, "the node's metadata is current", func() bool {
-			resp := exchangeWithNode[*kmsg.MetadataResponse](c, id, req)
+			resp := sendRawRequestToNode[*kmsg.MetadataResponse](c, id, req)
 			return resp.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code && len(resp.Brokers) == len(c.Nodes)
 		})
 	}
@@ -149,7 +149,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	validation.ValidateOnly = true
 	c.wantCreateTopicsResult(1, validation, kerr.InvalidConfig)
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicWithUnknownSetting("exists"), topicToCreate("no-partitions", 0, 1)), kerr.TopicAlreadyExists, kerr.InvalidPartitions)
-	c.wantBlockedNames()
+	c.wantAutoCreateBlockedFor()
 
 	for _, id := range c.IDs() {
 		name := fmt.Sprint("t", id)
@@ -170,7 +170,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	c.Stop(c.IDs()...)
 	c.Start(c.IDs()...)
 	c.awaitCurrentMetadata()
-	c.wantBlockedNames("t1", "t2", "t3")
+	c.wantAutoCreateBlockedFor("t1", "t2", "t3")
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("t1", 1, 1)), nil)
 	_, err = c.goClient.UnblockAutoCreate(c.ctx, client.Unblock{Name: "t2"})
 	must(t, err)
@@ -180,7 +180,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	// Before a node returns INVALID_CONFIG, it must block auto-creation of the topic in the cluster
 	// metadata. Without a quorum it cannot, so the client must get a retriable error instead.
 	c.Stop(2, 3)
-	got := exchangeWithNode[*kmsg.CreateTopicsResponse](c, 1, createTopicsRequest(topicWithUnknownSetting("t4"))).Topics[0]
+	got := sendRawRequestToNode[*kmsg.CreateTopicsResponse](c, 1, createTopicsRequest(topicWithUnknownSetting("t4"))).Topics[0]
 	if !kerr.IsRetriable(kerr.ErrorForCode(got.ErrorCode)) {
 		t.Errorf("without a quorum: %v", kerr.ErrorForCode(got.ErrorCode))
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// exchangeWithNode sends a request to a node on a new connection and returns the response. Unlike a
-// client library, it never changes, reroutes or retries the request.
-func exchangeWithNode[T kmsg.Response](c *cluster, id raftcore.NodeID, req kmsg.Request) T {
+// sendRawRequestToNode sends a request to a node on a new connection and returns the response.
+// Unlike a client library, it never changes, reroutes or retries the request.
+func sendRawRequestToNode[T kmsg.Response](c *cluster, id raftcore.NodeID, req kmsg.Request) T {
 	c.t.Helper()
 	resp, headerBytes := req.ResponseKind(), 4
 	if req.IsFlexible() {
@@ -52,7 +52,7 @@ func wantErrorPerItem[T any](t testing.TB, items []T, code func(T) int16, want .
 
 func (c *cluster) wantCreateTopicsResult(id raftcore.NodeID, req *kmsg.CreateTopicsRequest, want ...*kerr.Error) []kmsg.CreateTopicsResponseTopic {
 	c.t.Helper()
-	got := exchangeWithNode[*kmsg.CreateTopicsResponse](c, id, req).Topics
+	got := sendRawRequestToNode[*kmsg.CreateTopicsResponse](c, id, req).Topics
 	wantErrorPerItem(c.t, got, func(t kmsg.CreateTopicsResponseTopic) int16 { return t.ErrorCode }, want...)
 	return got
 }
@@ -102,7 +102,7 @@ func checkDeleteTopicsResponses(c *cluster) {
 	xByName, xByID := ref{Topic: new("x")}, ref{TopicID: created[0].TopicID}
 	remove := func(topics []ref, want ...*kerr.Error) []kmsg.DeleteTopicsResponseTopic {
 		c.t.Helper()
-		got := exchangeWithNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 6, TimeoutMillis: 20_000, Topics: topics}).Topics
+		got := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 6, TimeoutMillis: 20_000, Topics: topics}).Topics
 		wantErrorPerItem(c.t, got, func(t kmsg.DeleteTopicsResponseTopic) int16 { return t.ErrorCode }, want...)
 		return got
 	}
@@ -123,7 +123,7 @@ func checkCreatePartitionsResponses(c *cluster) {
 	type growth = kmsg.CreatePartitionsRequestTopic
 	grow := func(topics []growth, want ...*kerr.Error) {
 		c.t.Helper()
-		got := exchangeWithNode[*kmsg.CreatePartitionsResponse](c, 1, &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 20_000, Topics: topics}).Topics
+		got := sendRawRequestToNode[*kmsg.CreatePartitionsResponse](c, 1, &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 20_000, Topics: topics}).Topics
 		wantErrorPerItem(c.t, got, func(t kmsg.CreatePartitionsResponseTopic) int16 { return t.ErrorCode }, want...)
 	}
 	grow([]growth{{Topic: "p", Count: 2}, {Topic: "q", Count: 2}, {Topic: "p", Count: 3}}, kerr.InvalidRequest, nil)
@@ -157,7 +157,7 @@ func checkZeroTimeoutResponses(c *cluster) {
 	if c.topicSummary("zero") == nil {
 		c.t.Fatal("the topic was not created")
 	}
-	deleted := exchangeWithNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: -1, TopicNames: []string{"zero"}}).Topics[0]
+	deleted := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: -1, TopicNames: []string{"zero"}}).Topics[0]
 	if deleted.ErrorCode != kerr.RequestTimedOut.Code || c.topicSummary("zero") != nil {
 		c.t.Errorf("deletion: %+v", deleted)
 	}
@@ -170,12 +170,12 @@ func checkElectLeadersResponses(c *cluster) {
 		kerr.InvalidRequest:  {Version: 2, ElectionType: 2, TimeoutMillis: 20_000, Topics: named},
 		kerr.RequestTimedOut: {Version: 2, Topics: named},
 	} {
-		got := exchangeWithNode[*kmsg.ElectLeadersResponse](c, 1, req)
+		got := sendRawRequestToNode[*kmsg.ElectLeadersResponse](c, 1, req)
 		if got.ErrorCode != want.Code || len(got.Topics) != 2 || got.Topics[0].Partitions[0].ErrorCode != want.Code {
 			c.t.Errorf("got %+v, want %v", got, want)
 		}
 	}
-	all := exchangeWithNode[*kmsg.ElectLeadersResponse](c, 1, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 20_000}).Topics
+	all := sendRawRequestToNode[*kmsg.ElectLeadersResponse](c, 1, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 20_000}).Topics
 	if !slices.ContainsFunc(all, func(t kmsg.ElectLeadersResponseTopic) bool { return t.Topic == "e" && len(t.Partitions) == 0 }) {
 		c.t.Errorf("an election for all partitions returned %+v", all)
 	}
@@ -187,13 +187,13 @@ func checkReassignmentResponses(c *cluster) {
 	req := &kmsg.AlterPartitionAssignmentsRequest{Version: 1, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
 		{Topic: "r", Partitions: []move{{Partition: 1}, {Replicas: []int32{1, 9}}, {Replicas: []int32{1, 1}}, {Replicas: []int32{1}}}}}}
 	code := func(p kmsg.AlterPartitionAssignmentsResponseTopicPartition) int16 { return p.ErrorCode }
-	got := exchangeWithNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
+	got := sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
 	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, slices.Repeat([]*kerr.Error{kerr.TypedErrorForCode(got.ErrorCode)}, 4)...)
 	if got.ErrorCode != kerr.RequestTimedOut.Code {
 		c.t.Errorf("with a timeout of 0: %+v", got)
 	}
 	req.TimeoutMillis = 20_000
-	got = exchangeWithNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
+	got = sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
 	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, kerr.UnknownTopicOrPartition, kerr.InvalidReplicaAssignment, kerr.InvalidReplicaAssignment, nil)
 	if got.AllowReplicationFactorChange {
 		c.t.Error("the response does not repeat the request's AllowReplicationFactorChange")

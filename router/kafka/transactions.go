@@ -35,8 +35,8 @@ const (
 // TRANSACTION_ABORTABLE. A transactional write outside an open transaction fails with that error.
 // Older versions get INVALID_TXN_STATE.
 const (
-	produceAbortableErrMinVersion = 11
-	commitAbortableErrMinVersion  = 4
+	produceVersionWithAbortable   = 11
+	txnCommitVersionWithAbortable = 4
 )
 
 // producerFencedMinVersions holds the first version of each request that can return PRODUCER_FENCED
@@ -47,14 +47,14 @@ var producerFencedMinVersions = map[kmsg.Key]int16{kmsg.InitProducerID: 4, kmsg.
 // not listed becomes COORDINATOR_LOAD_IN_PROGRESS, after which clients repeat the request on the
 // same connection.
 var transactionErrorCodes = map[transaction.Error]*kerr.Error{
-	transaction.ErrFenced:              kerr.InvalidProducerEpoch,
-	transaction.ErrUnknownProducer:     kerr.InvalidProducerIDMapping,
-	transaction.ErrInvalidState:        kerr.InvalidTxnState,
-	transaction.ErrInvalidID:           kerr.InvalidRequest,
-	transaction.ErrInvalidTimeout:      kerr.InvalidTransactionTimeout,
-	transaction.ErrTooManyParticipants: kerr.PolicyViolation,
-	transaction.ErrUnknownID:           kerr.TransactionalIDNotFound,
-	transaction.ErrPreviousStillEnding: kerr.ConcurrentTransactions,
+	transaction.ErrFenced:                 kerr.InvalidProducerEpoch,
+	transaction.ErrUnknownProducer:        kerr.InvalidProducerIDMapping,
+	transaction.ErrInvalidState:           kerr.InvalidTxnState,
+	transaction.ErrInvalidID:              kerr.InvalidRequest,
+	transaction.ErrInvalidTimeout:         kerr.InvalidTransactionTimeout,
+	transaction.ErrTooManyParticipants:    kerr.PolicyViolation,
+	transaction.ErrUnknownID:              kerr.TransactionalIDNotFound,
+	transaction.ErrPreviousTxnStillEnding: kerr.ConcurrentTransactions,
 }
 
 // transactionErrorCode converts err, the result of req, to a Kafka error code. It returns 0 for
@@ -224,7 +224,7 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 			// Producers do not handle STALE_MEMBER_EPOCH, so return the classic protocol's
 			// equivalent.
 			*code = kerr.IllegalGeneration.Code
-		case *code == kerr.InvalidTxnState.Code && req.Version >= commitAbortableErrMinVersion:
+		case *code == kerr.InvalidTxnState.Code && req.Version >= txnCommitVersionWithAbortable:
 			*code = kerr.TransactionAbortable.Code
 		}
 	}

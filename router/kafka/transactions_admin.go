@@ -30,7 +30,7 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 	topics, _ := mergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(p int32) int32 { return p })
-	var found partitionLookupQueue
+	var found partitionLookupResults
 	for _, t := range topics {
 		denied := h.authorizer.authorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
@@ -43,7 +43,7 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 	}
 	h.broker.Confirm(ctx, found.partitions...)
 	resp, share := kmsg.NewPtrDescribeProducersResponse(), describedProducersMax/max(1, len(found.partitions))
-	var messages messageLimiter
+	var messages errorMessageLimiter
 	for _, t := range topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
@@ -160,14 +160,14 @@ func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg
 }
 
 var (
-	errCommitMarker        = &codedError{kerr.InvalidRequest.Code, "cannot write a commit marker: only a transaction's producer can commit it"}
-	errMarkerEpochMismatch = &codedError{kerr.InvalidProducerEpoch.Code, "cannot abort the transaction: it has another producer epoch"}
+	errCommitMarker        = &errorWithKafkaCode{kerr.InvalidRequest.Code, "cannot write a commit marker: only a transaction's producer can commit it"}
+	errMarkerEpochMismatch = &errorWithKafkaCode{kerr.InvalidProducerEpoch.Code, "cannot abort the transaction: it has another producer epoch"}
 )
 
-// markerWriter serves one WriteTxnMarkers request. Even if the request has duplicates, it reads the
-// transaction state of each partition only once, and aborts each transaction only once.
-type markerWriter struct {
-	partitionCount      int // number of partitions processed so far, including duplicates
+// txnAbortRequest serves one WriteTxnMarkers request. Even if the request has duplicates, it reads
+// the transaction state of each partition only once, and aborts each transaction only once.
+type txnAbortRequest struct {
+	partitionsProcessed int // number of partitions processed so far, including duplicates
 	handler             *transactionHandler
 	authorizationErr    error
 	txnStateByPartition map[markerPartition]*transaction.ParticipantState
@@ -190,7 +190,7 @@ type transactionToAbort struct {
 func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	w := markerWriter{handler: h, authorizationErr: h.authorizer.authorizeCluster(ctx, req), txnStateByPartition: map[markerPartition]*transaction.ParticipantState{}, abortResults: map[transactionToAbort]error{}}
+	w := txnAbortRequest{handler: h, authorizationErr: h.authorizer.authorizeCluster(ctx, req), txnStateByPartition: map[markerPartition]*transaction.ParticipantState{}, abortResults: map[transactionToAbort]error{}}
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for _, m := range req.Markers {
 		marker := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
@@ -207,23 +207,23 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, req *kmsg.Writ
 	return resp
 }
 
-var errTooManyMarkers = &codedError{kerr.InvalidRequest.Code, "the request names more partitions than a transaction can have"}
+var errTooManyMarkers = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the request names more partitions than a transaction can have"}
 
 // abort aborts the transaction that the producer in marker m has open in partition p. As in Kafka,
 // it succeeds if the producer has no open transaction there.
-func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) error {
-	if w.partitionCount++; w.partitionCount > transaction.ParticipantsMax {
+func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) error {
+	if w.partitionsProcessed++; w.partitionsProcessed > transaction.ParticipantsMax {
 		return errTooManyMarkers
 	}
 	t, err := w.findTransaction(ctx, m, p)
 	if t.id == "" {
-		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.PartitionTarget(audit.TopicTarget(p.topic), p.number)).With("producer_id", m.ProducerID), err)
+		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.PartitionTarget(audit.TopicTarget(p.topic), p.number)).WithDetail("producer_id", m.ProducerID), err)
 		return err
 	}
 	if _, isRepeated := w.abortResults[t]; !isRepeated {
 		err := w.handler.broker.Transactions().Abort(ctx, t.id, t.sequence)
 		if r := reason.FromError(err); err != nil && (r == reason.Unspecified || r == reason.OutcomeUnknown) {
-			err = &codedError{kerr.RequestTimedOut.Code, err.Error()}
+			err = &errorWithKafkaCode{kerr.RequestTimedOut.Code, err.Error()}
 		}
 		w.abortResults[t] = err
 		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.TransactionalIDTarget(t.id)), err)
@@ -235,7 +235,7 @@ func (w *markerWriter) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestM
 // the zero value if there is none. One producer epoch can have many transactions, so the result
 // also carries the transaction's sequence number. That number keeps an abort from affecting a later
 // transaction.
-func (w *markerWriter) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none transactionToAbort, err error) {
+func (w *txnAbortRequest) findTransaction(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) (none transactionToAbort, err error) {
 	switch {
 	case w.authorizationErr != nil:
 		return none, w.authorizationErr

@@ -232,7 +232,7 @@ func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 	g.createTopicAsAdmin("app-1")
 	g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"), allowRule("ada", acl.All, acl.Cluster, ""))
 	ada := g.kafkaClient(saslLoginAs("ada"))
-	requests := sampleRequestPerAPI(t, "app-1")
+	requests := sampleRequestsByAPI(t, "app-1")
 	find, initID, produce := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest), requests[kmsg.InitProducerID].(*kmsg.InitProducerIDRequest), requests[kmsg.Produce].(*kmsg.ProduceRequest)
 	find.CoordinatorType, initID.TransactionalID, initID.TransactionTimeoutMillis, produce.TransactionID = 1, new("app-1"), 60_000, new("app-1")
 	markTransactional(produce.Topics[0].Partitions[0].Records)

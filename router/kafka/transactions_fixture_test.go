@@ -30,13 +30,13 @@ type txnProducer struct {
 // producer's transaction coordinator.
 func (f *fetchTestTopic) startTxnProducer(node int32, usesV2 bool) *txnProducer {
 	f.t.Helper()
-	p := (&txnProducer{fetchTestTopic: f, usesProtocolV2: usesV2, producerID: -1, epoch: -1}).connectedTo(node)
-	p.sendAndWantErrors(p.initRequest(), nil)
+	p := (&txnProducer{fetchTestTopic: f, usesProtocolV2: usesV2, producerID: -1, epoch: -1}).withNewConnection(node)
+	p.sendAndWantErrors(p.initProducerIDRequest(), nil)
 	return p
 }
 
-// connectedTo returns a copy of p that has a new connection.
-func (p *txnProducer) connectedTo(node int32) *txnProducer {
+// withNewConnection returns a copy of p that has a new connection.
+func (p *txnProducer) withNewConnection(node int32) *txnProducer {
 	other := *p
 	other.conn = p.dial(p.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
 	// Wait for a response, to be sure that the node has accepted the connection.
@@ -54,7 +54,7 @@ func (p *txnProducer) requestVersion(firstOfV2 int16) int16 {
 	return firstOfV2 - 1
 }
 
-func (p *txnProducer) initRequest() *kmsg.InitProducerIDRequest {
+func (p *txnProducer) initProducerIDRequest() *kmsg.InitProducerIDRequest {
 	return &kmsg.InitProducerIDRequest{Version: 5, TransactionalID: &p.name, TransactionTimeoutMillis: 600_000, ProducerID: p.producerID, ProducerEpoch: p.epoch}
 }
 
@@ -80,14 +80,14 @@ func (p *txnProducer) commitOffsetRequest(offset int64) *kmsg.TxnOffsetCommitReq
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}}
 }
 
-func (p *txnProducer) endRequest(commit bool) *kmsg.EndTxnRequest {
+func (p *txnProducer) endTxnRequest(commit bool) *kmsg.EndTxnRequest {
 	return &kmsg.EndTxnRequest{Version: p.requestVersion(5), TransactionalID: p.name, ProducerID: p.producerID, ProducerEpoch: p.epoch, Commit: commit}
 }
 
 // send returns the response to a request. If the response has a new producer epoch, p adopts it.
 func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
 	p.t.Helper()
-	resp := decodedRoundTrip[kmsg.Response](p.conn, req.GetVersion(), req)
+	resp := roundTripAtVersion[kmsg.Response](p.conn, req.GetVersion(), req)
 	id, epoch := int64(-1), int16(-1)
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
@@ -147,9 +147,9 @@ func (p *txnProducer) commitOffset(offset int64) {
 	p.sendAndWantErrors(p.commitOffsetRequest(offset), nil)
 }
 
-func (p *txnProducer) end(commit bool) {
+func (p *txnProducer) endTransaction(commit bool) {
 	p.t.Helper()
-	p.sendAndWantErrors(p.endRequest(commit), nil)
+	p.sendAndWantErrors(p.endTxnRequest(commit), nil)
 }
 
 // fetchOffset returns the consumer group's committed offset in partition 0 as text. It returns
@@ -191,7 +191,7 @@ func (f *fetchTestTopic) awaitLastStableOffset(offset int64) {
 	testkit.Eventually(f.t, fmt.Sprint("the last stable offset is ", offset), func() bool { return f.listOffsetAt(1, -1) == offset })
 }
 
-func readCommitted(req *kmsg.FetchRequest) *kmsg.FetchRequest {
+func withReadCommitted(req *kmsg.FetchRequest) *kmsg.FetchRequest {
 	req.IsolationLevel = 1
 	return req
 }

@@ -36,7 +36,7 @@ func TestTransactionRequests(t *testing.T) {
 }
 
 func testTxnInit(p *txnProducer) {
-	first, retry := p.producerID, p.initRequest()
+	first, retry := p.producerID, p.initProducerIDRequest()
 	// A new transactional ID must start at epoch 0, because Flink uses that to recognize an unused
 	// ID.
 	wantText(p.t, fmt.Sprint(p.epoch), "0")
@@ -59,7 +59,7 @@ func testTxnInit(p *txnProducer) {
 		{func(r *kmsg.InitProducerIDRequest) { r.ProducerEpoch = -1 }, kerr.InvalidRequest},
 		{func(r *kmsg.InitProducerIDRequest) { r.ProducerID++ }, kerr.ProducerFenced},
 	} {
-		req := p.initRequest()
+		req := p.initProducerIDRequest()
 		x.change(req)
 		p.sendAndWantErrors(req, x.want)
 	}
@@ -68,17 +68,17 @@ func testTxnInit(p *txnProducer) {
 func testTxnAddPartitions(p *txnProducer) {
 	p.sendAndWantErrors(p.addPartitionsRequest(0, 2, -1), kerr.OperationNotAttempted, kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrPartition)
 	// The failed request has not opened a transaction.
-	p.sendAndWantErrors(p.endRequest(true), kerr.InvalidTxnState)
+	p.sendAndWantErrors(p.endTxnRequest(true), kerr.InvalidTxnState)
 	unknown := p.addPartitionsRequest(0)
 	unknown.TransactionalID = "unknown"
 	p.sendAndWantErrors(unknown, kerr.InvalidProducerIDMapping)
 	p.sendAndWantErrors(p.addPartitionsRequest(0, 1, 0), nil, nil, nil)
 	p.write(1, "a")
-	p.end(true)
+	p.endTransaction(true)
 	// InitProducerId returns only after the transaction has ended in both partitions.
-	p.sendAndWantErrors(p.initRequest(), nil)
+	p.sendAndWantErrors(p.initProducerIDRequest(), nil)
 	// Partition 0 was added to the transaction but has no records, so it gets no commit marker.
-	p.wantBatches(readCommitted(p.request(fetchAt(0, 0), fetchAt(1, 0))), "0/0 2/2 0:a 1:COMMIT")
+	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0), partitionAtOffset(1, 0))), "0/0 2/2 0:a 1:COMMIT")
 }
 
 func testTxnProduce(p *txnProducer) {
@@ -101,21 +101,21 @@ func testTxnProduce(p *txnProducer) {
 	marker.Topics[0].Partitions[0].Records = recordbatch.NewMarker(p.producerID, p.epoch, true, 0)
 	p.sendAndWantErrors(marker, kerr.InvalidRecord)
 	late := p.produceRequest(0, "after the end")
-	p.end(true)
+	p.endTransaction(true)
 	p.awaitLastStableOffset(2)
 	if p.usesProtocolV2 {
 		p.sendAndWantErrors(late, kerr.InvalidProducerEpoch)
 	} else {
 		p.sendAndWantErrors(late, kerr.TransactionAbortable)
 	}
-	p.wantBatches(p.request(fetchAt(0, 0)), "2/2 0:a 1:COMMIT")
+	p.wantBatches(p.request(partitionAtOffset(0, 0)), "2/2 0:a 1:COMMIT")
 }
 
 func testTxnEnd(p *txnProducer) {
-	p.sendAndWantErrors(p.endRequest(true), kerr.InvalidTxnState)
+	p.sendAndWantErrors(p.endTxnRequest(true), kerr.InvalidTxnState)
 	for _, commit := range []bool{true, false} {
 		p.write(0, "a")
-		wantEpoch, same, opposite := p.epoch, p.endRequest(commit), p.endRequest(!commit)
+		wantEpoch, same, opposite := p.epoch, p.endTxnRequest(commit), p.endTxnRequest(!commit)
 		if p.usesProtocolV2 {
 			wantEpoch++
 		}
@@ -134,12 +134,12 @@ func testTxnFencing(p *txnProducer) {
 	p.write(0, "fenced")
 	p.commitOffset(1)
 	p.startTxnProducer(1, p.usesProtocolV2)
-	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "2/2 1:ABORT")
+	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0))), "2/2 1:ABORT")
 	wantText(p.t, p.fetchOffset(true), "none")
-	p = p.connectedTo(1)
+	p = p.withNewConnection(1)
 	p.sendAndWantErrors(p.produceRequest(0, "a"), kerr.InvalidProducerEpoch)
 	p.sendAndWantErrors(p.commitOffsetRequest(2), kerr.InvalidProducerEpoch)
-	for req, since := range map[kmsg.Request]int16{p.initRequest(): 4, p.addPartitionsRequest(0): 2, p.addOffsetsRequest(): 2, p.endRequest(true): 2} { // order does not matter
+	for req, since := range map[kmsg.Request]int16{p.initProducerIDRequest(): 4, p.addPartitionsRequest(0): 2, p.addOffsetsRequest(): 2, p.endTxnRequest(true): 2} { // order does not matter
 		p.sendAndWantErrors(req, kerr.ProducerFenced)
 		req.SetVersion(since)
 		p.sendAndWantErrors(req, kerr.ProducerFenced)
@@ -154,12 +154,12 @@ func testTxnOffsets(p *txnProducer) {
 	wantText(p.t, p.fetchOffset(false), "none")
 	wantText(p.t, p.fetchOffset(true, named), "UNSTABLE_OFFSET_COMMIT")
 	wantText(p.t, p.fetchOffset(true, kmsg.OffsetFetchRequestTopic{Topic: p.name, Partitions: []int32{1}}), "-1")
-	p.end(true)
+	p.endTransaction(true)
 	p.awaitStableOffset("1")
 	p.commitOffset(2)
 	wantText(p.t, p.fetchOffset(false, named), "1")
 	wantText(p.t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
-	p.end(false)
+	p.endTransaction(false)
 	p.awaitStableOffset("1")
 }
 
@@ -177,7 +177,7 @@ func testTxnOffsetErrors(p *txnProducer) {
 	mixed := p.commitOffsetRequest(3)
 	mixed.Topics[0].Partitions = append([]kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 2}, {Partition: 1, Metadata: new(strings.Repeat("m", 4097))}}, mixed.Topics[0].Partitions...)
 	p.sendAndWantErrors(mixed, kerr.UnknownTopicOrPartition, kerr.OffsetMetadataTooLarge, nil)
-	p.end(true)
+	p.endTransaction(true)
 	p.awaitStableOffset("3")
 }
 
@@ -186,11 +186,11 @@ func testTxnOffsetErrors(p *txnProducer) {
 func testTxnDelayedRequests(abandoned *txnProducer) {
 	abandoned.write(0, "first")
 	abandoned.commitOffset(1)
-	delayedEnd, delayedOffset := abandoned.endRequest(true), abandoned.commitOffsetRequest(1)
-	p := abandoned.connectedTo(1)
+	delayedEnd, delayedOffset := abandoned.endTxnRequest(true), abandoned.commitOffsetRequest(1)
+	p := abandoned.withNewConnection(1)
 	// This EndTxn is not rejected as a delayed request, because p has the producer's newest
 	// connection.
-	p.end(true)
+	p.endTransaction(true)
 	p.write(0, "second")
 	p.commitOffset(2)
 	if p.usesProtocolV2 {
@@ -202,36 +202,36 @@ func testTxnDelayedRequests(abandoned *txnProducer) {
 		abandoned.sendAndWantErrors(delayedOffset, kerr.CoordinatorLoadInProgress)
 		abandoned.sendAndWantErrors(delayedEnd, kerr.CoordinatorLoadInProgress)
 	}
-	p.end(false)
+	p.endTransaction(false)
 	p.awaitLastStableOffset(4)
-	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "4/4 0:first 1:COMMIT 3:ABORT")
+	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0))), "4/4 0:first 1:COMMIT 3:ABORT")
 	if !p.usesProtocolV2 {
 		// In transaction protocol version 1, the coordinator treats a request on a producer's older
 		// connection as delayed, and rejects it once. If the client is still using that connection,
 		// it retries, and the retry succeeds.
-		third := p.connectedTo(1)
+		third := p.withNewConnection(1)
 		third.write(0, "third")
-		p.sendAndWantErrors(p.endRequest(true), kerr.CoordinatorLoadInProgress)
-		p.end(true)
+		p.sendAndWantErrors(p.endTxnRequest(true), kerr.CoordinatorLoadInProgress)
+		p.endTransaction(true)
 	}
 }
 
 func testTxnReads(p *txnProducer) {
 	p.write(0, "a")
-	p.end(true)
+	p.endTransaction(true)
 	p.write(0, "b")
 	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("plain"), TimestampMillis: farFutureMillis}})
 	must(p.t, err)
 	p.sendAndWantErrors(produceRequestFor(p.name, plain), nil)
-	p.wantBatches(p.request(fetchAt(0, 0)), "2/4 0:a 1:COMMIT 2:b 3:plain")
-	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "2/4 0:a 1:COMMIT")
-	p.wantBatches(readCommitted(p.request(fetchAt(0, 3))), "2/4")
+	p.wantBatches(p.request(partitionAtOffset(0, 0)), "2/4 0:a 1:COMMIT 2:b 3:plain")
+	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0))), "2/4 0:a 1:COMMIT")
+	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 3))), "2/4")
 	wantText(p.t, fmt.Sprint(p.listOffsetAt(0, -1), p.listOffsetAt(1, -1)), "4 2")
 	wantText(p.t, fmt.Sprint(p.listOffsetAt(0, farFutureMillis), p.listOffsetAt(1, farFutureMillis)), "3 -1")
-	p.end(false)
+	p.endTransaction(false)
 	p.awaitLastStableOffset(5)
-	p.wantBatches(p.request(fetchAt(0, 2)), "5/5 2:b 3:plain 4:ABORT")
-	p.wantBatches(readCommitted(p.request(fetchAt(0, 0))), "5/5 0:a 1:COMMIT 3:plain 4:ABORT")
+	p.wantBatches(p.request(partitionAtOffset(0, 2)), "5/5 2:b 3:plain 4:ABORT")
+	p.wantBatches(withReadCommitted(p.request(partitionAtOffset(0, 0))), "5/5 0:a 1:COMMIT 3:plain 4:ABORT")
 	wantText(p.t, fmt.Sprint(p.listOffsetAt(1, farFutureMillis)), "3")
 }
 
@@ -243,12 +243,12 @@ const farFutureMillis = 1 << 50
 func testTxnFetchOnlyAborted(p *txnProducer) {
 	p.write(0, "a")
 	p.write(0, "b")
-	p.end(false)
+	p.endTransaction(false)
 	p.awaitLastStableOffset(3)
 	for offset, want := range []string{"3/3 0:COMMIT", "3/3 1:COMMIT", "3/3 2:ABORT"} {
-		position := fetchAt(0, int64(offset))
+		position := partitionAtOffset(0, int64(offset))
 		position.PartitionMaxBytes = 1
-		p.wantBatches(withLongWait(readCommitted(p.request(position))), want)
+		p.wantBatches(withLongWait(withReadCommitted(p.request(position))), want)
 	}
 }
 
@@ -256,22 +256,22 @@ func testTxnFetchOnlyAborted(p *txnProducer) {
 // records from an open transaction.
 func testTxnLongPoll(p *txnProducer) {
 	p.write(0, "a")
-	response := p.startRequest(1, withLongWait(readCommitted(p.request(fetchAt(0, 0)))))
+	response := p.startRequest(1, withLongWait(withReadCommitted(p.request(partitionAtOffset(0, 0)))))
 	p.awaitWaitingReaders(1, 0, 1)
 	p.write(0, "b")
-	p.end(true)
+	p.endTransaction(true)
 	wantText(p.t, describeBatches(p.t, response()), "3/3 0:a 1:b 2:COMMIT")
 }
 
 func testTxnFetchSession(p *txnProducer) {
-	s := p.openSession("0:[0,0) 1:[0,0)", fetchAt(0, 0), fetchAt(1, 0))
+	s := p.openSession("0:[0,0) 1:[0,0)", partitionAtOffset(0, 0), partitionAtOffset(1, 0))
 	p.write(0, "a")
-	p.wantBatches(readCommitted(s.next()), "0/1")
-	p.wantBatches(readCommitted(s.next()), "")
-	response := p.startRequest(1, withLongWait(readCommitted(s.next())))
-	p.end(true)
+	p.wantBatches(withReadCommitted(s.nextRequest()), "0/1")
+	p.wantBatches(withReadCommitted(s.nextRequest()), "")
+	response := p.startRequest(1, withLongWait(withReadCommitted(s.nextRequest())))
+	p.endTransaction(true)
 	wantText(p.t, describeBatches(p.t, response()), "2/2 0:a 1:COMMIT")
-	p.wantBatches(readCommitted(s.next(fetchAt(0, 2))), "")
+	p.wantBatches(withReadCommitted(s.nextRequest(partitionAtOffset(0, 2))), "")
 }
 
 // A transaction must stay open when its coordinator's node stops. The test uses version 1 of the
@@ -282,32 +282,32 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	c := startCluster(t, 3, withStableLeaders)
 	f := c.createFetchTestTopic(t, "t", 1)
 	c.awaitCoordinators()
-	c.awaitVoters(2+16, 3)
+	c.awaitVoterCount(2+16, 3)
 	awaitCoordinator := func(stopped int32) (node int32) {
 		testkit.Eventually(t, "a coordinator serves requests", func() bool {
 			found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: f.name})().(*kmsg.FindCoordinatorResponse)
 			if node = found.NodeID; found.ErrorCode != 0 || node == stopped {
 				return false
 			}
-			return (&txnProducer{fetchTestTopic: f}).connectedTo(node).fetchOffset(false) == "none"
+			return (&txnProducer{fetchTestTopic: f}).withNewConnection(node).fetchOffset(false) == "none"
 		})
 		return node
 	}
 	first := awaitCoordinator(0)
 	p := f.startTxnProducer(first, false)
 	p.commitOffset(7)
-	p.connectedTo(first%3+1).sendAndWantErrors(p.endRequest(true), kerr.NotCoordinator)
-	invalid := p.endRequest(true)
+	p.withNewConnection(first%3+1).sendAndWantErrors(p.endTxnRequest(true), kerr.NotCoordinator)
+	invalid := p.endTxnRequest(true)
 	invalid.TransactionalID = ""
 	for node := range int32(3) {
-		p.connectedTo(node+1).sendAndWantErrors(invalid, kerr.InvalidRequest)
+		p.withNewConnection(node+1).sendAndWantErrors(invalid, kerr.InvalidRequest)
 	}
 	c.Stop(raftcore.NodeID(first))
 
-	p = p.connectedTo(awaitCoordinator(first))
+	p = p.withNewConnection(awaitCoordinator(first))
 	wantText(t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
-	p.sendAndWantErrors(p.endRequest(true), kerr.CoordinatorLoadInProgress)
-	p.end(true)
+	p.sendAndWantErrors(p.endTxnRequest(true), kerr.CoordinatorLoadInProgress)
+	p.endTransaction(true)
 	p.awaitStableOffset("7")
 }
 
@@ -320,7 +320,7 @@ func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 	g.createTopicAsAdmin("t")
 	g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.All, acl.Topic, "t"), allowRule("ada", acl.All, acl.Group, "t")}, nil)
 	ada, p := g.kafkaClient(saslLoginAs("ada")), &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
-	for _, req := range []kmsg.Request{p.initRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endRequest(true)} {
+	for _, req := range []kmsg.Request{p.initProducerIDRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endTxnRequest(true)} {
 		resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
 		if got := responseErrors(reflect.ValueOf(resp).Elem()); len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
 			t.Errorf("%s: got %v", kmsg.NameForKey(req.Key()), got)

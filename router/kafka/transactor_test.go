@@ -68,9 +68,9 @@ func (f *transactorFixture) runTransaction(t *client.Transactor, value string, t
 	})
 }
 
-// wantResult checks that err matches want. err must match no other of ErrAborted, ProducerFenced
-// and OutcomeUnknown.
-func (f *transactorFixture) wantResult(err, want error) {
+// wantTransactionError checks that err matches want. err must match no other of ErrAborted,
+// ProducerFenced and OutcomeUnknown.
+func (f *transactorFixture) wantTransactionError(err, want error) {
 	f.t.Helper()
 	for _, result := range []error{client.ErrAborted, client.ProducerFenced, client.OutcomeUnknown} {
 		if errors.Is(err, result) != (result == want) {
@@ -159,7 +159,7 @@ func TestTransactor(t *testing.T) {
 	t.Run("healthy", func(t *testing.T) {
 		for name, test := range map[string]func(*transactorFixture){ // order does not matter
 			"abort": testTransactorAborts, "fencing": testTransactorFencing, "timeout": testTransactorTimeout, "recreated": testTransactorRecreatedTopic,
-			"callers": testTransactorTwoCallers, "rewind": testTransactorRewindsConsumer, "from-end": testTransactorRewindsWithoutOffset,
+			"callers": testTransactorConcurrentUse, "rewind": testTransactorRewindsConsumer, "from-end": testAbortRewindsNewConsumer,
 			"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "rebalance": testTransactorDelaysRebalance,
 			"trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
 		} {
@@ -180,13 +180,13 @@ func testTransactorAborts(f *transactorFixture) {
 	if err := f.write(ended, "late"); !errors.Is(err, client.ErrClosed) {
 		f.t.Errorf("an append after the transaction returned %v", err)
 	}
-	f.wantResult(f.runTransaction(t, "error", func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
-	f.wantResult(f.runTransaction(t, "ignored error", func(tx *client.Tx) error {
+	f.wantTransactionError(f.runTransaction(t, "error", func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
+	f.wantTransactionError(f.runTransaction(t, "ignored error", func(tx *client.Tx) error {
 		_, _ = tx.Append(f.ctx, f.name, 7, client.Record{}) // the partition does not exist
 		return nil
 	}), client.ErrAborted)
 	ctx, cancel := context.WithCancel(f.ctx)
-	f.wantResult(t.Do(ctx, func(tx *client.Tx) error { defer cancel(); return f.write(tx, "canceled") }), client.ErrAborted)
+	f.wantTransactionError(t.Do(ctx, func(tx *client.Tx) error { defer cancel(); return f.write(tx, "canceled") }), client.ErrAborted)
 	func() {
 		defer func() {
 			if r := recover(); r != errRejectedByTest {
@@ -201,14 +201,14 @@ func testTransactorAborts(f *transactorFixture) {
 func testTransactorFencing(f *transactorFixture) {
 	old := f.newTransactor(f.goClient, client.TransactorConfig{})
 	var successor *client.Transactor
-	f.wantResult(f.runTransaction(old, "zombie", func(*client.Tx) error {
+	f.wantTransactionError(f.runTransaction(old, "zombie", func(*client.Tx) error {
 		successor = f.newTransactor(f.goClient, client.TransactorConfig{})
 		return nil
 	}), client.ProducerFenced)
-	f.wantResult(f.runTransaction(old, "zombie", nil), client.ProducerFenced)
+	f.wantTransactionError(f.runTransaction(old, "zombie", nil), client.ProducerFenced)
 	// A third producer fences successor before it writes.
 	f.newTransactor(f.goClient, client.TransactorConfig{})
-	f.wantResult(f.runTransaction(successor, "zombie", nil), client.ProducerFenced)
+	f.wantTransactionError(f.runTransaction(successor, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(f.newTransactor(f.goClient, client.TransactorConfig{}))
 }
 
@@ -235,7 +235,7 @@ func testTransactorTimeout(f *transactorFixture) {
 			}
 			return err
 		})
-		if f.wantResult(err, client.ErrAborted); !strings.Contains(err.Error(), "timed out") {
+		if f.wantTransactionError(err, client.ErrAborted); !strings.Contains(err.Error(), "timed out") {
 			f.t.Errorf("the error does not name the timeout: %v", err)
 		}
 	}
@@ -267,7 +267,7 @@ func testTransactorRecreatedTopic(f *transactorFixture) {
 		_, err = tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("old transaction")})
 		return err
 	})
-	if f.wantResult(err, client.ErrAborted); !errors.Is(err, client.UnknownTopic) {
+	if f.wantTransactionError(err, client.ErrAborted); !errors.Is(err, client.UnknownTopic) {
 		f.t.Errorf("the cause is %v", err)
 	}
 	f.wantCommitted(t)
@@ -275,7 +275,7 @@ func testTransactorRecreatedTopic(f *transactorFixture) {
 
 // Two goroutines run transactions on one Transactor, each with many batches in flight. The records
 // of different transactions must not interleave.
-func testTransactorTwoCallers(f *transactorFixture) {
+func testTransactorConcurrentUse(f *transactorFixture) {
 	const transactions, records = 3, 20
 	t := f.newTransactor(f.goClient, client.TransactorConfig{Producer: client.ProducerConfig{BatchBytes: 100}})
 	var callers sync.WaitGroup
@@ -321,7 +321,7 @@ func testTransactorRewindsConsumer(f *transactorFixture) {
 			return result
 		})
 	}
-	f.wantResult(readRest(errRejectedByTest), client.ErrAborted)
+	f.wantTransactionError(readRest(errRejectedByTest), client.ErrAborted)
 	f.wantCommittedOffset(1)
 	must(f.t, readRest(nil))
 	f.wantCommittedOffset(3)
@@ -334,7 +334,7 @@ func testTransactorRewindsConsumer(f *transactorFixture) {
 // After an abort, the consumer must receive the aborted transaction's input again, even if it has
 // no committed offset. Rewinding to ConsumerConfig.From, which is the end of the log here, would
 // skip that input.
-func testTransactorRewindsWithoutOffset(f *transactorFixture) {
+func testAbortRewindsNewConsumer(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{})
 	k := f.newInputConsumer(t, client.ConsumerConfig{From: client.End()})
 	var first client.Consumed
@@ -347,7 +347,7 @@ func testTransactorRewindsWithoutOffset(f *transactorFixture) {
 		first, err = k.Next(ctx)
 		return err
 	})
-	f.wantResult(t.Do(f.ctx, func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
+	f.wantTransactionError(t.Do(f.ctx, func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
 	f.wantNextValue(k, string(first.Value))
 }
 
@@ -373,15 +373,15 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
 	beforeLosingResponse = cancel
-	f.wantResult(t.Do(ctx, func(tx *client.Tx) error { return f.write(tx, "b") }), client.OutcomeUnknown)
+	f.wantTransactionError(t.Do(ctx, func(tx *client.Tx) error { return f.write(tx, "b") }), client.OutcomeUnknown)
 
 	f.wantNextValue(k, "c")
 	var successor *client.Transactor
 	beforeLosingResponse = func() { successor = f.newTransactor(f.goClient, client.TransactorConfig{}) }
 	// The commit succeeds, but its response is lost and a new producer fences the retry. The client
 	// therefore cannot learn the outcome.
-	f.wantResult(f.runTransaction(t, "c", nil), client.OutcomeUnknown)
-	f.wantResult(f.runTransaction(t, "zombie", nil), client.ProducerFenced)
+	f.wantTransactionError(f.runTransaction(t, "c", nil), client.OutcomeUnknown)
+	f.wantTransactionError(f.runTransaction(t, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(successor, "a", "b", "c")
 }
 
@@ -399,7 +399,7 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: g.GetMembers()[0].GetMemberId(), MemberEpoch: -1})
 	must(f.t, err)
 	err = f.runTransaction(t, "removed", nil)
-	if f.wantResult(err, client.ErrAborted); !errors.Is(err, client.ConsumerReplaced) {
+	if f.wantTransactionError(err, client.ErrAborted); !errors.Is(err, client.ConsumerReplaced) {
 		f.t.Errorf("the cause is %v", err)
 	}
 	f.wantNextValue(k, "a")

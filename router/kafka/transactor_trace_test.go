@@ -24,10 +24,10 @@ func (sampleAllTracer) Start(name string, parent trace.Context) *trace.Span {
 	return trace.New(name, at, parent.SpanID, time.Now(), nil)
 }
 
-// linkedAppendsKey is a special key in the span counts that wantSpans takes. Its value is not a
+// appendLinkCountKey is a special key in the span counts that wantSpans takes. Its value is not a
 // number of spans. It is the expected number of links from a transaction's spans to the traces of
 // its appends.
-const linkedAppendsKey = "linked appends"
+const appendLinkCountKey = "linked appends"
 
 // wantSpans waits until the nodes have at least the given numbers of spans in a trace.
 func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
@@ -40,7 +40,7 @@ func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 		for _, n := range nodes {
 			for _, s := range n.GetSpans() {
 				if got[s.GetName()]++; s.GetName() == trace.SpanTransactionWrite {
-					got[linkedAppendsKey] += len(s.GetLinks())
+					got[appendLinkCountKey] += len(s.GetLinks())
 				}
 			}
 		}
@@ -75,6 +75,6 @@ func testKafkaTransactionTrace(f *transactorFixture) {
 		must(f.t, producer.ProduceSync(f.ctx, &kgo.Record{Topic: f.name, Partition: 1, Headers: other}).FirstErr())
 		must(f.t, producer.EndTransaction(f.ctx, kgo.TryAbort))
 		f.wantSpans(parent.ID(), map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 1, trace.SpanTransactionBegin: 2, trace.SpanAppend: 1,
-			trace.SpanTransactionWrite: 2, linkedAppendsKey: 1, trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 2})
+			trace.SpanTransactionWrite: 2, appendLinkCountKey: 1, trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 2})
 	}
 }

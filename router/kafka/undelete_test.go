@@ -34,7 +34,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	name := "orders"
 	req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
-	must(t, kerr.ErrorForCode(doRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
+	must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
 	for _, p := range before.GetPartitions() {
 		// The test expects the undelete to restart the replicas, so wait until they have stopped. A
 		// node that applied the delete and the undelete together would keep its replica running.
@@ -52,7 +52,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 			t.Errorf("partition %d ends at %d in term %d, it was %d in term %d", i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
 		}
 	}
-	j.readRestAndVerify(c, values, committed)
+	j.verifyRemainingRecords(c, values, committed)
 }
 
 // awaitReplicasStopped waits until all replicas of the given Raft group have stopped.
@@ -77,7 +77,7 @@ func TestRunningConsumerSurvivesUndelete(t *testing.T) {
 	c.createTopic("t", 2)
 	_, err := c.goClient.FinalizeUpgrade(c.ctx)
 	must(t, err)
-	c.produceN("t", records)
+	c.produceRecords("t", records)
 	reader, err := c.goClient.NewConsumer(c.ctx, "readers", []string{"t"}, client.ConsumerConfig{})
 	must(t, err)
 	defer reader.Close()

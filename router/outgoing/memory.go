@@ -18,12 +18,12 @@ const (
 	headerOverheadBytes   = 1 << 10
 	// These constants define when a Memory counts as mostly unused (see ReleaseIfMostlyUnused):
 	//
-	//	capacity > capacityToUsedRatioMax*usedBytes + unusedBytesAllowance
+	//	capacity > overallocationFactorMax*usedBytes + unusedBytesAllowance
 	//
 	// The buffer pool rounds sizes up to a power of two. That rounding alone never exceeds this
 	// limit.
-	capacityToUsedRatioMax = 4
-	unusedBytesAllowance   = 8 << 10
+	overallocationFactorMax = 4
+	unusedBytesAllowance    = 8 << 10
 )
 
 // Memory holds the values that one response has read from the node's key-value store, in pooled
@@ -31,8 +31,8 @@ const (
 //
 // The values must not be used after Release, because the next response overwrites them.
 type Memory struct {
-	borrowedBuffers     []*[]byte // taken from bufferPool, and returned by Release
-	lastBufferRemainder []byte    // the unused part of the last buffer
+	borrowedBuffers []*[]byte // taken from bufferPool, and returned by Release
+	freeBufferSpace []byte    // the unused part of the last buffer
 }
 
 // bufferPool holds buffers in power-of-two size classes.
@@ -47,12 +47,12 @@ func (m *Memory) Expect(bytes int) {
 		return
 	}
 	bytes = min(bytes, preallocatedBytesMax)
-	if bytes += bytes/headerOverheadDivisor + headerOverheadBytes; bytes <= len(m.lastBufferRemainder) {
+	if bytes += bytes/headerOverheadDivisor + headerOverheadBytes; bytes <= len(m.freeBufferSpace) {
 		return
 	}
 	b := bufferPool.Get(bytes)
 	m.borrowedBuffers = append(m.borrowedBuffers, b)
-	m.lastBufferRemainder = (*b)[:cap(*b)]
+	m.freeBufferSpace = (*b)[:cap(*b)]
 }
 
 // View wraps v so that Get stores the values in m's buffers. The caller may use and modify those
@@ -67,7 +67,7 @@ func (m *Memory) Release() {
 	for _, b := range m.borrowedBuffers {
 		bufferPool.Put(b)
 	}
-	m.borrowedBuffers, m.lastBufferRemainder = nil, nil
+	m.borrowedBuffers, m.freeBufferSpace = nil, nil
 }
 
 // ReleaseIfMostlyUnused frees m early if most of its memory is wasted. values must list everything
@@ -81,7 +81,7 @@ func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
 	for _, v := range values {
 		usedBytes += len(v)
 	}
-	if borrowedBytes <= capacityToUsedRatioMax*usedBytes+unusedBytesAllowance {
+	if borrowedBytes <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
 		return
 	}
 	for i, v := range values {
@@ -97,13 +97,13 @@ type pooledView struct {
 
 // Get implements store.View.
 func (v pooledView) Get(key []byte) ([]byte, error) {
-	free := v.memory.lastBufferRemainder
+	free := v.memory.freeBufferSpace
 	value, err := store.AppendValue(v.View, free[:0:len(free)], key)
 	if err != nil {
 		return nil, err
 	}
 	if len(value) <= len(free) { // the value fit into the buffer, so mark that space as used
-		v.memory.lastBufferRemainder = free[len(value):]
+		v.memory.freeBufferSpace = free[len(value):]
 	}
 	return value[:len(value):len(value)], nil
 }

@@ -111,11 +111,11 @@ func readLikeGRPC(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) 
 	_ = r.Close() // Close never fails.
 }
 
-func TestPreallocateCapsBogusSizes(t *testing.T) {
+func TestPreallocateCapsHugeSizeHint(t *testing.T) {
 	for _, bytes := range []int{math.MinInt, 0, math.MaxInt} {
 		var m Memory
-		if m.Expect(bytes); len(m.lastBufferRemainder) > 2*preallocatedBytesMax {
-			t.Errorf("%d bytes are expected, and there is room for %d", bytes, len(m.lastBufferRemainder))
+		if m.Expect(bytes); len(m.freeBufferSpace) > 2*preallocatedBytesMax {
+			t.Errorf("%d bytes are expected, and there is room for %d", bytes, len(m.freeBufferSpace))
 		}
 		m.Release()
 	}
@@ -135,8 +135,8 @@ func TestReleaseReturnsBuffersOnce(t *testing.T) {
 	m.Expect(1 << 10)
 	m.Expect(1 << 20)
 	m.Release()
-	if m.Release(); counting.putCount != 2 || m.lastBufferRemainder != nil {
-		t.Errorf("returned %d buffers and kept %d bytes, want 2 and 0", counting.putCount, len(m.lastBufferRemainder))
+	if m.Release(); counting.putCount != 2 || m.freeBufferSpace != nil {
+		t.Errorf("returned %d buffers and kept %d bytes, want 2 and 0", counting.putCount, len(m.freeBufferSpace))
 	}
 }
 
@@ -155,7 +155,7 @@ func TestMemoryReleasedIfMostlyUnused(t *testing.T) {
 	for _, usedBytes := range []int{100, expectedBytes} {
 		var m Memory
 		m.Expect(expectedBytes)
-		buffer := m.lastBufferRemainder
+		buffer := m.freeBufferSpace
 		copy(buffer, "batch")
 		values := [][]byte{buffer[:usedBytes]}
 		m.ReleaseIfMostlyUnused(values)

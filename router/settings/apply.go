@@ -45,7 +45,7 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	// config, and not as a named setting. Check those fields too.
 	switch value = s.defaultValue(t); s.Name {
 	case RetentionMs:
-		if ms := t.Config.GetRetentionMs(); ms != defaultConfigRetentionMs(t.Config) {
+		if ms := t.Config.GetRetentionMs(); ms != defaultRetentionMsForPolicy(t.Config) {
 			value = formatRetentionLimit(ms)
 		}
 	case RetentionBytes:
@@ -80,19 +80,19 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 			return nil, nil, err
 		}
 	}
-	if err := checkCompactionLags(next); err != nil {
+	if err := checkCompactionLagRange(next); err != nil {
 		return nil, nil, err
 	}
 	applyRetentionChanges(t.Config, next, changes)
-	if policy, _ := metadata.LookupSetting(next, metadata.CleanupPolicy); policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, nil, newInvalidSettingError(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
+	if policy, _ := metadata.LookupSetting(next, metadata.SettingCleanupPolicy); policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
+		return nil, nil, newInvalidSettingError(metadata.SettingCleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, changes, nil
 }
 
-// checkCompactionLags rejects a minimum compaction lag above the maximum. As in Kafka, it does so
-// whatever the cleanup policy is.
-func checkCompactionLags(c *metav1.TopicConfig) error {
+// checkCompactionLagRange rejects a minimum compaction lag above the maximum. As in Kafka, it does
+// so whatever the cleanup policy is.
+func checkCompactionLagRange(c *metav1.TopicConfig) error {
 	minLag, _ := metadata.LookupSetting(c, compaction.SettingMinLagMs)
 	if maxLag, set := metadata.LookupSetting(c, compaction.SettingMaxLagMs); set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
 		return newInvalidSettingError(compaction.SettingMinLagMs, "cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag", minLag, compaction.SettingMaxLagMs, maxLag)
@@ -105,7 +105,7 @@ func checkCompactionLags(c *metav1.TopicConfig) error {
 func (t TopicProperties) normalizeChanges(changes []*metav1.TopicSetting) (normalized []*metav1.TopicSetting, err error) {
 	seen := map[string]bool{}
 	for _, c := range changes {
-		if c.Value == nil && !t.canBeSet(c.GetName()) {
+		if c.Value == nil && !t.supportsSettingName(c.GetName()) {
 			continue
 		}
 		if seen[c.GetName()] {
@@ -124,13 +124,13 @@ func (t TopicProperties) normalizeChanges(changes []*metav1.TopicSetting) (norma
 	return normalized, nil
 }
 
-// canBeSet reports whether topic t can have a setting with the given name. For a known Kafka
-// setting, only the cluster version decides, because this node's copy of the topic config may be
-// stale. Any other name must already be in the topic config, where a newer build may have stored
+// supportsSettingName reports whether topic t can have a setting with the given name. For a known
+// Kafka setting, only the cluster version decides, because this node's copy of the topic config may
+// be stale. Any other name must already be in the topic config, where a newer build may have stored
 // it.
-func (t TopicProperties) canBeSet(name string) bool {
+func (t TopicProperties) supportsSettingName(name string) bool {
 	if s, ok := FindByName(name); ok {
-		return s.isKnownToVersion7() || t.ClusterVersion.Has(raftcore.FeatureAllTopicSettings)
+		return s.existsInClusterVersion7() || t.ClusterVersion.Has(raftcore.FeatureExtendedTopicSettings)
 	}
 	_, storedByNewerBuild := metadata.LookupSetting(t.Config, name)
 	return storedByNewerBuild
@@ -149,14 +149,14 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	valueType := s.Type
 	// Earlier releases accepted 64-bit values for the segment settings that Kafka defines as
 	// 32-bit. Backups can contain such values, so keep accepting them.
-	if valueType == Int && (s.Description == noSegmentsText || name == compaction.SettingSegmentBytes) {
+	if valueType == Int && (s.Description == segmentSettingDescription || name == compaction.SettingSegmentBytes) {
 		valueType = Long
 	}
 	value, err := valueType.normalize(text)
 	// Like Kafka, remove duplicate items only from cleanup.policy. Keep the original value if the
 	// result is empty. Otherwise the invalid value "," would turn into the empty list, which is
 	// valid.
-	if name == metadata.CleanupPolicy {
+	if name == metadata.SettingCleanupPolicy {
 		value = cmp.Or(deduplicateList(value), value)
 	}
 	switch {
@@ -169,7 +169,7 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	if err != nil {
 		return "", newInvalidSettingError(name, "cannot be set to %.40q: %v. %s", text, err, s.Description)
 	}
-	if f := raftcore.FeatureAllTopicSettings; !t.ClusterVersion.Has(f) && !s.isAcceptedByVersion7(t, value) {
+	if f := raftcore.FeatureExtendedTopicSettings; !t.ClusterVersion.Has(f) && !s.isValidInClusterVersion7(t, value) {
 		return "", &InvalidSettingError{Name: name, NeedsUpgrade: true, Reason: fmt.Sprintf(
 			"cannot be set to %.40q before cluster version %d, and the cluster is at version %d: upgrade all nodes, then run mrctl cluster finalize", text, f.Version(), t.ClusterVersion)}
 	}
@@ -184,13 +184,13 @@ func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.T
 	// Until an operator opts in to compaction, that topic has unlimited retention. Changing its
 	// policy to compact,delete must not add the default time limit.
 	staysUnlimited := awaitsCompactionOptIn(before) && metadata.CleanupPolicyOf(next).Compact
-	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultConfigRetentionMs(before) {
-		next.RetentionMs = defaultConfigRetentionMs(next)
+	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultRetentionMsForPolicy(before) {
+		next.RetentionMs = defaultRetentionMsForPolicy(next)
 	}
 	for _, c := range changes {
 		switch {
 		case c.GetName() == RetentionMs && c.Value == nil:
-			next.RetentionMs = defaultConfigRetentionMs(next)
+			next.RetentionMs = defaultRetentionMsForPolicy(next)
 		case c.GetName() == RetentionMs:
 			next.RetentionMs = metadata.ParseRetentionLimit(c.GetValue())
 		case c.GetName() == RetentionBytes:
@@ -199,10 +199,10 @@ func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.T
 	}
 }
 
-// defaultConfigRetentionMs returns the value of TopicConfig.RetentionMs for a topic that does not
-// set retention.ms. If the topic's cleanup policy does not include delete, the value is 0, which
-// the gRPC API reports as unlimited.
-func defaultConfigRetentionMs(c *metav1.TopicConfig) int64 {
+// defaultRetentionMsForPolicy returns the value of TopicConfig.RetentionMs for a topic that does
+// not set retention.ms. If the topic's cleanup policy does not include delete, the value is 0,
+// which the gRPC API reports as unlimited.
+func defaultRetentionMsForPolicy(c *metav1.TopicConfig) int64 {
 	if !metadata.CleanupPolicyOf(c).Delete {
 		return 0
 	}

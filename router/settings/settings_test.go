@@ -59,7 +59,7 @@ func newTopic() TopicProperties {
 	return TopicProperties{Config: &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()}, ReplicationFactor: 3, RecordBytesMax: 1000, ClusterVersion: raftcore.Version8}
 }
 
-const rejected = "(rejected)"
+const wantRejected = "(rejected)"
 
 // valueCases lists setting values, each with its normalized form and whether it needs cluster
 // version 8.
@@ -68,63 +68,63 @@ var valueCases = []struct {
 	needsVersion8     bool
 }{
 	{"segment.ms", " +007\t", "7", false},
-	{"segment.ms", "0", rejected, false},
-	{"segment.ms", "1.0", rejected, false},
-	{"segment.ms", "1_000", rejected, false},
-	{"segment.ms", "", rejected, false},
-	{"segment.ms", strings.Repeat("0", 1024) + "1", rejected, false},
+	{"segment.ms", "0", wantRejected, false},
+	{"segment.ms", "1.0", wantRejected, false},
+	{"segment.ms", "1_000", wantRejected, false},
+	{"segment.ms", "", wantRejected, false},
+	{"segment.ms", strings.Repeat("0", 1024) + "1", wantRejected, false},
 	{"segment.bytes", "1", "1", false},
-	{"segment.bytes", "0", rejected, false},
+	{"segment.bytes", "0", wantRejected, false},
 	{"segment.bytes", "2147483648", "2147483648", false},
 	{"segment.index.bytes", "0", "0", false},
-	{"max.message.bytes", "2147483648", rejected, false},
+	{"max.message.bytes", "2147483648", wantRejected, false},
 	{"preallocate", " TRUE ", "true", false},
-	{"preallocate", "1", rejected, false},
+	{"preallocate", "1", wantRejected, false},
 	{"unclean.leader.election.enable", "False", "false", false},
-	{"unclean.leader.election.enable", "true", rejected, false},
-	{"remote.storage.enable", "true", rejected, false},
+	{"unclean.leader.election.enable", "true", wantRejected, false},
+	{"remote.storage.enable", "true", wantRejected, false},
 	{"min.cleanable.dirty.ratio", "0.50", "0.5", false},
 	{"min.cleanable.dirty.ratio", "1", "1.0", true},
 	{"min.cleanable.dirty.ratio", "0", "0.0", true},
 	{"min.cleanable.dirty.ratio", "1e-3d", "0.001", true},
 	{"min.cleanable.dirty.ratio", ".0001", "1.0E-4", true},
 	{"min.cleanable.dirty.ratio", "1.25E-10", "1.25E-10", true},
-	{"min.cleanable.dirty.ratio", "1.01", rejected, false},
-	{"min.cleanable.dirty.ratio", "NaN", rejected, false},
+	{"min.cleanable.dirty.ratio", "1.01", wantRejected, false},
+	{"min.cleanable.dirty.ratio", "NaN", wantRejected, false},
 	{"max.compaction.lag.ms", "1", "1", true},
-	{"max.compaction.lag.ms", "0", rejected, false},
+	{"max.compaction.lag.ms", "0", wantRejected, false},
 	{"cleanup.policy", "delete, delete", "delete", false},
 	{"cleanup.policy", "compact", "compact", false},
 	{"cleanup.policy", "delete , compact", "delete,compact", true},
 	{"cleanup.policy", "compact,delete,compact", "compact,delete", true},
 	{"cleanup.policy", "", "", true},
-	{"cleanup.policy", ",", rejected, false},
-	{"cleanup.policy", "compact,", rejected, false},
-	{"cleanup.policy", "Compact", rejected, false},
+	{"cleanup.policy", ",", wantRejected, false},
+	{"cleanup.policy", "compact,", wantRejected, false},
+	{"cleanup.policy", "Compact", wantRejected, false},
 	{"compression.type", "producer", "producer", false},
 	{"compression.type", " zstd ", "zstd", true},
-	{"compression.type", "ZSTD", rejected, false},
-	{"compression.type", "none", rejected, false},
+	{"compression.type", "ZSTD", wantRejected, false},
+	{"compression.type", "none", wantRejected, false},
 	{"compression.gzip.level", "-1", "-1", false},
-	{"compression.gzip.level", "0", rejected, false},
-	{"compression.lz4.level", "18", rejected, false},
+	{"compression.gzip.level", "0", wantRejected, false},
+	{"compression.lz4.level", "18", wantRejected, false},
 	{"compression.zstd.level", "-131072", "-131072", true},
 	{"message.timestamp.type", "LogAppendTime", "LogAppendTime", true},
-	{"message.timestamp.type", "logappendtime", rejected, false},
+	{"message.timestamp.type", "logappendtime", wantRejected, false},
 	{"message.timestamp.after.max.ms", "3600000", "3600000", true},
-	{"message.timestamp.before.max.ms", "-1", rejected, false},
+	{"message.timestamp.before.max.ms", "-1", wantRejected, false},
 	{"message.downconversion.enable", "true", "true", true},
 	{"message.format.version", "0.10.2-IV0", "0.10.2-IV0", true},
-	{"message.format.version", "latest", rejected, false},
+	{"message.format.version", "latest", wantRejected, false},
 	{"leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2", true},
 	{"leader.replication.throttled.replicas", "*", "*", true},
-	{"leader.replication.throttled.replicas", "*,0:1", rejected, false},
+	{"leader.replication.throttled.replicas", "*,0:1", wantRejected, false},
 	{"local.retention.ms", "5", "5", true},
 	{"max.message.bytes", "1000", "1000", false},
 	{"max.message.bytes", "1001", "1001", true},
 	{"max.message.bytes", "0", "0", true},
 	{"retention.ms", "0", "0", true},
-	{"retention.ms", "-2", rejected, false},
+	{"retention.ms", "-2", wantRejected, false},
 	{"retention.bytes", "-2", "-2", true},
 }
 
@@ -133,7 +133,7 @@ func TestValuesAreParsedAsInKafka(t *testing.T) {
 		topic := newTopic()
 		got, err := topic.parseSetting(x.name, x.value)
 		if err != nil {
-			got = rejected
+			got = wantRejected
 		}
 		if got != x.want {
 			t.Errorf("%s=%.40q: got %q (%v), want %q", x.name, x.value, got, err, x.want)
@@ -266,7 +266,7 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 
 // At cluster version 7, a topic must not have both cleanup.policy=compact and a retention limit. A
 // node of that version would enforce the limit, and so delete the latest records of some keys.
-func TestCompactRejectsRetentionAtVersion7(t *testing.T) {
+func TestVersion7RejectsCompactWithRetention(t *testing.T) {
 	topic := newTopic()
 	topic.ClusterVersion = raftcore.Version7
 	for _, limit := range []string{"retention.ms=5", "retention.bytes=5"} {

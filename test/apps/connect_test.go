@@ -53,15 +53,15 @@ func TestConnectExactlyOnce(t *testing.T) {
 	}
 	url := startWorker(t, p)
 	createConnector(t, p, url, input.Name())
-	p.checkProgress(t)
+	p.checkProcessesNewInput(t)
 
 	p.pause(t)
-	open := p.waitForLastValue(t)
+	open := p.waitForNewestValueInOutput(t)
 	p.checkCoordinatorFailover(t, open)
 	p.checkCommitted(t, open, true)
 
 	p.pause(t)
-	open = p.waitForLastValue(t)
+	open = p.waitForNewestValueInOutput(t)
 	p.killCoordinator(t, open)
 	p.application.Kill(t)
 	p.resume(t)

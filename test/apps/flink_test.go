@@ -43,7 +43,7 @@ func TestFlinkExactlyOnce(t *testing.T) {
 			p, checkpointDir := newPipeline(t), t.TempDir()
 			properties := fmt.Sprintf(flinkProperties, checkpointDir)
 			p.startApplication(t, "flink", properties, p.bootstrapServers(), naming, p.pauseFile)
-			p.checkProgress(t)
+			p.checkProcessesNewInput(t)
 
 			checkpointed := pauseAfterCheckpoint(t, p)
 			p.checkCoordinatorFailover(t, checkpointed)
@@ -54,7 +54,7 @@ func TestFlinkExactlyOnce(t *testing.T) {
 			// records.
 			checkpointed = pauseAfterCheckpoint(t, p)
 			p.addInput(t)
-			afterCheckpoint := p.waitForLastValue(t)
+			afterCheckpoint := p.waitForNewestValueInOutput(t)
 			p.killCoordinator(t, checkpointed)
 			p.application.Kill(t)
 			p.resume(t)

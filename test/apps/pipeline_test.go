@@ -23,9 +23,9 @@ const (
 	outputTopic = "output"
 
 	pipelineKeyCount = 100
-	// valuesPerStep is how many records addInput adds for each key. The application in
+	// inputValuesPerKeyPerRound is how many records addInput adds for each key. The application in
 	// streams-counts/Main.java can pause only at multiples of this number.
-	valuesPerStep = 10
+	inputValuesPerKeyPerRound = 10
 )
 
 // pipeline is the fixture of the exactly-once tests. Each key of the input has the values 1, 2, 3
@@ -40,9 +40,9 @@ type pipeline struct {
 	application    *harness.JVM
 	// writeInput passes lines of the form "KEY VALUE" to the application. Line i has the key number
 	// i % pipelineKeyCount. By default, writeInput produces the lines to the input topic.
-	writeInput func(t *testing.T, lines []string)
-	lastValue  int // the newest value that was added to the input, for every key
-	killedNode int
+	writeInput       func(t *testing.T, lines []string)
+	newestInputValue int // the newest value that was added to the input, for every key
+	killedNode       int
 }
 
 func newPipeline(t *testing.T) *pipeline {
@@ -67,14 +67,15 @@ func (p *pipeline) startApplication(t *testing.T, name, properties string, args 
 		"Main", append([]string{file}, args...)...)
 }
 
-// addInput adds valuesPerStep more input records for every key, with the next values in sequence.
+// addInput adds inputValuesPerKeyPerRound more input records for every key, with the next values in
+// sequence.
 func (p *pipeline) addInput(t *testing.T) {
 	t.Helper()
 	var lines []string
-	for range valuesPerStep {
-		p.lastValue++
+	for range inputValuesPerKeyPerRound {
+		p.newestInputValue++
 		for key := range pipelineKeyCount {
-			lines = append(lines, fmt.Sprintf("key%d %d", key, p.lastValue))
+			lines = append(lines, fmt.Sprintf("key%d %d", key, p.newestInputValue))
 		}
 	}
 	p.writeInput(t, lines)
@@ -104,19 +105,19 @@ func (p *pipeline) resume(t *testing.T) {
 	testkit.Must(t, os.Remove(p.pauseFile))
 }
 
-// waitForLastValue waits until the output topic has a record with the newest input value
+// waitForNewestValueInOutput waits until the output topic has a record with the newest input value
 // (p.lastValue), and returns that record. The record need not be committed: a paused application
 // leaves its transaction open.
-func (p *pipeline) waitForLastValue(t *testing.T) (found *kgo.Record) {
+func (p *pipeline) waitForNewestValueInOutput(t *testing.T) (found *kgo.Record) {
 	t.Helper()
 	p.application.WaitUntil(t, "the application has written the last value", func() error {
 		output, err := p.client.ReadTopic(t.Context(), outputTopic)
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(output.Records, func(r *kgo.Record) bool { return valueOf(t, r) == p.lastValue })
+		i := slices.IndexFunc(output.Records, func(r *kgo.Record) bool { return valueOf(t, r) == p.newestInputValue })
 		if i < 0 {
-			return fmt.Errorf("none of %d records has the value %d", len(output.Records), p.lastValue)
+			return fmt.Errorf("none of %d records has the value %d", len(output.Records), p.newestInputValue)
 		}
 		found = output.Records[i]
 		return nil
@@ -153,16 +154,16 @@ func (p *pipeline) restartBroker(t *testing.T) {
 	testkit.Must(t, p.cluster.WaitHealthy(testkit.Context(t)))
 }
 
-// checkProgress adds input, and waits until the committed output equals the whole input.
-func (p *pipeline) checkProgress(t *testing.T) {
+// checkProcessesNewInput adds input, and waits until the committed output equals the whole input.
+func (p *pipeline) checkProcessesNewInput(t *testing.T) {
 	t.Helper()
 	p.addInput(t)
-	p.waitForExactOutput(t)
+	p.waitUntilOutputEqualsInput(t)
 }
 
-// waitForExactOutput waits until the committed output equals the input. A duplicated, skipped or
-// reordered value ends the test immediately.
-func (p *pipeline) waitForExactOutput(t *testing.T) {
+// waitUntilOutputEqualsInput waits until the committed output equals the input. A duplicated,
+// skipped or reordered value ends the test immediately.
+func (p *pipeline) waitUntilOutputEqualsInput(t *testing.T) {
 	t.Helper()
 	p.application.WaitUntil(t, "the committed output is complete", func() error {
 		output, err := p.client.ReadCommitted(t.Context(), outputTopic)
@@ -172,12 +173,12 @@ func (p *pipeline) waitForExactOutput(t *testing.T) {
 		lastValues := map[string]int{}
 		for _, r := range output.Records {
 			key := string(r.Key)
-			if lastValues[key]++; valueOf(t, r) != lastValues[key] || lastValues[key] > p.lastValue {
+			if lastValues[key]++; valueOf(t, r) != lastValues[key] || lastValues[key] > p.newestInputValue {
 				t.Fatalf("committed record number %d of %s has the value %s (partition %d, offset %d); the input ends at %d",
-					lastValues[key], key, r.Value, r.Partition, r.Offset, p.lastValue)
+					lastValues[key], key, r.Value, r.Partition, r.Offset, p.newestInputValue)
 			}
 		}
-		if want := p.lastValue * pipelineKeyCount; len(output.Records) != want {
+		if want := p.newestInputValue * pipelineKeyCount; len(output.Records) != want {
 			return fmt.Errorf("%d records are committed, want %d", len(output.Records), want)
 		}
 		return nil
@@ -190,7 +191,7 @@ func (p *pipeline) checkCoordinatorFailover(t *testing.T, open *kgo.Record) {
 	t.Helper()
 	p.killCoordinator(t, open)
 	p.resume(t)
-	p.checkProgress(t)
+	p.checkProcessesNewInput(t)
 	p.restartBroker(t)
 }
 
@@ -224,7 +225,7 @@ func (p *pipeline) readOutput(t *testing.T, read func(context.Context, string) (
 //   - No transaction stays open.
 func (p *pipeline) checkRecovery(t *testing.T, abandoned *kgo.Record) {
 	t.Helper()
-	p.checkProgress(t)
+	p.checkProcessesNewInput(t)
 	p.restartBroker(t)
 	p.application.WaitUntil(t, "no transaction is open", func() error {
 		open, err := p.client.OpenTransactions(t.Context())
@@ -233,8 +234,8 @@ func (p *pipeline) checkRecovery(t *testing.T, abandoned *kgo.Record) {
 		}
 		return err
 	})
-	p.waitForExactOutput(t)
+	p.waitUntilOutputEqualsInput(t)
 	p.checkCommitted(t, abandoned, false)
-	committed := p.lastValue * pipelineKeyCount
+	committed := p.newestInputValue * pipelineKeyCount
 	t.Logf("%d records are committed and %d are aborted", committed, len(p.readOutput(t, p.client.ReadTopic))-committed)
 }

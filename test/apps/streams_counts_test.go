@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// countsProperties is a format string for the Kafka Streams configuration. Its arguments are the
-// bootstrap servers and the state directory.
-const countsProperties = `
+// counterAppProperties is a format string for the Kafka Streams configuration. Its arguments are
+// the bootstrap servers and the state directory.
+const counterAppProperties = `
 application.id = counter
 processing.guarantee = exactly_once_v2
 bootstrap.servers = %s
@@ -30,16 +30,16 @@ group.instance.id = only
 func TestStreamsExactlyOnce(t *testing.T) {
 	p := newPipeline(t)
 	start := func() {
-		p.startApplication(t, "streams-counts", fmt.Sprintf(countsProperties, p.bootstrapServers(), t.TempDir()), p.pauseFile)
+		p.startApplication(t, "streams-counts", fmt.Sprintf(counterAppProperties, p.bootstrapServers(), t.TempDir()), p.pauseFile)
 	}
 	start()
-	p.checkProgress(t)
+	p.checkProcessesNewInput(t)
 
 	p.pause(t)
-	p.checkCoordinatorFailover(t, p.waitForLastValue(t))
+	p.checkCoordinatorFailover(t, p.waitForNewestValueInOutput(t))
 
 	p.pause(t)
-	open := p.waitForLastValue(t)
+	open := p.waitForNewestValueInOutput(t)
 	p.killCoordinator(t, open)
 	p.application.Kill(t)
 	p.resume(t)

@@ -115,15 +115,15 @@ type streamsTest struct {
 	firstWindowStart time.Time
 	eventCount       int
 	inputEndOffsets  [partitionCount]int64
-	// wantIDs holds the expected event IDs, by state store name and then by record key in that
+	// wantEventIDs holds the expected event IDs, by state store name and then by record key in that
 	// store's output topic.
-	wantIDs map[string]map[string][]string
+	wantEventIDs map[string]map[string][]string
 }
 
 func newStreamsTest(client *harness.Client, dir, stateDir string) *streamsTest {
 	return &streamsTest{client: client, dir: dir, stateDir: stateDir,
 		firstWindowStart: time.Now().Truncate(time.Minute).Add(-windowCount * time.Minute),
-		wantIDs:          map[string]map[string][]string{totalsStore: {}, windowsStore: {}}}
+		wantEventIDs:     map[string]map[string][]string{totalsStore: {}, windowsStore: {}}}
 }
 
 func (s *streamsTest) startApplication(t *testing.T) {
@@ -147,15 +147,15 @@ func (s *streamsTest) addEvents(t *testing.T, selected func(key int) bool) {
 			id := fmt.Sprintf("%06d", s.eventCount) // The application sorts IDs as strings.
 			event := s.newEvent(key, window, id)
 			events = append(events, event)
-			s.expectID(totalsStore, string(event.Key), id)
-			s.expectID(windowsStore, fmt.Sprintf("%s@%d", event.Key, event.Timestamp.UnixMilli()), id)
+			s.expectEventID(totalsStore, string(event.Key), id)
+			s.expectEventID(windowsStore, fmt.Sprintf("%s@%d", event.Key, event.Timestamp.UnixMilli()), id)
 		}
 	}
 	s.produce(t, events)
 }
 
-func (s *streamsTest) expectID(store, key, id string) {
-	s.wantIDs[store][key] = append(s.wantIDs[store][key], id)
+func (s *streamsTest) expectEventID(store, key, id string) {
+	s.wantEventIDs[store][key] = append(s.wantEventIDs[store][key], id)
 }
 
 // deleteKeys sends events that make the application delete the selected keys from its state store
@@ -167,7 +167,7 @@ func (s *streamsTest) deleteKeys(t *testing.T, selected func(key int) bool) {
 		if selected(key) {
 			event := s.newEvent(key, 0, deleteEvent)
 			events = append(events, event)
-			delete(s.wantIDs[totalsStore], string(event.Key))
+			delete(s.wantEventIDs[totalsStore], string(event.Key))
 		}
 	}
 	s.produce(t, events)
@@ -215,7 +215,7 @@ func (s *streamsTest) checkCleanupPolicies(t *testing.T) {
 // tombstone.
 func (s *streamsTest) waitUntilCompacted(t *testing.T) {
 	t.Helper()
-	for store, want := range s.wantIDs {
+	for store, want := range s.wantEventIDs {
 		s.application.WaitUntil(t, changelogOf(store)+" is compacted", func() error {
 			got, err := s.client.ReadTopic(t.Context(), changelogOf(store))
 			if err != nil {
@@ -247,7 +247,7 @@ func (s *streamsTest) deleteProcessedEvents(t *testing.T) {
 // checkOutput checks that the latest output record of every key has the expected event IDs.
 func (s *streamsTest) checkOutput(t *testing.T) {
 	t.Helper()
-	for store, wantIDs := range s.wantIDs {
+	for store, wantIDs := range s.wantEventIDs {
 		output, err := s.client.ReadTopic(t.Context(), store)
 		testkit.Must(t, err)
 		got := output.LatestValues()

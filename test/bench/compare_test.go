@@ -21,14 +21,14 @@ func TestConfigFlagParsing(t *testing.T) {
 	}
 }
 
-func TestCountsFlagSharedOrPerConfig(t *testing.T) {
+func TestPerConfigCountsAcceptsOneOrMany(t *testing.T) {
 	c := perConfigCounts{48}
 	if c.forConfig(1) != 48 || c.Set("10, 1000") != nil || c.forConfig(0) != 10 || c.forConfig(1) != 1000 || c.Set("10,") == nil {
 		t.Fatalf("got %v", c)
 	}
 }
 
-func TestCombineSumsRatesKeepsWorstLatency(t *testing.T) {
+func TestCombineResultsOfConcurrentLoads(t *testing.T) {
 	each := []trial.Results{{Records: 10, RecordsPerS: 5}, {Records: 20, RecordsPerS: 7}}
 	each[0].Latency.P99, each[1].Latency.P99 = 9, 4
 	if all := combineResults(each); all.Records != 30 || all.RecordsPerS != 12 || all.Latency.P99 != 9 {

@@ -75,10 +75,10 @@ func (t *comparisonTable) printStatistic(w io.Writer, f statistic) {
 	}
 	fmt.Fprint(w, f.name)
 	for _, c := range columns {
-		fmt.Fprintf(w, "\t%s", trial.FormatThreeDigits(trial.Median(c)))
+		fmt.Fprintf(w, "\t%s", trial.FormatSignificantDigits(trial.Median(c)))
 	}
 	for _, c := range columns[1:] {
-		ratio, low, high := trial.RatioWithConfidence(c, columns[0])
+		ratio, low, high := trial.RatioWithConfidenceInterval(c, columns[0])
 		fmt.Fprintf(w, "\t%.3f, %.3f to %.3f", ratio, low, high)
 	}
 	fmt.Fprintln(w)

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	bitFlipLoadRate    = 2000 // records per second
-	bitFlipRecordBytes = 1024
-	bitFlipWarmup      = 5 * time.Second
-	detectionWaitMax   = 45 * time.Second // time limit for a node to detect the corruption
-	exitCorrupt        = 4                // multiraftd's exit code when its storage is corrupt
+	bitFlipLoadRate         = 2000 // records per second
+	bitFlipRecordBytes      = 1024
+	bitFlipWarmup           = 5 * time.Second
+	corruptionDetectTimeout = 45 * time.Second // time limit for a node to detect the corruption
+	exitCorrupt             = 4                // multiraftd's exit code when its storage is corrupt
 )
 
 // dataFileKind is a kind of file in a node's data directory that the bit flip scenario corrupts.
@@ -103,7 +103,7 @@ func (c *cluster) flipBitOnNode(ctx context.Context, id int, kind dataFileKind, 
 	err = waitUntil(ctx, "the damage is noticed", func() (bool, error) {
 		noticed = strings.Count(c.LogTail(id), "replica is corrupt") > before
 		exited = c.PID(id) == 0
-		return noticed || exited || time.Since(began) > detectionWaitMax, nil
+		return noticed || exited || time.Since(began) > corruptionDetectTimeout, nil
 	})
 	switch after := time.Since(began); {
 	case err != nil:
@@ -111,7 +111,7 @@ func (c *cluster) flipBitOnNode(ctx context.Context, id int, kind dataFileKind, 
 	case exited:
 		return fmt.Sprintf("the node ended after %s", formatSeconds(after)), true, c.expectCorruptionExit(ctx, id)
 	case !noticed:
-		return fmt.Sprintf("nothing was wrong after %v", detectionWaitMax), false, c.waitHealthy(ctx)
+		return fmt.Sprintf("nothing was wrong after %v", corruptionDetectTimeout), false, c.waitHealthy(ctx)
 	default:
 		err = c.waitHealthy(ctx)
 		return fmt.Sprintf("noticed after %s, and repaired by itself after %s", formatSeconds(after), formatSeconds(time.Since(began))), false, err

@@ -16,7 +16,7 @@ import (
 
 // This test runs small versions of two chaos scenarios on real processes. One cuts and corrupts a
 // snapshot stream, and the other briefly floods a node with requests.
-func TestSmallScenariosLoseNothing(t *testing.T) {
+func TestSmallScenariosLoseNoRecords(t *testing.T) {
 	testkit.SkipUnlessLong(t, "builds five programs and floods real processes")
 	bin := t.TempDir()
 	for cgo, what := range [][]string{{"../../cmd/mrctl", "../../cmd/mrbench", "../flood"}, append(buildFlags, "../../cmd/multiraftd")} {
@@ -64,7 +64,7 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 	}
 }
 
-func TestSuggestedFixYieldsCommands(t *testing.T) {
+func TestExtractCommandsFromSuggestedFix(t *testing.T) {
 	for try, want := range map[string][]string{
 		"restart node 2. If it fails again, replace it: mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3": {
 			"mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3"},
@@ -136,12 +136,12 @@ func TestIsBalancedAllowsTenPercent(t *testing.T) {
 		want   bool
 	}{{[]int{90, 100, 110}, true}, {[]int{89, 105, 106}, false}, {[]int{94, 95, 111}, false}, {[]int{2, 3, 3}, true}, {[]int{2, 3, 4}, false}, {[]int{0, 0}, false}} {
 		if got := isBalanced(c.counts); got != c.want {
-			t.Errorf("isEven(%v) = %t", c.counts, got)
+			t.Errorf("isBalanced(%v) = %t", c.counts, got)
 		}
 	}
 }
 
-func TestLatencyCountsRecordsDueInPeriod(t *testing.T) {
+func TestFormatLatencyFiltersByPeriod(t *testing.T) {
 	var p pacedProducer
 	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
 	for i := range 300 {

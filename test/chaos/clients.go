@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	clientsTopic           = "ordered"
+	clientsScenarioTopic   = "ordered"
 	clientsTopicPartitions = 6
 	clientsProducerCount   = 3
 	clientsConsumerCount   = 2
@@ -39,7 +39,7 @@ func runKafkaClientsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", clientsTopic, "--partitions", fmt.Sprint(clientsTopicPartitions), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", clientsScenarioTopic, "--partitions", fmt.Sprint(clientsTopicPartitions), "--replicas", "3"); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -79,11 +79,11 @@ func (c *cluster) transferLeadersAndKillNode(ctx context.Context, round int) err
 		return err
 	}
 	for p := range clientsTopicPartitions {
-		leader, _, err := c.Leader(ctx, clientsTopic, p)
+		leader, _, err := c.Leader(ctx, clientsScenarioTopic, p)
 		if err != nil {
 			return err
 		}
-		if _, err := c.runMrctl(ctx, "partition", "transfer-leader", clientsTopic, fmt.Sprint(p), "--to", fmt.Sprint(leader%3+1)); err != nil {
+		if _, err := c.runMrctl(ctx, "partition", "transfer-leader", clientsScenarioTopic, fmt.Sprint(p), "--to", fmt.Sprint(leader%3+1)); err != nil {
 			return err
 		}
 	}
@@ -118,7 +118,7 @@ func (t *kafkaWorkload) allConsumed() (bool, error) {
 }
 
 func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.DefaultProduceTopic(clientsTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.DefaultProduceTopic(clientsScenarioTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(1000))
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 			})
 		}
 		if id == 0 && cl.Flush(ctx) == nil && n%recordsBeforeSequenceRestart == recordsBeforeSequenceRestart-1 {
-			cl.PurgeTopicsFromClient(clientsTopic)
+			cl.PurgeTopicsFromClient(clientsScenarioTopic)
 			t.producerSequenceResets.Add(1)
 		}
 	}
@@ -147,7 +147,7 @@ func (t *kafkaWorkload) produce(ctx context.Context, id int) error {
 }
 
 func (t *kafkaWorkload) consume(ctx context.Context, id int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.ConsumeTopics(clientsTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.brokerAddrs...), kgo.ConsumeTopics(clientsScenarioTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()))
 	if err != nil {
 		return err
 	}

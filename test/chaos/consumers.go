@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	consumersTopic            = "shared"
-	groupMemberCount          = 6
-	consumersTopicProduceRate = 2000            // records per second, over all partitions
-	nodeDowntime              = 2 * time.Second // how long a killed node stays down
-	roundsPerMemberKill       = 3               // one consumer is killed every this many rounds
+	consumerScenarioTopic       = "shared"
+	groupMemberCount            = 6
+	consumerScenarioProduceRate = 2000            // records per second, over all partitions
+	nodeDowntime                = 2 * time.Second // how long a killed node stays down
+	roundsPerConsumerKill       = 3               // one consumer is killed every this many rounds
 )
 
 // runConsumerGroupScenario has a consumer group read a topic that is being written, while the
@@ -43,7 +43,7 @@ func withConsumerGroup(ctx context.Context, st *scenarioEnv, body func(*cluster,
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", consumersTopic, "--partitions", fmt.Sprint(st.partitions*2), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", consumerScenarioTopic, "--partitions", fmt.Sprint(st.partitions*2), "--replicas", "3"); err != nil {
 		return "", err
 	}
 	g := &consumerGroup{brokerAddrs: strings.Join(addrs, ","), checker: newConsumerReadChecker(st.partitions * 2), members: map[int]*exec.Cmd{}, groupProtocol: classicProtocol}
@@ -68,7 +68,7 @@ type consumerGroup struct {
 
 func (g *consumerGroup) addMember() error {
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stderr = append(os.Environ(), groupMemberEnv+"="+g.brokerAddrs+" "+consumersTopic+" "+g.groupProtocol), os.Stderr
+	cmd.Env, cmd.Stderr = append(os.Environ(), consumerProcessEnvVar+"="+g.brokerAddrs+" "+consumerScenarioTopic+" "+g.groupProtocol), os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func (g *consumerGroup) killAll() {
 // killCoordinatorRepeatedly kills the consumer group's coordinator node once per round, while
 // records are produced. It returns the scenario's one-line summary.
 func (g *consumerGroup) killCoordinatorRepeatedly(ctx context.Context, c *cluster, st *scenarioEnv) (string, error) {
-	total, err := g.produceDuring(ctx, st, func(cl *kgo.Client) error {
+	total, err := g.produceWhileRunning(ctx, st, func(cl *kgo.Client) error {
 		for round := 1; round <= st.nodeKillRounds; round++ {
 			if err := g.killCoordinator(ctx, c, cl, round); err != nil {
 				return err
@@ -142,10 +142,10 @@ func (g *consumerGroup) killCoordinatorRepeatedly(ctx context.Context, c *cluste
 		groupMemberCount, len(r.partitions), st.nodeKillRounds, g.membersStarted-groupMemberCount, total, r.recordsRead-total, r.longestGapBetweenReads.Round(time.Millisecond), r.longestPartitionReadGap.Round(time.Millisecond)), err
 }
 
-// produceDuring produces records while body runs, and then waits until the consumer group has read
-// them all.
-func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body func(*kgo.Client) error) (total int64, err error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(g.brokerAddrs, ",")...), kgo.DefaultProduceTopic(consumersTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+// produceWhileRunning produces records while body runs, and then waits until the consumer group has
+// read them all.
+func (g *consumerGroup) produceWhileRunning(ctx context.Context, st *scenarioEnv, body func(*kgo.Client) error) (total int64, err error) {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(g.brokerAddrs, ",")...), kgo.DefaultProduceTopic(consumerScenarioTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return 0, err
 	}
@@ -177,7 +177,7 @@ func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body
 }
 
 // killCoordinator kills and restarts the consumer group's coordinator node. Once every
-// roundsPerMemberKill rounds, it also kills the oldest member and starts a new one.
+// roundsPerConsumerKill rounds, it also kills the oldest member and starts a new one.
 func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo.Client, round int) error {
 	if err := sleepWithContext(ctx, nodeDowntime); err != nil {
 		return err
@@ -190,7 +190,7 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 	if _, err := c.Kill(id); err != nil {
 		return err
 	}
-	if round%roundsPerMemberKill == 0 {
+	if round%roundsPerConsumerKill == 0 {
 		if err := errors.Join(g.killOldestMember(), g.addMember()); err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func (w *offsetAsValueProducer) run(ctx context.Context) {
 	tick := time.NewTicker(time.Second / 100)
 	defer tick.Stop()
 	for p := 0; ; {
-		for range consumersTopicProduceRate / 100 {
+		for range consumerScenarioProduceRate / 100 {
 			p = (p + 1) % len(w.producedByPartition)
 			w.cl.Produce(context.Background(), &kgo.Record{Partition: int32(p), Value: fmt.Append(nil, w.producedByPartition[p])}, w.onProduced)
 			w.producedByPartition[p]++

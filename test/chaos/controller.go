@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	controllerTopicPartitions = 6
-	controllerLoadRate        = 3000 // records of 1 KiB per second
-	controllerReplaceAfter    = 6 * time.Second
+	controllerTopicPartitions  = 6
+	controllerLoadRate         = 3000 // records of 1 KiB per second
+	controllerReplaceNodeAfter = 6 * time.Second
 	// controllerWarmup is how long the load runs before partitions are moved, so that they have
 	// data to copy.
 	controllerWarmup = 3 * time.Second
@@ -32,12 +32,12 @@ type controllerKiller struct {
 // runControllerKillScenario runs joins, partition moves, a drain, a node replacement and a snapshot
 // transfer. During each it kills the metadata leader, which runs the controller.
 func runControllerKillScenario(ctx context.Context, st *scenarioEnv) (string, error) {
-	members, err := st.withControllerKiller(ctx, "members", 3, 3, controllerReplaceAfter, (*controllerKiller).runAllControllerOperations)
+	members, err := st.withControllerKiller(ctx, "members", 3, 3, controllerReplaceNodeAfter, (*controllerKiller).runAllControllerOperations)
 	if err != nil {
 		return "", err
 	}
 	// The snapshot test needs a cluster with replica replacement disabled, because it keeps a
-	// follower down for longer than controllerReplaceAfter.
+	// follower down for longer than controllerReplaceNodeAfter.
 	filled, err := st.withControllerKiller(ctx, "snapshot", 5, 0, 0, (*controllerKiller).killDuringSnapshotTransfer)
 	return "the controller's node killed with -9 in the middle: " + members + "; " + filled, err
 }
@@ -282,7 +282,7 @@ func (r *controllerKiller) replaceDeadNode(ctx context.Context) error {
 	if err := waitUntil(ctx, fmt.Sprintf("node %d is replaced", n), done); err != nil {
 		return err
 	}
-	r.recordOperationSummary("replacement (--replace-after "+controllerReplaceAfter.String()+")", began)
+	r.recordOperationSummary("replacement (--replace-after "+controllerReplaceNodeAfter.String()+")", began)
 	if _, err := r.runMrctl(ctx, "node", "remove", fmt.Sprint(n), "--force"); err != nil {
 		return err
 	}

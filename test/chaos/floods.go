@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// regularLoadFractionOfPeak is the append rate of the normal clients that run alongside a
+	// normalLoadFractionOfPeak is the append rate of the normal clients that run alongside a
 	// flood, as a fraction of the cluster's peak rate.
-	regularLoadFractionOfPeak = 0.25
-	regularTopic              = "others"
-	memorySampleInterval      = 200 * time.Millisecond
+	normalLoadFractionOfPeak = 0.25
+	normalLoadTopic          = "others"
+	memorySampleInterval     = 200 * time.Millisecond
 )
 
 // floodKinds lists the attacks that the flood command (test/flood) can run, from the lowest
@@ -64,7 +64,7 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 	}
 	var worst floodResult
 	for i, kind := range st.floodKinds {
-		f, err := c.measureFlood(ctx, st, kind, append(at, "-from", fmt.Sprintf("127.0.1.%d", i+1)), regularLoadFractionOfPeak*peak)
+		f, err := c.measureFlood(ctx, st, kind, append(at, "-from", fmt.Sprintf("127.0.1.%d", i+1)), normalLoadFractionOfPeak*peak)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", kind, err)
 		}
@@ -78,7 +78,7 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 		return "", err
 	}
 	return fmt.Sprintf("%d floods of one node beside %.0f records/s (%.0f %% of the peak): others got at least %.1f %% (%s)",
-		len(st.floodKinds), regularLoadFractionOfPeak*peak, 100*regularLoadFractionOfPeak, 100*worst.throughputVersusBaseline(), worst.kind), nil
+		len(st.floodKinds), normalLoadFractionOfPeak*peak, 100*normalLoadFractionOfPeak, 100*worst.throughputVersusBaseline(), worst.kind), nil
 }
 
 // createFloodTopic creates a topic of a few MiB. It returns the flags that make the flood command
@@ -155,7 +155,7 @@ func (c *cluster) runFixedRateLoad(ctx context.Context, st *scenarioEnv, rate fl
 	defer cancel()
 	peakBytes := make(chan int64, 1)
 	go func() { peakBytes <- c.samplePeakMemory(ctx, 1) }()
-	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", regularTopic, "--create", "--partitions", fmt.Sprint(st.partitions),
+	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", normalLoadTopic, "--create", "--partitions", fmt.Sprint(st.partitions),
 		"--replicas", "3", "--size", "16", "--rate", fmt.Sprint(rate), "--duration", st.floodDuration.String(), "--verify", "-o", "json").Output()
 	if err != nil {
 		return 0, fmt.Errorf("mrbench: %w", err)

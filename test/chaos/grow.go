@@ -15,9 +15,9 @@ const (
 	growWarmup              = 3 * time.Second
 	growBaselineDuration    = 15 * time.Second // how long latency is measured before the joins
 	growPollInterval        = 2 * time.Second
-	// growQuietPeriod is how long no replica or leader may move before the cluster counts as
+	// growSettleDuration is how long no replica or leader may move before the cluster counts as
 	// settled. The controller plans its rebalancing several times in this period.
-	growQuietPeriod = 4 * rebalanceAfter
+	growSettleDuration = 4 * rebalanceDelay
 	// growTolerancePercent applies to two checks. Each node's replica and leader counts must be
 	// within this percentage of the average. The number of moved replicas may exceed the necessary
 	// minimum by at most this percentage.
@@ -60,11 +60,11 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 		return "", err
 	}
 	defer p.client.Close()
-	if err := p.fill(ctx, growRecordsPerPartition); err != nil {
+	if err := p.sendToEachPartition(ctx, growRecordsPerPartition); err != nil {
 		return "", err
 	}
 	var g clusterGrowth
-	if err := p.sendDuring(ctx, growLoadRate, func() error { return g.run(ctx, c) }); err != nil {
+	if err := p.sendWhileRunning(ctx, growLoadRate, func() error { return g.run(ctx, c) }); err != nil {
 		return "", err
 	}
 	if err := errors.Join(p.verify(ctx), c.waitHealthy(ctx)); err != nil {
@@ -74,7 +74,7 @@ func runGrowScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 	return fmt.Sprintf("3 -> 6 nodes (racks: %t), %d partitions, %d records/s of %d B: %d replicas moved (%d necessary) in %s, leaders even after %s (%d transfers), no move in the next %s; "+
 		"replicas per node %v, leaders %v; produce latency before: %s; during: %s; after: %s; %d of %d health checks failed; %d records verified, 0 missing, duplicated, changed or reordered",
 		st.growWithRacks, st.growPartitions, growLoadRate, pacedRecordBytes, g.movedReplicaCount(), g.necessaryMoveCount(), formatSeconds(g.lastMoveAt.Sub(g.joinedAt)), formatSeconds(settledAt.Sub(g.joinedAt)),
-		g.after.leaderTransfers-g.before.leaderTransfers, formatSeconds(growQuietPeriod), g.after.replicas, g.after.leaders,
+		g.after.leaderTransfers-g.before.leaderTransfers, formatSeconds(growSettleDuration), g.after.replicas, g.after.leaders,
 		p.formatLatency(g.joinedAt.Add(-growBaselineDuration), g.joinedAt), p.formatLatency(g.joinedAt, settledAt), p.formatLatency(settledAt, time.Now()),
 		g.failedHealthChecks, g.healthChecks, p.sentRecords), nil
 }
@@ -92,7 +92,7 @@ func (g *clusterGrowth) run(ctx context.Context, c *cluster) (err error) {
 	if err := c.joinThreeNodes(ctx); err != nil {
 		return err
 	}
-	for len(g.after.replicas) < 6 || !isBalanced(g.after.replicas) || !isBalanced(g.after.leaders) || time.Since(g.lastChangeAt()) < growQuietPeriod {
+	for len(g.after.replicas) < 6 || !isBalanced(g.after.replicas) || !isBalanced(g.after.leaders) || time.Since(g.lastChangeAt()) < growSettleDuration {
 		if err := g.poll(ctx, c); err != nil {
 			return fmt.Errorf("waiting for even counts (replicas %v, leaders %v): %w", g.after.replicas, g.after.leaders, err)
 		}

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-const bankPartitions = 8
+const ledgerPartitionCount = 8
 
 // transferState is the known status of the transaction that carries one money transfer.
 type transferState int
@@ -33,9 +33,9 @@ type transfer struct {
 	// the commit is requested.
 	postings []posting
 	state    transferState
-	// evidence describes the producer result or read that first showed the transfer as committed or
-	// aborted.
-	evidence string
+	// resultSource describes the producer result or read that first showed the transfer as
+	// committed or aborted.
+	resultSource string
 }
 
 // ledger checks the transactions scenario, in which each transaction is a money transfer. It
@@ -46,19 +46,19 @@ type ledger struct {
 	mu        sync.Mutex
 	transfers []*transfer // indexed by transfer ID
 	// Transfers whose commit was requested, by partition and record offset.
-	transfersByOffset [bankPartitions]map[int64]*transfer
+	transfersByOffset [ledgerPartitionCount]map[int64]*transfer
 	readers           []*ledgerReader
 }
 
 // ledgerReader is the state of one reader that started at offset 0 of every partition.
 type ledgerReader struct {
 	ledger      *ledger
-	nextOffsets [bankPartitions]int64 // the next offset of each partition
-	balanceSum  int64                 // sum of all account balances, which start at zero
+	nextOffsets [ledgerPartitionCount]int64 // the next offset of each partition
+	balanceSum  int64                       // sum of all account balances, which start at zero
 	// unreadPostingCounts has an entry for each transfer that the reader has partly read. The value
 	// is the number of postings (records) still to be read.
 	unreadPostingCounts map[*transfer]int
-	sumCheckCount       int
+	balanceCheckCount   int
 }
 
 func formatPosting(t *transfer, p posting) []byte {
@@ -89,7 +89,7 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 		l.transfersByOffset[p.partition][p.offset] = t
 		for _, r := range l.readers {
 			if r.nextOffsets[p.partition] > p.offset {
-				t.state, t.evidence = transferAborted, "a reader skipped it before its commit was requested"
+				t.state, t.resultSource = transferAborted, "a reader skipped it before its commit was requested"
 			}
 		}
 	}
@@ -101,22 +101,22 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 func (l *ledger) recordResult(t *transfer, result transferState, evidence string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return t.observe(result, evidence)
+	return t.recordObservedResult(result, evidence)
 }
 
-func (t *transfer) observe(result transferState, evidence string) error {
+func (t *transfer) recordObservedResult(result transferState, evidence string) error {
 	switch t.state {
 	case result:
 	case transferOpen, transferCommitting:
-		t.state, t.evidence = result, evidence
+		t.state, t.resultSource = result, evidence
 	default:
-		return fmt.Errorf("transfer %d is both committed and aborted: %s, but %s; its postings are %+v", t.id, t.evidence, evidence, t.postings)
+		return fmt.Errorf("transfer %d is both committed and aborted: %s, but %s; its postings are %+v", t.id, t.resultSource, evidence, t.postings)
 	}
 	return nil
 }
 
-// count returns the number of transfers in a state.
-func (l *ledger) count(state transferState) (n int) {
+// countTransfers returns the number of transfers in a state.
+func (l *ledger) countTransfers(state transferState) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, t := range l.transfers {
@@ -146,7 +146,7 @@ func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	}
 	for ; *position <= offset; *position++ {
 		if t := byOffset[*position]; t != nil && (*position < offset || value == nil) {
-			if err := t.observe(transferAborted, fmt.Sprintf("a reader skipped offset %d of partition %d", *position, partition)); err != nil {
+			if err := t.recordObservedResult(transferAborted, fmt.Sprintf("a reader skipped offset %d of partition %d", *position, partition)); err != nil {
 				return fmt.Errorf("lost or torn: %w", err)
 			}
 		}
@@ -169,7 +169,7 @@ func (r *ledgerReader) apply(t *transfer, got posting) error {
 	if r.ledger.transfersByOffset[got.partition][got.offset] != t {
 		return fmt.Errorf("duplicated: %+v of transfer %d is not among its acknowledged postings %+v", got, t.id, t.postings)
 	}
-	if err := t.observe(transferCommitted, fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition)); err != nil {
+	if err := t.recordObservedResult(transferCommitted, fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition)); err != nil {
 		return fmt.Errorf("aborted or torn: %w", err)
 	}
 	r.balanceSum += got.amount
@@ -196,14 +196,14 @@ func (r *ledgerReader) checkBalancesSumToZero() error {
 			}
 		}
 	}
-	if r.sumCheckCount++; r.balanceSum+inTransit != 0 {
+	if r.balanceCheckCount++; r.balanceSum+inTransit != 0 {
 		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v", r.balanceSum, inTransit, r.nextOffsets)
 	}
 	return nil
 }
 
 // hasReached reports whether the reader has read each partition up to the given end offset.
-func (r *ledgerReader) hasReached(ends [bankPartitions]int64) bool {
+func (r *ledgerReader) hasReached(ends [ledgerPartitionCount]int64) bool {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
 	for p, end := range ends {

@@ -85,11 +85,11 @@ func TestLedgerDetectsViolations(t *testing.T) {
 
 func TestHangingTransactionIsDetected(t *testing.T) {
 	t.Parallel()
-	ends := [bankPartitions]int64{4, 9}
+	ends := [ledgerPartitionCount]int64{4, 9}
 	if err := checkNoOpenTransactions(ends, ends); err != nil {
 		t.Error(err)
 	}
-	if checkNoOpenTransactions([bankPartitions]int64{4, 7}, ends) == nil {
+	if checkNoOpenTransactions([ledgerPartitionCount]int64{4, 7}, ends) == nil {
 		t.Error("a last stable offset below the high watermark was accepted")
 	}
 }

@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	peakRateMeasureTime = 5 * time.Second
-	replaceAfter        = 10 * time.Second
-	concurrentMoves     = 4
-	operationTimeout    = "120s" // mrctl's --timeout: how long it waits without progress
+	peakRateMeasureTime  = 5 * time.Second
+	replaceDeadNodeAfter = 10 * time.Second
+	concurrentMoves      = 4
+	operationTimeout     = "120s" // mrctl's --timeout: how long it waits without progress
 )
 
 // runResizeScenario grows a cluster from three nodes to five, removes two of the original nodes,
 // and then kills a node permanently. The resizing happens under a load of half the cluster's peak
 // rate.
 func runResizeScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
-	c, err := st.newCluster(3, 3, "--replace-after", replaceAfter.String())
+	c, err := st.newCluster(3, 3, "--replace-after", replaceDeadNodeAfter.String())
 	if err != nil {
 		return "", err
 	}
@@ -209,5 +209,5 @@ func (c *clusterResizer) killAndReplace(ctx context.Context, partitions int) (st
 		return "", err
 	}
 	return fmt.Sprintf("a permanently killed node was replaced automatically %s after the kill (--replace-after %s), %d more records verified, longest partition outage %.0f ms",
-		formatSeconds(took), replaceAfter, r.Verify.Acknowledged, r.Stops.Partitions[0].Millis), c.waitHealthy(ctx)
+		formatSeconds(took), replaceDeadNodeAfter, r.Verify.Acknowledged, r.Stops.Partitions[0].Millis), c.waitHealthy(ctx)
 }

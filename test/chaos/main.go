@@ -70,7 +70,7 @@ type options struct {
 }
 
 func main() {
-	if what := os.Getenv(groupMemberEnv); what != "" {
+	if what := os.Getenv(consumerProcessEnvVar); what != "" {
 		if err := runConsumerProcess(what); err != nil {
 			fmt.Fprintln(os.Stderr, "chaos: a member of the group:", err)
 			os.Exit(1)

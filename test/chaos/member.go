@@ -15,8 +15,8 @@ import (
 )
 
 // Each consumer group member runs as a separate process, so that it can be killed. The process is
-// this same program, started with the environment variable groupMemberEnv. It prints one line per
-// event on stdout:
+// this same program, started with the environment variable consumerProcessEnvVar. It prints one
+// line per event on stdout:
 //
 //	assigned PARTITION          the member now owns the partition
 //	read PARTITION FIRST LAST   it read these offsets, each with its offset as the value
@@ -25,7 +25,7 @@ import (
 // A member uses the classic protocol or the consumer protocol (KIP-848). On SIGTERM it leaves the
 // group.
 const (
-	groupMemberEnv          = "MULTIRAFT_CHAOS_READER" // its value is "ADDRESSES TOPIC PROTOCOL"
+	consumerProcessEnvVar   = "MULTIRAFT_CHAOS_READER" // its value is "ADDRESSES TOPIC PROTOCOL"
 	consumerGroupName       = "readers"
 	memberSessionTimeout    = 6 * time.Second
 	memberHeartbeatInterval = 500 * time.Millisecond

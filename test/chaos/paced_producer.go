@@ -66,16 +66,17 @@ func (p *pacedProducer) send(ctx context.Context, dueAt time.Time) {
 	p.sentRecords++
 }
 
-// fill sends the given number of records to each partition, as fast as possible.
-func (p *pacedProducer) fill(ctx context.Context, recordsPerPartition int) error {
+// sendToEachPartition sends the given number of records to each partition, as fast as possible.
+func (p *pacedProducer) sendToEachPartition(ctx context.Context, recordsPerPartition int) error {
 	for range recordsPerPartition * p.partitions {
 		p.send(ctx, time.Now())
 	}
 	return p.flush(ctx)
 }
 
-// sendDuring sends perSecond records per second while f runs, and waits for their acknowledgments.
-func (p *pacedProducer) sendDuring(ctx context.Context, perSecond int, f func() error) error {
+// sendWhileRunning sends perSecond records per second while f runs, and waits for their
+// acknowledgments.
+func (p *pacedProducer) sendWhileRunning(ctx context.Context, perSecond int, f func() error) error {
 	running, stop := context.WithCancel(ctx)
 	var sender sync.WaitGroup
 	sender.Go(func() {
@@ -109,7 +110,7 @@ func (p *pacedProducer) flush(ctx context.Context) error {
 // sends one more record to each partition. Without that record, it could stop reading just before a
 // duplicate at the end of a partition.
 func (p *pacedProducer) verify(ctx context.Context) error {
-	if err := p.fill(ctx, 1); err != nil {
+	if err := p.sendToEachPartition(ctx, 1); err != nil {
 		return err
 	}
 	p.client.AddConsumeTopics(p.topic)

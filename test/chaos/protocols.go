@@ -14,14 +14,14 @@ import (
 // two migrations it kills the coordinator.
 func runProtocolSwitchScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	return withConsumerGroup(ctx, st, func(c *cluster, g *consumerGroup) (string, error) {
-		total, err := g.produceDuring(ctx, st, func(cl *kgo.Client) error {
+		total, err := g.produceWhileRunning(ctx, st, func(cl *kgo.Client) error {
 			if err := g.waitAllPartitionsRead(ctx); err != nil {
 				return err
 			}
 			if err := g.switchProtocol(ctx, cl, consumerProtocol); err != nil {
 				return err
 			}
-			if err := g.killCoordinator(ctx, c, cl, roundsPerMemberKill); err != nil {
+			if err := g.killCoordinator(ctx, c, cl, roundsPerConsumerKill); err != nil {
 				return err
 			}
 			return g.switchProtocol(ctx, cl, classicProtocol)

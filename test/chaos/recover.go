@@ -19,10 +19,10 @@ import (
 const (
 	recoverTopic  = "worst"
 	recoverWarmup = 8 * time.Second // duration of the load with all nodes up
-	// survivorLagTime controls how far the surviving nodes lag behind. The scenario stops them this
-	// long before the other nodes lose their disks, so the survivors miss the writes of that
-	// period.
-	survivorLagTime = 3 * time.Second
+	// downtimeBeforeDiskLoss controls how far the surviving nodes lag behind. The scenario stops
+	// them this long before the other nodes lose their disks, so the survivors miss the writes of
+	// that period.
+	downtimeBeforeDiskLoss = 3 * time.Second
 	// How many partitions must be fully replicated again after the recovery.
 	rereplicatedPartitionsMin = 100
 	exitDataDirRefused        = 3 // multiraftd's exit code when it refuses a data directory
@@ -122,7 +122,7 @@ func (d *diskLossCluster) loseDisks(ctx context.Context) (err error) {
 		}
 	}
 	logProgress("nodes %v have stopped; the others keep running", d.survivors)
-	if err := sleepWithContext(ctx, survivorLagTime); err != nil {
+	if err := sleepWithContext(ctx, downtimeBeforeDiskLoss); err != nil {
 		return err
 	}
 	for _, id := range d.lostNodes {
@@ -165,7 +165,7 @@ func (d *diskLossCluster) runDisasterRecovery(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := d.load.appendMarkerRecords(ctx, d.brokers[first-1]); err != nil {
+	if err := d.load.appendPostRecoveryRecords(ctx, d.brokers[first-1]); err != nil {
 		return fmt.Errorf("%w\n%s", err, d.LogTail(first))
 	}
 	d.timeToFirstAppends = time.Since(began)

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	recoverLoadRate       = 5000 // records per second, over all partitions
-	recoverConsumerGroup  = "ledger"
-	recoverCommitInterval = 500 * time.Millisecond
-	recoveryMarker        = "after" // value of the records written after the recovery
+	recoverLoadRate         = 5000 // records per second, over all partitions
+	recoverConsumerGroup    = "ledger"
+	recoverCommitInterval   = 500 * time.Millisecond
+	postRecoveryRecordValue = "after" // value of the records written after the recovery
 )
 
 // recoveryWorkload produces records whose value is their offset, and tracks the acknowledged end
@@ -54,7 +54,7 @@ func (l *recoveryWorkload) consume(ctx context.Context) {
 	for ctx.Err() == nil {
 		// Ignore fetch errors: a permanent error shows up as missing records.
 		l.consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
-			if string(r.Value) == recoveryMarker {
+			if string(r.Value) == postRecoveryRecordValue {
 				l.consumerResumed[r.Partition].Store(true)
 			}
 		})
@@ -123,9 +123,9 @@ func (l *recoveryWorkload) err() error {
 	return l.loadErr
 }
 
-// appendMarkerRecords appends a record with the value recoveryMarker to every partition. That
-// record marks the end of the records that survived the recovery.
-func (l *recoveryWorkload) appendMarkerRecords(ctx context.Context, broker string) error {
+// appendPostRecoveryRecords appends a record with the value postRecoveryRecordValue to every
+// partition. That record marks the end of the records that survived the recovery.
+func (l *recoveryWorkload) appendPostRecoveryRecords(ctx context.Context, broker string) error {
 	cl, err := newKafkaClient(broker, kgo.DefaultProduceTopic(recoverTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return err
@@ -133,14 +133,14 @@ func (l *recoveryWorkload) appendMarkerRecords(ctx context.Context, broker strin
 	defer cl.Close()
 	var records []*kgo.Record
 	for p := range l.endOffsets {
-		records = append(records, &kgo.Record{Partition: int32(p), Value: []byte(recoveryMarker)})
+		records = append(records, &kgo.Record{Partition: int32(p), Value: []byte(postRecoveryRecordValue)})
 	}
 	return cl.ProduceSync(ctx, records...).FirstErr()
 }
 
 // readSurvivingEndOffsets reads all partitions and returns, for each one, the end offset of the
-// records that survived the recovery. Call appendMarkerRecords first: its marker record shows where
-// the surviving records of a partition end.
+// records that survived the recovery. Call appendPostRecoveryRecords first: its marker record shows
+// where the surviving records of a partition end.
 func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker string) (kept []int64, err error) {
 	offsets := map[int32]kgo.Offset{}
 	for p := range l.endOffsets {
@@ -167,7 +167,7 @@ func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker s
 				first[p] = r.Offset
 			}
 			switch {
-			case string(r.Value) == recoveryMarker:
+			case string(r.Value) == postRecoveryRecordValue:
 				kept[p] = r.Offset
 				// If the marker is the partition's first record, no earlier record survived.
 				if first[p] == r.Offset {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	remedyElectionTimeout = time.Second
-	rollbackTriesMax      = 5
+	fixScenarioElectionTimeout = time.Second
+	rollbackTriesMax           = 5
 	// bulkTopicRecords is the number of records that testFullDisk writes to the topic "bulk". They
 	// must take more space than the write-ahead log files that a node keeps for reuse. Otherwise
 	// deleting the records would free no disk space.
@@ -53,7 +53,7 @@ var suggestedFixCases = []suggestedFixCase{
 // runSuggestedFixScenario causes each problem that `mrctl cluster health` can report, and applies
 // the suggested fix.
 func runSuggestedFixScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
-	c, err := st.newCluster(3, 3, "--election-timeout", remedyElectionTimeout.String(), "--replace-after", "0", "--snapshot-rate", "2MiB")
+	c, err := st.newCluster(3, 3, "--election-timeout", fixScenarioElectionTimeout.String(), "--replace-after", "0", "--snapshot-rate", "2MiB")
 	if err != nil {
 		return "", err
 	}

@@ -146,10 +146,10 @@ func (w *suggestedFixCluster) readTermAndCommit(ctx context.Context) (r termAndC
 	return r, nil
 }
 
-// expectProblemSurvivesRestart starts a node and waits until `mrctl cluster health` reports a
+// expectProblemAfterRestart starts a node and waits until `mrctl cluster health` reports a
 // problem that matches pattern. The report must suggest restarting the node. The function restarts
 // it, and checks that the problem is reported again.
-func (w *suggestedFixCluster) expectProblemSurvivesRestart(ctx context.Context, id int, pattern string) (r healthProblem, err error) {
+func (w *suggestedFixCluster) expectProblemAfterRestart(ctx context.Context, id int, pattern string) (r healthProblem, err error) {
 	for range 2 {
 		if err := w.Start(id); err != nil {
 			return r, err
@@ -199,7 +199,7 @@ func (w *suggestedFixCluster) testNodeRolledBack(ctx context.Context) error {
 	if err := errors.Join(os.RemoveAll(w.DataDir(n)), os.Rename(back, w.DataDir(n))); err != nil {
 		return err
 	}
-	r, err := w.expectProblemSurvivesRestart(ctx, n, fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
+	r, err := w.expectProblemAfterRestart(ctx, n, fmt.Sprintf("^the replica of the metadata Raft group on node %d has failed", n))
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 const (
 	rollingRecordsPerSecond = 20000
 	rollingInFlightWindow   = 1 << 20
-	// restartGap is the pause before each node shutdown and before each startup. It keeps these
-	// events apart, so that each stall in appends has one clear cause.
-	restartGap = time.Second
+	// pauseBetweenRestartSteps is the pause before each node shutdown and before each startup. It
+	// keeps these events apart, so that each stall in appends has one clear cause.
+	pauseBetweenRestartSteps = time.Second
 )
 
 // restartTimestamps records when a node was signaled, when it was started, and when the cluster was
@@ -67,7 +67,7 @@ func (c *cluster) runRollingRestart(ctx context.Context, topic string, partition
 		}
 		all = append(all, r)
 	}
-	if err := sleepWithContext(ctx, restartGap); err != nil {
+	if err := sleepWithContext(ctx, pauseBetweenRestartSteps); err != nil {
 		return w, err
 	}
 	r, err := l.stopAndVerify()
@@ -81,14 +81,14 @@ func (c *cluster) runRollingRestart(ctx context.Context, topic string, partition
 }
 
 func (c *cluster) restart(ctx context.Context, id int, stopNode func(context.Context, int) error) (r restartTimestamps, err error) {
-	if err := sleepWithContext(ctx, restartGap); err != nil {
+	if err := sleepWithContext(ctx, pauseBetweenRestartSteps); err != nil {
 		return r, err
 	}
 	r.signaled = time.Now()
 	if err := stopNode(ctx, id); err != nil {
 		return r, err
 	}
-	if err := sleepWithContext(ctx, restartGap); err != nil {
+	if err := sleepWithContext(ctx, pauseBetweenRestartSteps); err != nil {
 		return r, err
 	}
 	r.started = time.Now()

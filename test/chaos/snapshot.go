@@ -15,28 +15,28 @@ const (
 	laggingNode         = 3 // the follower that stays down
 )
 
-// followerOutageConfig sets how much data is appended while a follower is down, and how many faults
+// snapshotTestConfig sets how much data is appended while a follower is down, and how many faults
 // are injected into the snapshot that it then receives.
-type followerOutageConfig struct {
+type snapshotTestConfig struct {
 	retentionBytes int // the topic's retention limit, which determines the snapshot's size
-	// linesToAppend is the number of records, one per line, to append while the follower is down.
+	// recordsToAppend is the number of records, one per line, to append while the follower is down.
 	// Their total size exceeds retentionBytes.
-	linesToAppend         int
+	recordsToAppend       int
 	disconnects, bitFlips int
 }
 
 var (
-	fullOutage  = followerOutageConfig{retentionBytes: 32 << 20, linesToAppend: 60000, disconnects: 20, bitFlips: 3}
-	smallOutage = followerOutageConfig{retentionBytes: 4 << 20, linesToAppend: 6000, disconnects: 2, bitFlips: 1}
+	fullSnapshotTestConfig  = snapshotTestConfig{retentionBytes: 32 << 20, recordsToAppend: 60000, disconnects: 20, bitFlips: 3}
+	smallSnapshotTestConfig = snapshotTestConfig{retentionBytes: 4 << 20, recordsToAppend: 6000, disconnects: 2, bitFlips: 1}
 )
 
-// laggingFollower keeps node 3 down until it needs a snapshot, and checks its recovery.
-type laggingFollower struct {
-	cluster       *cluster
-	proxy         *faultProxy
-	topic         string
-	linesAppended int
-	followerOutageConfig
+// snapshotCatchUpTest keeps node 3 down until it needs a snapshot, and checks its recovery.
+type snapshotCatchUpTest struct {
+	cluster         *cluster
+	proxy           *faultProxy
+	topic           string
+	recordsAppended int
+	snapshotTestConfig
 }
 
 // runSnapshotScenario keeps a follower down until the leader has truncated the log entries that the
@@ -58,34 +58,34 @@ func runSnapshotScenario(ctx context.Context, st *scenarioEnv) (result string, e
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	b := &laggingFollower{cluster: c, proxy: p, topic: "snap", followerOutageConfig: fullOutage}
+	b := &snapshotCatchUpTest{cluster: c, proxy: p, topic: "snap", snapshotTestConfig: fullSnapshotTestConfig}
 	if st.useSmallWorkloads {
-		b.followerOutageConfig = smallOutage
+		b.snapshotTestConfig = smallSnapshotTestConfig
 	}
 	if _, err := c.runMrctl(ctx, "topic", "create", b.topic, "--partitions", "1", "--replicas", "3", "--retention-bytes", fmt.Sprint(b.retentionBytes)); err != nil {
 		return "", err
 	}
 	if st.useSmallWorkloads {
-		return b.runOutage(ctx, b.disconnects, b.bitFlips)
+		return b.testCatchUpWithFaults(ctx, b.disconnects, b.bitFlips)
 	}
-	plain, err := b.runOutage(ctx, 0, 0)
+	plain, err := b.testCatchUpWithFaults(ctx, 0, 0)
 	if err != nil {
 		return "", fmt.Errorf("undisturbed: %w", err)
 	}
-	cut, err := b.runOutage(ctx, b.disconnects, 0)
+	cut, err := b.testCatchUpWithFaults(ctx, b.disconnects, 0)
 	if err != nil {
 		return "", fmt.Errorf("cut: %w", err)
 	}
-	flipped, err := b.runOutage(ctx, 0, b.bitFlips)
+	flipped, err := b.testCatchUpWithFaults(ctx, 0, b.bitFlips)
 	if err != nil {
 		return "", fmt.Errorf("bits flipped: %w", err)
 	}
 	return fmt.Sprintf("a follower whose log was gone came back: %s; cut: %s; flipped: %s", plain, cut, flipped), nil
 }
 
-// runOutage kills node 3, appends more than the topic retains, and restarts the node with faults in
-// its snapshot stream. It checks that the node ends up with every retained record.
-func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (string, error) {
+// testCatchUpWithFaults kills node 3, appends more than the topic retains, and restarts the node
+// with faults in its snapshot stream. It checks that the node ends up with every retained record.
+func (b *snapshotCatchUpTest) testCatchUpWithFaults(ctx context.Context, cuts, flips int) (string, error) {
 	c := b.cluster
 	if err := b.killUntilLogTruncated(ctx); err != nil {
 		return "", err
@@ -116,7 +116,7 @@ func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (strin
 	if err != nil {
 		return "", err
 	}
-	read, err := c.readAndVerifyLines(ctx, b.topic, laggingNode, b.linesAppended)
+	read, err := c.readAndVerifyLines(ctx, b.topic, laggingNode, b.recordsAppended)
 	if err != nil {
 		return "", err
 	}
@@ -132,14 +132,14 @@ func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (strin
 
 // killUntilLogTruncated kills the follower (laggingNode), and appends records until the leader has
 // truncated the log entries that the follower needs next.
-func (b *laggingFollower) killUntilLogTruncated(ctx context.Context) error {
+func (b *snapshotCatchUpTest) killUntilLogTruncated(ctx context.Context) error {
 	c := b.cluster
 	if _, err := c.Kill(laggingNode); err != nil {
 		return err
 	}
-	has := b.linesAppended
-	b.linesAppended += b.linesToAppend
-	if err := c.appendNumberedLines(ctx, b.topic, has, b.linesAppended); err != nil {
+	has := b.recordsAppended
+	b.recordsAppended += b.recordsToAppend
+	if err := c.appendNumberedLines(ctx, b.topic, has, b.recordsAppended); err != nil {
 		return err
 	}
 	return waitUntil(ctx, "the follower's log is truncated away", func() (bool, error) {
@@ -151,7 +151,7 @@ func (b *laggingFollower) killUntilLogTruncated(ctx context.Context) error {
 // snapshotSenderMetrics holds the snapshot metrics of the sending nodes.
 type snapshotSenderMetrics struct{ streamsResumed, chunksSent float64 }
 
-func (b *laggingFollower) readSnapshotSenderMetrics(ctx context.Context) (s snapshotSenderMetrics, err error) {
+func (b *snapshotCatchUpTest) readSnapshotSenderMetrics(ctx context.Context) (s snapshotSenderMetrics, err error) {
 	if s.streamsResumed, err = b.cluster.sumMetric(ctx, "multiraft_transport_snapshot_streams_resumed_total", 1, 2); err != nil {
 		return s, err
 	}
@@ -160,7 +160,7 @@ func (b *laggingFollower) readSnapshotSenderMetrics(ctx context.Context) (s snap
 }
 
 // waitCaughtUp waits until the replica on node 3 has applied the same entries as the leader.
-func (b *laggingFollower) waitCaughtUp(ctx context.Context) error {
+func (b *snapshotCatchUpTest) waitCaughtUp(ctx context.Context) error {
 	if err := b.cluster.waitHealthy(ctx); err != nil {
 		return err
 	}

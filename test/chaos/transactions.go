@@ -26,9 +26,9 @@ const (
 	// recovery from each fault takes less time.
 	bankElectionTimeout = 300 * time.Millisecond
 	pauseDurationMax    = 4 * bankElectionTimeout
-	// faultsPerKillAll is the interval, counted in injected faults, at which all nodes are killed
-	// together. The remaining faults affect one node each.
-	faultsPerKillAll = 20
+	// faultsPerFullClusterKill is the interval, counted in injected faults, at which all nodes are
+	// killed together. The remaining faults affect one node each.
+	faultsPerFullClusterKill = 20
 	// commitsBetweenFaults is how many commits must succeed after a fault before the next one.
 	commitsBetweenFaults = 20
 	// bankProgressTimeout limits the wait for transfers to commit after a fault, and the wait for
@@ -36,14 +36,14 @@ const (
 	bankProgressTimeout = time.Minute
 )
 
-// bank is the workload of the transactions scenario. Its producers transfer money between accounts
-// in Kafka transactions.
-type bank struct {
+// bankWorkload is the workload of the transactions scenario. Its producers transfer money between
+// accounts in Kafka transactions.
+type bankWorkload struct {
 	brokerAddrs   []string
 	ledger        ledger
 	stopProducing atomic.Bool
 
-	commits, fencedZombies, interruptedCommits, abandonedTransactions atomic.Int64
+	commits, fencedProducerCount, interruptedCommits, abandonedTransactions atomic.Int64
 }
 
 // runTransactionsScenario moves money between accounts in transactions while nodes are killed and
@@ -58,23 +58,23 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	if _, err := c.runMrctl(ctx, "topic", "create", bankTopic, "--partitions", fmt.Sprint(bankPartitions), "--replicas", "3"); err != nil {
+	if _, err := c.runMrctl(ctx, "topic", "create", bankTopic, "--partitions", fmt.Sprint(ledgerPartitionCount), "--replicas", "3"); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	b := &bank{brokerAddrs: addrs}
+	b := &bankWorkload{brokerAddrs: addrs}
 	var producing, reading sync.WaitGroup
 	defer reading.Wait()
 	defer cancel(nil)
 	startReader := func() {
 		r := b.ledger.newReader()
-		reading.Go(func() { cancelOnError(cancel, b.read(ctx, r)) })
+		reading.Go(func() { cancelOnError(cancel, b.consumeTransfers(ctx, r)) })
 	}
 	for range bankReaderCount {
 		startReader()
 	}
 	for i := range bankProducerCount {
-		p := &transferProducer{bank: b, transactionalID: fmt.Sprint("bank-", i), txnProtocolVersion: 1 + i%2}
+		p := &transferProducer{bankWorkload: b, transactionalID: fmt.Sprint("bank-", i), txnProtocolVersion: 1 + i%2}
 		producing.Go(func() { cancelOnError(cancel, p.run(ctx)) })
 	}
 	pauses, err := b.injectFaults(ctx, c, st.faultCount)
@@ -90,27 +90,28 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 	reading.Wait()
 	sumChecks := 0
 	for _, r := range b.ledger.readers {
-		sumChecks += r.sumCheckCount
+		sumChecks += r.balanceCheckCount
 	}
 	return fmt.Sprintf("%d kills and %d pauses; %d transfers committed and %d aborted, with %d fenced zombies, %d interrupted commits and %d abandoned producers: "+
 		"the sum held at all %d reads; 0 lost, duplicated, torn or hanging, and 0 aborted ones visible",
-		st.faultCount-pauses, pauses, b.ledger.count(transferCommitted), b.ledger.count(transferAborted), b.fencedZombies.Load(), b.interruptedCommits.Load(), b.abandonedTransactions.Load(), sumChecks), nil
+		st.faultCount-pauses, pauses, b.ledger.countTransfers(transferCommitted), b.ledger.countTransfers(transferAborted), b.fencedProducerCount.Load(), b.interruptedCommits.Load(), b.abandonedTransactions.Load(), sumChecks), nil
 }
 
-// connect returns a client that retries quickly, because faults follow each other within a second.
-func (b *bank) connect(opts ...kgo.Opt) (*kgo.Client, error) {
+// newKafkaClient returns a client that retries quickly, because faults follow each other within a
+// second.
+func (b *bankWorkload) newKafkaClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, kgo.SeedBrokers(b.brokerAddrs...), kgo.MetadataMinAge(pollInterval),
 		kgo.RetryBackoffFn(func(int) time.Duration { return pollInterval }))...)
 }
 
 // injectFaults kills or pauses random nodes, and returns how many of the faults were pauses.
-func (b *bank) injectFaults(ctx context.Context, c *cluster, faults int) (pauses int, err error) {
+func (b *bankWorkload) injectFaults(ctx context.Context, c *cluster, faults int) (pauses int, err error) {
 	for fault := 1; fault <= faults; fault++ {
 		if err := b.waitForCommits(ctx, c); err != nil {
 			return 0, err
 		}
 		switch node := 1 + rand.IntN(3); {
-		case fault%faultsPerKillAll == 0:
+		case fault%faultsPerFullClusterKill == 0:
 			logProgress("fault %d: killing all nodes after %d commits", fault, b.commits.Load())
 			err = errors.Join(c.KillAll(), c.StartAll())
 		case rand.IntN(2) == 0:
@@ -142,7 +143,7 @@ func (c *cluster) pause(ctx context.Context, node int, d time.Duration) error {
 
 // waitForCommits waits until every node accepts connections, and then until commitsBetweenFaults
 // more transactions have committed.
-func (b *bank) waitForCommits(ctx context.Context, c *cluster) error {
+func (b *bankWorkload) waitForCommits(ctx context.Context, c *cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
 	for _, addr := range b.brokerAddrs {
@@ -159,10 +160,10 @@ func acceptsConnections(ctx context.Context, addr string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// read passes the topic's committed records to r until ctx is done. It also passes the transaction
-// markers, so that r sees the last offset of each partition.
-func (b *bank) read(ctx context.Context, r *ledgerReader) error {
-	cl, err := b.connect(kgo.ConsumeTopics(bankTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()),
+// consumeTransfers passes the topic's committed records to r until ctx is done. It also passes the
+// transaction markers, so that r sees the last offset of each partition.
+func (b *bankWorkload) consumeTransfers(ctx context.Context, r *ledgerReader) error {
+	cl, err := b.newKafkaClient(kgo.ConsumeTopics(bankTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(), kgo.FetchMaxWait(bankElectionTimeout))
 	if err != nil {
 		return err
@@ -192,15 +193,15 @@ func (b *bank) read(ctx context.Context, r *ledgerReader) error {
 
 // checkFinalState waits until all transactions have ended and the readers have read everything. It
 // then checks their reads against the test's own record of the transfers.
-func (b *bank) checkFinalState(ctx context.Context) error {
+func (b *bankWorkload) checkFinalState(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
-	cl, err := b.connect()
+	cl, err := b.newKafkaClient()
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	var ends [bankPartitions]int64
+	var ends [ledgerPartitionCount]int64
 	var lastErr error
 	if err := waitUntil(ctx, "all transactions end", func() (bool, error) {
 		stable, stableErr := listEndOffsets(ctx, cl, true)
@@ -221,7 +222,7 @@ func (b *bank) checkFinalState(ctx context.Context) error {
 	return b.ledger.checkComplete()
 }
 
-func checkNoOpenTransactions(lastStable, highWatermarks [bankPartitions]int64) error {
+func checkNoOpenTransactions(lastStable, highWatermarks [ledgerPartitionCount]int64) error {
 	if lastStable != highWatermarks {
 		return fmt.Errorf("hanging: the last stable offsets are %v, and the high watermarks are %v", lastStable, highWatermarks)
 	}
@@ -229,9 +230,9 @@ func checkNoOpenTransactions(lastStable, highWatermarks [bankPartitions]int64) e
 }
 
 // listEndOffsets returns the last stable offset or the high watermark of each partition.
-func listEndOffsets(ctx context.Context, cl *kgo.Client, lastStable bool) (ends [bankPartitions]int64, err error) {
+func listEndOffsets(ctx context.Context, cl *kgo.Client, lastStable bool) (ends [ledgerPartitionCount]int64, err error) {
 	req, topic := kmsg.NewPtrListOffsetsRequest(), kmsg.ListOffsetsRequestTopic{Topic: bankTopic}
-	for p := range int32(bankPartitions) {
+	for p := range int32(ledgerPartitionCount) {
 		topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
 	}
 	if req.Topics = append(req.Topics, topic); lastStable {

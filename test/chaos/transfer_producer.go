@@ -27,7 +27,7 @@ const (
 
 // transferProducer runs transfers under one transactional ID, with one client at a time.
 type transferProducer struct {
-	*bank
+	*bankWorkload
 	transactionalID    string
 	txnProtocolVersion int // version 1 or 2 of the transaction protocol
 	client             *kgo.Client
@@ -75,7 +75,7 @@ func (p *transferProducer) newClient(ctx context.Context, transactionalID string
 		opts = append(opts, kgo.MaxVersions(kversion.V3_7_0()))
 	}
 	for {
-		cl, err := p.connect(opts...)
+		cl, err := p.newKafkaClient(opts...)
 		if err != nil {
 			return nil, err
 		}
@@ -112,12 +112,12 @@ func (p *transferProducer) runRandomTransfer(ctx context.Context) error {
 	if choice == 0 {
 		return p.abandonTransaction(ctx, t)
 	}
-	postings, err := writeTransferRecords(ctx, p.client, t, bankPartitions)
+	postings, err := writeTransferRecords(ctx, p.client, t, ledgerPartitionCount)
 	switch {
 	case err != nil:
 		return err
 	case choice <= 2:
-		return p.commitAsZombie(ctx, t, postings)
+		return p.commitAfterBeingFenced(ctx, t, postings)
 	case choice <= 4:
 		return p.closeDuringCommit(ctx, t, postings)
 	case choice <= 20:
@@ -196,9 +196,9 @@ func (p *transferProducer) closeDuringCommit(ctx context.Context, t *transfer, p
 	return nil
 }
 
-// commitAsZombie starts a new client with the same transactional ID, which fences the old client.
-// It then tries to commit with the old client.
-func (p *transferProducer) commitAsZombie(ctx context.Context, t *transfer, postings []posting) error {
+// commitAfterBeingFenced starts a new client with the same transactional ID, which fences the old
+// client. It then tries to commit with the old client.
+func (p *transferProducer) commitAfterBeingFenced(ctx context.Context, t *transfer, postings []posting) error {
 	zombie := p.client
 	defer zombie.Close()
 	p.client = nil
@@ -211,7 +211,7 @@ func (p *transferProducer) commitAsZombie(ctx context.Context, t *transfer, post
 	if err := zombie.EndTransaction(ctx, kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) && !errors.Is(err, kerr.InvalidProducerIDMapping) {
 		return fmt.Errorf("a fenced producer's commit of transfer %d with %+v returned %v", t.id, postings, err)
 	}
-	p.fencedZombies.Add(1)
+	p.fencedProducerCount.Add(1)
 	return nil
 }
 

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	zonesRecordsPerSecond = 2000
-	zonesReplaceAfter     = 10 * time.Second
-	rebalanceAfter        = 5 * time.Second
+	rackTestRecordsPerSecond = 2000
+	deadNodeReplaceDelay     = 10 * time.Second
+	rebalanceDelay           = 5 * time.Second
 	// writeStallMax is the longest time for which the loss of a rack may stop a partition's writes.
 	writeStallMax = 3 * time.Second
 	// rackDowntime is how long a killed rack stays down. It exceeds writeStallMax, so the test
@@ -48,7 +48,7 @@ func (st *scenarioEnv) newSixNodeCluster(withRacks bool, commonFlags ...string) 
 		}
 	}
 	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: 3, JoiningNodes: 3, NodeFlags: flags,
-		Flags: append(commonFlags, "--rebalance-after", rebalanceAfter.String())})
+		Flags: append(commonFlags, "--rebalance-after", rebalanceDelay.String())})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -64,8 +64,8 @@ func (c *cluster) joinThreeNodes(ctx context.Context) error {
 	return nil
 }
 
-// zonedCluster is a cluster of six nodes in three racks.
-type zonedCluster struct {
+// multiRackCluster is a cluster of six nodes in three racks.
+type multiRackCluster struct {
 	*cluster
 	// groupCount is the number of Raft groups, whose IDs run from 1 to groupCount. The partitions
 	// of the test's only topic are created last, so the last partition has the highest ID.
@@ -76,11 +76,11 @@ type zonedCluster struct {
 // down until the other racks have replaced its replicas. After rack c returns, it waits until the
 // replicas are spread over all racks again. It then kills each rack in turn.
 func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err error) {
-	nodes, _, err := st.newSixNodeCluster(true, "--replace-after", zonesReplaceAfter.String())
+	nodes, _, err := st.newSixNodeCluster(true, "--replace-after", deadNodeReplaceDelay.String())
 	if err != nil {
 		return "", err
 	}
-	c := &zonedCluster{cluster: nodes}
+	c := &multiRackCluster{cluster: nodes}
 	defer c.close(&err)
 	if err := c.start(ctx); err != nil {
 		return "", err
@@ -91,7 +91,7 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	if err := errors.Join(c.waitForCoordinators(ctx), c.waitHealthy(ctx)); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(zonesRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
+	l, err := c.startLoad(ctx, "zones", st.partitions, "--size", "16", "--rate", fmt.Sprint(rackTestRecordsPerSecond), "--window", fmt.Sprint(rollingInFlightWindow))
 	if err != nil {
 		return "", err
 	}
@@ -110,17 +110,17 @@ func runZonesScenario(ctx context.Context, st *scenarioEnv) (result string, err 
 	}
 	worst := r.Stops.Partitions[0]
 	result = fmt.Sprintf("6 nodes in 3 racks, %d Raft groups, %d records/s: %s; %d records verified, 0 missing, duplicated, changed or reordered; longest stall of a partition %.0f ms",
-		c.groupCount, zonesRecordsPerSecond, formatStepsWithStall(steps, worst), r.Verify.Acknowledged, worst.Millis)
+		c.groupCount, rackTestRecordsPerSecond, formatStepDurations(steps, worst), r.Verify.Acknowledged, worst.Millis)
 	if worst.duration() > writeStallMax {
 		return "", fmt.Errorf("writes to partition %d stalled for more than %v at %s: %s", worst.Partition, writeStallMax, worst.At.Format(time.TimeOnly), result)
 	}
 	return result, nil
 }
 
-// formatStepsWithStall lists the duration of each test step, and marks the step in which the
+// formatStepDurations lists the duration of each test step, and marks the step in which the
 // longest append stall began. It omits the other steps' stalls, because the load generator
 // (mrbench) records only a limited number of stalls.
-func formatStepsWithStall(steps []timedStep, longest appendStall) string {
+func formatStepDurations(steps []timedStep, longest appendStall) string {
 	var all []string
 	for _, s := range steps {
 		text := s.description + " in " + formatSeconds(s.endedAt.Sub(s.startedAt))
@@ -134,7 +134,7 @@ func formatStepsWithStall(steps []timedStep, longest appendStall) string {
 
 // waitForCoordinators waits until a new cluster, which has no topics yet, has created its
 // coordinators (the Raft groups that store consumer group and transaction state).
-func (c *zonedCluster) waitForCoordinators(ctx context.Context) error {
+func (c *multiRackCluster) waitForCoordinators(ctx context.Context) error {
 	return waitUntil(ctx, "the coordinators exist", func() (bool, error) {
 		voters, err := c.votersOf(ctx, 2)
 		if err != nil && strings.Contains(err.Error(), "UNKNOWN_GROUP") {
@@ -146,8 +146,8 @@ func (c *zonedCluster) waitForCoordinators(ctx context.Context) error {
 
 // runRackFailures kills and restarts the racks in several steps. The first step leaves rack c down.
 // Every other step ends with a healthy cluster that can survive the loss of any one rack.
-func (c *zonedCluster) runRackFailures(ctx context.Context) (steps []timedStep, err error) {
-	if err := c.waitRackTolerantAndHealthy(ctx); err != nil {
+func (c *multiRackCluster) runRackFailures(ctx context.Context) (steps []timedStep, err error) {
+	if err := c.waitRackLossTolerated(ctx); err != nil {
 		return nil, err
 	}
 	for _, s := range []struct {
@@ -176,7 +176,7 @@ func (c *zonedCluster) runRackFailures(ctx context.Context) (steps []timedStep, 
 // the other two racks. Each Raft group then has two of its three voters in one rack. The function
 // does not wait for the metadata Raft group. That group cannot replace its dead voter, because all
 // four remaining nodes are already its voters.
-func (c *zonedCluster) killRackUntilReplaced(ctx context.Context, rack string) error {
+func (c *multiRackCluster) killRackUntilReplaced(ctx context.Context, rack string) error {
 	if err := c.killRack(ctx, rack); err != nil {
 		return err
 	}
@@ -185,7 +185,7 @@ func (c *zonedCluster) killRackUntilReplaced(ctx context.Context, rack string) e
 	})
 }
 
-func (c *zonedCluster) killAndRestartRack(ctx context.Context, rack string) error {
+func (c *multiRackCluster) killAndRestartRack(ctx context.Context, rack string) error {
 	if err := c.killRack(ctx, rack); err != nil {
 		return err
 	}
@@ -195,23 +195,23 @@ func (c *zonedCluster) killAndRestartRack(ctx context.Context, rack string) erro
 	return c.restartRack(ctx, rack)
 }
 
-func (c *zonedCluster) killRack(ctx context.Context, rack string) error {
+func (c *multiRackCluster) killRack(ctx context.Context, rack string) error {
 	nodes := nodesInRack(rack)
 	return errors.Join(c.killNode(ctx, nodes[0]), c.killNode(ctx, nodes[1]))
 }
 
-func (c *zonedCluster) restartRack(ctx context.Context, rack string) error {
+func (c *multiRackCluster) restartRack(ctx context.Context, rack string) error {
 	nodes := nodesInRack(rack)
 	if err := errors.Join(c.Start(nodes[0]), c.Start(nodes[1])); err != nil {
 		return err
 	}
-	return c.waitRackTolerantAndHealthy(ctx)
+	return c.waitRackLossTolerated(ctx)
 }
 
-// waitRackTolerantAndHealthy waits until the cluster is healthy, and every Raft group would keep a
+// waitRackLossTolerated waits until the cluster is healthy, and every Raft group would keep a
 // majority after the loss of any one rack. It counts the voters per rack itself, so that it does
 // not have to trust the cluster's health report for that.
-func (c *zonedCluster) waitRackTolerantAndHealthy(ctx context.Context) error {
+func (c *multiRackCluster) waitRackLossTolerated(ctx context.Context) error {
 	err := c.waitForVoters(ctx, 1, "can lose any rack", func(votersByRack map[string]int, voters int) bool {
 		return !slices.ContainsFunc(rackNames, func(rack string) bool { return 2*votersByRack[rack] >= voters })
 	})
@@ -224,7 +224,7 @@ func (c *zonedCluster) waitRackTolerantAndHealthy(ctx context.Context) error {
 // waitForVoters waits until isMet is true for the voters of every Raft group whose ID is at least
 // firstGroup. A firstGroup of 2 skips the metadata Raft group, whose ID is 1. Each attempt checks
 // all these Raft groups again.
-func (c *zonedCluster) waitForVoters(ctx context.Context, firstGroup int, condition string, isMet func(votersByRack map[string]int, voters int) bool) error {
+func (c *multiRackCluster) waitForVoters(ctx context.Context, firstGroup int, condition string, isMet func(votersByRack map[string]int, voters int) bool) error {
 	var group int
 	var voters []int
 	err := waitUntil(ctx, "every Raft group "+condition, func() (_ bool, err error) {

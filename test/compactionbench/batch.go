@@ -49,8 +49,8 @@ func newBatchEncoder(recordsMax int) *batchEncoder {
 	return e
 }
 
-// set overwrites record i's key, and the version number at the start of its value.
-func (e *batchEncoder) set(i int, key, version uint64) {
+// setKeyAndVersion overwrites record i's key, and the version number at the start of its value.
+func (e *batchEncoder) setKeyAndVersion(i int, key, version uint64) {
 	// A record ends with its key, the value's length (2 bytes), the value and the header count (1).
 	record := e.buf[e.recordEnds[i]-recordBytes-3:]
 	binary.BigEndian.PutUint64(record, key)
@@ -67,9 +67,9 @@ func (e *batchEncoder) encode(header kmsg.RecordBatch) []byte {
 	return batch
 }
 
-// keyOrder generates the keys 0 to keyCount-1 in a fixed pseudorandom order, using constant memory.
-// Every key occurs updatesPerKey times in each cycle of keyCount*updatesPerKey results.
-type keyOrder struct {
+// keyGenerator generates the keys 0 to keyCount-1 in a fixed pseudorandom order, using constant
+// memory. Every key occurs updatesPerKey times in each cycle of keyCount*updatesPerKey results.
+type keyGenerator struct {
 	keyCount, updatesPerKey uint64
 	counter                 uint64
 }
@@ -77,7 +77,7 @@ type keyOrder struct {
 // next returns the next key. It passes a counter through a pseudorandom permutation, and takes the
 // result modulo keyCount. The permutation's range is a power of two, so next skips the results of
 // keyCount*updatesPerKey and above.
-func (o *keyOrder) next() uint64 {
+func (o *keyGenerator) next() uint64 {
 	length := o.keyCount * o.updatesPerKey
 	width := uint(bits.Len64(length))
 	mask := uint64(1)<<width - 1

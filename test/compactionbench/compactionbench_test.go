@@ -13,11 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// In one cycle (keyCount * updatesPerKey calls), keyOrder.next returns every key equally often. Two
-// cycles return the keys in different orders.
-func TestKeyOrderCycles(t *testing.T) {
+// In one cycle (keyCount * updatesPerKey calls), keyGenerator.next returns every key equally often.
+// Two cycles return the keys in different orders.
+func TestKeyGeneratorIsUniformPerCycle(t *testing.T) {
 	t.Parallel()
-	for _, o := range []keyOrder{{keyCount: 1, updatesPerKey: 1}, {keyCount: 256, updatesPerKey: 4}, {keyCount: 1001, updatesPerKey: 3}} {
+	for _, o := range []keyGenerator{{keyCount: 1, updatesPerKey: 1}, {keyCount: 256, updatesPerKey: 4}, {keyCount: 1001, updatesPerKey: 3}} {
 		var cycles [2][]uint64
 		for i := range cycles {
 			counts := make([]uint64, o.keyCount)
@@ -41,7 +41,7 @@ func TestBatchEncoderRoundTrip(t *testing.T) {
 	e := newBatchEncoder(200)
 	for _, n := range []int{200, 1, 70} {
 		for i := range n {
-			e.set(i, uint64(n+i), uint64(2*n+i))
+			e.setKeyAndVersion(i, uint64(n+i), uint64(2*n+i))
 		}
 		response := kmsg.FetchResponseTopicPartition{RecordBatches: e.encode(kmsg.RecordBatch{NumRecords: int32(n)})}
 		p, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &response, kgo.DefaultDecompressor(), nil)
@@ -56,9 +56,9 @@ func TestBatchEncoderRoundTrip(t *testing.T) {
 	}
 }
 
-func TestCheckVersionsFindsLoss(t *testing.T) {
+func TestCheckVersionsDetectsLostWrite(t *testing.T) {
 	t.Parallel()
-	topic := topic{producers: []*producer{{lastVersions: []uint64{5, 7}}, {lastVersions: []uint64{6}}}}
+	topic := topic{producers: []*producer{{lastVersionByKey: []uint64{5, 7}}, {lastVersionByKey: []uint64{6}}}}
 	if err := topic.checkVersions([]uint64{5, 6, 7}); err != nil {
 		t.Error(err)
 	}
@@ -69,7 +69,7 @@ func TestCheckVersionsFindsLoss(t *testing.T) {
 	}
 }
 
-func TestDiskSamplerLimit(t *testing.T) {
+func TestDiskSamplerEnforcesSizeLimit(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var d diskSampler
@@ -87,11 +87,11 @@ func TestReportGoals(t *testing.T) {
 	t.Parallel()
 	r := report{
 		multiraftd: systemResults{
-			load:             &loadResults{liveBytes: 100 * mib, peakDiskBytes: 429 * mib, settledDiskBytes: 428 * mib, cpuPerGB: 14, cleanerThreadCPUPerGB: math.NaN()},
+			load:             &loadResults{liveBytes: 100 * mib, peakDiskBytes: 429 * mib, settledDiskBytes: 428 * mib, cpuSecondsPerGB: 14, cleanerCPUSecondsPerGB: math.NaN()},
 			baselineCPUPerGB: 10,
-			rounds:           roundResults{p99Millis: samplesByArm{{10, 10}, {9, 13}}, otherTopicRecordsPerSecond: samplesByArm{{100, 200}, {90, 180}}},
+			rounds:           roundResults{p99Millis: samplesByCondition{{10, 10}, {9, 13}}, throughputTopicRecordsPerSecond: samplesByCondition{{100, 200}, {90, 180}}},
 		},
-		kafka: systemResults{load: &loadResults{cleanerThreadCPUPerGB: 10}},
+		kafka: systemResults{load: &loadResults{cleanerCPUSecondsPerGB: 10}},
 	}
 	got := r.markdown(&options{})
 	for _, want := range []string{
@@ -110,7 +110,7 @@ func TestReportGoals(t *testing.T) {
 	}
 }
 
-func TestParseFlagsRejects(t *testing.T) {
+func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"-parts disk", "-systems nats", "-keys 3", "-partitions 0", "-rate -1", "load"} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {

@@ -30,7 +30,7 @@ type loadResults struct {
 	peakDiskBytes, medianDiskBytes, settledDiskBytes float64
 	// These fields hold CPU seconds per GB produced, summed over all servers. They cover the time
 	// from the start of the load until the servers are idle again.
-	cpuPerGB, cleanerThreadCPUPerGB float64
+	cpuSecondsPerGB, cleanerCPUSecondsPerGB float64
 	// timeUntilCompacted is the time from the end of the load until the topic is fully compacted.
 	timeUntilCompacted time.Duration
 	peakResidentBytes  float64
@@ -84,15 +84,15 @@ func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options,
 		return err
 	}
 	c.Logf("writing %d keys %d times", t.keyCount, updates)
-	c.disk.take()
-	if r.produceResult, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: float64(updates)}); err != nil {
+	c.disk.takeSamples()
+	if r.produceResult, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerSecond: o.loadRecordsPerSecond, recordsPerKey: float64(updates)}); err != nil {
 		return err
 	}
-	loadEnd, samples := time.Now(), c.disk.take()
+	loadEnd, samples := time.Now(), c.disk.takeSamples()
 	r.medianDiskBytes = trial.Median(samples)
 	c.Logf("wrote %.0f records/s, with a median of %.0f MiB on disk; waiting until the topic is clean", r.recordsPerSecond(), r.medianDiskBytes/mib)
 
-	ctx, cancel := context.WithTimeout(ctx, o.cleanTimeout)
+	ctx, cancel := context.WithTimeout(ctx, o.compactionTimeout)
 	defer cancel()
 	if err := t.requestFullCompaction(ctx); err != nil {
 		return fmt.Errorf("requesting full cleaning: %w", err)
@@ -110,10 +110,10 @@ func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options,
 	if err != nil {
 		return explainTimeout(ctx, err)
 	}
-	r.settledDiskBytes = after.largestDiskBytes
-	r.peakDiskBytes = slices.Max(slices.Concat(samples, c.disk.take(), []float64{r.settledDiskBytes}))
-	r.cpuPerGB = (after.cpuSeconds - before.cpuSeconds) / r.gigabytes()
-	r.cleanerThreadCPUPerGB = (after.cleanerSeconds - before.cleanerSeconds) / r.gigabytes()
+	r.settledDiskBytes = after.largestReplicaBytes
+	r.peakDiskBytes = slices.Max(slices.Concat(samples, c.disk.takeSamples(), []float64{r.settledDiskBytes}))
+	r.cpuSecondsPerGB = (after.cpuSeconds - before.cpuSeconds) / r.gigabytes()
+	r.cleanerCPUSecondsPerGB = (after.cleanerCPUSeconds - before.cleanerCPUSeconds) / r.gigabytes()
 	return nil
 }
 
@@ -124,12 +124,13 @@ func explainTimeout(ctx context.Context, err error) error {
 	return err
 }
 
-// measureBaseline returns the servers' CPU seconds per GB produced to a topic without compaction.
-// Its load is smaller than the load with compaction, by the factor baselineLoadFraction.
-func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
+// measureCPUWithoutCompaction returns the servers' CPU seconds per GB produced to a topic without
+// compaction. Its load is smaller than the load with compaction, by the factor
+// baselineLoadFraction.
+func measureCPUWithoutCompaction(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
 	c.Logf("writing to a topic without compaction")
 	err = c.withTopic(ctx, "baseline", o.partitions, o.keyCount, o.updatesPerKey, nil, func(t *topic) error {
-		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: baselineLoadFraction * float64(o.updatesPerKey)})
+		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{batchRecords: batchRecordsMax, recordsPerSecond: o.loadRecordsPerSecond, recordsPerKey: baselineLoadFraction * float64(o.updatesPerKey)})
 		if err == nil {
 			cpuPerGB = cpuSeconds / p.gigabytes()
 		}

@@ -20,29 +20,31 @@ const (
 	multiraftd  = "multiraftd"
 	apacheKafka = "kafka"
 
-	partLoad       = "load"
-	partLatency    = "latency"
-	partThroughput = "throughput"
-	partMemory     = "memory"
+	loadMeasurement       = "load"
+	latencyMeasurement    = "latency"
+	throughputMeasurement = "throughput"
+	memoryMeasurement     = "memory"
 )
 
 // options holds the command's flags.
 type options struct {
-	binDir, profileDir          string
-	systems, parts, serverFlags []string
+	binDir, profileDir                         string
+	systems, selectedMeasurements, serverFlags []string
 
-	keyCount, updatesPerKey, partitions, loadRate int
-	settlePeriod, cleanTimeout                    time.Duration
-	profileSeconds                                int
-	diskGBMax                                     float64
+	keyCount, updatesPerKey, partitions, loadRecordsPerSecond int
+	settlePeriod, compactionTimeout                           time.Duration
+	profileSeconds                                            int
+	diskGBMax                                                 float64
 
-	rounds, roundRate int
-	roundDuration     time.Duration
+	rounds, roundRecordsPerSecond int
+	roundDuration                 time.Duration
 
-	memoryPartKeyCount, memoryPartUpdatesPerKey, memoryMiB int
+	memoryTestKeyCount, memoryTestUpdatesPerKey, nodeMemoryMiB int
 }
 
-func (o *options) runsPart(part string) bool { return slices.Contains(o.parts, part) }
+func (o *options) isMeasurementSelected(part string) bool {
+	return slices.Contains(o.selectedMeasurements, part)
+}
 
 func parseFlags(args []string) (*options, error) {
 	o := new(options)
@@ -54,32 +56,32 @@ func parseFlags(args []string) (*options, error) {
 	f.IntVar(&o.keyCount, "keys", 1_000_000, "number of keys")
 	f.IntVar(&o.updatesPerKey, "updates", 100, "records per key")
 	f.IntVar(&o.partitions, "partitions", 1, "partitions per topic")
-	f.IntVar(&o.loadRate, "rate", 1_000_000, "maximum records per second in the parts load and memory; 0 for no limit")
+	f.IntVar(&o.loadRecordsPerSecond, "rate", 1_000_000, "maximum records per second in the parts load and memory; 0 for no limit")
 	f.DurationVar(&o.settlePeriod, "settle", 22*time.Second, "how long multiraftd's disk use must be constant to count as settled; its store collects garbage every 20 s")
-	f.DurationVar(&o.cleanTimeout, "clean-timeout", 10*time.Minute, "how long to wait for cleaning to finish")
+	f.DurationVar(&o.compactionTimeout, "clean-timeout", 10*time.Minute, "how long to wait for cleaning to finish")
 	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of multiraftd's leader: load.prof and memory.prof")
 	f.IntVar(&o.profileSeconds, "profile-seconds", 30, "length of a CPU profile, which starts with the load")
 	f.Float64Var(&o.diskGBMax, "disk-gb-max", 44, "stop if the three servers together use more GB of disk")
 	f.IntVar(&o.rounds, "rounds", 4, "rounds of the parts latency and throughput")
-	f.IntVar(&o.roundRate, "round-rate", 200_000, "records per second in a round")
+	f.IntVar(&o.roundRecordsPerSecond, "round-rate", 200_000, "records per second in a round")
 	f.DurationVar(&o.roundDuration, "round-duration", 4*time.Second, "length of each measurement in a round")
-	f.IntVar(&o.memoryPartKeyCount, "memory-keys", 10_000_000, "number of keys in the part memory")
-	f.IntVar(&o.memoryPartUpdatesPerKey, "memory-updates", 3, "records per key in the part memory")
-	f.IntVar(&o.memoryMiB, "memory-mib", 512, "value of --memory in the part memory, in MiB")
+	f.IntVar(&o.memoryTestKeyCount, "memory-keys", 10_000_000, "number of keys in the part memory")
+	f.IntVar(&o.memoryTestUpdatesPerKey, "memory-updates", 3, "records per key in the part memory")
+	f.IntVar(&o.nodeMemoryMiB, "memory-mib", 512, "value of --memory in the part memory, in MiB")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
-	o.systems, o.parts, o.serverFlags = strings.Split(*systems, ","), strings.Split(*parts, ","), strings.Fields(*serverFlags)
+	o.systems, o.selectedMeasurements, o.serverFlags = strings.Split(*systems, ","), strings.Split(*parts, ","), strings.Fields(*serverFlags)
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
-	case min(o.updatesPerKey, o.memoryPartUpdatesPerKey, o.partitions, o.rounds, o.roundRate, o.profileSeconds) < 1 || o.roundDuration <= 0 || o.loadRate < 0:
+	case min(o.updatesPerKey, o.memoryTestUpdatesPerKey, o.partitions, o.rounds, o.roundRecordsPerSecond, o.profileSeconds) < 1 || o.roundDuration <= 0 || o.loadRecordsPerSecond < 0:
 		return nil, errors.New("counts, rates and durations must be positive; only -rate may be 0")
-	case min(o.keyCount, o.memoryPartKeyCount) < producerCount(o.partitions):
+	case min(o.keyCount, o.memoryTestKeyCount) < producerCount(o.partitions):
 		return nil, fmt.Errorf("-keys and -memory-keys must be at least %d, the number of producers", producerCount(o.partitions))
 	}
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, apacheKafka),
-		kafkabench.CheckChoices("-parts", o.parts, partLoad, partLatency, partThroughput, partMemory))
+		kafkabench.CheckChoices("-parts", o.selectedMeasurements, loadMeasurement, latencyMeasurement, throughputMeasurement, memoryMeasurement))
 }
 
 func main() {
@@ -107,14 +109,14 @@ func run(ctx context.Context, o *options, r *report) error {
 		if system == apacheKafka {
 			results = &r.kafka
 		}
-		if o.runsPart(partLoad) || o.runsPart(partLatency) || o.runsPart(partThroughput) {
+		if o.isMeasurementSelected(loadMeasurement) || o.isMeasurementSelected(latencyMeasurement) || o.isMeasurementSelected(throughputMeasurement) {
 			errs = append(errs, withCluster(ctx, o, system, o.serverFlags, results.measure))
 		}
 	}
-	if o.runsPart(partMemory) {
-		flags := append([]string{"--memory", fmt.Sprintf("%dMiB", o.memoryMiB)}, o.serverFlags...)
+	if o.isMeasurementSelected(memoryMeasurement) {
+		flags := append([]string{"--memory", fmt.Sprintf("%dMiB", o.nodeMemoryMiB)}, o.serverFlags...)
 		errs = append(errs, withCluster(ctx, o, multiraftd, flags, func(ctx context.Context, o *options, c *cluster) (err error) {
-			r.memory, err = measureLoad(ctx, o, c, partMemory, o.memoryPartKeyCount, o.memoryPartUpdatesPerKey)
+			r.lowMemoryResults, err = measureLoad(ctx, o, c, memoryMeasurement, o.memoryTestKeyCount, o.memoryTestUpdatesPerKey)
 			return err
 		}))
 	}
@@ -124,15 +126,15 @@ func run(ctx context.Context, o *options, r *report) error {
 // measure runs the measurements that -parts selects. The "load" part runs first, because it
 // measures the disk use of the whole data directory, which must not hold other topics' data.
 func (r *systemResults) measure(ctx context.Context, o *options, c *cluster) (err error) {
-	if o.runsPart(partLoad) {
-		if r.load, err = measureLoad(ctx, o, c, partLoad, o.keyCount, o.updatesPerKey); err != nil {
+	if o.isMeasurementSelected(loadMeasurement) {
+		if r.load, err = measureLoad(ctx, o, c, loadMeasurement, o.keyCount, o.updatesPerKey); err != nil {
 			return err
 		}
-		if r.baselineCPUPerGB, err = measureBaseline(ctx, o, c); err != nil {
+		if r.baselineCPUPerGB, err = measureCPUWithoutCompaction(ctx, o, c); err != nil {
 			return err
 		}
 	}
-	if o.runsPart(partLatency) || o.runsPart(partThroughput) {
+	if o.isMeasurementSelected(latencyMeasurement) || o.isMeasurementSelected(throughputMeasurement) {
 		return r.measureRounds(ctx, o, c)
 	}
 	return nil

@@ -40,20 +40,21 @@ type producer struct {
 	leader               int
 	header               kmsg.RecordBatch // holds the producer ID, epoch and next sequence number
 	encoder              *batchEncoder
-	order                keyOrder
-	// version is the number of records written so far, not counting dummy records. Each record's
-	// value starts with its version, which shows which write of a key a reader has received.
-	version uint64
-	// lastVersions holds, for each key that this producer owns, the version number in the key's
+	keyGenerator         keyGenerator
+	// lastRecordVersion is the number of records written so far, not counting dummy records. Each
+	// record's value starts with its version, which shows which write of a key a reader has
+	// received.
+	lastRecordVersion uint64
+	// lastVersionByKey holds, for each key that this producer owns, the version number in the key's
 	// latest value, or 0 if the key has not been written. It is indexed by key/producerCount.
-	lastVersions []uint64
+	lastVersionByKey []uint64
 }
 
 func newProducer(t *topic, client *kgo.Client, index, updates int) *producer {
 	count := producerCount(t.partitions)
 	keys := (t.keyCount - index + count - 1) / count
 	return &producer{topic: t, client: client, index: uint64(index), producerCount: uint64(count), partition: int32(index % t.partitions),
-		encoder: newBatchEncoder(batchRecordsMax), order: keyOrder{keyCount: uint64(keys), updatesPerKey: uint64(updates)}, lastVersions: make([]uint64, keys)}
+		encoder: newBatchEncoder(batchRecordsMax), keyGenerator: keyGenerator{keyCount: uint64(keys), updatesPerKey: uint64(updates)}, lastVersionByKey: make([]uint64, keys)}
 }
 
 // start obtains a producer ID, and waits until the partition accepts a record.
@@ -76,17 +77,17 @@ func (p *producer) start(ctx context.Context) error {
 }
 
 func (p *producer) sendDummyRecord(ctx context.Context, timestamp time.Time) error {
-	p.encoder.set(0, dummyRecordKey, 0)
+	p.encoder.setKeyAndVersion(0, dummyRecordKey, 0)
 	return p.send(ctx, 1, timestamp)
 }
 
 // sendUpdates writes new values for the producer's next n keys, as one batch.
 func (p *producer) sendUpdates(ctx context.Context, n int) error {
 	for i := range n {
-		k := p.order.next()
-		p.version++
-		p.lastVersions[k] = p.version
-		p.encoder.set(i, k*p.producerCount+p.index, p.version)
+		k := p.keyGenerator.next()
+		p.lastRecordVersion++
+		p.lastVersionByKey[k] = p.lastRecordVersion
+		p.encoder.setKeyAndVersion(i, k*p.producerCount+p.index, p.lastRecordVersion)
 	}
 	return p.send(ctx, n, time.Now())
 }
@@ -107,7 +108,7 @@ func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if p.version > 0 {
+		if p.lastRecordVersion > 0 {
 			// Log the failure only if this producer has already written a record. Earlier failures
 			// are normal, because the new topic is still electing its leaders.
 			p.topic.cluster.Logf("a produce request to topic %s failed: %v", p.topic.name, err)
@@ -120,8 +121,8 @@ func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 
 // workload describes what a topic's producers write.
 type workload struct {
-	batchRecords int
-	rate         int // records per second of all producers; 0 for no limit
+	batchRecords     int
+	recordsPerSecond int // records per second of all producers; 0 for no limit
 	// Exactly one of these two fields is set. It determines when the workload ends.
 	recordsPerKey float64
 	duration      time.Duration
@@ -176,12 +177,12 @@ func (t *topic) produce(ctx context.Context, w workload) (total produceResult, e
 func (p *producer) run(ctx context.Context, w workload, start time.Time, result *produceResult) error {
 	records := math.MaxInt
 	if w.duration == 0 {
-		records = int(math.Ceil(w.recordsPerKey * float64(p.order.keyCount)))
+		records = int(math.Ceil(w.recordsPerKey * float64(p.keyGenerator.keyCount)))
 	}
 	for turn := p.index; result.records < records; turn += p.producerCount {
 		due := time.Since(start)
-		if w.rate > 0 {
-			due = time.Duration(float64(turn) * float64(w.batchRecords) / float64(w.rate) * float64(time.Second))
+		if w.recordsPerSecond > 0 {
+			due = time.Duration(float64(turn) * float64(w.batchRecords) / float64(w.recordsPerSecond) * float64(time.Second))
 		}
 		if w.duration > 0 && due >= w.duration {
 			break
@@ -194,7 +195,7 @@ func (p *producer) run(ctx context.Context, w workload, start time.Time, result 
 			return err
 		}
 		result.records += n
-		if w.rate > 0 {
+		if w.recordsPerSecond > 0 {
 			result.latencies = append(result.latencies, time.Since(start)-due)
 		}
 	}

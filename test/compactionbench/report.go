@@ -12,20 +12,20 @@ const mib = 1 << 20
 
 // These are multiraftd's performance goals. The report shows whether each is met.
 const (
-	// Disk use should be at most diskToLiveRatioMax times the live data (the latest record of each
-	// key), plus diskSlackBytes.
-	diskToLiveRatioMax = 3
-	diskSlackBytes     = 128 * mib
+	// Disk use should be at most spaceAmplificationMax times the live data (the latest record of
+	// each key), plus diskSlackBytes.
+	spaceAmplificationMax = 3
+	diskSlackBytes        = 128 * mib
 	// The highest acceptable ratio of multiraftd's compaction CPU time to Kafka's.
-	cpuRatioMax        = 0.5
-	p99RatioMax        = 1.2
+	cpuRatioToKafkaMax = 0.5
+	p99LatencyRatioMax = 1.2
 	throughputRatioMin = 0.98
 )
 
 // report holds the results of a benchmark run. Measurements that did not finish have zero values.
 type report struct {
 	multiraftd, kafka systemResults
-	memory            *loadResults
+	lowMemoryResults  *loadResults
 }
 
 type systemResults struct {
@@ -34,9 +34,9 @@ type systemResults struct {
 	rounds           roundResults
 }
 
-// loadRows lists the report's rows for one load on a compacted topic. A row's value function
+// loadReportRows lists the report's rows for one load on a compacted topic. A row's value function
 // returns NaN if the value was not measured.
-var loadRows = []struct {
+var loadReportRows = []struct {
 	name  string
 	value func(*loadResults) float64
 }{
@@ -51,25 +51,26 @@ var loadRows = []struct {
 	{"Time from the end of the load until clean, s", func(l *loadResults) float64 { return l.timeUntilCompacted.Seconds() }},
 	{"Readable records per key at the end", func(l *loadResults) float64 { return float64(l.readableRecords) * recordBytes / l.liveBytes }},
 	{"Peak resident memory per server, MiB", func(l *loadResults) float64 { return l.peakResidentBytes / mib }},
-	{"Compaction passes", func(l *loadResults) float64 { return l.counter("passes") }},
-	{"Bytes read by the cleaner per byte produced", func(l *loadResults) float64 { return l.counter("read_bytes") / 1e9 / l.gigabytes() }},
-	{"Bytes written by the cleaner per byte produced", func(l *loadResults) float64 { return l.counter("written_bytes") / 1e9 / l.gigabytes() }},
-	{"Records removed, millions", func(l *loadResults) float64 { return l.counter("removed_records") / 1e6 }},
-	{"CPU with compaction, s per GB", func(l *loadResults) float64 { return l.cpuPerGB }},
-	{"CPU of the cleaner threads, s per GB", func(l *loadResults) float64 { return l.cleanerThreadCPUPerGB }},
+	{"Compaction passes", func(l *loadResults) float64 { return l.compactionCounter("passes") }},
+	{"Bytes read by the cleaner per byte produced", func(l *loadResults) float64 { return l.compactionCounter("read_bytes") / 1e9 / l.gigabytes() }},
+	{"Bytes written by the cleaner per byte produced", func(l *loadResults) float64 { return l.compactionCounter("written_bytes") / 1e9 / l.gigabytes() }},
+	{"Records removed, millions", func(l *loadResults) float64 { return l.compactionCounter("removed_records") / 1e6 }},
+	{"CPU with compaction, s per GB", func(l *loadResults) float64 { return l.cpuSecondsPerGB }},
+	{"CPU of the cleaner threads, s per GB", func(l *loadResults) float64 { return l.cleanerCPUSecondsPerGB }},
 }
 
-// counter returns the value of the metric multiraft_compaction_NAME_total, or NaN if the servers do
-// not export it.
-func (l *loadResults) counter(name string) float64 {
+// compactionCounter returns the value of the metric multiraft_compaction_NAME_total, or NaN if the
+// servers do not export it.
+func (l *loadResults) compactionCounter(name string) float64 {
 	if v, ok := l.metrics["multiraft_compaction_"+name+"_total"]; ok {
 		return v
 	}
 	return math.NaN()
 }
 
-// valueOf returns value(l). It returns NaN if l is nil, which means that the load did not finish.
-func valueOf(l *loadResults, value func(*loadResults) float64) float64 {
+// valueOrNaN returns value(l). It returns NaN if l is nil, which means that the load did not
+// finish.
+func valueOrNaN(l *loadResults, value func(*loadResults) float64) float64 {
 	if l == nil {
 		return math.NaN()
 	}
@@ -82,12 +83,12 @@ func (r *systemResults) cpuPerGB() (baseline, cleaning float64) {
 	if r.load == nil || r.baselineCPUPerGB == 0 {
 		return math.NaN(), math.NaN()
 	}
-	return r.baselineCPUPerGB, r.load.cpuPerGB - r.baselineCPUPerGB
+	return r.baselineCPUPerGB, r.load.cpuSecondsPerGB - r.baselineCPUPerGB
 }
 
 // formatRatio formats the ratio of two measurements: during compaction, divided by without
 // compaction. It includes the confidence interval if there is one.
-func (s samplesByArm) formatRatio() string {
+func (s samplesByCondition) formatRatio() string {
 	return kafkabench.FormatRatio(s[duringCompaction], s[withoutCompaction])
 }
 
@@ -96,55 +97,55 @@ func (r *report) markdown(o *options) string {
 	addComparison := func(name string, ours, kafka float64) {
 		comparison.Add(name, kafkabench.FormatNumber(ours), kafkabench.FormatNumber(kafka), kafkabench.FormatNumber(ours/kafka))
 	}
-	for _, row := range loadRows {
-		addComparison(row.name, valueOf(r.multiraftd.load, row.value), valueOf(r.kafka.load, row.value))
-		memory.Add(row.name, kafkabench.FormatNumber(valueOf(r.memory, row.value)))
+	for _, row := range loadReportRows {
+		addComparison(row.name, valueOrNaN(r.multiraftd.load, row.value), valueOrNaN(r.kafka.load, row.value))
+		memory.Add(row.name, kafkabench.FormatNumber(valueOrNaN(r.lowMemoryResults, row.value)))
 	}
 	ourBaseline, ourCleaning := r.multiraftd.cpuPerGB()
 	kafkaBaseline, kafkaCleaning := r.kafka.cpuPerGB()
 	addComparison("CPU without compaction, s per GB", ourBaseline, kafkaBaseline)
 	addComparison("CPU for cleaning (the difference), s per GB", ourCleaning, kafkaCleaning)
-	addArms := func(name, unit string, ours, kafka samplesByArm) {
+	addArms := func(name, unit string, ours, kafka samplesByCondition) {
 		addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCompaction]), trial.Median(kafka[withoutCompaction]))
 		addComparison(name+" while cleaning, "+unit, trial.Median(ours[duringCompaction]), trial.Median(kafka[duringCompaction]))
 		comparison.Add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
 	}
 	ours, kafka := r.multiraftd.rounds, r.kafka.rounds
 	addArms("Produce p99", "ms", ours.p99Millis, kafka.p99Millis)
-	addArms("CPU at the fixed rate", "cores", ours.cores, kafka.cores)
-	addArms("Other topic", "records/s", ours.otherTopicRecordsPerSecond, kafka.otherTopicRecordsPerSecond)
+	addArms("CPU at the fixed rate", "cores", ours.cpuCores, kafka.cpuCores)
+	addArms("Other topic", "records/s", ours.throughputTopicRecordsPerSecond, kafka.throughputTopicRecordsPerSecond)
 
 	const loadFormat = "Keys: %d. Records per key: %d. Partitions: %d."
-	goals := r.goals(o)
+	goals := r.goalsTable(o)
 	return comparison.Markdown(fmt.Sprintf(loadFormat, o.keyCount, o.updatesPerKey, o.partitions), "Measurement", "multiraftd", "Kafka", "multiraftd / Kafka") +
-		memory.Markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryPartKeyCount, o.memoryPartUpdatesPerKey, o.partitions, o.memoryMiB), "Measurement", "multiraftd") +
+		memory.Markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryTestKeyCount, o.memoryTestUpdatesPerKey, o.partitions, o.nodeMemoryMiB), "Measurement", "multiraftd") +
 		goals.Markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
 }
 
-// goals returns a row for each goal that was measured.
-func (r *report) goals(o *options) (t kafkabench.Table) {
+// goalsTable returns a row for each goal that was measured.
+func (r *report) goalsTable(o *options) (t kafkabench.Table) {
 	atMost := func(name string, limit, measured float64) {
 		if !math.IsNaN(measured) {
 			t.Add(name, "at most "+kafkabench.FormatNumber(limit), kafkabench.FormatNumber(measured), kafkabench.YesOrNo(measured <= limit))
 		}
 	}
 	if l := r.multiraftd.load; l != nil {
-		limit := (diskToLiveRatioMax*l.liveBytes + diskSlackBytes) / mib
+		limit := (spaceAmplificationMax*l.liveBytes + diskSlackBytes) / mib
 		atMost("Disk per replica, peak, MiB", limit, l.peakDiskBytes/mib)
 		atMost("Disk per replica, median during the load, MiB", limit, l.medianDiskBytes/mib)
 		atMost("Disk per replica, settled, MiB", limit, l.settledDiskBytes/mib)
 	}
 	if l := r.kafka.load; l != nil {
 		_, cleaning := r.multiraftd.cpuPerGB()
-		atMost("CPU for cleaning / CPU of Kafka's cleaner threads", cpuRatioMax, cleaning/l.cleanerThreadCPUPerGB)
+		atMost("CPU for cleaning / CPU of Kafka's cleaner threads", cpuRatioToKafkaMax, cleaning/l.cleanerCPUSecondsPerGB)
 	}
-	p99, other := r.multiraftd.rounds.p99Millis, r.multiraftd.rounds.otherTopicRecordsPerSecond
-	t.AddRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99RatioMax), p99[duringCompaction], p99[withoutCompaction],
-		func(ratio float64) bool { return ratio <= p99RatioMax })
+	p99, other := r.multiraftd.rounds.p99Millis, r.multiraftd.rounds.throughputTopicRecordsPerSecond
+	t.AddRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99LatencyRatioMax), p99[duringCompaction], p99[withoutCompaction],
+		func(ratio float64) bool { return ratio <= p99LatencyRatioMax })
 	t.AddRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), other[duringCompaction], other[withoutCompaction],
 		func(ratio float64) bool { return ratio >= throughputRatioMin })
-	if r.memory != nil {
-		atMost("Peak resident memory with a memory limit, MiB", float64(o.memoryMiB), r.memory.peakResidentBytes/mib)
+	if r.lowMemoryResults != nil {
+		atMost("Peak resident memory with a memory limit, MiB", float64(o.nodeMemoryMiB), r.lowMemoryResults.peakResidentBytes/mib)
 	}
 	return t
 }

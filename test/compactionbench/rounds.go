@@ -24,28 +24,28 @@ const (
 const (
 	withoutCompaction = iota
 	duringCompaction
-	armCount
+	conditionCount
 )
 
-// samplesByArm holds one value per round for each of the two conditions, withoutCompaction and
-// duringCompaction.
-type samplesByArm [armCount][]float64
+// samplesByCondition holds one value per round for each of the two conditions, withoutCompaction
+// and duringCompaction.
+type samplesByCondition [conditionCount][]float64
 
 // roundResults holds the produce latency and throughput that the benchmark measured, with and
 // without compaction.
 type roundResults struct {
 	// P99 produce latency and CPU cores used, under the fixed-rate load.
-	p99Millis, cores           samplesByArm
-	otherTopicRecordsPerSecond samplesByArm
+	p99Millis, cpuCores             samplesByCondition
+	throughputTopicRecordsPerSecond samplesByCondition
 }
 
 // roundRunner measures how compaction affects producers. In each round, it writes the same load
 // once to a compacted topic and once to a topic without compaction.
 type roundRunner struct {
-	options    *options
-	topics     [armCount]*topic
-	otherTopic *topic
-	results    roundResults
+	options         *options
+	topics          [conditionCount]*topic
+	throughputTopic *topic
+	results         roundResults
 }
 
 func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluster) error {
@@ -54,7 +54,7 @@ func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluste
 	return c.withTopic(ctx, "plain", o.partitions, o.keyCount, 1, nil, func(plain *topic) error {
 		return c.withTopic(ctx, "compacted", o.partitions, o.keyCount, 1, alwaysDue, func(compacted *topic) error {
 			return c.withTopic(ctx, "other", o.partitions, o.keyCount, 1, nil, func(other *topic) error {
-				runner := roundRunner{options: o, topics: [armCount]*topic{withoutCompaction: plain, duringCompaction: compacted}, otherTopic: other}
+				runner := roundRunner{options: o, topics: [conditionCount]*topic{withoutCompaction: plain, duringCompaction: compacted}, throughputTopic: other}
 				if err := runner.run(ctx); err != nil {
 					return err
 				}
@@ -66,18 +66,18 @@ func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluste
 }
 
 func (r *roundRunner) run(ctx context.Context) error {
-	compacted, c := r.topics[duringCompaction], r.otherTopic.cluster
+	compacted, c := r.topics[duringCompaction], r.throughputTopic.cluster
 	c.Logf("writing every key once, and warming up")
 	if _, err := compacted.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: 1}); err != nil {
 		return err
 	}
-	if _, err := r.otherTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: r.options.roundDuration}); err != nil {
+	if _, err := r.throughputTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: r.options.roundDuration}); err != nil {
 		return err
 	}
 	previousArm := duringCompaction
-	err := trial.RunInRotatingOrder(r.options.rounds, armCount, func(round, arm int) error {
+	err := trial.RunInRotatingOrder(r.options.rounds, conditionCount, func(round, arm int) error {
 		if arm == withoutCompaction && previousArm == duringCompaction {
-			ctx, cancel := context.WithTimeout(ctx, r.options.cleanTimeout)
+			ctx, cancel := context.WithTimeout(ctx, r.options.compactionTimeout)
 			defer cancel()
 			// Let pending compaction finish before a measurement without compaction. Write dummy
 			// records meanwhile, because an idle partition quiesces (stops its Raft activity), and
@@ -88,7 +88,7 @@ func (r *roundRunner) run(ctx context.Context) error {
 			}
 		}
 		previousArm = arm
-		return r.measureArm(ctx, round, arm)
+		return r.measureCondition(ctx, round, arm)
 	})
 	if err != nil {
 		return err
@@ -97,33 +97,33 @@ func (r *roundRunner) run(ctx context.Context) error {
 	return err
 }
 
-func (r *roundRunner) measureArm(ctx context.Context, round, arm int) error {
+func (r *roundRunner) measureCondition(ctx context.Context, round, arm int) error {
 	o, t := r.options, r.topics[arm]
 	// Write one segment's worth of records first. On the compacted topic, this triggers a
 	// compaction, which then starts together with the measurement.
 	if _, err := t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: float64(segmentBytes) / recordBytes / float64(t.keyCount)}); err != nil {
 		return err
 	}
-	steady := workload{batchRecords: roundBatchRecords, rate: o.roundRate, duration: o.roundDuration}
-	if o.runsPart(partLatency) {
+	steady := workload{batchRecords: roundBatchRecords, recordsPerSecond: o.roundRecordsPerSecond, duration: o.roundDuration}
+	if o.isMeasurementSelected(latencyMeasurement) {
 		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, steady)
 		if err != nil {
 			return err
 		}
 		r.results.p99Millis[arm] = append(r.results.p99Millis[arm], p.p99Millis())
-		r.results.cores[arm] = append(r.results.cores[arm], cpuSeconds/p.elapsed.Seconds())
+		r.results.cpuCores[arm] = append(r.results.cpuCores[arm], cpuSeconds/p.elapsed.Seconds())
 		t.cluster.Logf("round %d, topic %s: p99 %.1f ms at %.0f records/s", round+1, t.name, p.p99Millis(), p.recordsPerSecond())
 	}
-	if o.runsPart(partThroughput) {
+	if o.isMeasurementSelected(throughputMeasurement) {
 		var wg sync.WaitGroup
 		var steadyErr error
 		wg.Go(func() { _, steadyErr = t.produce(ctx, steady) })
-		p, err := r.otherTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: o.roundDuration})
+		p, err := r.throughputTopic.produce(ctx, workload{batchRecords: throughputBatchRecords, duration: o.roundDuration})
 		wg.Wait()
 		if err := errors.Join(err, steadyErr); err != nil {
 			return err
 		}
-		r.results.otherTopicRecordsPerSecond[arm] = append(r.results.otherTopicRecordsPerSecond[arm], p.recordsPerSecond())
+		r.results.throughputTopicRecordsPerSecond[arm] = append(r.results.throughputTopicRecordsPerSecond[arm], p.recordsPerSecond())
 		t.cluster.Logf("round %d, topic %s: %.0f records/s on the other topic", round+1, t.name, p.recordsPerSecond())
 	}
 	return nil

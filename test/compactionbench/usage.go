@@ -27,8 +27,8 @@ const (
 
 	// A cluster is idle if, in one sample period, its disk use and the CPU time of Kafka's cleaner
 	// threads change by no more than these two limits.
-	idleDiskBytesMax      = 1 << 20
-	idleCleanerSecondsMax = 0.035
+	idleDiskChangeBytesMax   = 1 << 20
+	idleCleanerCPUSecondsMax = 0.035
 )
 
 // diskSampler records the disk use of the largest replica at regular intervals.
@@ -70,8 +70,8 @@ func (d *diskSampler) sample(dirs []string, bytesMax float64) error {
 	return nil
 }
 
-// take returns the samples since the previous call.
-func (d *diskSampler) take() []float64 {
+// takeSamples returns the samples since the previous call.
+func (d *diskSampler) takeSamples() []float64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	samples := d.samples
@@ -102,27 +102,27 @@ func diskUse(dirs []string) (largest, total float64, err error) {
 	return largest, total, nil
 }
 
-// usage is a cluster's resource use at one moment.
-type usage struct {
-	at         time.Time
+// resourceUsage is a cluster's resource use at one moment.
+type resourceUsage struct {
+	sampledAt  time.Time
 	cpuSeconds float64 // CPU time of all servers since their start
 	// CPU time of Kafka's log cleaner threads; NaN for multiraftd.
-	cleanerSeconds              float64
-	largestDiskBytes, diskBytes float64
+	cleanerCPUSeconds                   float64
+	largestReplicaBytes, totalDiskBytes float64
 }
 
-func (c *cluster) readUsage() (u usage, err error) {
+func (c *cluster) readUsage() (u resourceUsage, err error) {
 	processes, err := trial.ReadResourceUsage(c.PIDs)
 	if err != nil {
 		return u, err
 	}
-	u = usage{at: time.Now(), cpuSeconds: processes.CPUTime.Seconds(), cleanerSeconds: math.NaN()}
+	u = resourceUsage{sampledAt: time.Now(), cpuSeconds: processes.CPUTime.Seconds(), cleanerCPUSeconds: math.NaN()}
 	if c.Name == apacheKafka {
-		if u.cleanerSeconds, err = threadCPUSeconds(c.PIDs, kafkaCleanerThread); err != nil {
+		if u.cleanerCPUSeconds, err = threadCPUSeconds(c.PIDs, kafkaCleanerThread); err != nil {
 			return u, err
 		}
 	}
-	u.largestDiskBytes, u.diskBytes, err = diskUse(c.DataDirs)
+	u.largestReplicaBytes, u.totalDiskBytes, err = diskUse(c.DataDirs)
 	return u, err
 }
 
@@ -178,16 +178,16 @@ func peakResidentBytes(pids []int) (float64, error) {
 // awaitIdle waits until the servers have neither compacted nor changed their disk use for the given
 // period. It returns the resource usage at the start of that period. It calls beforeSample before
 // each sample.
-func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSample func() error) (usage, error) {
+func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSample func() error) (resourceUsage, error) {
 	idleSince, err := c.readUsage()
-	for previous := idleSince; err == nil && previous.at.Sub(idleSince.at) < period; {
+	for previous := idleSince; err == nil && previous.sampledAt.Sub(idleSince.sampledAt) < period; {
 		if err := errors.Join(beforeSample(), kafkabench.Sleep(ctx, samplePeriod)); err != nil {
-			return usage{}, err
+			return resourceUsage{}, err
 		}
 		metrics, metricsErr := c.Metrics(ctx)
 		u, usageErr := c.readUsage()
-		if metrics["multiraft_compaction_partitions_due"] > 0 || math.Abs(u.diskBytes-previous.diskBytes) > idleDiskBytesMax ||
-			u.cleanerSeconds-previous.cleanerSeconds > idleCleanerSecondsMax {
+		if metrics["multiraft_compaction_partitions_due"] > 0 || math.Abs(u.totalDiskBytes-previous.totalDiskBytes) > idleDiskChangeBytesMax ||
+			u.cleanerCPUSeconds-previous.cleanerCPUSeconds > idleCleanerCPUSecondsMax {
 			idleSince = u
 		}
 		previous, err = u, errors.Join(metricsErr, usageErr)

@@ -16,7 +16,7 @@ const fetchBytesMax = 1 << 20
 // lastVersion returns the version that was last written for a key, or 0 if there is none.
 func (t *topic) lastVersion(key uint64) uint64 {
 	count := uint64(len(t.producers))
-	return t.producers[key%count].lastVersions[key/count]
+	return t.producers[key%count].lastVersionByKey[key/count]
 }
 
 // scan reads a partition from the given offset, and calls visit for each record whose key is not

@@ -22,7 +22,7 @@ func TestParseAckLineNeedsSixNumbers(t *testing.T) {
 	}
 }
 
-func TestTermWatchFiresOnHigherTerm(t *testing.T) {
+func TestAckTrackerSignalsHigherTerm(t *testing.T) {
 	l := newAckTracker()
 	seen := l.watchForNewTerm(1, 5)
 	at := time.Unix(100, 0)
@@ -65,7 +65,7 @@ func TestAckTrackerChecksCountAndQuorum(t *testing.T) {
 	}
 }
 
-func TestReadConsecutiveChecksOffsets(t *testing.T) {
+func TestReadRecordsRejectsOffsetGaps(t *testing.T) {
 	values, err := readConsecutiveRecords(strings.NewReader("0\t\tone\n1\t\t\n2\t\tt\two\n3\t\tno end"))
 	want := [][]byte{[]byte("one"), {}, []byte("t\two"), []byte("no end")}
 	if err != nil || !slices.EqualFunc(values, want, bytes.Equal) {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	exchangePath       = "/multiraft.raft.v1.RaftService/Exchange"
-	heartbeatsPerFrame = 4000
+	raftExchangeRPCPath = "/multiraft.raft.v1.RaftService/Exchange"
+	heartbeatsPerFrame  = 4000
 )
 
 // rawCodec is a gRPC codec that sends already encoded bytes. It saves the flood the cost of
@@ -53,13 +53,13 @@ func (t *floodTarget) dialGRPC(addr string) (*grpc.ClientConn, error) {
 func floodEmptyAppendItems(ctx context.Context, t *floodTarget) error {
 	// Seven million encoded, empty AppendItem messages.
 	empty := bytes.Repeat([]byte{0x0a, 0}, 7<<20)
-	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error { return conn.Invoke(ctx, appendOncePath, empty, new([]byte)) })
+	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error { return conn.Invoke(ctx, appendOnceRPCPath, empty, new([]byte)) })
 }
 
 func floodMalformedRequests(ctx context.Context, t *floodTarget) error {
 	bytes := []byte{0xff, 0xff, 0xff}
 	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error {
-		return conn.Invoke(ctx, appendOncePath, bytes, new([]byte))
+		return conn.Invoke(ctx, appendOnceRPCPath, bytes, new([]byte))
 	})
 }
 
@@ -108,7 +108,7 @@ func (t *floodTarget) sendRaftFrames(ctx context.Context, heartbeats int, nextGr
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, exchangePath)
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, raftExchangeRPCPath)
 	if err != nil {
 		return nil // The node refused the stream.
 	}

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	appendPath     = "/multiraft.v1.LogService/Append"
-	appendOncePath = "/multiraft.v1.LogService/AppendOnce"
-	readPath       = "/multiraft.v1.LogService/Read"
+	appendRPCPath     = "/multiraft.v1.LogService/Append"
+	appendOnceRPCPath = "/multiraft.v1.LogService/AppendOnce"
+	readRPCPath       = "/multiraft.v1.LogService/Read"
 )
 
 // dialHTTP2 opens an HTTP/2 connection to the node's client address. It succeeds even if the node
@@ -95,14 +95,14 @@ func floodStreams(ctx context.Context, t *floodTarget) error {
 		if n++; n > 10_000 {
 			waitClosed(ctx, c)
 		}
-		_, err := c.OpenStream(appendPath)
+		_, err := c.OpenStream(appendRPCPath)
 		return err
 	})
 }
 
 func floodStreamResets(ctx context.Context, t *floodTarget) error {
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error {
-		id, err := c.OpenStream(appendPath)
+		id, err := c.OpenStream(appendRPCPath)
 		if err != nil {
 			return err
 		}
@@ -118,14 +118,16 @@ func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 		if n++; n > 4 {
 			waitClosed(ctx, c)
 		}
-		id, err := c.OpenStream(appendOncePath)
+		id, err := c.OpenStream(appendOnceRPCPath)
 		if err == nil {
 			err = c.Send(id, guardtest.GRPCLengthPrefix(false, size), false)
 		}
 		if err == nil {
 			// Wait until the server has read the message size and has enlarged the stream's
 			// flow-control window for the body.
-			err = c.Await(ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.Closed || seen.WindowUpdates[id] >= size-8<<20 })
+			err = c.Await(ctx, func(seen *guardtest.ReceivedFrames) bool {
+				return seen.Closed || seen.WindowIncrementByStream[id] >= size-8<<20
+			})
 		}
 		if err == nil {
 			err = c.Send(id, content, false)
@@ -142,7 +144,7 @@ func floodHeaders(ctx context.Context, t *floodTarget) error {
 		long[i] = hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true}
 	}
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error {
-		_, err := c.OpenStream(appendPath, long...)
+		_, err := c.OpenStream(appendRPCPath, long...)
 		waitClosed(ctx, c)
 		return err
 	})
@@ -159,7 +161,7 @@ func floodSlowReaders(ctx context.Context, t *floodTarget) error {
 	if err != nil {
 		return err
 	}
-	return t.openCallsWithoutReading(ctx, 100, readPath, func(c *guardtest.Client, id uint32) error { return c.Send(id, req, true) })
+	return t.openCallsWithoutReading(ctx, 100, readRPCPath, func(c *guardtest.Client, id uint32) error { return c.Send(id, req, true) })
 }
 
 // floodAppendsIgnoringResponses sends appends that fail immediately, and never reads the responses.
@@ -173,7 +175,7 @@ func floodAppendsIgnoringResponses(ctx context.Context, t *floodTarget) error {
 		return err
 	}
 	b = bytes.Repeat(b, 8) // enough to fill a flow-control window
-	return t.openCallsWithoutReading(ctx, 40, appendPath, func(c *guardtest.Client, id uint32) error { return c.Send(id, b, false) })
+	return t.openCallsWithoutReading(ctx, 40, appendRPCPath, func(c *guardtest.Client, id uint32) error { return c.Send(id, b, false) })
 }
 
 // openCallsWithoutReading opens calls on one connection, never reads their responses, and keeps the

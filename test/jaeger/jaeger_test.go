@@ -77,8 +77,8 @@ func (r *fixture) runMrctl(args ...string) string {
 
 var traceIDPattern = regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`)
 
-// appendTraced appends one traced record with mrctl, and returns the trace ID.
-func (r *fixture) appendTraced(topic, value string) string {
+// appendTracedRecord appends one traced record with mrctl, and returns the trace ID.
+func (r *fixture) appendTracedRecord(topic, value string) string {
 	r.t.Helper()
 	cmd := r.cluster.MrctlCommand(r.ctx, "append", topic, "--partition", "0", "--trace", "--otlp-endpoint", r.jaeger.OTLPEndpoint)
 	var stderr bytes.Buffer
@@ -300,8 +300,8 @@ func formatTree(spans []Span) string {
 func TestAppendTraceCoversThreeNodes(t *testing.T) {
 	r := newFixture(t)
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
-	r.appendTraced("orders", "the first finds followers that have not caught up with the leader's first entry")
-	spans := r.waitTrace(r.appendTraced("orders", "hello"), expectedAppendSpanCounts)
+	r.appendTracedRecord("orders", "the first finds followers that have not caught up with the leader's first entry")
+	spans := r.waitTrace(r.appendTracedRecord("orders", "hello"), expectedAppendSpanCounts)
 	r.checkAppendTrace(spans)
 	if n := countSpans(spans, "fsync"); n != 3 {
 		t.Errorf("%d fsyncs, want each node's: nothing else is written", n)
@@ -339,7 +339,7 @@ func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 			return ""
 		}, func() string { return "the load makes no progress:\n" + output.String() })
 		before = r.highWatermark()
-		spans := r.waitTrace(r.appendTraced("orders", fmt.Sprint("among others ", i)), expectedAppendSpanCounts)
+		spans := r.waitTrace(r.appendTracedRecord("orders", fmt.Sprint("among others ", i)), expectedAppendSpanCounts)
 		r.checkAppendTrace(spans)
 		t.Logf("\n%s", formatTree(spans))
 	}
@@ -366,7 +366,7 @@ func (r *fixture) highWatermark() (n int) {
 func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 	r := newFixture(t, "--election-timeout", "500ms")
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
-	r.appendTraced("orders", "before")
+	r.appendTracedRecord("orders", "before")
 	old, term, err := r.cluster.Leader(r.ctx, "orders", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -407,7 +407,7 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 	t.Logf("the change of leader:\n%s", formatTree(found))
 }
 
-func TestMoveTraceHasMembershipChanges(t *testing.T) {
+func TestReplicaMoveTracesMembershipChanges(t *testing.T) {
 	r := newFixtureWithJoiningNodes(t, 1)
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
 	if err := r.cluster.Start(4); err != nil {

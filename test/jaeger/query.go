@@ -58,12 +58,12 @@ type spanTag struct {
 	Value any    `json:"value"`
 }
 
-// Query is a client for the Jaeger query API at BaseURL, such as http://127.0.0.1:16686.
-type Query struct{ BaseURL string }
+// QueryClient is a client for the Jaeger query API at BaseURL, such as http://127.0.0.1:16686.
+type QueryClient struct{ BaseURL string }
 
 // TraceSpans returns the spans of a trace sorted by start time, or none if Jaeger does not have the
 // trace.
-func (q Query) TraceSpans(ctx context.Context, id string) ([]Span, error) {
+func (q QueryClient) TraceSpans(ctx context.Context, id string) ([]Span, error) {
 	a, err := q.get(ctx, "/api/traces/"+id)
 	if err != nil || len(a.Data) == 0 {
 		return nil, err
@@ -73,7 +73,7 @@ func (q Query) TraceSpans(ctx context.Context, id string) ([]Span, error) {
 
 // FindTraces returns the latest traces that have a span with this name. Their spans are sorted by
 // start time.
-func (q Query) FindTraces(ctx context.Context, service, name string) ([][]Span, error) {
+func (q QueryClient) FindTraces(ctx context.Context, service, name string) ([][]Span, error) {
 	v := url.Values{"service": {service}, "operation": {name}, "limit": {"200"}, "lookback": {"1h"}}
 	a, err := q.get(ctx, "/api/traces?"+v.Encode())
 	if err != nil {
@@ -86,7 +86,7 @@ func (q Query) FindTraces(ctx context.Context, service, name string) ([][]Span, 
 	return all, nil
 }
 
-func (q Query) get(ctx context.Context, path string) (*queryResponse, error) {
+func (q QueryClient) get(ctx context.Context, path string) (*queryResponse, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, q.BaseURL+path, nil)
 	if err != nil {
 		return nil, err

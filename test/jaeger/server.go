@@ -18,7 +18,7 @@ const pollInterval = 50 * time.Millisecond
 
 // Server is a Jaeger process on loopback, with in-memory storage.
 type Server struct {
-	Query
+	QueryClient
 	OTLPEndpoint string // endpoint to which spans are exported
 	cmd          *exec.Cmd
 	exited       chan struct{} // closed when the process has exited
@@ -36,7 +36,7 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 		return nil, err
 	}
 	defer log.Close() // The child process has its own file descriptor for the log.
-	s := &Server{Query: Query{"http://" + port(0)}, OTLPEndpoint: "http://" + port(1), exited: make(chan struct{})}
+	s := &Server{QueryClient: QueryClient{"http://" + port(0)}, OTLPEndpoint: "http://" + port(1), exited: make(chan struct{})}
 	s.cmd = exec.Command(binary, "--memory.max-traces", "20000",
 		"--query.http-server.host-port", port(0), "--collector.otlp.grpc.host-port", port(1), "--collector.otlp.http.host-port", port(2),
 		"--collector.grpc-server.host-port", port(3), "--collector.http-server.host-port", port(4), "--query.grpc-server.host-port", port(5),

@@ -10,11 +10,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-// These users exist when authorization is enabled. suiteUser runs the test suites of Kafka client
-// libraries. Each user's password equals the user name.
+// These users exist when authorization is enabled. testSuiteUser runs the test suites of Kafka
+// client libraries. Each user's password equals the user name.
 const (
-	adminUser = "root"
-	suiteUser = "suite"
+	adminUser     = "root"
+	testSuiteUser = "suite"
 )
 
 func (r *fixture) certPath(name string) string { return filepath.Join(r.dir, "certs", name) }
@@ -22,7 +22,7 @@ func (r *fixture) certPath(name string) string { return filepath.Join(r.dir, "ce
 // enableAuth creates certificates and configures the cluster to bootstrap with TLS and
 // authorization. Kafka clients may still connect in plaintext.
 func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) error {
-	steps := [][]string{{"ca", r.certPath("")}, {"client", r.certPath(""), adminUser}, {"client", r.certPath(""), suiteUser}}
+	steps := [][]string{{"ca", r.certPath("")}, {"client", r.certPath(""), adminUser}, {"client", r.certPath(""), testSuiteUser}}
 	for id := 1; id <= nodeCount; id++ {
 		steps = append(steps, []string{"node", r.certPath(""), fmt.Sprint(id), "localhost", "127.0.0.1"})
 		pair := []string{r.certPath(fmt.Sprintf("node-%d.crt", id)), r.certPath(fmt.Sprintf("node-%d.key", id)), r.certPath("ca.crt")}
@@ -45,11 +45,11 @@ func (r *fixture) passwordFile(user string) string { return filepath.Join(r.dir,
 // createTestSuiteUser creates the user that runs a Kafka client library's own test suite. The user
 // may run transactions and manage topics and consumer groups, but not cluster settings or users.
 func (r *fixture) createTestSuiteUser(ctx context.Context) error {
-	if err := r.createUser(ctx, suiteUser, "--read", "*", "--write", "*", "--group", "*"); err != nil {
+	if err := r.createUser(ctx, testSuiteUser, "--read", "*", "--write", "*", "--group", "*"); err != nil {
 		return err
 	}
 	for _, rule := range []string{"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*", "write transactional-id:*"} {
-		if err := r.addAllowACL(ctx, suiteUser, rule); err != nil {
+		if err := r.addAllowACL(ctx, testSuiteUser, rule); err != nil {
 			return err
 		}
 	}

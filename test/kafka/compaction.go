@@ -21,8 +21,9 @@ var (
 
 const (
 	compactedTopic = "compacted"
-	// replacedKey is the key of the topic's last record, and of every record that compaction removes.
-	replacedKey = "replaced"
+	// overwrittenKey is the key of the topic's last record, and of every record that compaction
+	// removes.
+	overwrittenKey = "replaced"
 )
 
 // compactedBatchLayouts describes the record batches that the test writes with each codec. Each
@@ -58,13 +59,13 @@ func newCompactedLog() *compactedLog {
 
 // addBatch adds a record batch to the log. Each character of the batch string is one record:
 //   - "k" has a unique key, so compaction keeps it.
-//   - "x" has the key replacedKey, so compaction removes it.
+//   - "x" has the key overwrittenKey, so compaction removes it.
 //   - "X" is like "x", and the test also starts a consumer at its offset.
-//   - "r" is the last record with replacedKey, so compaction keeps it.
+//   - "r" is the last record with overwrittenKey, so compaction keeps it.
 func (l *compactedLog) addBatch(codec, batch string) {
 	l.producerInput += codec
 	for _, kind := range batch {
-		offset, key := len(l.records), replacedKey
+		offset, key := len(l.records), overwrittenKey
 		if kind == 'k' {
 			key = fmt.Sprint("key", offset)
 		}
@@ -100,7 +101,7 @@ func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (
 	}
 	return clientCheckSuite{
 		l.newReaderCheck("Java", "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "ReadOffsets.java"),
-		{name: "StartsInGap/librdkafka", run: l.checkKcat},
+		{name: "StartsInGap/librdkafka", run: l.checkKcatFromAllOffsets},
 		l.newReaderCheck("franz-go", goClients, "franz-go"),
 		l.newReaderCheck("sarama", goClients, "sarama"),
 		l.newReaderCheck("kafka-go", goClients, "kafka-go"),
@@ -113,7 +114,7 @@ func (l *compactedLog) waitUntilCompacted(ctx context.Context, r *fixture) error
 	defer cancel()
 	var readErr error
 	if err := waitUntil(ctx, func() bool {
-		readErr = l.checkKcatFrom(ctx, r, 0)
+		readErr = l.checkKcatFromOffset(ctx, r, 0)
 		return readErr == nil
 	}); err != nil {
 		return fmt.Errorf("waiting for compaction: %w", errors.Join(err, readErr))
@@ -138,14 +139,14 @@ func (l *compactedLog) newReaderCheck(client, program string, args ...string) cl
 	}}
 }
 
-func (l *compactedLog) checkKcat(ctx context.Context, r *fixture) (err error) {
+func (l *compactedLog) checkKcatFromAllOffsets(ctx context.Context, r *fixture) (err error) {
 	for _, start := range l.startOffsets {
-		err = errors.Join(err, l.checkKcatFrom(ctx, r, start))
+		err = errors.Join(err, l.checkKcatFromOffset(ctx, r, start))
 	}
 	return err
 }
 
-func (l *compactedLog) checkKcatFrom(ctx context.Context, r *fixture, start int) error {
+func (l *compactedLog) checkKcatFromOffset(ctx context.Context, r *fixture, start int) error {
 	got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", compactedTopic, "-p", "0", "-C", "-o", strconv.Itoa(start), "-e", "-q",
 		"-X", "auto.offset.reset=error", "-X", "fetch.wait.max.ms=10", "-f", `%o %k %s\n`)
 	if err != nil {

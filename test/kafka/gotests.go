@@ -12,7 +12,7 @@ import (
 
 // goTestSuite runs a client's own tests from the compiled binary bin/kafka/SUITE.test.
 type goTestSuite struct {
-	binary string // the name of another suite whose test binary this suite runs, or empty
+	testBinaryName string // the name of another suite whose test binary this suite runs, or empty
 	// runPattern is the -test.run pattern. If shortModeRunPattern is set, it is used instead under
 	// -short.
 	runPattern, shortModeRunPattern string
@@ -36,7 +36,7 @@ func (g goTestSuite) runTests(ctx context.Context, r *fixture, suite string) (te
 	if left := r.expectedFailures.skipPattern(); left != "" {
 		args = append(args, "-test.skip="+left)
 	}
-	cmd := r.command(ctx, filepath.Join(r.binDir, "kafka", cmp.Or(g.binary, suite)+".test"), args...)
+	cmd := r.command(ctx, filepath.Join(r.binDir, "kafka", cmp.Or(g.testBinaryName, suite)+".test"), args...)
 	cmd.Env = append(os.Environ(), g.env...)
 	return r.runTestBinary(cmd)
 }

@@ -160,7 +160,7 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 	if _, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-G", name, "-o", "beginning", "-e", name); err != nil {
 		return err
 	}
-	if err := r.killAndAwaitBrokerUnlisted(ctx, 1); err != nil {
+	if err := r.killAndAwaitMetadataUpdate(ctx, 1); err != nil {
 		return err
 	}
 	for _, tool := range []struct{ command, wantPattern string }{
@@ -184,8 +184,8 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 	return nil
 }
 
-// killAndAwaitBrokerUnlisted kills a node, and waits until no other node lists it as a broker.
-func (r *fixture) killAndAwaitBrokerUnlisted(ctx context.Context, killed int) error {
+// killAndAwaitMetadataUpdate kills a node, and waits until no other node lists it as a broker.
+func (r *fixture) killAndAwaitMetadataUpdate(ctx context.Context, killed int) error {
 	if _, err := r.cluster.Kill(killed); err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func checkKcatConsumerGroup(ctx context.Context, r *fixture) error {
 		}
 		members[i] = m
 	}
-	if err := waitUntil(ctx, func() bool { return members[0].hasPartitions(2) && members[1].hasPartitions(2) }); err != nil {
+	if err := waitUntil(ctx, func() bool { return members[0].hasAssignedPartitions(2) && members[1].hasAssignedPartitions(2) }); err != nil {
 		return fmt.Errorf("the partitions are not shared: %w", err)
 	}
 	if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", "kcat-shared", "-P"); err != nil {
@@ -86,8 +86,9 @@ func (r *fixture) startConsumerProcess(ctx context.Context, name, program string
 	return m, nil
 }
 
-// hasPartitions reports whether kcat's latest logged assignment has the given number of partitions.
-func (m *consumerProcess) hasPartitions(partitions int) bool {
+// hasAssignedPartitions reports whether kcat's latest logged assignment has the given number of
+// partitions.
+func (m *consumerProcess) hasAssignedPartitions(partitions int) bool {
 	notes, _ := os.ReadFile(m.stderrFile) // The read cannot fail: startConsumerProcess created the file.
 	_, last, _ := strings.Cut(string(notes[max(0, bytes.LastIndex(notes, []byte("assigned:"))):]), ":")
 	return strings.Count(last, "kcat-shared [") == partitions

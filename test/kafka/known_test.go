@@ -34,7 +34,7 @@ func TestReadOutcomesOmitsParentTests(t *testing.T) {
 	}
 }
 
-func TestCompareOutcomesWithKnownList(t *testing.T) {
+func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 	files := fstest.MapFS{"known/x.txt": {Data: []byte("# why\n\nTestBad: it is.\nTestMended: it was.\n~TestFast: at times.\n~TestSlow: at times.\nTestGone: it is.\n!TestHangs/a+b: it does.\n")}}
 	list, err := readKnownFailures(files, "x")
 	if err != nil {
@@ -79,7 +79,7 @@ func TestEverySuiteListsKnownFailures(t *testing.T) {
 	}
 }
 
-func TestSameLinesCountsDuplicates(t *testing.T) {
+func TestCheckSameLinesCountsDuplicates(t *testing.T) {
 	if err := checkSameLines("b\na\na\n", "a\nb\na\n"); err != nil {
 		t.Error(err)
 	}

@@ -19,17 +19,17 @@ var javaRackReaderSource []byte
 
 // Nodes 1 and 2 are in racks a and b. The consumers share rack c with nodes 3 and 4.
 const (
-	nearestTopic = "nearest"
-	consumerRack = "c"
-	followerNode = 3
-	joiningNode  = 4
+	followerFetchTopic = "nearest"
+	consumerRack       = "c"
+	followerNode       = 3
+	joiningNode        = 4
 
 	sameRackPercentMin = 99
-	// recordsPerFault is how many new records the consumers must receive during a fault. Producing
-	// them takes longer than four election timeouts, which is how long a follower without a leader
-	// may keep serving consumers. The consumers must therefore switch to another replica to receive
-	// them all.
-	recordsPerFault = 500
+	// recordsToReadPerFault is how many new records the consumers must receive during a fault.
+	// Producing them takes longer than four election timeouts, which is how long a follower without
+	// a leader may keep serving consumers. The consumers must therefore switch to another replica
+	// to receive them all.
+	recordsToReadPerFault = 500
 )
 
 func addRacks(cfg *localcluster.Config) {
@@ -54,50 +54,50 @@ func (r *fixture) startProxies() (err error) {
 	return nil
 }
 
-// nearestReplicaSuite checks that consumers with client.rack fetch from their own rack. It also
+// followerFetchSuite checks that consumers with client.rack fetch from their own rack. It also
 // checks that they neither skip nor repeat a record while the follower in that rack fails. It
 // writes its measurements to figures.txt.
-type nearestReplicaSuite struct{}
+type followerFetchSuite struct{}
 
-// rackClient is a consumer program that prints "OFFSET KEY" for each record, from offset 0.
-type rackClient struct {
+// rackAwareConsumer is a consumer program that prints "OFFSET KEY" for each record, from offset 0.
+type rackAwareConsumer struct {
 	name    string
 	command []string
-	// lacksLeaderFallback is set for librdkafka 2.0, which does not return to the leader when its
-	// connection to the follower fails. It is left out of the checks with such a fault.
-	lacksLeaderFallback bool
-	process             *consumerProcess // the running consumer during the fault injection checks
+	// cannotFallBackToLeader is set for librdkafka 2.0, which does not return to the leader when
+	// its connection to the follower fails. It is left out of the checks with such a fault.
+	cannotFallBackToLeader bool
+	process                *consumerProcess // the running consumer during the fault injection checks
 }
 
-// nearestReplicaRun is the state that the checks of nearestReplicaSuite share.
-type nearestReplicaRun struct {
+// followerFetchRun is the state that the checks of followerFetchSuite share.
+type followerFetchRun struct {
 	*fixture
 	// Prints "OFFSET KEY" for each acknowledged record, as the consumers do.
 	producer          *consumerProcess
-	clients           []*rackClient
+	clients           []*rackAwareConsumer
 	measurementReport strings.Builder
 }
 
-func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
+func (followerFetchSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stops the clients
 	goClients := filepath.Join(r.binDir, "kafka", "goclients")
-	n := &nearestReplicaRun{fixture: r, clients: []*rackClient{
-		{name: "Java", command: []string{"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "FollowInRack.java", seedBrokers(), nearestTopic, consumerRack}},
-		{name: "librdkafka", command: []string{filepath.Join(r.binDir, "kafka", "librdkafka-follow"), seedBrokers(), nearestTopic, consumerRack}},
-		{name: "kcat", lacksLeaderFallback: true, command: []string{"kcat", "-b", seedBrokers(), "-t", nearestTopic, "-p", "0", "-C", "-o", "0", "-u", "-q", "-X", "client.rack=" + consumerRack, "-X", "auto.offset.reset=error", "-f", `%o %k\n`}},
-		{name: "franz-go", command: []string{goClients, "follow", seedBrokers(), nearestTopic, consumerRack}},
+	n := &followerFetchRun{fixture: r, clients: []*rackAwareConsumer{
+		{name: "Java", command: []string{"java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "FollowInRack.java", seedBrokers(), followerFetchTopic, consumerRack}},
+		{name: "librdkafka", command: []string{filepath.Join(r.binDir, "kafka", "librdkafka-follow"), seedBrokers(), followerFetchTopic, consumerRack}},
+		{name: "kcat", cannotFallBackToLeader: true, command: []string{"kcat", "-b", seedBrokers(), "-t", followerFetchTopic, "-p", "0", "-C", "-o", "0", "-u", "-q", "-X", "client.rack=" + consumerRack, "-X", "auto.offset.reset=error", "-f", `%o %k\n`}},
+		{name: "franz-go", command: []string{goClients, "follow", seedBrokers(), followerFetchTopic, consumerRack}},
 	}}
-	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReaderSource, 0o644), r.createTopic(ctx, nearestTopic), n.moveTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
+	err := errors.Join(os.WriteFile(filepath.Join(r.dir, "FollowInRack.java"), javaRackReaderSource, 0o644), r.createTopic(ctx, followerFetchTopic), n.movePartitionTo(ctx, "1,2,3"), r.cluster.Start(joiningNode))
 	if err == nil {
-		n.producer, err = r.startConsumerProcess(ctx, "producer", goClients, "count", seedBrokers(), nearestTopic)
+		n.producer, err = r.startConsumerProcess(ctx, "producer", goClients, "count", seedBrokers(), followerFetchTopic)
 	}
 	if err != nil {
 		return nil, err
 	}
 	var checks clientCheckSuite
 	for _, c := range n.clients {
-		checks = append(checks, clientCheck{name: "FetchesFromOwnRack/" + c.name, run: func(ctx context.Context, _ *fixture) error { return n.checkOwnRack(ctx, c) }})
+		checks = append(checks, clientCheck{name: "FetchesFromOwnRack/" + c.name, run: func(ctx context.Context, _ *fixture) error { return n.checkFetchesFromOwnRack(ctx, c) }})
 	}
 	outcomes, err := append(checks, n.faultChecks(ctx)...).runTests(ctx, r, suite)
 	return outcomes, errors.Join(err, os.WriteFile(filepath.Join(r.dir, "figures.txt"), []byte(n.measurementReport.String()), 0o644))
@@ -106,24 +106,24 @@ func (nearestReplicaSuite) runTests(ctx context.Context, r *fixture, suite strin
 // faultChecks returns one check for each injected fault. The checks share consumers that run until
 // suiteCtx ends. They must run in order: the FollowerMoved check moves a replica to joiningNode,
 // and the last two checks depend on that replica.
-func (n *nearestReplicaRun) faultChecks(suiteCtx context.Context) (checks clientCheckSuite) {
+func (n *followerFetchRun) faultChecks(suiteCtx context.Context) (checks clientCheckSuite) {
 	type step = func(context.Context) error
 	add := func(name string, followerResponds bool, inject, heal step) {
 		checks = append(checks, clientCheck{name: "SkipsAndRepeatsNothing/" + name, run: func(ctx context.Context, _ *fixture) error {
-			n.clients = slices.DeleteFunc(n.clients, func(c *rackClient) bool { return c.lacksLeaderFallback && !followerResponds })
-			if err := errors.Join(n.startClients(suiteCtx), n.awaitAllInOwnRack(ctx)); err != nil {
+			n.clients = slices.DeleteFunc(n.clients, func(c *rackAwareConsumer) bool { return c.cannotFallBackToLeader && !followerResponds })
+			if err := errors.Join(n.startClients(suiteCtx), n.awaitSameRackFetching(ctx)); err != nil {
 				return err
 			}
-			return errors.Join(n.checkDuringFault(ctx, name, inject), heal(ctx), n.awaitAllInOwnRack(ctx))
+			return errors.Join(n.checkConsumersDuringFault(ctx, name, inject), heal(ctx), n.awaitSameRackFetching(ctx))
 		}})
 	}
 	do := func(f func()) step { return func(context.Context) error { f(); return nil } }
 	transferTo := func(node string) step {
 		return func(ctx context.Context) error {
-			return n.mrctl(ctx, "partition", "transfer-leader", nearestTopic, "0", "--to", node)
+			return n.mrctl(ctx, "partition", "transfer-leader", followerFetchTopic, "0", "--to", node)
 		}
 	}
-	moveToJoiningNode := func(ctx context.Context) error { return n.moveTo(ctx, "1,2,4") }
+	moveToJoiningNode := func(ctx context.Context) error { return n.movePartitionTo(ctx, "1,2,4") }
 	kill := func(context.Context) error { _, err := n.cluster.Kill(joiningNode); return err }
 	add("FollowerCutOff", true, do(n.peerProxy.block), do(n.peerProxy.unblock))
 	add("FollowerMadeLeader", true, transferTo("3"), transferTo("1"))
@@ -133,19 +133,19 @@ func (n *nearestReplicaRun) faultChecks(suiteCtx context.Context) (checks client
 	return checks
 }
 
-func (n *nearestReplicaRun) mrctl(ctx context.Context, args ...string) error {
+func (n *followerFetchRun) mrctl(ctx context.Context, args ...string) error {
 	if out, err := n.cluster.MrctlCommand(ctx, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("mrctl %s: %w: %s", strings.Join(args, " "), err, out)
 	}
 	return nil
 }
 
-// moveTo places the partition on the given nodes. The first one becomes the leader.
-func (n *nearestReplicaRun) moveTo(ctx context.Context, nodes string) error {
-	return n.mrctl(ctx, "partition", "move", nearestTopic, "0", "--to", nodes)
+// movePartitionTo places the partition on the given nodes. The first one becomes the leader.
+func (n *followerFetchRun) movePartitionTo(ctx context.Context, nodes string) error {
+	return n.mrctl(ctx, "partition", "move", followerFetchTopic, "0", "--to", nodes)
 }
 
-func (n *nearestReplicaRun) startClients(ctx context.Context) (err error) {
+func (n *followerFetchRun) startClients(ctx context.Context) (err error) {
 	for _, c := range n.clients {
 		if c.process == nil && err == nil {
 			c.process, err = n.startConsumerProcess(ctx, c.name, c.command[0], c.command[1:]...)
@@ -155,22 +155,22 @@ func (n *nearestReplicaRun) startClients(ctx context.Context) (err error) {
 }
 
 // fetchedBytes returns the bytes that the given nodes have sent to consumers that set client.rack.
-func (n *nearestReplicaRun) fetchedBytes(ctx context.Context, nodes ...int) (float64, error) {
+func (n *followerFetchRun) fetchedBytes(ctx context.Context, nodes ...int) (float64, error) {
 	metrics, err := n.cluster.Metrics(ctx, nodes...)
 	return metrics["multiraft_kafka_rack_fetched_bytes_total"], err
 }
 
-// checkOwnRack checks that a consumer fetches at least sameRackPercentMin percent of its bytes from
-// its own rack. No other consumer runs during the check. The check ends when the consumer has read
-// all existing records and recordsPerFault new ones.
-func (n *nearestReplicaRun) checkOwnRack(ctx context.Context, c *rackClient) error {
+// checkFetchesFromOwnRack checks that a consumer fetches at least sameRackPercentMin percent of its
+// bytes from its own rack. No other consumer runs during the check. The check ends when the
+// consumer has read all existing records and recordsToReadPerFault new ones.
+func (n *followerFetchRun) checkFetchesFromOwnRack(ctx context.Context, c *rackAwareConsumer) error {
 	sameBefore, errSame := n.fetchedBytes(ctx, followerNode)
 	otherBefore, errOther := n.fetchedBytes(ctx, 1, 2)
 	p, err := n.startConsumerProcess(ctx, c.name+"-alone", c.command[0], c.command[1:]...)
 	if err := errors.Join(errSame, errOther, err); err != nil {
 		return err
 	}
-	if _, err := awaitRecords(ctx, n.producer.lineCount()+recordsPerFault, p); err != nil {
+	if _, err := awaitRecords(ctx, n.producer.lineCount()+recordsToReadPerFault, p); err != nil {
 		return err
 	}
 	same, errSame := n.fetchedBytes(ctx, followerNode)
@@ -184,21 +184,21 @@ func (n *nearestReplicaRun) checkOwnRack(ctx context.Context, c *rackClient) err
 	return errors.Join(errSame, errOther, err)
 }
 
-func (n *nearestReplicaRun) processes() (all []*consumerProcess) {
+func (n *followerFetchRun) processes() (all []*consumerProcess) {
 	for _, c := range n.clients {
 		all = append(all, c.process)
 	}
 	return all
 }
 
-// checkDuringFault injects a fault, and checks that all consumers keep receiving records.
-func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, inject func(context.Context) error) error {
+// checkConsumersDuringFault injects a fault, and checks that all consumers keep receiving records.
+func (n *followerFetchRun) checkConsumersDuringFault(ctx context.Context, name string, inject func(context.Context) error) error {
 	before, err := n.fetchedBytes(ctx, 1, 2)
 	injected := make(chan error, 1)
 	// Inject the fault in the background, because a fault such as a replica move takes time, and
 	// the consumers' pauses during that time must be measured too.
 	go func() { injected <- inject(ctx) }()
-	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+recordsPerFault, n.processes()...)
+	pauses, errRead := awaitRecords(ctx, n.producer.lineCount()+recordsToReadPerFault, n.processes()...)
 	err = errors.Join(err, errRead, <-injected)
 	after, errMetrics := n.fetchedBytes(ctx, 1, 2)
 	fmt.Fprintf(&n.measurementReport, "%s: %.0f bytes from other racks; longest pause:", name, after-before)
@@ -216,9 +216,9 @@ func (n *nearestReplicaRun) checkDuringFault(ctx context.Context, name string, i
 	return errors.Join(err, errMetrics)
 }
 
-// awaitAllInOwnRack waits until all consumers have read 100 new records without fetching from
+// awaitSameRackFetching waits until all consumers have read 100 new records without fetching from
 // another rack.
-func (n *nearestReplicaRun) awaitAllInOwnRack(ctx context.Context) error {
+func (n *followerFetchRun) awaitSameRackFetching(ctx context.Context) error {
 	for {
 		before, errBefore := n.fetchedBytes(ctx, 1, 2)
 		_, errRead := awaitRecords(ctx, n.producer.lineCount()+100, n.processes()...)

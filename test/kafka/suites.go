@@ -40,7 +40,7 @@ var suites = []suite{
 		configText:     `{"Brokers": "` + seedBrokers() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
 	}},
 	{name: "librdkafka-consumer", description: "2.14.1, its integration tests of consumers, with group.protocol=consumer", timeout: 5 * time.Minute, testRunner: goTestSuite{
-		binary: "confluent-kafka-go", runPattern: "^TestIntegration$/^Test(Consumer|ProducerConsumer)", shortModeRunPattern: "^TestIntegration$/^TestConsumer(Poll|Committed)",
+		testBinaryName: "confluent-kafka-go", runPattern: "^TestIntegration$/^Test(Consumer|ProducerConsumer)", shortModeRunPattern: "^TestIntegration$/^TestConsumer(Poll|Committed)",
 		env: []string{"TEST_CONSUMER_GROUP_PROTOCOL=consumer"}, configFileName: "testconf.json",
 		configText: `{"Brokers": "` + seedBrokers() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
 	}},
@@ -52,12 +52,12 @@ var suites = []suite{
 	{name: "python3-kafka", description: "Debian's: kafka-python 2.0", timeout: 5 * time.Minute, testRunner: pythonSuite{}},
 	{name: "guarded", description: "kcat, python3-kafka and Apache Kafka's tools as users, over TLS and in plaintext", timeout: 8 * time.Minute, requireAuth: true, testRunner: authChecks()},
 	{name: "guarded-franz-go", description: "pkg/kgo 1.22.4, its own tests, as users", timeout: 6 * time.Minute, requireAuth: true, testRunner: goTestSuite{
-		binary: "franz-go", runPattern: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials)$|" + franzGoTestPattern, shortModeRunPattern: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials|TestPing|TestGroupSimple)$",
-		env: []string{"KGO_SEEDS=" + seedBrokers(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000", "KGO_TEST_SCRAM_SEEDS=" + seedBrokers(), "KGO_TEST_SCRAM=" + suiteUser + ":" + suiteUser + ":512",
-			"KGO_TEST_TLS=ca:certs/ca.crt,cert:certs/client-" + suiteUser + ".crt,key:certs/client-" + suiteUser + ".key"},
+		testBinaryName: "franz-go", runPattern: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials)$|" + franzGoTestPattern, shortModeRunPattern: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials|TestPing|TestGroupSimple)$",
+		env: []string{"KGO_SEEDS=" + seedBrokers(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000", "KGO_TEST_SCRAM_SEEDS=" + seedBrokers(), "KGO_TEST_SCRAM=" + testSuiteUser + ":" + testSuiteUser + ":512",
+			"KGO_TEST_TLS=ca:certs/ca.crt,cert:certs/client-" + testSuiteUser + ".crt,key:certs/client-" + testSuiteUser + ".key"},
 	}},
 	{name: "compaction", description: "six clients read a compacted topic from offsets that have no record", timeout: 4 * time.Minute, testRunner: compactionSuite{}},
 	{name: "transactions", description: "Java 3.9 and 4.4, sarama and librdkafka run transactions while the nodes restart", timeout: 4 * time.Minute, testRunner: transactionSuite{}},
-	{name: "nearest-replica", description: "Java, librdkafka 2.0 and 2.14, and franz-go fetch from a follower that fails", timeout: 6 * time.Minute, useRacks: true, skipWhenShort: true, testRunner: nearestReplicaSuite{}},
+	{name: "nearest-replica", description: "Java, librdkafka 2.0 and 2.14, and franz-go fetch from a follower that fails", timeout: 6 * time.Minute, useRacks: true, skipWhenShort: true, testRunner: followerFetchSuite{}},
 	{name: "java", description: "Apache Kafka's own tools, 4.4.0", timeout: 6 * time.Minute, testRunner: javaChecks()},
 }

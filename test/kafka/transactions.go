@@ -53,7 +53,7 @@ type transactionalClient struct {
 
 	stdin          io.WriteCloser
 	stdout, stderr bytes.Buffer
-	running        context.Context // done once the program has exited and exitErr is set
+	processCtx     context.Context // done once the program has exited and exitErr is set
 	exitErr        error
 }
 
@@ -97,9 +97,9 @@ func (transactionSuite) runTests(ctx context.Context, r *fixture, suite string) 
 	for _, c := range clients {
 		// Wait until the client has written recordsBeforeRestart records. With -c N, kcat exits
 		// after it has read N records.
-		_, waitErr := r.runProgram(c.running, "", "kcat", "-b", seedBrokers(), "-C", "-t", c.name, "-c", strconv.Itoa(c.recordsBeforeRestart), "-X", "isolation.level=read_uncommitted", "-X", "fetch.wait.max.ms=10")
+		_, waitErr := r.runProgram(c.processCtx, "", "kcat", "-b", seedBrokers(), "-C", "-t", c.name, "-c", strconv.Itoa(c.recordsBeforeRestart), "-X", "isolation.level=read_uncommitted", "-X", "fetch.wait.max.ms=10")
 		checks = append(checks, clientCheck{name: "Transactions/" + c.name, run: func(ctx context.Context, r *fixture) error {
-			return errors.Join(c.finish(ctx, r), waitErr)
+			return errors.Join(c.finishAndVerify(ctx, r), waitErr)
 		}})
 	}
 	if err := r.restartNodesOneByOne(ctx); err != nil {
@@ -123,7 +123,7 @@ func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error)
 	// Detach from ctx, so that running is done only once the program has exited. Canceling ctx
 	// kills the program.
 	running, exited := context.WithCancel(context.WithoutCancel(ctx))
-	c.running = running
+	c.processCtx = running
 	go func() {
 		defer exited()
 		c.exitErr = errors.Join(cmd.Wait(), os.WriteFile(filepath.Join(r.dir, c.name+".log"), c.stderr.Bytes(), 0o644))
@@ -132,12 +132,12 @@ func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error)
 	return err
 }
 
-// finish closes the client program's stdin, which lets the program run to its end. It then checks
-// the program's output and the records in its topic.
-func (c *transactionalClient) finish(ctx context.Context, r *fixture) error {
+// finishAndVerify closes the client program's stdin, which lets the program run to its end. It then
+// checks the program's output and the records in its topic.
+func (c *transactionalClient) finishAndVerify(ctx context.Context, r *fixture) error {
 	_ = c.stdin.Close() // Close fails only if the program has exited, which exitErr reports.
 	select {
-	case <-c.running.Done():
+	case <-c.processCtx.Done():
 	case <-ctx.Done():
 		return fmt.Errorf("waiting for the program to exit: %w", ctx.Err())
 	}

@@ -26,7 +26,7 @@ func (t *Table) AddRatioGoal(name, limit string, measured, base []float64, meets
 	if formatted == "" {
 		return
 	}
-	ratio, low, high := ratioOfPairs(measured, base)
+	ratio, low, high := pairedSampleRatio(measured, base)
 	met := YesOrNo(meets(ratio))
 	if meets(low) != meets(high) {
 		met += ", but the confidence interval includes the limit"
@@ -52,7 +52,7 @@ func FormatNumber(v float64) string {
 	if math.IsNaN(v) {
 		return ""
 	}
-	return trial.FormatThreeDigits(v)
+	return trial.FormatSignificantDigits(v)
 }
 
 // FormatRatio returns the ratio of the measured samples to the base samples, with its confidence
@@ -62,18 +62,18 @@ func FormatRatio(measured, base []float64) string {
 	if len(measured) == 0 || len(base) == 0 {
 		return ""
 	}
-	ratio, low, high := ratioOfPairs(measured, base)
+	ratio, low, high := pairedSampleRatio(measured, base)
 	if math.IsInf(high, 1) {
 		return fmt.Sprintf("%.3f", ratio)
 	}
 	return fmt.Sprintf("%.3f (%.3f to %.3f)", ratio, low, high)
 }
 
-// ratioOfPairs returns the ratio of the measured samples to the base samples, and its confidence
-// interval. If a failed round has left one slice longer, the extra samples are ignored.
-func ratioOfPairs(measured, base []float64) (ratio, low, high float64) {
+// pairedSampleRatio returns the ratio of the measured samples to the base samples, and its
+// confidence interval. If a failed round has left one slice longer, the extra samples are ignored.
+func pairedSampleRatio(measured, base []float64) (ratio, low, high float64) {
 	n := min(len(measured), len(base))
-	return trial.RatioWithConfidence(measured[:n], base[:n])
+	return trial.RatioWithConfidenceInterval(measured[:n], base[:n])
 }
 
 // YesOrNo formats whether a goal is met.

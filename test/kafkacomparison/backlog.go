@@ -16,27 +16,28 @@ const (
 	backlogRecords     = 800_000
 	backlogProduceRate = 5000 // records/s
 
-	// uncachedFractionMin is the minimum fraction of the backlog that the servers must read from
+	// diskReadFractionMin is the minimum fraction of the backlog that the servers must read from
 	// disk instead of from the page cache.
-	uncachedFractionMin = 0.9
+	diskReadFractionMin = 0.9
 )
 
-func prepareColdBacklog(ctx context.Context, r *runner) ([]step, error) {
+func prepareColdBacklog(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	backlog, live := topic{name: "backlog", partitions: defaultPartitions}, topic{name: "live", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, backlog, live)
 	if err != nil {
 		return nil, err
 	}
 	producers := oneKiBRecordLoad(live)
-	producers.rate = backlogProduceRate
-	measure := func(ctx context.Context, c *cluster, _ scale) (metrics, error) {
-		return drainColdBacklog(ctx, c, backlog, producers)
+	producers.targetRecordsPerSecond = backlogProduceRate
+	measure := func(ctx context.Context, c *cluster, _ scaleFactor) (metrics, error) {
+		return consumeUncachedBacklog(ctx, c, backlog, producers)
 	}
-	return []step{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, backlog, r.scale.count(backlogRecords))
+	return []benchmarkStep{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, backlog, r.scale.count(backlogRecords))
 }
 
-// drainColdBacklog reads a whole topic from the disk, while the producers write to another topic.
-func drainColdBacklog(ctx context.Context, c *cluster, backlog topic, producers load) (metrics, error) {
+// consumeUncachedBacklog reads a whole topic from the disk, while the producers write to another
+// topic.
+func consumeUncachedBacklog(ctx context.Context, c *cluster, backlog topic, producers load) (metrics, error) {
 	start, startErr := c.listOffsets(ctx, earliestOffset, backlog)
 	end, endErr := c.listOffsets(ctx, latestOffset, backlog)
 	evictErr := c.evictFromPageCache()
@@ -45,7 +46,7 @@ func drainColdBacklog(ctx context.Context, c *cluster, backlog topic, producers 
 		return nil, err
 	}
 	var elapsed time.Duration
-	result, err := producers.runWhile(ctx, c, func() error {
+	result, err := producers.produceAndVerify(ctx, c, func() error {
 		began := time.Now()
 		consumer, err := c.newConsumer(start)
 		if err != nil {
@@ -64,7 +65,7 @@ func drainColdBacklog(ctx context.Context, c *cluster, backlog topic, producers 
 		return nil, err
 	}
 	backlogMB, readMB := float64(end.sum())*kib/1e6, float64(readAfter-readBefore)/1e6
-	if readMB < uncachedFractionMin*backlogMB {
+	if readMB < diskReadFractionMin*backlogMB {
 		return nil, fmt.Errorf("the servers read only %.0f of %.0f MB from the disk, so the backlog was cached; set TMPDIR to a directory on a disk", readMB, backlogMB)
 	}
 	m := result.metrics()

@@ -11,37 +11,37 @@ import (
 
 // The chart's layout, in pixels.
 const (
-	chartWidth   = 880
-	chartMargin  = 20
-	labelsRight  = 330
-	plotLeft     = 345
-	plotRight    = 795
-	plotTop      = 100
-	rowHeight    = 24
-	barHeight    = 14
-	footerHeight = 56
+	chartWidth      = 880
+	chartMargin     = 20
+	labelsRightEdge = 330
+	plotLeft        = 345
+	plotRight       = 795
+	plotTop         = 100
+	rowHeight       = 24
+	barHeight       = 14
+	footerHeight    = 56
 
-	// axisDoublingsMax limits the axis to the range from 1/64 to 64.
-	axisDoublingsMax = 6
+	// axisLog2Max limits the axis to the range from 1/64 to 64.
+	axisLog2Max = 6
 )
 
 // The chart has an opaque background, so that it is legible on both light and dark pages. Blue and
 // orange stay distinct for color-blind readers.
 const (
-	colorBackground = "#ffffff"
-	colorText       = "#1f2328"
-	colorMuted      = "#59636e"
-	colorGrid       = "#d8dee4"
-	colorWon        = "#54a0f0"
-	colorLost       = "#f0883e"
+	colorBackground      = "#ffffff"
+	colorText            = "#1f2328"
+	colorMuted           = "#59636e"
+	colorGrid            = "#d8dee4"
+	colorBetterThanKafka = "#54a0f0"
+	colorWorseThanKafka  = "#f0883e"
 )
 
 // bar is one row of the chart, and shows the ratio of a multiraftd result to Kafka's. For a metric
 // where lower is better, the ratio is inverted, so that above 1 always favors multiraftd.
 type bar struct {
 	label string
-	estimate
-	goal float64 // the target for the ratio, or 0 if there is none
+	ratioEstimate
+	goalRatio float64 // the target for the ratio, or 0 if there is none
 }
 
 func (r *results) bars() (bars []bar) {
@@ -50,14 +50,14 @@ func (r *results) bars() (bars []bar) {
 		if e == nil {
 			continue
 		}
-		b := bar{label: row.label, estimate: *e}
-		if row.baseMetric == "" {
-			b.goal = row.goal
+		b := bar{label: row.label, ratioEstimate: *e}
+		if row.divisorMetric == "" {
+			b.goalRatio = row.goalRatio
 		}
 		if !row.higherIsBetter {
-			b.estimate = estimate{1 / e.ratio, 1 / e.high, 1 / e.low}
-			if b.goal != 0 {
-				b.goal = 1 / b.goal
+			b.ratioEstimate = ratioEstimate{1 / e.ratio, 1 / e.high, 1 / e.low}
+			if b.goalRatio != 0 {
+				b.goalRatio = 1 / b.goalRatio
 			}
 		}
 		bars = append(bars, b)
@@ -74,14 +74,14 @@ func newLogAxis(bars []bar) logAxis {
 	a := logAxis{-1, 1}
 	for _, b := range bars {
 		a.minExponent = min(a.minExponent, math.Floor(math.Log2(max(b.low, b.ratio/2))))
-		a.maxExponent = max(a.maxExponent, math.Ceil(math.Log2(max(min(b.high, b.ratio*2), b.goal))))
+		a.maxExponent = max(a.maxExponent, math.Ceil(math.Log2(max(min(b.high, b.ratio*2), b.goalRatio))))
 	}
-	return logAxis{max(a.minExponent, -axisDoublingsMax), min(a.maxExponent, axisDoublingsMax)}
+	return logAxis{max(a.minExponent, -axisLog2Max), min(a.maxExponent, axisLog2Max)}
 }
 
-// x returns the horizontal position of a ratio in the chart. A ratio outside the axis gets the
-// position of the nearest end.
-func (a logAxis) x(ratio float64) float64 {
+// xPosition returns the horizontal position of a ratio in the chart. A ratio outside the axis gets
+// the position of the nearest end.
+func (a logAxis) xPosition(ratio float64) float64 {
 	fraction := (math.Log2(ratio) - a.minExponent) / (a.maxExponent - a.minExponent)
 	return plotLeft + min(max(fraction, 0), 1)*(plotRight-plotLeft)
 }
@@ -125,7 +125,7 @@ func (r *results) chart() string {
 	w.text(chartMargin, 53, "start", colorMuted, "multiraftd fsyncs every record on a majority of the replicas. Kafka has its default setting, and does not fsync.")
 	w.drawLegend(80)
 	for exponent := axis.minExponent; exponent <= axis.maxExponent; exponent++ {
-		x, label := axis.x(math.Exp2(exponent)), fmt.Sprint(math.Exp2(exponent))
+		x, label := axis.xPosition(math.Exp2(exponent)), fmt.Sprint(math.Exp2(exponent))
 		if exponent < 0 {
 			label = fmt.Sprint("1/", math.Exp2(-exponent))
 		}
@@ -133,7 +133,7 @@ func (r *results) chart() string {
 		w.text(x, plotBottom+17, "middle", colorMuted, label)
 	}
 	w.text((plotLeft+plotRight)/2, plotBottom+39, "middle", colorMuted, "Factor by which multiraftd is better (log scale)")
-	w.line(axis.x(1), plotTop, axis.x(1), plotBottom, colorText)
+	w.line(axis.xPosition(1), plotTop, axis.xPosition(1), plotBottom, colorText)
 	for i, b := range bars {
 		w.drawBar(b, axis, plotTop+(float64(i)+0.5)*rowHeight)
 	}
@@ -142,9 +142,9 @@ func (r *results) chart() string {
 }
 
 func (w *svgWriter) drawLegend(y float64) {
-	w.box(chartMargin, chartMargin+barHeight, y, colorWon)
+	w.box(chartMargin, chartMargin+barHeight, y, colorBetterThanKafka)
 	w.text(chartMargin+20, y+4, "start", colorText, "multiraftd is better")
-	w.box(180, 180+barHeight, y, colorLost)
+	w.box(180, 180+barHeight, y, colorWorseThanKafka)
 	w.text(200, y+4, "start", colorText, "Kafka is better")
 	w.drawWhisker(312, 342, y)
 	w.text(352, y+4, "start", colorText, "95% confidence interval")
@@ -164,17 +164,17 @@ func (w *svgWriter) drawWhisker(left, right, y float64) {
 }
 
 func (w *svgWriter) drawBar(b bar, axis logAxis, y float64) {
-	color := colorWon
+	color := colorBetterThanKafka
 	if b.ratio < 1 {
-		color = colorLost
+		color = colorWorseThanKafka
 	}
-	w.text(labelsRight, y+4, "end", colorText, b.label)
-	w.box(axis.x(1), axis.x(b.ratio), y, color)
+	w.text(labelsRightEdge, y+4, "end", colorText, b.label)
+	w.box(axis.xPosition(1), axis.xPosition(b.ratio), y, color)
 	if b.hasInterval() {
-		w.drawWhisker(axis.x(b.low), axis.x(b.high), y)
+		w.drawWhisker(axis.xPosition(b.low), axis.xPosition(b.high), y)
 	}
-	if b.goal != 0 {
-		w.diamond(axis.x(b.goal), y)
+	if b.goalRatio != 0 {
+		w.diamond(axis.xPosition(b.goalRatio), y)
 	}
-	w.text(chartWidth-chartMargin, y+4, "end", colorText, trial.FormatThreeDigits(b.ratio)+"×")
+	w.text(chartWidth-chartMargin, y+4, "end", colorText, trial.FormatSignificantDigits(b.ratio)+"×")
 }

@@ -44,7 +44,7 @@ func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluste
 			return nil, err
 		}
 	}
-	return r.longLivedClusters, forEach(r.longLivedClusters, func(c *cluster) error { return c.createTopics(ctx, topics...) })
+	return r.longLivedClusters, forEachCluster(r.longLivedClusters, func(c *cluster) error { return c.createTopics(ctx, topics...) })
 }
 
 // startClusters starts and warms up one cluster for each selected system (multiraftd, Kafka). It
@@ -102,7 +102,7 @@ func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 		if err != nil {
 			return err
 		}
-		_, err = l.runWhile(ctx, c, func() error {
+		_, err = l.produceAndVerify(ctx, c, func() error {
 			for end := time.Now().Add(duration / 2); time.Now().Before(end); {
 				if err := consumer.PollFetches(ctx).Err(); err != nil {
 					return err
@@ -118,8 +118,8 @@ func (c *cluster) warmUp(ctx context.Context, duration time.Duration) error {
 	return nil
 }
 
-// forEach calls f for one cluster after another, and stops at the first error.
-func forEach(clusters []*cluster, f func(*cluster) error) error {
+// forEachCluster calls f for one cluster after another, and stops at the first error.
+func forEachCluster(clusters []*cluster, f func(*cluster) error) error {
 	for _, c := range clusters {
 		if err := f(c); err != nil {
 			return fmt.Errorf("%s: %w", c.Name, err)

@@ -16,11 +16,11 @@ import (
 
 const (
 	// A benchmark case fails if it uses more than caseDiskBytesMax of disk, or leaves less than
-	// freeDiskBytesMin free. Each of the two clusters may also still hold leftoverDiskBytesMax from
+	// freeDiskBytesMin free. Each of the two clusters may also still hold unfreedDiskBytesMax from
 	// earlier cases, so a run uses at most 30 GB.
-	caseDiskBytesMax     = 26e9
-	freeDiskBytesMin     = 2e9
-	leftoverDiskBytesMax = 2e9
+	caseDiskBytesMax    = 26e9
+	freeDiskBytesMin    = 2e9
+	unfreedDiskBytesMax = 2e9
 
 	diskPollInterval = 500 * time.Millisecond
 	statBlockBytes   = 512
@@ -67,7 +67,7 @@ func (c *cluster) waitUntilSpaceIsFreed(ctx context.Context) error {
 			allocated += stat.Blocks * statBlockBytes
 			return err
 		})
-		if err != nil || allocated <= leftoverDiskBytesMax {
+		if err != nil || allocated <= unfreedDiskBytesMax {
 			return err
 		}
 		if err := kafkabench.Sleep(ctx, diskPollInterval); err != nil {

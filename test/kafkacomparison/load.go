@@ -58,10 +58,10 @@ type load struct {
 
 	// With randomKeys, the key's hash selects the partition. Otherwise a producer sends one batch's
 	// worth of records to a partition, and then takes the next partition in turn.
-	randomKeys bool
-	noLinger   bool
-	rate       float64 // records/s of all producers together; 0 means as fast as possible
-	recordsMax int     // the most records that all producers together send; 0 means no limit
+	randomKeys             bool
+	noLinger               bool
+	targetRecordsPerSecond float64 // records/s of all producers together; 0 means as fast as possible
+	recordsMax             int     // the most records that all producers together send; 0 means no limit
 }
 
 // loadResult describes a finished load.
@@ -82,18 +82,18 @@ func (r loadResult) metrics() metrics {
 	return m
 }
 
-// measureFor returns a function for step.measure that runs the load for the duration d, times the
-// scale.
-func (l load) measureFor(d time.Duration) func(context.Context, *cluster, scale) (metrics, error) {
-	return func(ctx context.Context, c *cluster, s scale) (metrics, error) {
-		result, err := l.runWhile(ctx, c, func() error { return kafkabench.Sleep(ctx, s.duration(d)) })
+// newMeasureFunc returns a function for step.measure that runs the load for the duration d, times
+// the scale.
+func (l load) newMeasureFunc(d time.Duration) func(context.Context, *cluster, scaleFactor) (metrics, error) {
+	return func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
+		result, err := l.produceAndVerify(ctx, c, func() error { return kafkabench.Sleep(ctx, s.duration(d)) })
 		return result.metrics(), err
 	}
 }
 
-// runWhile produces records until the wait function returns. If wait is nil, it produces
+// produceAndVerify produces records until the wait function returns. If wait is nil, it produces
 // l.recordsMax records. It fails unless every record is acknowledged and stored exactly once.
-func (l load) runWhile(ctx context.Context, c *cluster, wait func() error) (result loadResult, err error) {
+func (l load) produceAndVerify(ctx context.Context, c *cluster, wait func() error) (result loadResult, err error) {
 	run := newLoadRun(l)
 	defer run.close()
 	err = c.verifyAppends(ctx, l.topics, func() (int, error) {
@@ -118,15 +118,15 @@ type loadRun struct {
 	partitions []topicPartition
 
 	start time.Time
-	// stopAfter is the end of the load, in nanoseconds since start. Records that are scheduled
+	// stopAfterNanos is the end of the load, in nanoseconds since start. Records that are scheduled
 	// later are not sent.
-	stopAfter atomic.Int64
-	nextBatch atomic.Int64 // counts batches, to assign them to the partitions round-robin
+	stopAfterNanos atomic.Int64
+	batchCounter   atomic.Int64 // counts batches, to assign them to the partitions round-robin
 
-	mu        sync.Mutex
-	acked     int
-	latencies []time.Duration
-	err       error // the first error that producing a record returned
+	mu           sync.Mutex
+	ackedRecords int
+	latencies    []time.Duration
+	err          error // the first error that producing a record returned
 }
 
 func newLoadRun(l load) *loadRun {
@@ -136,8 +136,8 @@ func newLoadRun(l load) *loadRun {
 			r.partitions = append(r.partitions, topicPartition{t.name, int32(p)})
 		}
 	}
-	r.stopAfter.Store(math.MaxInt64)
-	r.nextBatch.Store(rand.Int64N(int64(len(r.partitions))))
+	r.stopAfterNanos.Store(math.MaxInt64)
+	r.batchCounter.Store(rand.Int64N(int64(len(r.partitions))))
 	return r
 }
 
@@ -191,7 +191,7 @@ func (r *loadRun) produce(ctx context.Context, wait func() error) (loadResult, e
 	if wait != nil {
 		wg.Go(func() {
 			waitErr = wait()
-			r.stopAfter.Store(int64(time.Since(r.start)))
+			r.stopAfterNanos.Store(int64(time.Since(r.start)))
 		})
 	}
 	err := inParallel(ctx, r.producers, r.runProducer)
@@ -202,11 +202,11 @@ func (r *loadRun) produce(ctx context.Context, wait func() error) (loadResult, e
 	if err := cmp.Or(waitErr, r.err, err); err != nil {
 		return loadResult{}, err
 	}
-	if r.acked == 0 {
+	if r.ackedRecords == 0 {
 		return loadResult{}, errors.New("the load ended before its first record; raise -scale")
 	}
 	slices.Sort(r.latencies)
-	return loadResult{records: r.acked, elapsed: elapsed, latencies: r.latencies}, nil
+	return loadResult{records: r.ackedRecords, elapsed: elapsed, latencies: r.latencies}, nil
 }
 
 // runProducer sends the records of the producer with the given index. The load's records are
@@ -218,16 +218,16 @@ func (r *loadRun) runProducer(ctx context.Context, index int) error {
 	var partition topicPartition
 	for sent := 0; ctx.Err() == nil; sent++ {
 		number, due := sent*r.producers+index, time.Since(r.start)
-		if r.rate > 0 {
-			due = time.Duration(float64(number) / r.rate * float64(time.Second))
+		if r.targetRecordsPerSecond > 0 {
+			due = time.Duration(float64(number) / r.targetRecordsPerSecond * float64(time.Second))
 			promise = func(_ *kgo.Record, err error) { r.recordResult(due, err) }
 			time.Sleep(due - time.Since(r.start))
 		}
-		if int64(due) > r.stopAfter.Load() || r.recordsMax > 0 && number >= r.recordsMax {
+		if int64(due) > r.stopAfterNanos.Load() || r.recordsMax > 0 && number >= r.recordsMax {
 			break
 		}
 		if sent%recordsPerBatch == 0 {
-			partition = r.partitions[r.nextBatch.Add(1)%int64(len(r.partitions))]
+			partition = r.partitions[r.batchCounter.Add(1)%int64(len(r.partitions))]
 		}
 		client.Produce(ctx, r.newRecord(partition), promise)
 	}
@@ -242,12 +242,12 @@ func (r *loadRun) recordResult(due time.Duration, err error) {
 	if err != nil {
 		if r.err == nil {
 			r.err = fmt.Errorf("producing: %w", err)
-			r.stopAfter.Store(-1)
+			r.stopAfterNanos.Store(-1)
 		}
 		return
 	}
-	r.acked++
-	if r.rate > 0 {
+	r.ackedRecords++
+	if r.targetRecordsPerSecond > 0 {
 		r.latencies = append(r.latencies, time.Since(r.start)-due)
 	}
 }
@@ -262,9 +262,9 @@ func oneKiBRecordLoad(t topic) load {
 func fillTopic(ctx context.Context, clusters []*cluster, t topic, records int) error {
 	l := oneKiBRecordLoad(t)
 	l.recordsMax = records
-	return forEach(clusters, func(c *cluster) error {
+	return forEachCluster(clusters, func(c *cluster) error {
 		c.Logf("writing %d records to topic %s", records, t.name)
-		_, err := l.runWhile(ctx, c, nil)
+		_, err := l.produceAndVerify(ctx, c, nil)
 		return err
 	})
 }

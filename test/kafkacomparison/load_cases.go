@@ -25,28 +25,28 @@ const (
 	segmentBytesMin       = 1 << 20 // Kafka rejects smaller segments
 	retentionPollInterval = 500 * time.Millisecond
 
-	stepFewPartitions  = "50"
-	stepManyPartitions = "5000"
-	// partitionsCaseTopicCount is the number of topics over which the partition-count benchmark
+	fewPartitionsStepName  = "50"
+	manyPartitionsStepName = "5000"
+	// partitionTestTopicCount is the number of topics over which the partition-count benchmark
 	// spreads its 50 or 5,000 partitions. A multiraftd topic has at most 1,000 partitions.
-	partitionsCaseTopicCount = 5
+	partitionTestTopicCount = 5
 )
 
-// percentsOfPeak lists the fixed rates at which produce latency is measured, as percentages of the
-// peak throughput.
-var percentsOfPeak = []int{10, 50, 80}
+// percentsOfPeakThroughput lists the fixed rates at which produce latency is measured, as
+// percentages of the peak throughput.
+var percentsOfPeakThroughput = []int{10, 50, 80}
 
-func prepareRandomKeys(ctx context.Context, r *runner) ([]step, error) {
+func prepareRandomKeys(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	t := topic{name: "keys", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, t)
 	l := load{topics: []topic{t}, producers: 50, recordBytes: kib, bufferedRecordsMax: 640, randomKeys: true}
-	return []step{{clusters: clusters, measure: l.measureFor(loadDuration)}}, err
+	return []benchmarkStep{{clusters: clusters, measure: l.newMeasureFunc(loadDuration)}}, err
 }
 
 func fixedRateStepName(percent int) string { return fmt.Sprintf("%dpct", percent) }
 
 func fixedRateRows() (rows []row) {
-	for _, percent := range percentsOfPeak {
+	for _, percent := range percentsOfPeakThroughput {
 		label, name := fmt.Sprintf("Produce latency at %d%% of peak", percent), fixedRateStepName(percent)
 		rows = append(rows, row{label: label + ": p50", unit: "ms", metric: metricKey(name, latencyP50)},
 			row{label: label + ": p99", unit: "ms", metric: metricKey(name, latencyP99)})
@@ -57,7 +57,7 @@ func fixedRateRows() (rows []row) {
 // prepareFixedRates prepares latency measurements at fixed produce rates. Both systems get the same
 // rates, which are percentages of the slower system's peak throughput, or of the -peak flag if it
 // is set.
-func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error) {
+func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, err error) {
 	t := topic{name: "latency", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, t)
 	if err != nil {
@@ -65,22 +65,23 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []step, err error)
 	}
 	l, peak, source := oneKiBRecordLoad(t), r.peakRate, "set with -peak"
 	if peak == 0 {
-		if peak, source, err = r.measureLowestPeak(ctx, clusters, l); err != nil {
+		if peak, source, err = r.measureLowestPeakThroughput(ctx, clusters, l); err != nil {
 			return nil, err
 		}
 	}
 	r.currentResult.Note = fmt.Sprintf("Both systems get the same fixed rates, which are percentages of %.0f records/s (%s).", peak, source)
-	for _, percent := range percentsOfPeak {
-		l.rate = peak * float64(percent) / 100
-		steps = append(steps, step{name: fixedRateStepName(percent), clusters: clusters, measure: l.measureFor(fixedRateDuration)})
+	for _, percent := range percentsOfPeakThroughput {
+		l.targetRecordsPerSecond = peak * float64(percent) / 100
+		steps = append(steps, benchmarkStep{name: fixedRateStepName(percent), clusters: clusters, measure: l.newMeasureFunc(fixedRateDuration)})
 	}
 	return steps, nil
 }
 
-// measureLowestPeak measures each system's peak throughput as the median of several rounds. It
-// returns the lowest peak, and a text for the report that lists the peaks of all systems.
-func (r *runner) measureLowestPeak(ctx context.Context, clusters []*cluster, l load) (lowest float64, source string, err error) {
-	runs := pairStepsWithClusters([]step{{name: "peak", clusters: clusters, measure: l.measureFor(peakDuration)}})
+// measureLowestPeakThroughput measures each system's peak throughput as the median of several
+// rounds. It returns the lowest peak, and a text for the report that lists the peaks of all
+// systems.
+func (r *runner) measureLowestPeakThroughput(ctx context.Context, clusters []*cluster, l load) (lowest float64, source string, err error) {
+	runs := pairStepsWithClusters([]benchmarkStep{{name: "peak", clusters: clusters, measure: l.newMeasureFunc(peakDuration)}})
 	peaks := make([][]float64, len(runs))
 	err = trial.RunInRotatingOrder(peakThroughputRounds, len(runs), func(round, i int) error {
 		m, err := r.measure(ctx, runs[i], fmt.Sprint("round ", round+1), r.scale)
@@ -97,7 +98,7 @@ func (r *runner) measureLowestPeak(ctx context.Context, clusters []*cluster, l l
 
 // prepareRetention prepares the case that measures producing while retention deletes old records.
 // It fills a topic beyond its retention.bytes limit.
-func prepareRetention(ctx context.Context, r *runner) ([]step, error) {
+func prepareRetention(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	segmentBytes := max(segmentBytesMin, r.scale.count(retentionSegmentBytes))
 	t := topic{name: "retention", partitions: retentionPartitions,
 		settings: []string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("retention.bytes=", 2*segmentBytes)}}
@@ -105,10 +106,10 @@ func prepareRetention(ctx context.Context, r *runner) ([]step, error) {
 	if err != nil {
 		return nil, err
 	}
-	measure := func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+	measure := func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
 		return measureAtRetentionLimit(ctx, c, t, s.duration(retentionDuration))
 	}
-	return []step{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
+	return []benchmarkStep{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, 2*segmentBytes*t.partitions/kib)
 }
 
 // measureAtRetentionLimit measures producing for at least the given duration. It continues until
@@ -119,7 +120,7 @@ func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration 
 		return nil, err
 	}
 	var after offsets
-	result, err := oneKiBRecordLoad(t).runWhile(ctx, c, func() (err error) {
+	result, err := oneKiBRecordLoad(t).produceAndVerify(ctx, c, func() (err error) {
 		for wait, end := duration, time.Now().Add(duration+3*retentionDuration); time.Now().Before(end); wait = retentionPollInterval {
 			if err := kafkabench.Sleep(ctx, wait); err != nil {
 				return err
@@ -147,8 +148,8 @@ func countUnchangedOffsets(before, after offsets) (partitions int) {
 // prepareManyPartitions prepares two measurements, with 50 and with 5,000 partitions. The 5,000
 // partitions get separate clusters, because even when idle they would slow down the measurement
 // with 50 partitions.
-func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
-	few, many := partitionsCaseLoad(10), partitionsCaseLoad(1000)
+func prepareManyPartitions(ctx context.Context, r *runner) ([]benchmarkStep, error) {
+	few, many := partitionTestLoad(10), partitionTestLoad(1000)
 	small, err := r.sharedClusters(ctx, few.topics...)
 	if err != nil {
 		return nil, err
@@ -160,22 +161,22 @@ func prepareManyPartitions(ctx context.Context, r *runner) ([]step, error) {
 	// Write one batch to every partition before the measurement, because the first write to a
 	// partition costs more than later ones.
 	firstWrites := many
-	firstWrites.recordsMax = partitionsCaseTopicCount * 1000 * batchBytesMax / many.recordBytes
-	err = forEach(large, func(c *cluster) error {
+	firstWrites.recordsMax = partitionTestTopicCount * 1000 * batchBytesMax / many.recordBytes
+	err = forEachCluster(large, func(c *cluster) error {
 		c.Logf("creating 5,000 partitions")
 		if err := c.createTopics(ctx, many.topics...); err != nil {
 			return err
 		}
 		c.Logf("writing a batch to every partition")
-		_, err := firstWrites.runWhile(ctx, c, nil)
+		_, err := firstWrites.produceAndVerify(ctx, c, nil)
 		return err
 	})
-	return []step{{stepFewPartitions, small, few.measureFor(loadDuration)}, {stepManyPartitions, large, many.measureFor(loadDuration)}}, err
+	return []benchmarkStep{{fewPartitionsStepName, small, few.newMeasureFunc(loadDuration)}, {manyPartitionsStepName, large, many.newMeasureFunc(loadDuration)}}, err
 }
 
-func partitionsCaseLoad(partitionsPerTopic int) load {
+func partitionTestLoad(partitionsPerTopic int) load {
 	l := load{producers: 4, recordBytes: 100, bufferedRecordsMax: 16_384}
-	for i := range partitionsCaseTopicCount {
+	for i := range partitionTestTopicCount {
 		l.topics = append(l.topics, topic{name: fmt.Sprint("partitions-", i), partitions: partitionsPerTopic})
 	}
 	return l

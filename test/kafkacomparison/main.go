@@ -35,7 +35,7 @@ type options struct {
 	reportFiles []string
 
 	rounds   int
-	scale    scale
+	scale    scaleFactor
 	warmup   time.Duration
 	peakRate float64 // peak throughput in records/s; 0 makes the "latency" case measure it
 }

@@ -16,42 +16,42 @@ type row struct {
 	metric         string // the measurement that the row shows, as a key in caseResult.Samples
 	higherIsBetter bool
 
-	// baseMetric optionally names a second metric. The row then shows, for Kafka and multiraftd
-	// separately, the value of metric divided by the value of baseMetric.
-	baseMetric string
-	// roundedDown is true if the measured values were rounded down to integers. The ratio then adds
-	// 0.5 to each value, which corrects the bias and avoids a division by 0.
-	roundedDown bool
-	// goal is the target for the row's ratio, or 0 if there is none. Without baseMetric, the ratio
-	// is multiraftd's value divided by Kafka's. With baseMetric, it is multiraftd's metric divided
-	// by multiraftd's baseMetric.
-	goal float64
+	// divisorMetric optionally names a second metric. The row then shows, for Kafka and multiraftd
+	// separately, the value of metric divided by the value of divisorMetric.
+	divisorMetric string
+	// valuesAreRoundedDown is true if the measured values were rounded down to integers. The ratio
+	// then adds 0.5 to each value, which corrects the bias and avoids a division by 0.
+	valuesAreRoundedDown bool
+	// goalRatio is the target for the row's ratio, or 0 if there is none. Without divisorMetric,
+	// the ratio is multiraftd's value divided by Kafka's. With divisorMetric, it is multiraftd's
+	// metric divided by multiraftd's divisorMetric.
+	goalRatio float64
 }
 
-// estimate is the geometric mean of the per-round ratios of two measurements, with its 95%
+// ratioEstimate is the geometric mean of the per-round ratios of two measurements, with its 95%
 // confidence interval. After a single round, the interval runs from 0 to infinity.
-type estimate struct{ ratio, low, high float64 }
+type ratioEstimate struct{ ratio, low, high float64 }
 
 // estimateRatio returns the ratio of the measured samples to the base samples. It returns nil
 // unless both slices have the same nonzero length and only positive values.
-func estimateRatio(measured, base []float64) *estimate {
+func estimateRatio(measured, base []float64) *ratioEstimate {
 	if len(measured) == 0 || len(measured) != len(base) || min(slices.Min(measured), slices.Min(base)) <= 0 {
 		return nil
 	}
-	ratio, low, high := trial.RatioWithConfidence(measured, base)
-	return &estimate{ratio, low, high}
+	ratio, low, high := trial.RatioWithConfidenceInterval(measured, base)
+	return &ratioEstimate{ratio, low, high}
 }
 
-func (e *estimate) hasInterval() bool { return !math.IsInf(e.high, 1) }
+func (e *ratioEstimate) hasInterval() bool { return !math.IsInf(e.high, 1) }
 
-func (e *estimate) String() string {
+func (e *ratioEstimate) String() string {
 	switch {
 	case e == nil:
 		return ""
 	case !e.hasInterval():
-		return trial.FormatThreeDigits(e.ratio)
+		return trial.FormatSignificantDigits(e.ratio)
 	}
-	return fmt.Sprintf("%s (%s to %s)", trial.FormatThreeDigits(e.ratio), trial.FormatThreeDigits(e.low), trial.FormatThreeDigits(e.high))
+	return fmt.Sprintf("%s (%s to %s)", trial.FormatSignificantDigits(e.ratio), trial.FormatSignificantDigits(e.low), trial.FormatSignificantDigits(e.high))
 }
 
 // measuredRow is a row of the report, together with the benchmark results that it shows.
@@ -71,23 +71,23 @@ func (r *results) rows() (rows []measuredRow) {
 	return rows
 }
 
-func (r measuredRow) relativeToBase(system string) *estimate {
-	return estimateRatio(r.result.Samples[system][r.metric], r.result.Samples[system][r.baseMetric])
+func (r measuredRow) ratioToDivisorMetric(system string) *ratioEstimate {
+	return estimateRatio(r.result.Samples[system][r.metric], r.result.Samples[system][r.divisorMetric])
 }
 
-// comparedValues returns a system's value for each round, adjusted for use in the ratio. If the row
-// has a baseMetric, the value is divided by it. If the row's values were rounded down, 0.5 is
+// valuesForRatio returns a system's value for each round, adjusted for use in the ratio. If the row
+// has a divisorMetric, the value is divided by it. If the row's values were rounded down, 0.5 is
 // added.
-func (r measuredRow) comparedValues(system string) []float64 {
-	if r.baseMetric != "" && r.relativeToBase(system) == nil {
+func (r measuredRow) valuesForRatio(system string) []float64 {
+	if r.divisorMetric != "" && r.ratioToDivisorMetric(system) == nil {
 		return nil
 	}
 	values := slices.Clone(r.result.Samples[system][r.metric])
 	for i := range values {
-		if r.baseMetric != "" {
-			values[i] /= r.result.Samples[system][r.baseMetric][i]
+		if r.divisorMetric != "" {
+			values[i] /= r.result.Samples[system][r.divisorMetric][i]
 		}
-		if r.roundedDown {
+		if r.valuesAreRoundedDown {
 			values[i] += 0.5
 		}
 	}
@@ -96,57 +96,57 @@ func (r measuredRow) comparedValues(system string) []float64 {
 
 // ratio returns multiraftd's value divided by Kafka's. It returns nil if the benchmark case failed
 // or a value is missing.
-func (r measuredRow) ratio() *estimate {
+func (r measuredRow) ratio() *ratioEstimate {
 	if r.result.Error != "" {
 		return nil
 	}
-	return estimateRatio(r.comparedValues(multiraftd), r.comparedValues(kafka))
+	return estimateRatio(r.valuesForRatio(multiraftd), r.valuesForRatio(kafka))
 }
 
 func (r measuredRow) formatValue(system string) string {
-	if r.baseMetric != "" {
-		return r.relativeToBase(system).String()
+	if r.divisorMetric != "" {
+		return r.ratioToDivisorMetric(system).String()
 	}
 	median := trial.Median(r.result.Samples[system][r.metric])
-	if r.roundedDown && !math.IsNaN(median) {
+	if r.valuesAreRoundedDown && !math.IsNaN(median) {
 		return fmt.Sprint(median)
 	}
-	return groupThousands(kafkabench.FormatNumber(median))
+	return addThousandsSeparators(kafkabench.FormatNumber(median))
 }
 
-// groupThousands inserts commas into an integer, and returns other numbers unchanged.
-func groupThousands(number string) string {
+// addThousandsSeparators inserts commas into an integer, and returns other numbers unchanged.
+func addThousandsSeparators(number string) string {
 	if len(number) <= 3 || strings.Contains(number, ".") {
 		return number
 	}
-	return groupThousands(number[:len(number)-3]) + "," + number[len(number)-3:]
+	return addThousandsSeparators(number[:len(number)-3]) + "," + number[len(number)-3:]
 }
 
 func (r row) formatGoal() string {
 	switch {
-	case r.goal == 0:
+	case r.goalRatio == 0:
 		return ""
-	case r.baseMetric != "":
-		return fmt.Sprintf("multiraftd at least %.2g", r.goal)
+	case r.divisorMetric != "":
+		return fmt.Sprintf("multiraftd at least %.2g", r.goalRatio)
 	case r.higherIsBetter:
-		return fmt.Sprintf("at least %.2g", r.goal)
+		return fmt.Sprintf("at least %.2g", r.goalRatio)
 	}
-	return fmt.Sprintf("at most %.2g", r.goal)
+	return fmt.Sprintf("at most %.2g", r.goalRatio)
 }
 
 func (r row) meetsGoal(ratio float64) bool {
 	if r.higherIsBetter {
-		return ratio >= r.goal
+		return ratio >= r.goalRatio
 	}
-	return ratio <= r.goal
+	return ratio <= r.goalRatio
 }
 
 func (r measuredRow) formatOutcome() string {
 	e := r.ratio()
-	if r.baseMetric != "" {
-		e = r.relativeToBase(multiraftd)
+	if r.divisorMetric != "" {
+		e = r.ratioToDivisorMetric(multiraftd)
 	}
-	if r.goal == 0 || e == nil {
+	if r.goalRatio == 0 || e == nil {
 		return ""
 	}
 	outcome := "missed"
@@ -194,7 +194,7 @@ func (r measuredRow) notes() (notes []string) {
 	}
 	rounds := max(len(r.result.Samples[multiraftd][r.metric]), len(r.result.Samples[kafka][r.metric]))
 	add("Rounds: %d. Scale: %g.", rounds, r.result.Scale)
-	if r.roundedDown {
+	if r.valuesAreRoundedDown {
 		add("e2e-latency rounds its percentiles down to whole milliseconds, so their ratios add 0.5 ms to both values.")
 	}
 	if r.result.Note != "" {

@@ -25,10 +25,10 @@ func TestReportRows(t *testing.T) {
 	t.Parallel()
 	partitions := caseResult{Name: "partitions"}
 	for range 2 {
-		partitions.record(multiraftd, stepFewPartitions, metrics{recordsPerSecond: 1000})
-		partitions.record(multiraftd, stepManyPartitions, metrics{recordsPerSecond: 800})
-		partitions.record(kafka, stepFewPartitions, metrics{recordsPerSecond: 500})
-		partitions.record(kafka, stepManyPartitions, metrics{recordsPerSecond: 100})
+		partitions.record(multiraftd, fewPartitionsStepName, metrics{recordsPerSecond: 1000})
+		partitions.record(multiraftd, manyPartitionsStepName, metrics{recordsPerSecond: 800})
+		partitions.record(kafka, fewPartitionsStepName, metrics{recordsPerSecond: 500})
+		partitions.record(kafka, manyPartitionsStepName, metrics{recordsPerSecond: 100})
 	}
 	failed := newCaseResult("keys", recordsPerSecond, []float64{9}, []float64{3})
 	failed.Error = "a broker exited\nits log"
@@ -55,7 +55,7 @@ func TestReportRows(t *testing.T) {
 	}
 }
 
-func TestResultsLaterFileReplacesCase(t *testing.T) {
+func TestReadResultsPrefersLaterFile(t *testing.T) {
 	t.Parallel()
 	files := []string{filepath.Join(t.TempDir(), "first.json"), filepath.Join(t.TempDir(), "second.json")}
 	for i, r := range []results{
@@ -74,13 +74,13 @@ func TestResultsLaterFileReplacesCase(t *testing.T) {
 
 // A bar in the chart points right if multiraftd is better than Kafka, such as with less CPU time.
 // It points left if multiraftd is worse, such as with less throughput.
-func TestChartOrientsRatios(t *testing.T) {
+func TestChartBarsPointRightWhenBetter(t *testing.T) {
 	t.Parallel()
 	all := results{Cases: []caseResult{
 		newCaseResult("tail", serverCPUPerRecord, []float64{10, 10}, []float64{39, 41}),
 		newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{2}),
 	}}
-	if b := all.bars()[0]; math.Round(b.ratio) != 4 || math.Round(b.goal) != 3 || b.low >= b.ratio || b.high <= b.ratio {
+	if b := all.bars()[0]; math.Round(b.ratio) != 4 || math.Round(b.goalRatio) != 3 || b.low >= b.ratio || b.high <= b.ratio {
 		t.Errorf("got %+v, want a ratio of 4 within its interval and a goal of 3", b)
 	}
 	var image struct {
@@ -92,13 +92,13 @@ func TestChartOrientsRatios(t *testing.T) {
 	if err := xml.Unmarshal([]byte(all.chart()), &image); err != nil {
 		t.Fatal(err)
 	}
-	one, drawn := newLogAxis(all.bars()).x(1), image.Rects[len(image.Rects)-2:]
-	if won, lost := drawn[0], drawn[1]; won.Color != colorWon || math.Abs(won.X-one) > 0.1 || lost.Color != colorLost || lost.X > one-10 {
+	one, drawn := newLogAxis(all.bars()).xPosition(1), image.Rects[len(image.Rects)-2:]
+	if won, lost := drawn[0], drawn[1]; won.Color != colorBetterThanKafka || math.Abs(won.X-one) > 0.1 || lost.Color != colorWorseThanKafka || lost.X > one-10 {
 		t.Errorf("got the bars %+v, with the ratio 1 at x=%v", drawn, one)
 	}
 }
 
-func TestFlagsOverrideShortRun(t *testing.T) {
+func TestExplicitFlagsOverrideShortFlag(t *testing.T) {
 	t.Parallel()
 	o, err := parseFlags([]string{"-rounds", "3", "-short"})
 	if err != nil || o.rounds != 3 || o.scale != 0.1 {

@@ -48,7 +48,7 @@ func (c *caseResult) record(system, stepName string, m metrics) {
 func (m metrics) String() string {
 	var pairs []string
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		pairs = append(pairs, name+"="+trial.FormatThreeDigits(m[name]))
+		pairs = append(pairs, name+"="+trial.FormatSignificantDigits(m[name]))
 	}
 	return strings.Join(pairs, " ")
 }

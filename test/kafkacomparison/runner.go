@@ -101,7 +101,7 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 	}
 	for _, run := range runs {
 		if r.profileDir != "" && run.cluster.Nodes != nil {
-			if err := r.profile(ctx, run); err != nil {
+			if err := r.saveCPUProfiles(ctx, run); err != nil {
 				return err
 			}
 		}
@@ -111,12 +111,12 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 
 // stepRun pairs a step (one measurement of a benchmark case) with a cluster to run it on.
 type stepRun struct {
-	step         step
+	step         benchmarkStep
 	cluster      *cluster
 	lastDuration time.Duration
 }
 
-func pairStepsWithClusters(steps []step) (runs []*stepRun) {
+func pairStepsWithClusters(steps []benchmarkStep) (runs []*stepRun) {
 	for _, s := range steps {
 		for _, c := range s.clusters {
 			runs = append(runs, &stepRun{step: s, cluster: c})
@@ -126,7 +126,7 @@ func pairStepsWithClusters(steps []step) (runs []*stepRun) {
 }
 
 // measure waits until the servers are idle, takes one measurement, and logs its results.
-func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scale) (metrics, error) {
+func (r *runner) measure(ctx context.Context, run *stepRun, round string, s scaleFactor) (metrics, error) {
 	ctx, cancel := r.withTimeout(ctx)
 	defer cancel()
 	if err := r.awaitIdleServers(ctx); err != nil {
@@ -179,12 +179,12 @@ func (r *runner) pidsExcept(excluded *cluster) (pids []int) {
 	return pids
 }
 
-// profile repeats a measurement while it saves a CPU profile of every node. The metrics of that
-// measurement are discarded.
-func (r *runner) profile(ctx context.Context, run *stepRun) error {
+// saveCPUProfiles repeats a measurement while it saves a CPU profile of every node. The metrics of
+// that measurement are discarded.
+func (r *runner) saveCPUProfiles(ctx context.Context, run *stepRun) error {
 	seconds := max(1, int(run.lastDuration.Seconds()))
 	profiled := *run
-	profiled.step.measure = func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+	profiled.step.measure = func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
 		var wg sync.WaitGroup
 		errs := make([]error, kafkabench.ServerCount)
 		for i := range errs {

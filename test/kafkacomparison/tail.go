@@ -15,25 +15,25 @@ const (
 	tailBusyPartitions = 3
 	tailRecords        = 120
 
-	// tailInterval is the time between two produced records. It is long enough for all consumers to
-	// fetch each record separately, and leaves the CPUs partly idle. With saturated CPUs, the CPU
-	// time per record would depend only on the produce rate.
-	tailInterval = 50 * time.Millisecond
+	// tailProduceInterval is the time between two produced records. It is long enough for all
+	// consumers to fetch each record separately, and leaves the CPUs partly idle. With saturated
+	// CPUs, the CPU time per record would depend only on the produce rate.
+	tailProduceInterval = 50 * time.Millisecond
 
 	// fetchWaitMax is the default of the Java consumer's fetch.max.wait.ms.
 	fetchWaitMax = 500 * time.Millisecond
 )
 
-func prepareTail(ctx context.Context, r *runner) ([]step, error) {
+func prepareTailingConsumers(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	t := topic{name: "tail", partitions: tailPartitions}
 	clusters, err := r.sharedClusters(ctx, t)
-	measure := func(ctx context.Context, c *cluster, s scale) (metrics, error) {
-		return measureTail(ctx, c, t, s.count(tailRecords))
+	measure := func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
+		return measureTailingConsumers(ctx, c, t, s.count(tailRecords))
 	}
-	return []step{{clusters: clusters, measure: measure}}, err
+	return []benchmarkStep{{clusters: clusters, measure: measure}}, err
 }
 
-func measureTail(ctx context.Context, c *cluster, t topic, records int) (metrics, error) {
+func measureTailingConsumers(ctx context.Context, c *cluster, t topic, records int) (metrics, error) {
 	end, err := c.listOffsets(ctx, latestOffset, t)
 	if err != nil {
 		return nil, err
@@ -52,17 +52,17 @@ func measureTail(ctx context.Context, c *cluster, t topic, records int) (metrics
 	}
 	// Warm up with one record per partition. Once every consumer has received them, all connections
 	// and fetch sessions exist.
-	if err := deliverToAll(ctx, producer, consumers, t.partitions, t.partitions); err != nil {
+	if err := deliverToAllConsumers(ctx, producer, consumers, t.partitions, t.partitions); err != nil {
 		return nil, err
 	}
 	start := time.Now()
-	cpu, err := measureCPU(c.PIDs, func() error { return deliverToAll(ctx, producer, consumers, records, tailBusyPartitions) })
+	cpu, err := measureCPU(c.PIDs, func() error { return deliverToAllConsumers(ctx, producer, consumers, records, tailBusyPartitions) })
 	return metrics{serverCPUPerRecord: microsPerRecord(cpu, records), recordsPerSecond: float64(records) / time.Since(start).Seconds()}, err
 }
 
-// deliverToAll produces one record per tailInterval, round-robin over the given number of
-// partitions. It returns when every consumer has received all the records.
-func deliverToAll(ctx context.Context, producer *kgo.Client, consumers []*kgo.Client, records, partitions int) error {
+// deliverToAllConsumers produces one record per tailProduceInterval, round-robin over the given
+// number of partitions. It returns when every consumer has received all the records.
+func deliverToAllConsumers(ctx context.Context, producer *kgo.Client, consumers []*kgo.Client, records, partitions int) error {
 	start := time.Now()
 	return inParallel(ctx, len(consumers)+1, func(ctx context.Context, i int) error {
 		if i < len(consumers) {
@@ -72,7 +72,7 @@ func deliverToAll(ctx context.Context, producer *kgo.Client, consumers []*kgo.Cl
 			if err := producer.ProduceSync(ctx, &kgo.Record{Partition: int32(n % partitions), Value: randomSlice(100)}).FirstErr(); err != nil {
 				return err
 			}
-			if err := kafkabench.Sleep(ctx, time.Duration(n+1)*tailInterval-time.Since(start)); err != nil {
+			if err := kafkabench.Sleep(ctx, time.Duration(n+1)*tailProduceInterval-time.Since(start)); err != nil {
 				return err
 			}
 		}

@@ -75,16 +75,16 @@ func (run toolRun) parse(parser func(output string, records int) (metrics, error
 	return m, nil
 }
 
-func prepareProducerTool(recordBytes, records int) func(context.Context, *runner) ([]step, error) {
-	return func(ctx context.Context, r *runner) ([]step, error) {
+func prepareProducerTool(recordBytes, records int) func(context.Context, *runner) ([]benchmarkStep, error) {
+	return func(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 		t := topic{name: fmt.Sprint("produce-", recordBytes), partitions: defaultPartitions}
 		clusters, err := r.sharedClusters(ctx, t)
 		return r.producerToolSteps(clusters, t, recordBytes, records), err
 	}
 }
 
-func (r *runner) producerToolSteps(clusters []*cluster, t topic, recordBytes, records int) []step {
-	measure := func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+func (r *runner) producerToolSteps(clusters []*cluster, t topic, recordBytes, records int) []benchmarkStep {
+	measure := func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
 		var run toolRun
 		n := s.count(records)
 		err := c.verifyAppends(ctx, []topic{t}, func() (_ int, err error) {
@@ -102,18 +102,18 @@ func (r *runner) producerToolSteps(clusters []*cluster, t topic, recordBytes, re
 		m[memoryPerNode] = usage.MemoryBytes / 1e6
 		return m, err
 	}
-	return []step{{clusters: clusters, measure: measure}}
+	return []benchmarkStep{{clusters: clusters, measure: measure}}
 }
 
 // prepareConsumerTool prepares the consumer-perf-test case. It writes a backlog once. Each round
 // then reads the whole backlog with a new consumer group.
-func prepareConsumerTool(ctx context.Context, r *runner) ([]step, error) {
+func prepareConsumerTool(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	t := topic{name: "consume", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	measure := func(ctx context.Context, c *cluster, _ scale) (metrics, error) {
+	measure := func(ctx context.Context, c *cluster, _ scaleFactor) (metrics, error) {
 		end, err := c.listOffsets(ctx, latestOffset, t)
 		if err != nil {
 			return nil, err
@@ -124,16 +124,16 @@ func prepareConsumerTool(ctx context.Context, r *runner) ([]step, error) {
 		}
 		return run.parse(parseConsumerOutput, end.sum())
 	}
-	return []step{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, r.scale.count(consumerToolRecords))
+	return []benchmarkStep{{clusters: clusters, measure: measure}}, fillTopic(ctx, clusters, t, r.scale.count(consumerToolRecords))
 }
 
 // prepareLatencyTool prepares the case that runs Kafka's e2e-latency tool. The case does not check
 // the topic's offsets for lost records, because the tool itself compares every record that it
 // receives with the record that it sent.
-func prepareLatencyTool(ctx context.Context, r *runner) ([]step, error) {
+func prepareLatencyTool(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	t := topic{name: "e2e", partitions: 1}
 	clusters, err := r.sharedClusters(ctx, t)
-	measure := func(ctx context.Context, c *cluster, s scale) (metrics, error) {
+	measure := func(ctx context.Context, c *cluster, s scaleFactor) (metrics, error) {
 		n := s.count(latencyToolRecords)
 		run, err := r.runTool(ctx, c, "EndToEndLatency", t, n, "--producer-acks", "all", "--record-size", "100")
 		if err != nil {
@@ -141,16 +141,16 @@ func prepareLatencyTool(ctx context.Context, r *runner) ([]step, error) {
 		}
 		return run.parse(parseLatencyOutput, n)
 	}
-	return []step{{clusters: clusters, measure: measure}}, err
+	return []benchmarkStep{{clusters: clusters, measure: measure}}, err
 }
 
-func prepareTLS(ctx context.Context, r *runner) ([]step, error) {
+func prepareTLS(ctx context.Context, r *runner) ([]benchmarkStep, error) {
 	clusters, err := r.startClusters(ctx, &r.caseClusters, kafkabench.Config{TLS: true})
 	if err != nil {
 		return nil, err
 	}
 	t := topic{name: "tls", partitions: defaultPartitions}
-	return r.producerToolSteps(clusters, t, kib, tlsRecords), forEach(clusters, func(c *cluster) error {
+	return r.producerToolSteps(clusters, t, kib, tlsRecords), forEachCluster(clusters, func(c *cluster) error {
 		if err := c.createSCRAMUser(ctx); err != nil {
 			return fmt.Errorf("creating a SCRAM user: %w", err)
 		}

@@ -15,23 +15,23 @@ const fetchMiBPerSecond = "fetch_mib_per_s"
 // float64.
 const numberPattern = `(\d{1,15}(?:\.\d{1,15})?)`
 
-// compileSummary compiles a regular expression that matches whole lines of a Kafka tool's output.
-// Each # in the pattern captures a number.
-func compileSummary(pattern string) *regexp.Regexp {
+// compileSummaryPattern compiles a regular expression that matches whole lines of a Kafka tool's
+// output. Each # in the pattern captures a number.
+func compileSummaryPattern(pattern string) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^` + strings.ReplaceAll(pattern, "#", numberPattern) + `$`)
 }
 
 var (
 	// producerSummaryPattern matches the final line of producer-perf-test. Its progress lines start
 	// the same way, but have no percentiles.
-	producerSummaryPattern = compileSummary(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
+	producerSummaryPattern = compileSummaryPattern(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
 
 	// consumerSummaryPattern matches the result of consumer-perf-test. It includes the header line,
 	// so that it stops matching if a Kafka release changes the columns.
-	consumerSummaryPattern = compileSummary(`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
+	consumerSummaryPattern = compileSummaryPattern(`start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, ` +
 		`rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n(?:WARNING: .*\n)?(?:[^,\n]+, ){4}#, (?:[^,\n]+, ){3}#, [^,\n]+`)
 
-	latencySummaryPattern = compileSummary(`Avg latency: # ms\nPercentiles: 50th = #, 99th = #, 99\.9th = \d+`)
+	latencySummaryPattern = compileSummaryPattern(`Avg latency: # ms\nPercentiles: 50th = #, 99th = #, 99\.9th = \d+`)
 
 	// loggedErrorPattern matches a log message of level ERROR, or the start of an uncaught or
 	// printed exception. producer-perf-test prints the exception of a failed record and exits with

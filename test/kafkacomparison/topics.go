@@ -59,10 +59,10 @@ func (c *cluster) createTopics(ctx context.Context, topics ...topic) error {
 // deleteTopics deletes all topics of the clusters, and waits until most of their disk space has
 // been freed.
 func deleteTopics(ctx context.Context, clusters []*cluster) error {
-	if err := forEach(clusters, func(c *cluster) error { return c.deleteTopics(ctx) }); err != nil {
+	if err := forEachCluster(clusters, func(c *cluster) error { return c.deleteTopics(ctx) }); err != nil {
 		return err
 	}
-	return forEach(clusters, func(c *cluster) error { return c.waitUntilSpaceIsFreed(ctx) })
+	return forEachCluster(clusters, func(c *cluster) error { return c.waitUntilSpaceIsFreed(ctx) })
 }
 
 func (c *cluster) deleteTopics(ctx context.Context) error {

@@ -16,20 +16,20 @@ import (
 )
 
 //go:embed accepted.yaml
-var acceptedFile []byte
+var acceptedDifferencesYAML []byte
 
 // acceptedDifferences holds the deliberate differences from Kafka. accepted.yaml describes the
 // format.
-type acceptedDifferences []acceptedEntry
+type acceptedDifferences []acceptedDifference
 
-// acceptedEntry is an entry of accepted.yaml, which lists multiraftd's deliberate differences from
-// Kafka. Cases lists the response fields in which the difference appears.
-type acceptedEntry struct {
+// acceptedDifference is an entry of accepted.yaml, which lists multiraftd's deliberate differences
+// from Kafka. Cases lists the response fields in which the difference appears.
+type acceptedDifference struct {
 	Reason string
-	Cases  []*acceptedCase
+	Cases  []*differencePattern
 }
 
-type acceptedCase struct {
+type differencePattern struct {
 	Request, Versions, Field, Kafka, Multiraftd, When string
 	// Whole selects the text that the When pattern must match. If it is true, the text is the whole
 	// request. Otherwise the text has only the topics, partitions or other list items for which the
@@ -39,13 +39,13 @@ type acceptedCase struct {
 	// default flags may not show it.
 	Intermittent bool
 
-	versions                       versionRange
-	field, kafka, multiraftd, when *regexp.Regexp
+	versions                                 versionRange
+	field, kafka, multiraftd, requestPattern *regexp.Regexp
 	// matched is true once this accepted.yaml case has matched a difference in the current run.
 	matched bool
 }
 
-func parseAccepted(text []byte) (acceptedDifferences, error) {
+func parseAcceptedDifferences(text []byte) (acceptedDifferences, error) {
 	var list acceptedDifferences
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
@@ -65,17 +65,17 @@ func parseAccepted(text []byte) (acceptedDifferences, error) {
 	return list, nil
 }
 
-func (c *acceptedCase) String() string {
+func (c *differencePattern) String() string {
 	return fmt.Sprintf("%s %s %s (kafka: %s, multiraftd: %s)", c.Request, c.Versions, c.Field, c.Kafka, c.Multiraftd)
 }
 
-func (c *acceptedCase) compile() (err error) {
+func (c *differencePattern) compile() (err error) {
 	switch {
 	case slices.Contains([]string{c.Request, c.Versions, c.Field, c.Kafka, c.Multiraftd}, ""):
 		return errors.New("request, versions, field, kafka and multiraftd are required")
 	case c.Kafka == "*" && c.Multiraftd == "*":
 		return errors.New("at most one of the two values may be *")
-	case strings.Contains(keyPattern.ReplaceAllString(c.Field, ""), "*"):
+	case strings.Contains(listItemKeyPattern.ReplaceAllString(c.Field, ""), "*"):
 		return errors.New("the field may contain * only in brackets")
 	case !isRequestName(c.Request):
 		return errors.New("unknown request")
@@ -94,12 +94,13 @@ func (c *acceptedCase) compile() (err error) {
 	c.field = regexp.MustCompile("^" + field.String() + "$")
 	c.kafka = regexp.MustCompile("^" + wildcardPattern(c.Kafka, ".*") + "$")
 	c.multiraftd = regexp.MustCompile("^" + wildcardPattern(c.Multiraftd, ".*") + "$")
-	c.when, err = regexp.Compile(c.When)
+	c.requestPattern, err = regexp.Compile(c.When)
 	return err
 }
 
-// keyPattern matches a list item's key in a field path, such as "[a]" in "Topics[a].ErrorCode".
-var keyPattern = regexp.MustCompile(`\[[^\]]*\]`)
+// listItemKeyPattern matches a list item's key in a field path, such as "[a]" in
+// "Topics[a].ErrorCode".
+var listItemKeyPattern = regexp.MustCompile(`\[[^\]]*\]`)
 
 // wildcardPattern converts a pattern such as "NONE | INVALID_*" to a regular expression. A "|"
 // separates alternatives. The anyText parameter is the regular expression that replaces each "*".
@@ -154,17 +155,17 @@ func (list acceptedDifferences) accept(d *difference) (accepted bool) {
 
 // matchesRequest reports whether the pattern c.When matches the request that produced the
 // difference d. An empty pattern matches every request.
-func (c *acceptedCase) matchesRequest(d *difference) bool {
+func (c *differencePattern) matchesRequest(d *difference) bool {
 	keys := d.keys
 	if c.Whole {
 		keys = nil
 	}
-	return c.When == "" || c.when.MatchString(d.step.describe(keys))
+	return c.When == "" || c.requestPattern.MatchString(d.step.describe(keys))
 }
 
-// unmatched returns the expected differences from accepted.yaml that did not occur in this run. It
-// leaves out those that are marked Intermittent.
-func (list acceptedDifferences) unmatched() (cases []*acceptedCase) {
+// unmatchedPatterns returns the expected differences from accepted.yaml that did not occur in this
+// run. It leaves out those that are marked Intermittent.
+func (list acceptedDifferences) unmatchedPatterns() (cases []*differencePattern) {
 	for _, entry := range list {
 		for _, c := range entry.Cases {
 			if !c.matched && !c.Intermittent {

@@ -16,7 +16,7 @@ var updateDocs = flag.Bool("update", false, "regenerate the table of differences
 
 func TestThePageOnKafkaListsDifferences(t *testing.T) {
 	const page, header = "../../docs/kafka.md", "| Requests | Difference |\n|---|---|\n"
-	list, err := parseAccepted(acceptedFile)
+	list, err := parseAcceptedDifferences(acceptedDifferencesYAML)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,16 +54,16 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 	}
 }
 
-// testCase is a sample accepted difference, in the format of accepted.yaml. It applies to Produce
-// requests with a batch that contains "value1". It allows multiraftd to return an INVALID_* error
-// for the partition where Kafka returns no error.
-const testCase = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_*, when: value1}`
+// sampleDifferencePattern is a sample accepted difference, in the format of accepted.yaml. It
+// applies to Produce requests with a batch that contains "value1". It allows multiraftd to return
+// an INVALID_* error for the partition where Kafka returns no error.
+const sampleDifferencePattern = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_*, when: value1}`
 
-func parseTestCase(text string) (acceptedDifferences, error) {
-	return parseAccepted([]byte("- reason: A reason.\n  cases:\n    - " + text))
+func parseDifferencePattern(text string) (acceptedDifferences, error) {
+	return parseAcceptedDifferences([]byte("- reason: A reason.\n  cases:\n    - " + text))
 }
 
-func TestAcceptedCaseMatchesOnlyItsDifference(t *testing.T) {
+func TestPatternMatchesOnlyItsDifference(t *testing.T) {
 	t.Parallel()
 	const first, second = "Topics[a].Partitions[0].ErrorCode: NONE, INVALID_RECORD", "Topics[a].Partitions[1].ErrorCode: NONE, INVALID_RECORD"
 	for _, c := range []struct{ old, new, want string }{
@@ -76,7 +76,7 @@ func TestAcceptedCaseMatchesOnlyItsDifference(t *testing.T) {
 		{"kafka: NONE", "kafka: NON", first + "; " + second},
 		{"INVALID_*", "CORRUPT_*", first + "; " + second},
 	} {
-		list, err := parseTestCase(strings.Replace(testCase, c.old, c.new, 1))
+		list, err := parseDifferencePattern(strings.Replace(sampleDifferencePattern, c.old, c.new, 1))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +85,7 @@ func TestAcceptedCaseMatchesOnlyItsDifference(t *testing.T) {
 	}
 }
 
-func TestAcceptedRejectsInvalidCases(t *testing.T) {
+func TestParseRejectsInvalidPatterns(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][2]string{
 		{"Produce", "Produse"},
@@ -96,7 +96,7 @@ func TestAcceptedRejectsInvalidCases(t *testing.T) {
 		{"value1", "("},
 		{"when", "if"},
 	} {
-		if _, err := parseTestCase(strings.Replace(testCase, c[0], c[1], 1)); err == nil {
+		if _, err := parseDifferencePattern(strings.Replace(sampleDifferencePattern, c[0], c[1], 1)); err == nil {
 			t.Errorf("a case with %q instead of %q is accepted", c[1], c[0])
 		}
 	}
@@ -105,7 +105,7 @@ func TestAcceptedRejectsInvalidCases(t *testing.T) {
 // reportText compares fake recordings of Kafka and multiraftd, and returns the report. In the
 // recordings, every script of the plan sends one Produce request of version 9. The two responses
 // differ only in the script named "random/7".
-func reportText(t *testing.T, p plan, offered apiVersions, accepted acceptedDifferences) (text string, passed bool) {
+func reportText(t *testing.T, p testPlan, offered apiVersions, accepted acceptedDifferences) (text string, passed bool) {
 	t.Helper()
 	kafka, multiraftd := &recording{Offered: offered}, &recording{Offered: offered}
 	for _, spec := range p.scripts(offered) {
@@ -134,25 +134,25 @@ func reportText(t *testing.T, p plan, offered apiVersions, accepted acceptedDiff
 	return out.String(), r.passed()
 }
 
-func TestReportResult(t *testing.T) {
+func TestReportPassesOrListsFailures(t *testing.T) {
 	t.Parallel()
 	onlyCompared := apiVersions{kmsg.Produce: {9, 9}}
 	for _, c := range []struct {
 		name      string
-		plan      plan
+		plan      testPlan
 		offered   apiVersions
 		accepting bool
 		want      []string // substrings that the report must contain; nil if the run passes
 	}{
-		{"no difference", plan{}, onlyCompared, false, nil},
-		{"accepted difference", plan{short: true, seed: 7, randomScriptCount: 1}, onlyCompared, true, nil},
-		{"difference", plan{seed: 7, randomScriptCount: 1}, onlyCompared, false, []string{"SEED=7 ARGS='-run random/7'", "1 Produce v9 to leader",
+		{"no difference", testPlan{}, onlyCompared, false, nil},
+		{"accepted difference", testPlan{short: true, seed: 7, randomScriptCount: 1}, onlyCompared, true, nil},
+		{"difference", testPlan{seed: 7, randomScriptCount: 1}, onlyCompared, false, []string{"SEED=7 ARGS='-run random/7'", "1 Produce v9 to leader",
 			"DIFFERENT Topics[a].Partitions[1].ErrorCode: kafka NONE, multiraftd INVALID_RECORD", "\nProduce Topics[*].Partitions[*].ErrorCode\n"}},
-		{"version never compared", plan{short: true}, apiVersions{kmsg.Produce: {8, 9}}, false, []string{"offers Produce in versions [8]"}},
-		{"request without a generator", plan{short: true}, apiVersions{kmsg.Produce: {9, 9}, kmsg.EndTxn: {0, 1}}, false, []string{"offers EndTxn in versions [0 1]"}},
-		{"unmatched case in a partial run", plan{seed: 8, randomScriptCount: 1}, onlyCompared, true, nil},
+		{"version never compared", testPlan{short: true}, apiVersions{kmsg.Produce: {8, 9}}, false, []string{"offers Produce in versions [8]"}},
+		{"request without a generator", testPlan{short: true}, apiVersions{kmsg.Produce: {9, 9}, kmsg.EndTxn: {0, 1}}, false, []string{"offers EndTxn in versions [0 1]"}},
+		{"unmatched case in a partial run", testPlan{seed: 8, randomScriptCount: 1}, onlyCompared, true, nil},
 	} {
-		list, err := parseTestCase(testCase)
+		list, err := parseDifferencePattern(sampleDifferencePattern)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -166,14 +166,14 @@ func TestReportResult(t *testing.T) {
 	}
 }
 
-func TestReportListsUnmatchedCases(t *testing.T) {
+func TestReportListsUnmatchedPatterns(t *testing.T) {
 	t.Parallel()
 	for extra, want := range map[string]bool{"when: other": true, "when: other, intermittent: true": false} {
-		list, err := parseTestCase(strings.Replace(testCase, "when: value1", extra, 1))
+		list, err := parseDifferencePattern(strings.Replace(sampleDifferencePattern, "when: value1", extra, 1))
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, _ := reportText(t, plan{seed: defaultSeed, randomScriptCount: fullRandomScriptCount}, apiVersions{kmsg.Produce: {9, 9}}, list)
+		text, _ := reportText(t, testPlan{seed: defaultSeed, randomScriptCount: fullRandomScriptCount}, apiVersions{kmsg.Produce: {9, 9}}, list)
 		if strings.Contains(text, "no script shows: Produce 3-9") != want {
 			t.Errorf("%s: the case should be reported as unmatched: %v\n%s", extra, want, text)
 		}

@@ -175,8 +175,8 @@ type batchDefect struct {
 	encode func(*batch) []byte
 }
 
-// withChange returns an encode function that changes fields before the CRC is computed.
-func withChange(change func(*batch)) func(*batch) []byte {
+// encodeWithChange returns an encode function that changes fields before the CRC is computed.
+func encodeWithChange(change func(*batch)) func(*batch) []byte {
 	return func(b *batch) []byte {
 		change(b)
 		return b.encode()
@@ -194,17 +194,17 @@ var batchDefects = []batchDefect{
 		encoded[batchCRCStart]++
 		return encoded
 	}},
-	{"magic 1", withChange(func(b *batch) { b.Magic = 1 })},
-	{"no records in batch", withChange(func(b *batch) { b.records, b.NumRecords, b.LastOffsetDelta = nil, 0, -1 })},
-	{"fewer records than declared", withChange(func(b *batch) { b.records = b.records[:len(b.records)-1] })},
-	{"wrong last offset delta", withChange(func(b *batch) { b.LastOffsetDelta++ })},
-	{"wrong record offset delta", withChange(func(b *batch) { b.records[0].OffsetDelta = 1 })},
-	{"nonzero first offset", withChange(func(b *batch) { b.FirstOffset = 7 })},
-	{"control batch", withChange(func(b *batch) { b.Attributes |= controlBit })},
-	{"transactional batch", withChange(func(b *batch) { b.Attributes |= transactionalBit })},
-	{"log append time from producer", withChange(func(b *batch) { b.Attributes |= logAppendTimeBit })},
-	{"unknown codec", withChange(func(b *batch) { b.Attributes |= codecMask })},
-	{"corrupt gzip data", withChange(func(b *batch) { b.withCodec(kgo.CodecGzip).Records = []byte("not gzip data") })},
-	{"wrong max timestamp", withChange(func(b *batch) { b.MaxTimestamp = b.FirstTimestamp - 1 })},
-	{"producer ID without sequence", withChange(func(b *batch) { b.withProducer(unknownProducerID, 0, -1) })},
+	{"magic 1", encodeWithChange(func(b *batch) { b.Magic = 1 })},
+	{"no records in batch", encodeWithChange(func(b *batch) { b.records, b.NumRecords, b.LastOffsetDelta = nil, 0, -1 })},
+	{"fewer records than declared", encodeWithChange(func(b *batch) { b.records = b.records[:len(b.records)-1] })},
+	{"wrong last offset delta", encodeWithChange(func(b *batch) { b.LastOffsetDelta++ })},
+	{"wrong record offset delta", encodeWithChange(func(b *batch) { b.records[0].OffsetDelta = 1 })},
+	{"nonzero first offset", encodeWithChange(func(b *batch) { b.FirstOffset = 7 })},
+	{"control batch", encodeWithChange(func(b *batch) { b.Attributes |= controlBit })},
+	{"transactional batch", encodeWithChange(func(b *batch) { b.Attributes |= transactionalBit })},
+	{"log append time from producer", encodeWithChange(func(b *batch) { b.Attributes |= logAppendTimeBit })},
+	{"unknown codec", encodeWithChange(func(b *batch) { b.Attributes |= codecMask })},
+	{"corrupt gzip data", encodeWithChange(func(b *batch) { b.withCodec(kgo.CodecGzip).Records = []byte("not gzip data") })},
+	{"wrong max timestamp", encodeWithChange(func(b *batch) { b.MaxTimestamp = b.FirstTimestamp - 1 })},
+	{"producer ID without sequence", encodeWithChange(func(b *batch) { b.withProducer(unknownProducerID, 0, -1) })},
 }

@@ -24,15 +24,15 @@ const (
 	// sharedNamePrefix starts the names of the topics, consumer groups and users that belong to no
 	// test script. It has the form of a script's own prefix. Each script drops other scripts' names
 	// from its responses, and so drops these names too.
-	sharedNamePrefix = "kd00000000-"
-	markerTopic      = sharedNamePrefix + "marker"
-	markerSetting    = "retention.ms"
-	loginUser        = sharedNamePrefix + "login"
-	loginPassword    = "secret"
+	sharedNamePrefix      = "kd00000000-"
+	metadataMarkerTopic   = sharedNamePrefix + "marker"
+	metadataMarkerSetting = "retention.ms"
+	loginUser             = sharedNamePrefix + "login"
+	loginPassword         = "secret"
 
-	// groupCandidateCount is how many consumer group names are tried, so that each broker is the
-	// coordinator for at least one of them.
-	groupCandidateCount = 96
+	// groupNameCandidateCount is how many consumer group names are tried, so that each broker is
+	// the coordinator for at least one of them.
+	groupNameCandidateCount = 96
 )
 
 var allBrokers = []int32{1, 2, 3}
@@ -50,13 +50,14 @@ type cluster struct {
 	// dummy change to a topic setting, which shows how far each broker has applied the metadata
 	// log.
 	markerMu sync.Mutex
-	// markersStarted is the number of the latest marker whose write has begun, or 0. A marker is a
-	// numbered dummy metadata change, with which awaitMetadata checks that brokers have caught up.
-	markersStarted atomic.Int64
-	// markersApplied is the number of the latest marker that all brokers have applied. A marker is
+	// lastStartedMarker is the number of the latest marker whose write has begun, or 0. A marker is
 	// a numbered dummy metadata change, with which awaitMetadata checks that brokers have caught
 	// up.
-	markersApplied int64
+	lastStartedMarker atomic.Int64
+	// lastAppliedMarker is the number of the latest marker that all brokers have applied. A marker
+	// is a numbered dummy metadata change, with which awaitMetadata checks that brokers have caught
+	// up.
+	lastAppliedMarker int64
 }
 
 func (c *cluster) liveBrokers() []int32 {
@@ -129,7 +130,7 @@ func (c *cluster) readIDAndVersions(cl *client) error {
 }
 
 func createMarkerTopic(cl *client) error {
-	err := createTopics(cl, kmsg.CreateTopicsRequestTopic{Topic: markerTopic, NumPartitions: 1, ReplicationFactor: 3})
+	err := createTopics(cl, kmsg.CreateTopicsRequestTopic{Topic: metadataMarkerTopic, NumPartitions: 1, ReplicationFactor: 3})
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		// An earlier attempt created the topic, although its request timed out.
 		return nil
@@ -169,11 +170,11 @@ func createLoginUser(cl *client) error {
 	return nil
 }
 
-// findGroupNames makes up consumer group names that start with prefix, and asks a broker for the
-// coordinator of each. It returns the names by the broker ID of their coordinator.
-func findGroupNames(cl *client, broker int32, prefix string) (map[int32][]string, error) {
+// groupNamesByCoordinator makes up consumer group names that start with prefix, and asks a broker
+// for the coordinator of each. It returns the names by the broker ID of their coordinator.
+func groupNamesByCoordinator(cl *client, broker int32, prefix string) (map[int32][]string, error) {
 	req := &kmsg.FindCoordinatorRequest{Version: 4}
-	for i := range groupCandidateCount {
+	for i := range groupNameCandidateCount {
 		req.CoordinatorKeys = append(req.CoordinatorKeys, fmt.Sprintf("%sgroup.%02d", prefix, i))
 	}
 	resp, err := call[*kmsg.FindCoordinatorResponse](cl, broker, req)
@@ -193,7 +194,7 @@ func checkCoordinators(cl *client) error {
 	live := cl.cluster.liveBrokers()
 	var agreed map[int32][]string
 	for _, broker := range live {
-		names, err := findGroupNames(cl, broker, sharedNamePrefix)
+		names, err := groupNamesByCoordinator(cl, broker, sharedNamePrefix)
 		if err != nil {
 			return err
 		}
@@ -241,7 +242,7 @@ func checkTransactionCoordinator(cl *client) error {
 // before its replicas, coordinators and authorizer have applied it. A broker that reports the
 // second marker has fully applied everything up to the first. Concurrent callers share markers.
 func (c *cluster) awaitMetadata(cl *client) error {
-	needed := c.markersStarted.Load() + 2
+	needed := c.lastStartedMarker.Load() + 2
 	for {
 		done, err := c.writeMetadataMarker(cl, needed)
 		if done || err != nil {
@@ -256,12 +257,12 @@ func (c *cluster) awaitMetadata(cl *client) error {
 func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err error) {
 	c.markerMu.Lock()
 	defer c.markerMu.Unlock()
-	if c.markersApplied >= needed {
+	if c.lastAppliedMarker >= needed {
 		return true, nil
 	}
-	number := c.markersStarted.Add(1)
+	number := c.lastStartedMarker.Add(1)
 	value := strconv.FormatInt(time.Hour.Milliseconds()+number, 10)
-	if err := callExpectingSuccess(cl, c.liveBrokers()[0], setConfigRequest(markerTopic, markerSetting, value)); err != nil {
+	if err := callExpectingSuccess(cl, c.liveBrokers()[0], setConfigRequest(metadataMarkerTopic, metadataMarkerSetting, value)); err != nil {
 		return false, fmt.Errorf("writing a metadata marker: %w", err)
 	}
 	for _, broker := range c.liveBrokers() {
@@ -270,12 +271,12 @@ func (c *cluster) writeMetadataMarker(cl *client, needed int64) (done bool, err 
 			return false, err
 		}
 	}
-	c.markersApplied = number
+	c.lastAppliedMarker = number
 	return number >= needed, nil
 }
 
 func checkMetadataMarker(cl *client, broker int32, want string) error {
-	resp, err := call[*kmsg.DescribeConfigsResponse](cl, broker, describeConfigsRequest(1, markerTopic, markerSetting))
+	resp, err := call[*kmsg.DescribeConfigsResponse](cl, broker, describeConfigsRequest(1, metadataMarkerTopic, metadataMarkerSetting))
 	if err != nil {
 		return err
 	}

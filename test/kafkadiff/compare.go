@@ -22,22 +22,22 @@ const (
 
 // difference is one field that has different values in two responses.
 type difference struct {
-	step              *step
+	step              *comparedRequest
 	field             string   // such as Topics[a].Partitions[0].ErrorCode
 	keys              []string // the parts of field that are in brackets, such as "a" and "0"
 	kafka, multiraftd string
 	accepted          bool
 }
 
-// step is one request of a script, together with the responses of both clusters and their
-// differences.
-type step struct {
+// comparedRequest is one request of a script, together with the responses of both clusters and
+// their differences.
+type comparedRequest struct {
 	script   string
 	number   int // the position in the script, from 1
 	exchange *exchange
-	request  *node
+	request  *messageNode
 	// responses holds Kafka's normalized response, followed by multiraftd's.
-	responses   [2]*node
+	responses   [2]*messageNode
 	differences []*difference
 	// followsDeleteRecords is true if the script has sent DeleteRecords before this request.
 	followsDeleteRecords bool
@@ -46,7 +46,7 @@ type step struct {
 // describe returns the request as text. A non-nil keys filters the request's lists: for example,
 // the key "a" keeps only topic "a" in a list of topics. A list without any matching item is shown
 // in full.
-func (s *step) describe(keys []string) string {
+func (s *comparedRequest) describe(keys []string) string {
 	text := fmt.Sprintf("%s v%d to %s", s.exchange.Key.Name(), s.exchange.Version, s.exchange.Role)
 	if s.exchange.DownBroker != 0 {
 		text += " (a broker is down)"
@@ -60,9 +60,9 @@ func (s *step) describe(keys []string) string {
 	return text + " " + selectItems(s.request, keys).String()
 }
 
-func selectItems(n *node, keys []string) *node {
-	selected := &node{name: n.name, kind: n.kind, value: n.value}
-	isSelected := func(item *node) bool { return slices.Contains(keys, item.name) }
+func selectItems(n *messageNode, keys []string) *messageNode {
+	selected := &messageNode{name: n.name, kind: n.kind, value: n.value}
+	isSelected := func(item *messageNode) bool { return slices.Contains(keys, item.name) }
 	filter := n.kind == listNode && slices.ContainsFunc(n.children, isSelected) && n.name != "Records"
 	for _, c := range n.children {
 		if !filter || isSelected(c) {
@@ -75,9 +75,9 @@ func selectItems(n *node, keys []string) *node {
 // comparison is the result of comparing Kafka's and multiraftd's responses to one test script.
 type comparison struct {
 	script       string
-	steps        []*step  // the steps that were compared
-	skippedSteps int      // how many of the script's later steps were not compared
-	problems     []string // why the script or its comparison could not finish
+	steps        []*comparedRequest // the steps that were compared
+	skippedSteps int                // how many of the script's later steps were not compared
+	problems     []string           // why the script or its comparison could not finish
 }
 
 // compareTranscripts compares Kafka's and multiraftd's responses to one script. It normally stops
@@ -85,7 +85,7 @@ type comparison struct {
 // later differences.
 func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferences) (*comparison, error) {
 	c := &comparison{script: kafka.Script}
-	var requests, responses [2][]*node
+	var requests, responses [2][]*messageNode
 	for side, t := range []*transcript{kafka, multiraftd} {
 		var err error
 		if requests[side], responses[side], err = normalizeTranscript(t); err != nil {
@@ -97,10 +97,10 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 	}
 	diverged := false
 	for i := 0; i < min(len(kafka.Exchanges), len(multiraftd.Exchanges)) && !diverged; i++ {
-		s := &step{script: c.script, number: i + 1, exchange: multiraftd.Exchanges[i], request: requests[1][i], responses: [2]*node{responses[0][i], responses[1][i]}}
-		if other := (&step{exchange: kafka.Exchanges[i], request: requests[0][i]}); other.describe(nil) != s.describe(nil) {
+		s := &comparedRequest{script: c.script, number: i + 1, exchange: multiraftd.Exchanges[i], request: requests[1][i], responses: [2]*messageNode{responses[0][i], responses[1][i]}}
+		if other := (&comparedRequest{exchange: kafka.Exchanges[i], request: requests[0][i]}); other.describe(nil) != s.describe(nil) {
 			if !c.hasDifferenceIn(s.exchange.Key) {
-				c.addDivergence(fmt.Sprintf("request %d differs\n      kafka:      %s\n      multiraftd: %s", i+1, other.describe(nil), s.describe(nil)))
+				c.recordRequestMismatch(fmt.Sprintf("request %d differs\n      kafka:      %s\n      multiraftd: %s", i+1, other.describe(nil), s.describe(nil)))
 			}
 			diverged = true
 			break
@@ -115,7 +115,7 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 	}
 	c.skippedSteps = max(len(kafka.Exchanges), len(multiraftd.Exchanges)) - len(c.steps)
 	if c.skippedSteps > 0 && !diverged {
-		c.addDivergence(fmt.Sprintf("the script sent %d requests to kafka and %d to multiraftd", len(kafka.Exchanges), len(multiraftd.Exchanges)))
+		c.recordRequestMismatch(fmt.Sprintf("the script sent %d requests to kafka and %d to multiraftd", len(kafka.Exchanges), len(multiraftd.Exchanges)))
 	}
 	return c, nil
 }
@@ -124,19 +124,19 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 // of the given type. Later requests of that type may then differ too, because some are built from
 // the previous response. For example, a heartbeat repeats the assignment that it received.
 func (c *comparison) hasDifferenceIn(key kmsg.Key) bool {
-	return slices.ContainsFunc(c.steps, func(s *step) bool { return s.exchange.Key == key && len(s.differences) > 0 })
+	return slices.ContainsFunc(c.steps, func(s *comparedRequest) bool { return s.exchange.Key == key && len(s.differences) > 0 })
 }
 
-// addDivergence records that the script sent different requests to Kafka and to multiraftd. It does
-// nothing if the comparison has already failed, because that failure may be the cause.
-func (c *comparison) addDivergence(problem string) {
+// recordRequestMismatch records that the script sent different requests to Kafka and to multiraftd.
+// It does nothing if the comparison has already failed, because that failure may be the cause.
+func (c *comparison) recordRequestMismatch(problem string) {
 	if !c.failed() {
 		c.problems = append(c.problems, problem)
 	}
 }
 
-// unaccepted returns the differences that accepted.yaml does not list.
-func (c *comparison) unaccepted() (all []*difference) {
+// unacceptedDifferences returns the differences that accepted.yaml does not list.
+func (c *comparison) unacceptedDifferences() (all []*difference) {
 	for _, s := range c.steps {
 		for _, d := range s.differences {
 			if !d.accepted {
@@ -147,9 +147,9 @@ func (c *comparison) unaccepted() (all []*difference) {
 	return all
 }
 
-func (c *comparison) failed() bool { return len(c.problems) > 0 || len(c.unaccepted()) > 0 }
+func (c *comparison) failed() bool { return len(c.problems) > 0 || len(c.unacceptedDifferences()) > 0 }
 
-func normalizeTranscript(t *transcript) (requests, responses []*node, err error) {
+func normalizeTranscript(t *transcript) (requests, responses []*messageNode, err error) {
 	n := newNormalizer(t)
 	for _, e := range t.Exchanges {
 		request, response, err := n.normalize(e)
@@ -169,7 +169,7 @@ func normalizeTranscript(t *transcript) (requests, responses []*node, err error)
 }
 
 // compareNodes adds the differences between two nodes to the step.
-func (s *step) compareNodes(field string, keys []string, kafka, multiraftd *node) {
+func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multiraftd *messageNode) {
 	add := func(field string, keys []string, kafka, multiraftd string) {
 		s.differences = append(s.differences, &difference{step: s, field: cmp.Or(field, outcomeField), keys: keys, kafka: kafka, multiraftd: multiraftd})
 	}
@@ -183,7 +183,7 @@ func (s *step) compareNodes(field string, keys []string, kafka, multiraftd *node
 	// If the error codes differ, compare only the error codes. Differences in the other fields are
 	// just a consequence.
 	if a, b := kafka.child("ErrorCode"), multiraftd.child("ErrorCode"); kafka.kind == structNode && a != nil && a.value != b.value {
-		pairs = [][2]*node{{a, b}}
+		pairs = [][2]*messageNode{{a, b}}
 	}
 	// Find the list item keys, such as topic names, that occur more often in one cluster's response
 	// than in the other's. Items with such a key cannot be compared one to one.
@@ -212,7 +212,7 @@ func (s *step) compareNodes(field string, keys []string, kafka, multiraftd *node
 
 // valueText returns the report's text for a message part whose children are not compared
 // individually.
-func valueText(field string, n *node) string {
+func valueText(field string, n *messageNode) string {
 	switch {
 	case n.kind != scalarNode && field == "":
 		return outcomeResponse
@@ -224,19 +224,19 @@ func valueText(field string, n *node) string {
 
 // pairChildren pairs the children of two nodes by name. A child without a partner is paired with
 // nil. Children with the same name are paired in order.
-func pairChildren(a, b *node) (pairs [][2]*node) {
+func pairChildren(a, b *messageNode) (pairs [][2]*messageNode) {
 	// unpaired maps a name to the indexes in pairs of a's children that have this name and no
 	// partner yet.
 	unpaired := map[string][]int{}
 	for _, c := range a.children {
 		unpaired[c.name] = append(unpaired[c.name], len(pairs))
-		pairs = append(pairs, [2]*node{c, nil})
+		pairs = append(pairs, [2]*messageNode{c, nil})
 	}
 	for _, c := range b.children {
 		if positions := unpaired[c.name]; len(positions) > 0 {
 			pairs[positions[0]][1], unpaired[c.name] = c, positions[1:]
 		} else {
-			pairs = append(pairs, [2]*node{nil, c})
+			pairs = append(pairs, [2]*messageNode{nil, c})
 		}
 	}
 	return pairs

@@ -30,10 +30,10 @@ var (
 )
 
 func (c testCluster) exchange(req kmsg.Request, resp kmsg.Response) *exchange {
-	partitions := slices.Repeat([]leadership{{Leader: 1, Epoch: c.epoch, PreviousEpoch: -1, LeaderPlaced: true, ReplicasPlaced: true}}, 2)
+	partitions := slices.Repeat([]partitionLeaderState{{Leader: 1, Epoch: c.epoch, PreviousEpoch: -1, LeaderPlaced: true, ReplicasPlaced: true}}, 2)
 	resp.SetVersion(req.GetVersion())
 	return &exchange{Key: kmsg.Key(req.Key()), Version: req.GetVersion(), Broker: 1, Role: "leader", Request: req.AppendTo(nil), Response: resp.AppendTo(nil),
-		Outcome: outcomeResponse, Partitions: map[string][]leadership{testPrefix + "a": partitions, topicIDText(c.topicID): partitions}}
+		Outcome: outcomeResponse, Partitions: map[string][]partitionLeaderState{testPrefix + "a": partitions, topicIDText(c.topicID): partitions}}
 }
 
 func (c testCluster) transcript(exchanges ...*exchange) *transcript {
@@ -92,7 +92,7 @@ func mustCompare(t *testing.T, kafka, multiraftd *transcript, accepted acceptedD
 func checkDifferences(t *testing.T, c *comparison, want string) {
 	t.Helper()
 	got := slices.Clone(c.problems)
-	for _, d := range c.unaccepted() {
+	for _, d := range c.unacceptedDifferences() {
 		got = append(got, fmt.Sprintf("%s: %s, %s", d.field, d.kafka, d.multiraftd))
 	}
 	if text := strings.Join(got, "; "); text != want {
@@ -142,9 +142,9 @@ func TestCompareRecords(t *testing.T) {
 		{"incomplete last batch", func(b *batch) []byte { return append(b.encode(), b.encode()[:30]...) }, ""},
 		{"extra batch", func(b *batch) []byte { return append(b.encode(), b.encode()...) }, batches + "[1]: absent, present"},
 		{"null records", func(*batch) []byte { return nil }, batches + ": present, null"},
-		{"codec", withChange(func(b *batch) { b.withCodec(kgo.CodecZstd) }), batches + "[0].Attributes: 1, 4"},
-		{"null key", withChange(func(b *batch) { b.records[1].Key = nil }), batches + `[0].Records[1].Key: "key", null`},
-		{"no producer ID", withChange(func(b *batch) { b.ProducerID = -1 }), batches + "[0].ProducerID: producer#1, -1"},
+		{"codec", encodeWithChange(func(b *batch) { b.withCodec(kgo.CodecZstd) }), batches + "[0].Attributes: 1, 4"},
+		{"null key", encodeWithChange(func(b *batch) { b.records[1].Key = nil }), batches + `[0].Records[1].Key: "key", null`},
+		{"no producer ID", encodeWithChange(func(b *batch) { b.ProducerID = -1 }), batches + "[0].ProducerID: producer#1, -1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			checkDifferences(t, mustCompare(t, testKafka.fetch((*batch).encode), testMultiraftd.fetch(c.encode), nil), c.want)
@@ -178,7 +178,7 @@ func collectLeafFields(v reflect.Value, name string, leaves map[string]reflect.V
 // numbers assigned to a consumer are exempt.
 func TestCompareFindsChangeInEveryField(t *testing.T) {
 	t.Parallel()
-	for key := range generators { // The order of the checks does not matter.
+	for key := range randomSenderByRequestType { // The order of the checks does not matter.
 		req, resp, leaves := key.Request(), key.Response(), map[string]reflect.Value{}
 		req.SetVersion(req.MaxVersion())
 		collectLeafFields(reflect.ValueOf(resp).Elem(), key.Name(), leaves)
@@ -200,14 +200,14 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 			leaf.SetZero()
 			// The comparison must report every change that alters the encoded response. A field
 			// that is absent from the latest response version is not encoded, so it is exempt.
-			if !slices.Equal(original.Response, changed.Response) && len(mustCompare(t, testKafka.transcript(original), testKafka.transcript(changed), nil).unaccepted()) == 0 {
+			if !slices.Equal(original.Response, changed.Response) && len(mustCompare(t, testKafka.transcript(original), testKafka.transcript(changed), nil).unacceptedDifferences()) == 0 {
 				t.Errorf("a change of %s is not found", name)
 			}
 		}
 	}
 }
 
-func TestCompareOutcome(t *testing.T) {
+func TestCompareDetectsMissingResponse(t *testing.T) {
 	t.Parallel()
 	closed := testMultiraftd.produce(0)
 	closed.Response, closed.Outcome = nil, outcomeClosed
@@ -229,13 +229,13 @@ func TestCompareStopsAfterDivergence(t *testing.T) {
 		kafka := testKafka.transcript(testKafka.produce(c.kafkaError), testKafka.produce(0))
 		kafka.Independent = c.independent
 		got := mustCompare(t, kafka, testMultiraftd.transcript(testMultiraftd.produce(kerr.CorruptMessage.Code), testMultiraftd.produce(0)), nil)
-		if len(got.steps) != c.wantCompared || len(got.unaccepted()) != 1 {
-			t.Errorf("%s: %d requests compared with %d differences, want %d with 1", c.name, len(got.steps), len(got.unaccepted()), c.wantCompared)
+		if len(got.steps) != c.wantCompared || len(got.unacceptedDifferences()) != 1 {
+			t.Errorf("%s: %d requests compared with %d differences, want %d with 1", c.name, len(got.steps), len(got.unacceptedDifferences()), c.wantCompared)
 		}
 	}
 }
 
-func TestCompareFailsOnUnequalScripts(t *testing.T) {
+func TestCompareFailsIfRequestsDiffer(t *testing.T) {
 	t.Parallel()
 	aborted := testMultiraftd.transcript(testMultiraftd.produce(0))
 	aborted.Failure = "timeout"
@@ -251,7 +251,7 @@ func TestCompareFailsOnUnequalScripts(t *testing.T) {
 	}
 }
 
-func TestCompareIgnoresWinnerOfRace(t *testing.T) {
+func TestCompareIgnoresConcurrentOrder(t *testing.T) {
 	t.Parallel()
 	race := func(c testCluster, errorCodes ...int16) *transcript {
 		result := c.transcript()

@@ -27,8 +27,8 @@ var (
 type conn struct {
 	socket        net.Conn
 	correlationID int32 // the correlation ID of the last request sent
-	// stopWatching cancels the callback that closes the socket when the dial context is done.
-	stopWatching func() bool
+	// stopCloseOnCancel cancels the callback that closes the socket when the dial context is done.
+	stopCloseOnCancel func() bool
 }
 
 // dial connects to a broker. The connection is closed when ctx is done.
@@ -38,12 +38,12 @@ func dial(ctx context.Context, addr string) (*conn, error) {
 		return nil, err
 	}
 	c := &conn{socket: socket}
-	c.stopWatching = context.AfterFunc(ctx, c.closeSocket)
+	c.stopCloseOnCancel = context.AfterFunc(ctx, c.closeSocket)
 	return c, nil
 }
 
 func (c *conn) close() {
-	c.stopWatching()
+	c.stopCloseOnCancel()
 	c.closeSocket()
 }
 

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// membersMax limits the members of a consumer group. With three members, two would remain when
-	// the group's leader leaves, and Kafka and multiraftd might choose different successors.
-	membersMax = 2
+	// groupMembersMax limits the members of a consumer group. With three members, two would remain
+	// when the group's leader leaves, and Kafka and multiraftd might choose different successors.
+	groupMembersMax = 2
 	// memberTimeoutMillis is the session and rebalance timeout of consumer group members. It is
 	// long enough that no member expires during a test script.
 	memberTimeoutMillis     = 300_000
 	sessionTimeoutMillisMin = 6000
 	sessionTimeoutMillisMax = 1_800_000
 
-	joinStaticMemberVersion = 5 // first JoinGroup version with static membership
+	staticMembershipVersionMin = 5 // first JoinGroup version with static membership
 
 	statePreparing  = "PreparingRebalance"
 	stateCompleting = "CompletingRebalance"
@@ -77,7 +77,7 @@ func (g *classicGroup) ensureMember() *classicMember {
 // describe returns the coordinator's view of the consumer group. The request is not recorded for
 // the comparison.
 func (g *classicGroup) describe() kmsg.DescribeGroupsResponseGroup {
-	resp, err := call[*kmsg.DescribeGroupsResponse](g.s.client, g.s.homeBroker, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{g.name()}})
+	resp, err := call[*kmsg.DescribeGroupsResponse](g.s.client, g.s.primaryBroker, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{g.name()}})
 	g.s.must(err)
 	g.s.must(firstError(resp))
 	if len(resp.Groups) != 1 {
@@ -90,7 +90,7 @@ func (g *classicGroup) describe() kmsg.DescribeGroupsResponseGroup {
 // group's other member rejoin, so that the rebalance can finish.
 func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 	others := slices.DeleteFunc(slices.Clone(g.members), func(other *classicMember) bool { return other == m })
-	pending := g.s.sendAsync(g.s.toCoordinator(), &req)
+	pending := g.s.sendAsync(g.s.routeToCoordinator(), &req)
 	if len(others) > 0 {
 		g.s.await("JoinGroup has returned or has started a rebalance", func() error {
 			if state := g.describe().State; !pending.finished() && state != statePreparing {
@@ -104,7 +104,7 @@ func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 	}
 	resp, ok := pending.wait().(*kmsg.JoinGroupResponse)
 	if ok && resp.ErrorCode == kerr.MemberIDRequired.Code && req.MemberID == "" && resp.MemberID != "" {
-		g.s.alias(resp.MemberID, "member")
+		g.s.registerAlias(resp.MemberID, "member")
 		req.MemberID = resp.MemberID
 		g.join(m, req)
 	} else if ok {
@@ -115,18 +115,18 @@ func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 // rejoin makes a member discover the rebalance in progress, and then join the consumer group again.
 func (g *classicGroup) rejoin(m *classicMember) {
 	s, id := g.s, g.identityOf(m)
-	s.note("during a rebalance")
+	s.annotateNextRequest("during a rebalance")
 	switch pick(s, kmsg.Heartbeat, kmsg.Heartbeat, kmsg.SyncGroup, kmsg.OffsetCommit, kmsg.DescribeGroups) {
 	case kmsg.Heartbeat:
-		s.send(s.toCoordinator(), heartbeatRequest(pickVersion(s, kmsg.Heartbeat), id))
+		s.send(s.routeToCoordinator(), heartbeatRequest(pickVersion(s, kmsg.Heartbeat), id))
 	case kmsg.SyncGroup:
-		s.send(s.toCoordinator(), g.syncRequest(pickVersion(s, kmsg.SyncGroup), id))
+		s.send(s.routeToCoordinator(), g.syncRequest(pickVersion(s, kmsg.SyncGroup), id))
 	case kmsg.OffsetCommit:
-		s.send(s.toCoordinator(), commitRequest(pickVersion(s, kmsg.OffsetCommit), id, s.topics.live[s.name("a")], 1, 0))
+		s.send(s.routeToCoordinator(), commitRequest(pickVersion(s, kmsg.OffsetCommit), id, s.topics.liveByName[s.name("a")], 1, 0))
 	default:
-		s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: pickVersion(s, kmsg.DescribeGroups), Groups: []string{id.group}})
+		s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{Version: pickVersion(s, kmsg.DescribeGroups), Groups: []string{id.group}})
 	}
-	if resp, ok := s.send(s.toCoordinator(), &m.lastJoinRequest).(*kmsg.JoinGroupResponse); ok {
+	if resp, ok := s.send(s.routeToCoordinator(), &m.lastJoinRequest).(*kmsg.JoinGroupResponse); ok {
 		g.applyJoinResponse(m, m.lastJoinRequest, resp)
 	}
 }
@@ -135,7 +135,7 @@ func (g *classicGroup) applyJoinResponse(m *classicMember, req kmsg.JoinGroupReq
 	if resp.ErrorCode != 0 {
 		return
 	}
-	g.s.alias(resp.MemberID, "member")
+	g.s.registerAlias(resp.MemberID, "member")
 	m.lastJoinRequest, g.generation, g.protocol = req, resp.Generation, resp.Protocol
 	m.lastJoinRequest.MemberID = resp.MemberID
 	if resp.LeaderID == resp.MemberID {
@@ -148,32 +148,32 @@ func (g *classicGroup) applyJoinResponse(m *classicMember, req kmsg.JoinGroupReq
 	g.s.groups.awaitCoordinatorWrites()
 }
 
-func generateJoinGroup(s *script, version int16) {
+func sendRandomJoinGroup(s *script, version int16) {
 	g := &s.groups.classic
 	m, req := new(classicMember), g.firstJoinRequest(version)
-	if len(g.members) == membersMax || len(g.members) > 0 && pick(s, true, false) {
+	if len(g.members) == groupMembersMax || len(g.members) > 0 && pick(s, true, false) {
 		m = pick(s, g.members...)
 		req = m.lastJoinRequest
 		req.Version = version
-		if req.InstanceID != nil && version >= joinStaticMemberVersion && chance(s, 50) {
-			s.note("restart of a static member")
+		if req.InstanceID != nil && version >= staticMembershipVersionMin && chance(s, 50) {
+			s.annotateNextRequest("restart of a static member")
 			req.MemberID = ""
 		}
 		if chance(s, 40) {
 			req.Protocols = g.protocols(pick(s, "", "changed"), "range", "roundrobin")
 		}
-	} else if version >= joinStaticMemberVersion && chance(s, 40) {
+	} else if version >= staticMembershipVersionMin && chance(s, 40) {
 		req.InstanceID = new(s.uniqueName("instance"))
 	}
-	req.Reason = pickUsually(s, nil, new("a reason"))
+	req.Reason = pickUsualOrUnusual(s, nil, new("a reason"))
 	if chance(s, 30) {
-		makeJoinUnusual(s, &req)
+		mutateJoinRequest(s, &req)
 	}
 	g.join(m, req)
 }
 
-// makeJoinUnusual changes one field of a JoinGroup request to an unusual or invalid value.
-func makeJoinUnusual(s *script, req *kmsg.JoinGroupRequest) {
+// mutateJoinRequest changes one field of a JoinGroup request to an unusual or invalid value.
+func mutateJoinRequest(s *script, req *kmsg.JoinGroupRequest) {
 	switch s.rand.IntN(7) {
 	case 0:
 		req.SessionTimeoutMillis = pick[int32](s, sessionTimeoutMillisMin-1, sessionTimeoutMillisMax, sessionTimeoutMillisMax+1, 0, -1)
@@ -184,7 +184,7 @@ func makeJoinUnusual(s *script, req *kmsg.JoinGroupRequest) {
 	case 3:
 		req.Protocols = s.groups.classic.protocols("", pick(s, []string{}, []string{"roundrobin"}, []string{"sticky"})...)
 	case 4:
-		req.Group = s.groups.name(farBrokerGroupLabel)
+		req.Group = s.groups.name(secondaryBrokerGroupLabel)
 	case 5:
 		req.Group = ""
 	case 6:
@@ -207,31 +207,31 @@ func (g *classicGroup) assignments() (all []kmsg.SyncGroupRequestGroupAssignment
 	return all
 }
 
-// syncLeader sends the leader's SyncGroup request, which completes a rebalance.
-func (g *classicGroup) syncLeader(version int16) {
+// sendLeaderSyncGroup sends the leader's SyncGroup request, which completes a rebalance.
+func (g *classicGroup) sendLeaderSyncGroup(version int16) {
 	req := g.syncRequest(version, g.identityOf(g.leader))
 	req.GroupAssignment = g.assignments()
-	g.s.send(g.s.toCoordinator(), req)
+	g.s.send(g.s.routeToCoordinator(), req)
 }
 
-func generateSyncGroup(s *script, version int16) {
+func sendRandomSyncGroup(s *script, version int16) {
 	g := &s.groups.classic
 	m := g.ensureMember()
 	if chance(s, 40) {
 		// Sometimes send a JoinGroup first, which can start a rebalance. Otherwise most SyncGroup
 		// requests would find the consumer group stable.
-		generateJoinGroup(s, pickVersion(s, kmsg.JoinGroup))
+		sendRandomJoinGroup(s, pickVersion(s, kmsg.JoinGroup))
 	}
 	waitsForLeader := m != g.leader && g.describe().State == stateCompleting
 	req := g.syncRequest(version, maybeInvalidateIdentity(s, g.identityOf(m)))
-	req.ProtocolType, req.Protocol = pickUsually(s, req.ProtocolType, nil, new("other")), pickUsually(s, req.Protocol, nil, new("other"))
+	req.ProtocolType, req.Protocol = pickUsualOrUnusual(s, req.ProtocolType, nil, new("other")), pickUsualOrUnusual(s, req.Protocol, nil, new("other"))
 	if m == g.leader || chance(s, 10) {
 		all := g.assignments()
-		req.GroupAssignment = pickUsually(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: s.name("stranger"), MemberAssignment: []byte("x")}))
+		req.GroupAssignment = pickUsualOrUnusual(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: s.name("stranger"), MemberAssignment: []byte("x")}))
 	}
-	pending := s.sendAsync(s.toCoordinator(), req)
+	pending := s.sendAsync(s.routeToCoordinator(), req)
 	if waitsForLeader {
-		g.syncLeader(pickVersion(s, kmsg.SyncGroup))
+		g.sendLeaderSyncGroup(pickVersion(s, kmsg.SyncGroup))
 	}
 	pending.wait()
 }
@@ -240,27 +240,27 @@ func heartbeatRequest(version int16, id memberIdentity) *kmsg.HeartbeatRequest {
 	return &kmsg.HeartbeatRequest{Version: version, Group: id.group, Generation: id.generation, MemberID: id.memberID, InstanceID: id.instanceID}
 }
 
-func generateHeartbeat(s *script, version int16) {
+func sendRandomHeartbeat(s *script, version int16) {
 	g := &s.groups.classic
 	id := g.identityOf(g.ensureMember())
 	if chance(s, 10) {
-		s.send(s.toCoordinator(), heartbeatRequest(version, pickIdentity(s)))
+		s.send(s.routeToCoordinator(), heartbeatRequest(version, pickMemberIdentity(s)))
 		return
 	}
-	s.send(s.toCoordinator(), heartbeatRequest(version, maybeInvalidateIdentity(s, id)))
+	s.send(s.routeToCoordinator(), heartbeatRequest(version, maybeInvalidateIdentity(s, id)))
 }
 
-func generateLeaveGroup(s *script, version int16) {
+func sendRandomLeaveGroup(s *script, version int16) {
 	g := &s.groups.classic
 	id := maybeInvalidateIdentity(s, g.identityOf(g.ensureMember()))
 	req := &kmsg.LeaveGroupRequest{Version: version, Group: id.group, MemberID: id.memberID,
-		Members: []kmsg.LeaveGroupRequestMember{{MemberID: id.memberID, InstanceID: id.instanceID, Reason: pickUsually(s, nil, new("a reason"))}}}
+		Members: []kmsg.LeaveGroupRequestMember{{MemberID: id.memberID, InstanceID: id.instanceID, Reason: pickUsualOrUnusual(s, nil, new("a reason"))}}}
 	if chance(s, 30) {
 		other := pick(s, g.members...).lastJoinRequest
 		req.Members = append(req.Members, pick(s, kmsg.LeaveGroupRequestMember{MemberID: other.MemberID, InstanceID: other.InstanceID}, kmsg.LeaveGroupRequestMember{MemberID: s.name("stranger")}))
 	}
-	req.Members = pickUsually(s, req.Members, nil)
-	s.send(s.toCoordinator(), req)
+	req.Members = pickUsualOrUnusual(s, req.Members, nil)
+	s.send(s.routeToCoordinator(), req)
 	g.dropDepartedMembers()
 }
 
@@ -283,7 +283,7 @@ func (g *classicGroup) dropDepartedMembers() {
 func (g *classicGroup) removeMembers() {
 	for _, m := range g.members {
 		// The error code does not matter: a member that is already gone needs no removal.
-		_, err := call[kmsg.Response](g.s.client, g.s.homeBroker, &kmsg.LeaveGroupRequest{Group: g.name(), MemberID: m.lastJoinRequest.MemberID})
+		_, err := call[kmsg.Response](g.s.client, g.s.primaryBroker, &kmsg.LeaveGroupRequest{Group: g.name(), MemberID: m.lastJoinRequest.MemberID})
 		g.s.must(err)
 	}
 }

@@ -11,18 +11,18 @@ const (
 	endpointTypeBroker = 1
 )
 
-func generateAPIVersions(s *script, version int16) {
-	to := s.withNewConn(s.toAnyBroker(), s.cluster.addrs)
-	req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: pickUsually(s, "kafkadiff", "", "bad name"), ClientSoftwareVersion: pickUsually(s, "1.0", "", "-1"), NodeID: -1}
+func sendRandomAPIVersions(s *script, version int16) {
+	to := s.withNewConn(s.routeToAnyBroker(), s.cluster.addrs)
+	req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: pickUsualOrUnusual(s, "kafkadiff", "", "bad name"), ClientSoftwareVersion: pickUsualOrUnusual(s, "1.0", "", "-1"), NodeID: -1}
 	if chance(s, 50) {
-		req.ClusterID, req.NodeID = pickUsually(s, &s.cluster.id, nil, new("another cluster")), pickUsually(s, to.broker, -1, nextBroker(to.broker))
+		req.ClusterID, req.NodeID = pickUsualOrUnusual(s, &s.cluster.id, nil, new("another cluster")), pickUsualOrUnusual(s, to.broker, -1, nextBroker(to.broker))
 	}
 	s.send(to, req)
 }
 
-func generateDescribeCluster(s *script, version int16) {
-	s.send(s.toAnyBroker(), &kmsg.DescribeClusterRequest{Version: version, IncludeClusterAuthorizedOperations: chance(s, 50),
-		EndpointType: pickUsually[int8](s, endpointTypeBroker, 0, 2, 3), IncludeFencedBrokers: chance(s, 50)})
+func sendRandomDescribeCluster(s *script, version int16) {
+	s.send(s.routeToAnyBroker(), &kmsg.DescribeClusterRequest{Version: version, IncludeClusterAuthorizedOperations: chance(s, 50),
+		EndpointType: pickUsualOrUnusual[int8](s, endpointTypeBroker, 0, 2, 3), IncludeFencedBrokers: chance(s, 50)})
 }
 
 func describeQuorumRequest(version int16, topic string, partitions ...int32) *kmsg.DescribeQuorumRequest {
@@ -33,13 +33,13 @@ func describeQuorumRequest(version int16, topic string, partitions ...int32) *km
 	return &kmsg.DescribeQuorumRequest{Version: version, Topics: []kmsg.DescribeQuorumRequestTopic{t}}
 }
 
-func generateDescribeQuorum(s *script, version int16) {
-	req := describeQuorumRequest(version, pickUsually(s, quorumTopic, s.name("missing")), pickUsually(s, []int32{0}, []int32{1}, []int32{0, 0}, nil)...)
-	req.Topics = pickUsually(s, req.Topics, nil, slices.Repeat(req.Topics, 2))
-	s.send(s.toAnyBroker(), req)
+func sendRandomDescribeQuorum(s *script, version int16) {
+	req := describeQuorumRequest(version, pickUsualOrUnusual(s, quorumTopic, s.name("missing")), pickUsualOrUnusual(s, []int32{0}, []int32{1}, []int32{0, 0}, nil)...)
+	req.Topics = pickUsualOrUnusual(s, req.Topics, nil, slices.Repeat(req.Topics, 2))
+	s.send(s.routeToAnyBroker(), req)
 }
 
-func generateDescribeLogDirs(s *script, version int16) {
+func sendRandomDescribeLogDirs(s *script, version int16) {
 	ensureRecords(s)
 	req := &kmsg.DescribeLogDirsRequest{Version: version}
 	if !chance(s, 20) { // A null list selects all topics.
@@ -48,18 +48,18 @@ func generateDescribeLogDirs(s *script, version int16) {
 			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
 		}
 	}
-	s.send(s.toAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), req)
 }
 
-func generateElectLeaders(s *script, version int16) {
+func sendRandomElectLeaders(s *script, version int16) {
 	ensureDataTopics(s)
 	// Never send a null topic list. It would select all partitions, including those of other test
 	// scripts.
-	req := &kmsg.ElectLeadersRequest{Version: version, ElectionType: pickUsually[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ElectLeadersRequestTopic{}}
+	req := &kmsg.ElectLeadersRequest{Version: version, ElectionType: pickUsualOrUnusual[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ElectLeadersRequestTopic{}}
 	for _, targets := range pickPartitions(s, false) {
 		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
 	}
-	s.send(s.toAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), req)
 }
 
 // reassignment returns an item for AlterPartitionAssignments. Nil replicas cancel a reassignment.
@@ -67,31 +67,32 @@ func reassignment(topic string, number int32, replicas []int32) kmsg.AlterPartit
 	return kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: number, Replicas: replicas}}}
 }
 
-// generateAlterReassignments sends a random AlterPartitionReassignments request that may reorder a
-// partition's followers, but never moves its leader. The hand-written scenarios test leader moves.
-func generateAlterReassignments(s *script, version int16) {
+// sendRandomAlterReassignments sends a random AlterPartitionReassignments request that may reorder
+// a partition's followers, but never moves its leader. The hand-written scenarios test leader
+// moves.
+func sendRandomAlterReassignments(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.AlterPartitionAssignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis, AllowReplicationFactorChange: version == 0 || !chance(s, 50)}
 	byTopic := pickPartitions(s, false)
 	for _, targets := range byTopic {
 		topic := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
-			replicas := pickUsually(s, pickReplicas(s), nil)
-			if t.isLedBy(s.farBroker) {
-				replicas = replicasLedBy(s.farBroker)
+			replicas := pickUsualOrUnusual(s, pickReplicas(s), nil)
+			if t.isLedBy(s.secondaryBroker) {
+				replicas = replicasLedBy(s.secondaryBroker)
 			} else if !req.AllowReplicationFactorChange && chance(s, 30) {
-				replicas = []int32{s.homeBroker, s.farBroker}
+				replicas = []int32{s.primaryBroker, s.secondaryBroker}
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: t.number, Replicas: replicas})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	s.send(s.toAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), req)
 	for _, targets := range byTopic {
 		if t := targets[0].topic; t != nil {
 			s.topics.awaitReassignments(t.name, partitionNumbers(targets)...)
 			s.awaitMetadata()
-			s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
+			s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
 		}
 	}
 }
@@ -100,7 +101,7 @@ func listReassignmentsRequest(topic string, partitions ...int32) *kmsg.ListParti
 	return &kmsg.ListPartitionReassignmentsRequest{TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: partitions}}}
 }
 
-func generateListReassignments(s *script, version int16) {
+func sendRandomListReassignments(s *script, version int16) {
 	ensureDataTopics(s)
 	req := &kmsg.ListPartitionReassignmentsRequest{Version: version, TimeoutMillis: adminTimeoutMillis}
 	if !chance(s, 20) { // A null list selects all topics.
@@ -108,5 +109,5 @@ func generateListReassignments(s *script, version int16) {
 			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: targets[0].name, Partitions: partitionNumbers(targets)})
 		}
 	}
-	s.send(s.toAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), req)
 }

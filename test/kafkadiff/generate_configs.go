@@ -80,7 +80,7 @@ func pickSettings(s *script, validateOnly bool) []settingValue {
 		if validateOnly && chance(s, 30) {
 			chosen.value = new(pick(s, setting.edgeCaseValues...))
 		}
-		return pickUsually(s, chosen, settingValue{"no.such.setting", new("1")}, settingValue{"retention.ms", new("soon")}, settingValue{"retention.ms", nil}, settingValue{"retention.ms", new("7200000")})
+		return pickUsualOrUnusual(s, chosen, settingValue{"no.such.setting", new("1")}, settingValue{"retention.ms", new("soon")}, settingValue{"retention.ms", nil}, settingValue{"retention.ms", new("7200000")})
 	}, func(v settingValue) string { return v.name })
 }
 
@@ -101,30 +101,30 @@ type configResource struct {
 	name string
 }
 
-// ensureConfigTopic returns the name of the script's topic for configuration requests, and creates
-// the topic if needed. The topic never has records, so any settings are safe on it.
-func ensureConfigTopic(s *script) string {
-	if s.topics.live[s.name("c")] == nil {
+// ensureSettingsTestTopic returns the name of the script's topic for configuration requests, and
+// creates the topic if needed. The topic never has records, so any settings are safe on it.
+func ensureSettingsTestTopic(s *script) string {
+	if s.topics.liveByName[s.name("c")] == nil {
 		s.topics.create("c", 1)
 	}
 	return s.name("c")
 }
 
-// pickResources returns random config resources for a request to s.homeBroker. Unless anyKind is
+// pickResources returns random config resources for a request to s.primaryBroker. Unless anyKind is
 // set, all of them are topics.
 func pickResources(s *script, anyKind bool) []configResource {
-	existing := ensureConfigTopic(s)
+	existing := ensureSettingsTestTopic(s)
 	return randomDistinctList(s, func() configResource {
 		if anyKind && chance(s, 25) {
-			return pick(s, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.homeBroker)}, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.farBroker)},
+			return pick(s, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.primaryBroker)}, configResource{kmsg.ConfigResourceTypeBroker, fmt.Sprint(s.secondaryBroker)},
 				configResource{kmsg.ConfigResourceTypeBroker, ""}, configResource{kmsg.ConfigResourceTypeBroker, "x"},
 				configResource{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, configResource{kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")})
 		}
-		return configResource{kmsg.ConfigResourceTypeTopic, pickUsually(s, existing, s.name("missing"), s.name("bad name"), "")}
+		return configResource{kmsg.ConfigResourceTypeTopic, pickUsualOrUnusual(s, existing, s.name("missing"), s.name("bad name"), "")}
 	}, func(r configResource) configResource { return r })
 }
 
-func generateDescribeConfigs(s *script, version int16) {
+func sendRandomDescribeConfigs(s *script, version int16) {
 	req := &kmsg.DescribeConfigsRequest{Version: version, IncludeSynonyms: chance(s, 50), IncludeDocumentation: chance(s, 30)}
 	// For version 0, request only topic settings. Kafka no longer supports version 0, so the test
 	// sends it a newer version and converts the response. That conversion is exact only for topics.
@@ -140,7 +140,7 @@ func generateDescribeConfigs(s *script, version int16) {
 		}
 		req.Resources = append(req.Resources, resource)
 	}
-	s.send(route{broker: s.homeBroker, role: "any broker"}, req)
+	s.send(route{broker: s.primaryBroker, role: "any broker"}, req)
 }
 
 // pickSettingsFor returns settings that suit the kind of resource.
@@ -156,7 +156,7 @@ func pickSettingsFor(s *script, r configResource, validateOnly bool) []settingVa
 	return pickSettings(s, validateOnly)
 }
 
-func generateAlterConfigs(s *script, version int16) {
+func sendRandomAlterConfigs(s *script, version int16) {
 	req := &kmsg.AlterConfigsRequest{Version: version, ValidateOnly: chance(s, 50)}
 	for _, r := range pickResources(s, req.ValidateOnly) {
 		resource := kmsg.AlterConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
@@ -165,26 +165,26 @@ func generateAlterConfigs(s *script, version int16) {
 		}
 		req.Resources = append(req.Resources, resource)
 	}
-	s.send(route{broker: s.homeBroker, role: "any broker"}, req)
-	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
+	s.send(route{broker: s.primaryBroker, role: "any broker"}, req)
+	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
 }
 
-// keepOneSegment raises a topic's segment.ms, so that Kafka keeps all records in one segment even
-// if their timestamps jump from baseTimestamp to the current time. Kafka ends a fetch at a segment
-// boundary, so a second segment would make its responses differ from multiraftd's.
-func keepOneSegment(s *script, topic string) {
-	s.must(callExpectingSuccess(s.client, s.homeBroker, setConfigRequest(topic, "segment.ms", maxInt64Text)))
+// disableSegmentRolling raises a topic's segment.ms, so that Kafka keeps all records in one segment
+// even if their timestamps jump from baseTimestamp to the current time. Kafka ends a fetch at a
+// segment boundary, so a second segment would make its responses differ from multiraftd's.
+func disableSegmentRolling(s *script, topic string) {
+	s.must(callExpectingSuccess(s.client, s.primaryBroker, setConfigRequest(topic, "segment.ms", maxInt64Text)))
 }
 
-func generateIncrementalAlterConfigs(s *script, version int16) {
-	if name := s.name(pick(s, "a", "b")); s.topics.live[name] != nil && chance(s, 60) {
+func sendRandomIncrementalAlterConfigs(s *script, version int16) {
+	if name := s.name(pick(s, "a", "b")); s.topics.liveByName[name] != nil && chance(s, 60) {
 		setting := pick(s, dataTopicSettings...)
 		req := setConfigRequest(name, setting.name, pick(s, setting.validValues...))
 		if setting.name == "message.timestamp.type" {
-			keepOneSegment(s, name)
+			disableSegmentRolling(s, name)
 		}
-		req.Version, s.topics.rewritesBatches = version, s.topics.rewritesBatches || setting.name != "max.message.bytes"
-		s.send(s.toAnyBroker(), req)
+		req.Version, s.topics.brokerRewritesBatches = version, s.topics.brokerRewritesBatches || setting.name != "max.message.bytes"
+		s.send(s.routeToAnyBroker(), req)
 		return
 	}
 	req := &kmsg.IncrementalAlterConfigsRequest{Version: version, ValidateOnly: chance(s, 50)}
@@ -193,22 +193,22 @@ func generateIncrementalAlterConfigs(s *script, version int16) {
 		for _, c := range pickSettingsFor(s, r, req.ValidateOnly) {
 			op := pick(s, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete)
 			if req.ValidateOnly {
-				op = pickUsually(s, op, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
+				op = pickUsualOrUnusual(s, op, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
 			}
 			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.name, Op: op, Value: c.value})
 		}
 		req.Resources = append(req.Resources, resource)
 	}
-	s.send(route{broker: s.homeBroker, role: "any broker"}, req)
-	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
+	s.send(route{broker: s.primaryBroker, role: "any broker"}, req)
+	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), s.name("c")))
 }
 
-func generateListConfigResources(s *script, version int16) {
-	ensureConfigTopic(s)
+func sendRandomListConfigResources(s *script, version int16) {
+	ensureSettingsTestTopic(s)
 	kinds := []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker}
 	if chance(s, 40) {
 		kinds = slices.Concat(kinds, []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics,
 			kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeUnknown})
 	}
-	s.send(s.toAnyBroker(), &kmsg.ListConfigResourcesRequest{Version: version, ResourceTypes: randomList(s, func() int8 { return int8(pick(s, kinds...)) })})
+	s.send(s.routeToAnyBroker(), &kmsg.ListConfigResourcesRequest{Version: version, ResourceTypes: randomList(s, func() int8 { return int8(pick(s, kinds...)) })})
 }

@@ -25,11 +25,11 @@ type consumerMember struct {
 	id         string
 	instanceID *string
 	epoch      int32
-	// maySubscribeToB is true for the only member that may subscribe to topic "b" instead of "a".
+	// mayUseSecondTopic is true for the only member that may subscribe to topic "b" instead of "a".
 	// No member subscribes to both topics, so that every assignor gives a member the same number of
 	// partitions.
-	maySubscribeToB bool
-	assigned        []kmsg.ConsumerGroupHeartbeatRequestTopic
+	mayUseSecondTopic bool
+	assigned          []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
 // heartbeatRequest returns a ConsumerGroupHeartbeat request that changes neither the member's
@@ -50,7 +50,7 @@ func (g *consumerGroup) joinRequest(version int16, m *consumerMember) *kmsg.Cons
 }
 
 func (g *consumerGroup) newMember() *consumerMember {
-	return &consumerMember{maySubscribeToB: slices.ContainsFunc(g.members, func(m *consumerMember) bool { return !m.maySubscribeToB })}
+	return &consumerMember{mayUseSecondTopic: slices.ContainsFunc(g.members, func(m *consumerMember) bool { return !m.mayUseSecondTopic })}
 }
 
 // ensureMember returns a member. If the consumer group has none, a member joins.
@@ -67,7 +67,7 @@ func (g *consumerGroup) ensureMember() *consumerMember {
 
 // heartbeat sends a member's request, and updates the member from the response.
 func (g *consumerGroup) heartbeat(m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest) {
-	if resp, ok := g.s.send(g.s.toCoordinator(), req).(*kmsg.ConsumerGroupHeartbeatResponse); ok {
+	if resp, ok := g.s.send(g.s.routeToCoordinator(), req).(*kmsg.ConsumerGroupHeartbeatResponse); ok {
 		g.applyHeartbeatResponse(m, req, resp)
 	}
 }
@@ -82,7 +82,7 @@ func (g *consumerGroup) applyHeartbeatResponse(m *consumerMember, req *kmsg.Cons
 	}
 	if m.id = req.MemberID; m.id == "" && resp.MemberID != nil {
 		m.id = *resp.MemberID
-		g.s.alias(m.id, "member")
+		g.s.registerAlias(m.id, "member")
 	}
 	m.epoch = resp.MemberEpoch
 	if resp.Assignment != nil {
@@ -109,28 +109,28 @@ func (g *consumerGroup) acknowledgeAssignment(version int16, m *consumerMember) 
 
 func (g *consumerGroup) pickSubscription(m *consumerMember) []string {
 	s := g.s
-	if m.maySubscribeToB && chance(s, 30) {
+	if m.mayUseSecondTopic && chance(s, 30) {
 		return []string{s.name("b")}
 	}
-	return pickUsually(s, []string{s.name("a")}, []string{}, []string{s.name("a"), s.name("missing")}, []string{s.name("a"), s.name("a")})
+	return pickUsualOrUnusual(s, []string{s.name("a")}, []string{}, []string{s.name("a"), s.name("missing")}, []string{s.name("a"), s.name("a")})
 }
 
-func generateConsumerGroupHeartbeat(s *script, version int16) {
+func sendRandomConsumerGroupHeartbeat(s *script, version int16) {
 	ensureDataTopics(s)
 	g := &s.groups.consumer
-	if len(g.members) == 0 || len(g.members) < membersMax && chance(s, 30) {
+	if len(g.members) == 0 || len(g.members) < groupMembersMax && chance(s, 30) {
 		m := g.newMember()
 		if chance(s, 30) {
 			m.instanceID = new(s.uniqueName("instance"))
 		}
-		g.generateJoin(version, m)
+		g.sendRandomJoin(version, m)
 		return
 	}
 	m := pick(s, g.members...)
 	req := g.heartbeatRequest(version, m)
 	switch {
 	case m.epoch == staticLeaveEpoch:
-		s.note("restart of a static member")
+		s.annotateNextRequest("restart of a static member")
 		restarted := *m
 		restarted.id = ""
 		req = g.joinRequest(version, &restarted)
@@ -140,7 +140,7 @@ func generateConsumerGroupHeartbeat(s *script, version int16) {
 			req.MemberEpoch, req.InstanceID = pick[int32](s, leaveEpoch, staticLeaveEpoch), m.instanceID
 		}
 	case chance(s, 10):
-		s.note("rejoin")
+		s.annotateNextRequest("rejoin")
 		req = g.joinRequest(version, m)
 	case chance(s, 15):
 		req.SubscribedTopicNames = g.pickSubscription(m)
@@ -152,11 +152,11 @@ func generateConsumerGroupHeartbeat(s *script, version int16) {
 	g.heartbeat(m, req)
 }
 
-func (g *consumerGroup) generateJoin(version int16, m *consumerMember) {
+func (g *consumerGroup) sendRandomJoin(version int16, m *consumerMember) {
 	s := g.s
 	req := g.joinRequest(version, m)
-	req.SubscribedTopicNames, req.RackID = g.pickSubscription(m), pickUsually(s, nil, new("rack1"), new(""))
-	req.ServerAssignor = pickUsually(s, nil, new("uniform"), new("range"), new("unknown"))
+	req.SubscribedTopicNames, req.RackID = g.pickSubscription(m), pickUsualOrUnusual(s, nil, new("rack1"), new(""))
+	req.ServerAssignor = pickUsualOrUnusual(s, nil, new("uniform"), new("range"), new("unknown"))
 	if chance(s, 25) {
 		switch s.rand.IntN(8) {
 		case 0:
@@ -166,7 +166,7 @@ func (g *consumerGroup) generateJoin(version int16, m *consumerMember) {
 		case 2:
 			req.Topics = pick(s, nil, []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: unknownTopicID, Partitions: []int32{0}}})
 		case 3:
-			req.Group = pick(s, "", s.groups.name(farBrokerGroupLabel))
+			req.Group = pick(s, "", s.groups.name(secondaryBrokerGroupLabel))
 		case 4:
 			req.MemberID = ""
 		case 5:
@@ -175,7 +175,7 @@ func (g *consumerGroup) generateJoin(version int16, m *consumerMember) {
 			req.SubscribedTopicRegex = new("(")
 		case 7:
 			if len(g.members) > 0 && g.members[0].instanceID != nil && g.members[0].epoch > 0 {
-				s.note("instance ID in use")
+				s.annotateNextRequest("instance ID in use")
 				req.InstanceID = g.members[0].instanceID
 			}
 		}
@@ -186,7 +186,7 @@ func (g *consumerGroup) generateJoin(version int16, m *consumerMember) {
 // makeHeartbeatInvalid changes a member's heartbeat so that the coordinator should reject it.
 func makeHeartbeatInvalid(s *script, m *consumerMember, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	change := pick(s, "future epoch", "epoch -3", "unknown member", "empty member ID", "unknown instance", "unknown group", "static leave without instance")
-	s.note(change)
+	s.annotateNextRequest(change)
 	switch change {
 	case "future epoch":
 		req.MemberEpoch += 100
@@ -205,10 +205,10 @@ func makeHeartbeatInvalid(s *script, m *consumerMember, req *kmsg.ConsumerGroupH
 	}
 }
 
-func generateConsumerGroupDescribe(s *script, version int16) {
+func sendRandomConsumerGroupDescribe(s *script, version int16) {
 	ensureGroups(s)
 	names := randomNames(s, func() string { return pick(s, s.groups.name(kip848GroupLabel), s.groups.pickName()) })
-	s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: version, Groups: names, IncludeAuthorizedOperations: chance(s, 50)})
+	s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: version, Groups: names, IncludeAuthorizedOperations: chance(s, 50)})
 }
 
 // removeMembers makes all members leave the consumer group. The requests are not recorded for the
@@ -218,7 +218,7 @@ func (g *consumerGroup) removeMembers() {
 		req := g.heartbeatRequest(0, m)
 		req.MemberEpoch = leaveEpoch
 		// The error code does not matter: a member that is already gone needs no removal.
-		_, err := call[kmsg.Response](g.s.client, g.s.homeBroker, req)
+		_, err := call[kmsg.Response](g.s.client, g.s.primaryBroker, req)
 		g.s.must(err)
 	}
 }

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	fetchSessionVersion      = 7
-	fetchFromFollowerVersion = 11
-	fetchByIDVersion         = 13
+	fetchSessionVersionMin      = 7
+	fetchFromFollowerVersionMin = 11
+	fetchByTopicIDVersionMin    = 13
 
 	// noSessionEpoch is the SessionEpoch that requests a fetch without a session. If the request
 	// has a session ID, the broker closes that session.
@@ -25,7 +25,7 @@ const (
 	maxTimestampOffset = -3
 )
 
-// fetchSession is the state of a test script's fetch session (KIP-227) with script.homeBroker.
+// fetchSession is the state of a test script's fetch session (KIP-227) with script.primaryBroker.
 type fetchSession struct {
 	id      int32 // the session ID, or 0 if no session is open
 	epoch   int32 // the SessionEpoch of the next request
@@ -60,31 +60,31 @@ func fetchRequest(version int16, t *topic, offset int64, numbers ...int32) *kmsg
 
 // fetchAll fetches all records of a partition from its leader.
 func fetchAll(s *script, t *topic, number int32) {
-	s.send(toLeaderOf(t, number), fetchRequest(latestVersion(s, kmsg.Fetch), t, t.partitions[number].start, number))
+	s.send(routeToLeaderOf(t, number), fetchRequest(latestVersion(s, kmsg.Fetch), t, t.partitions[number].start, number))
 }
 
-func generateFetch(s *script, version int16) {
+func sendRandomFetch(s *script, version int16) {
 	ensureRecords(s)
 	inSession := s.session.id != 0 && chance(s, 60)
 	if inSession {
-		version = pickUsually(s, s.session.version, max(version, fetchSessionVersion))
+		version = pickUsualOrUnusual(s, s.session.version, max(version, fetchSessionVersionMin))
 	}
-	to, byTopic, req := pickLeaderRoute(s), pickPartitions(s, version >= fetchByIDVersion), newFetchRequest(version)
+	to, byTopic, req := pickLeaderRoute(s), pickPartitions(s, version >= fetchByTopicIDVersionMin), newFetchRequest(version)
 	// readsFollower is true if the request reads a partition from a follower. A Kafka follower's
 	// high watermark lags by an unknown amount, so it returns an unpredictable number of records.
 	// To keep those records from affecting anything else, such a request gets no size limit and
 	// must leave no state for later requests.
-	readsFollower := version >= fetchFromFollowerVersion && slices.ContainsFunc(slices.Concat(byTopic...), func(t partitionRef) bool {
+	readsFollower := version >= fetchFromFollowerVersionMin && slices.ContainsFunc(slices.Concat(byTopic...), func(t partitionRef) bool {
 		return t.state() != nil && !t.isLedBy(to.broker)
 	})
-	limited := !readsFollower && !s.topics.rewritesBatches && chance(s, 40)
+	limited := !readsFollower && !s.topics.brokerRewritesBatches && chance(s, 40)
 	pickLimit := func() int32 {
 		if !limited {
 			return largeFetchBytes
 		}
 		return pick[int32](s, largeFetchBytes, math.MaxInt32, 0, 1, 100, 150, 200, 300)
 	}
-	req.MaxBytes, req.IsolationLevel, req.Rack = pickLimit(), pick[int8](s, 0, 1), pickUsually(s, "", "rack1")
+	req.MaxBytes, req.IsolationLevel, req.Rack = pickLimit(), pick[int8](s, 0, 1), pickUsualOrUnusual(s, "", "rack1")
 	req.MaxWaitMillis, req.MinBytes = pick[int32](s, 0, 10, -1), pick[int32](s, 0, 1, 1, largeFetchBytes, -1)
 	for _, targets := range byTopic {
 		topic := kmsg.FetchRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
@@ -92,7 +92,7 @@ func generateFetch(s *script, version int16) {
 			p := newFetchPartition(t.number, pickOffset(s, t))
 			p.PartitionMaxBytes, p.CurrentLeaderEpoch = pickLimit(), pickCurrentEpoch(s, t)
 			if state := t.state(); t.isLedBy(to.broker) {
-				p.LastFetchedEpoch = pickUsually(s, -1, state.Epoch, state.Epoch, state.olderEpoch(), state.Epoch+1)
+				p.LastFetchedEpoch = pickUsualOrUnusual(s, -1, state.Epoch, state.Epoch, state.olderEpoch(), state.Epoch+1)
 			} else if state != nil {
 				p.FetchOffset = state.start
 			}
@@ -100,37 +100,37 @@ func generateFetch(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	if version < fetchSessionVersion || readsFollower || to.broker != s.homeBroker {
+	if version < fetchSessionVersionMin || readsFollower || to.broker != s.primaryBroker {
 		s.send(to, req)
 		return
 	}
 	if inSession {
-		continueSession(s, req)
+		makeFetchIncremental(s, req)
 	} else if chance(s, 50) {
 		req.SessionID, req.SessionEpoch = pick(s, 0, s.session.id), 0
 	}
-	sendInSession(s, req)
+	sendSessionFetch(s, req)
 }
 
-// continueSession turns req into an incremental fetch (KIP-227) in the fetch session s.session. It
-// sometimes uses a wrong session ID or epoch on purpose.
-func continueSession(s *script, req *kmsg.FetchRequest) {
-	req.SessionID = pickUsually(s, s.session.id, unknownSessionID)
-	req.SessionEpoch = pickUsually(s, s.session.epoch, s.session.epoch+1, noSessionEpoch)
+// makeFetchIncremental turns req into an incremental fetch (KIP-227) in the fetch session
+// s.session. It sometimes uses a wrong session ID or epoch on purpose.
+func makeFetchIncremental(s *script, req *kmsg.FetchRequest) {
+	req.SessionID = pickUsualOrUnusual(s, s.session.id, unknownSessionID)
+	req.SessionEpoch = pickUsualOrUnusual(s, s.session.epoch, s.session.epoch+1, noSessionEpoch)
 	if chance(s, 40) {
 		req.Topics = nil
 	}
 	if chance(s, 30) {
-		for _, targets := range pickPartitions(s, req.Version >= fetchByIDVersion) {
+		for _, targets := range pickPartitions(s, req.Version >= fetchByTopicIDVersionMin) {
 			req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{Topic: targets[0].name, TopicID: targets[0].id, Partitions: partitionNumbers(targets)})
 		}
 	}
 }
 
-// sendInSession sends a Fetch request to s.homeBroker, and updates the fetch session s.session from
-// the response.
-func sendInSession(s *script, req *kmsg.FetchRequest) {
-	resp, ok := s.send(s.toLeader(), req).(*kmsg.FetchResponse)
+// sendSessionFetch sends a Fetch request to s.primaryBroker, and updates the fetch session
+// s.session from the response.
+func sendSessionFetch(s *script, req *kmsg.FetchRequest) {
+	resp, ok := s.send(s.routeToLeader(), req).(*kmsg.FetchResponse)
 	switch {
 	case !ok || resp.ErrorCode != 0:
 	case resp.SessionID != 0:
@@ -145,7 +145,7 @@ func listOffsetsRequest(version int16, t *topic, number int32, timestamp int64) 
 		{Topic: t.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: number, CurrentLeaderEpoch: -1, Timestamp: timestamp}}}}}
 }
 
-func generateListOffsets(s *script, version int16) {
+func sendRandomListOffsets(s *script, version int16) {
 	ensureRecords(s)
 	req := &kmsg.ListOffsetsRequest{Version: version, ReplicaID: -1, IsolationLevel: pick[int8](s, 0, 1), TimeoutMillis: adminTimeoutMillis}
 	for _, targets := range pickPartitions(s, false) {
@@ -156,7 +156,7 @@ func generateListOffsets(s *script, version int16) {
 			if chance(s, 35) {
 				timestamp = pick[int64](s, maxTimestampOffset, maxTimestampOffset, -4, -5, -6, -7, 0, math.MaxInt64)
 			}
-			if timestamp == maxTimestampOffset && s.topics.rewritesBatches {
+			if timestamp == maxTimestampOffset && s.topics.brokerRewritesBatches {
 				// Do not ask for the record with the highest timestamp. When the broker assigns the
 				// timestamps, two batches can tie by chance, so the result would depend on timing.
 				timestamp = latestOffset
@@ -168,7 +168,7 @@ func generateListOffsets(s *script, version int16) {
 	s.send(pickLeaderRoute(s), req)
 }
 
-func generateOffsetForLeaderEpoch(s *script, version int16) {
+func sendRandomOffsetForLeaderEpoch(s *script, version int16) {
 	ensureRecords(s)
 	req := &kmsg.OffsetForLeaderEpochRequest{Version: version, ReplicaID: -1}
 	for _, targets := range pickPartitions(s, false) {
@@ -176,7 +176,7 @@ func generateOffsetForLeaderEpoch(s *script, version int16) {
 		for _, t := range targets {
 			p := kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: t.number, CurrentLeaderEpoch: pickCurrentEpoch(s, t)}
 			if state := t.state(); state != nil {
-				p.LeaderEpoch = pick(s, state.Epoch, pickUsually(s, state.olderEpoch(), state.Epoch+1, -1))
+				p.LeaderEpoch = pick(s, state.Epoch, pickUsualOrUnusual(s, state.olderEpoch(), state.Epoch+1, -1))
 			}
 			topic.Partitions = append(topic.Partitions, p)
 		}

@@ -12,17 +12,17 @@ const (
 	coordinatorTypeTransaction = 1
 	coordinatorTypeShare       = 2
 
-	offsetsByIDVersion     = 10
-	offsetMetadataBytesMax = 4096
+	offsetsByTopicIDVersionMin = 10
+	offsetMetadataBytesMax     = 4096
 )
 
-func generateFindCoordinator(s *script, version int16) {
+func sendRandomFindCoordinator(s *script, version int16) {
 	keys := randomNames(s, s.groups.pickName)
 	// The request usually asks for a consumer group's coordinator, which is the only choice in
 	// version 0. The two other types are invalid on purpose: 3 is undefined, and share groups
 	// (KIP-932) need keys in another format.
-	s.send(s.toAnyBroker(), &kmsg.FindCoordinatorRequest{Version: version, CoordinatorKey: s.groups.pickName(), CoordinatorKeys: keys,
-		CoordinatorType: pickUsually[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3)})
+	s.send(s.routeToAnyBroker(), &kmsg.FindCoordinatorRequest{Version: version, CoordinatorKey: s.groups.pickName(), CoordinatorKeys: keys,
+		CoordinatorType: pickUsualOrUnusual[int8](s, coordinatorTypeGroup, coordinatorTypeShare, 3)})
 }
 
 // memberIdentity holds the fields by which a request identifies a member of a consumer group.
@@ -33,9 +33,9 @@ type memberIdentity struct {
 	generation int32 // the generation ID, or the member epoch in the KIP-848 protocol
 }
 
-// pickIdentity returns the identity of a member of one of the script's consumer groups, or of a
-// consumer that commits offsets without being a member. It sometimes makes the identity wrong.
-func pickIdentity(s *script) memberIdentity {
+// pickMemberIdentity returns the identity of a member of one of the script's consumer groups, or of
+// a consumer that commits offsets without being a member. It sometimes makes the identity wrong.
+func pickMemberIdentity(s *script) memberIdentity {
 	var members []memberIdentity
 	for _, m := range s.groups.classic.members {
 		members = append(members, s.groups.classic.identityOf(m))
@@ -46,7 +46,7 @@ func pickIdentity(s *script) memberIdentity {
 	if len(members) > 0 && chance(s, 70) {
 		return maybeInvalidateIdentity(s, pick(s, members...))
 	}
-	id := memberIdentity{group: s.groups.name(pickUsually(s, memberlessGroupLabel, classicGroupLabel, kip848GroupLabel, farBrokerGroupLabel)), generation: -1}
+	id := memberIdentity{group: s.groups.name(pickUsualOrUnusual(s, memberlessGroupLabel, classicGroupLabel, kip848GroupLabel, secondaryBrokerGroupLabel)), generation: -1}
 	if chance(s, 5) {
 		id.memberID, id.generation = pick(s, "", s.name("stranger")), pick[int32](s, -1, 0, 1)
 	}
@@ -59,7 +59,7 @@ func maybeInvalidateIdentity(s *script, id memberIdentity) memberIdentity {
 		return id
 	}
 	change := pick(s, "future generation", "generation 0", "generation -1", "unknown member", "empty member ID", "unknown instance", "unknown group", "non-coordinator")
-	s.note(change)
+	s.annotateNextRequest(change)
 	switch change {
 	case "future generation":
 		id.generation += 100
@@ -76,7 +76,7 @@ func maybeInvalidateIdentity(s *script, id memberIdentity) memberIdentity {
 	case "unknown group":
 		id.group = s.groups.name(missingGroupLabel)
 	case "non-coordinator":
-		id.group = s.groups.name(farBrokerGroupLabel)
+		id.group = s.groups.name(secondaryBrokerGroupLabel)
 	}
 	return id
 }
@@ -92,36 +92,36 @@ func commitRequest(version int16, id memberIdentity, t *topic, offset int64, num
 	return req
 }
 
-func generateOffsetCommit(s *script, version int16) {
+func sendRandomOffsetCommit(s *script, version int16) {
 	ensureDataTopics(s)
-	id := pickIdentity(s)
+	id := pickMemberIdentity(s)
 	if id.group == s.groups.name(missingGroupLabel) && id.generation < 0 {
 		id.generation = 1 // A commit without a generation would create the consumer group.
 	}
 	req := commitRequest(version, id, nil, 0)
-	req.RetentionTimeMillis = pickUsually[int64](s, -1, 86400000)
-	for _, targets := range pickPartitions(s, version >= offsetsByIDVersion) {
+	req.RetentionTimeMillis = pickUsualOrUnusual[int64](s, -1, 86400000)
+	for _, targets := range pickPartitions(s, version >= offsetsByTopicIDVersionMin) {
 		topic := kmsg.OffsetCommitRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
 		for _, t := range targets {
 			topic.Partitions = append(topic.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: t.number,
-				Offset: pickUsually(s, s.rand.Int64N(100), 0, -1, -2, math.MaxInt64), LeaderEpoch: pickUsually(s, pick[int32](s, -1, 5), 0, -2, math.MaxInt32),
-				Metadata: pickUsually(s, pick(s, nil, new(""), new("metadata")), new(strings.Repeat("m", offsetMetadataBytesMax)), new(strings.Repeat("m", offsetMetadataBytesMax+1)))})
+				Offset: pickUsualOrUnusual(s, s.rand.Int64N(100), 0, -1, -2, math.MaxInt64), LeaderEpoch: pickUsualOrUnusual(s, pick[int32](s, -1, 5), 0, -2, math.MaxInt32),
+				Metadata: pickUsualOrUnusual(s, pick(s, nil, new(""), new("metadata")), new(strings.Repeat("m", offsetMetadataBytesMax)), new(strings.Repeat("m", offsetMetadataBytesMax+1)))})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	s.send(s.toCoordinator(), req)
+	s.send(s.routeToCoordinator(), req)
 	if chance(s, 50) {
-		s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), id.group))
+		s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), id.group))
 	}
 }
 
-// ensureOffsets commits offsets for the consumer group with memberlessGroupLabel, which never has
-// members. It does nothing if the script has already used that consumer group.
-func ensureOffsets(s *script) {
+// ensureCommittedOffsets commits offsets for the consumer group with memberlessGroupLabel, which
+// never has members. It does nothing if the script has already used that consumer group.
+func ensureCommittedOffsets(s *script) {
 	ensureDataTopics(s)
 	if _, used := s.groups.nameByLabel[memberlessGroupLabel]; !used {
 		id := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
-		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, s.topics.live[s.name("a")], 7, 0, 1))
+		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, s.topics.liveByName[s.name("a")], 7, 0, 1))
 	}
 }
 
@@ -130,17 +130,17 @@ func fetchOffsetsRequest(version int16, group string) *kmsg.OffsetFetchRequest {
 	return &kmsg.OffsetFetchRequest{Version: version, Group: group, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}}
 }
 
-func generateOffsetFetch(s *script, version int16) {
-	ensureOffsets(s)
+func sendRandomOffsetFetch(s *script, version int16) {
+	ensureCommittedOffsets(s)
 	pickGroup := func() kmsg.OffsetFetchRequestGroup {
-		id := pickIdentity(s)
-		group := kmsg.OffsetFetchRequestGroup{Group: pickUsually(s, id.group, s.groups.name(missingGroupLabel)), MemberEpoch: -1}
+		id := pickMemberIdentity(s)
+		group := kmsg.OffsetFetchRequestGroup{Group: pickUsualOrUnusual(s, id.group, s.groups.name(missingGroupLabel)), MemberEpoch: -1}
 		if chance(s, 50) {
 			group.MemberID, group.MemberEpoch = &id.memberID, id.generation
 		}
 		if version < 2 || !chance(s, 40) { // From version 2, a null list selects all topics.
 			group.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
-			for _, targets := range pickPartitions(s, version >= offsetsByIDVersion) {
+			for _, targets := range pickPartitions(s, version >= offsetsByTopicIDVersionMin) {
 				group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: targets[0].name, TopicID: targets[0].id, Partitions: partitionNumbers(targets)})
 			}
 		}
@@ -158,11 +158,11 @@ func generateOffsetFetch(s *script, version int16) {
 			req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: t.Topic, Partitions: t.Partitions})
 		}
 	}
-	s.send(s.toCoordinator(), req)
+	s.send(s.routeToCoordinator(), req)
 }
 
-func generateOffsetDelete(s *script, version int16) {
-	ensureOffsets(s)
+func sendRandomOffsetDelete(s *script, version int16) {
+	ensureCommittedOffsets(s)
 	req := &kmsg.OffsetDeleteRequest{Version: version, Group: pick(s, s.groups.name(memberlessGroupLabel), s.groups.pickName())}
 	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.OffsetDeleteRequestTopic{Topic: targets[0].name}
@@ -171,26 +171,26 @@ func generateOffsetDelete(s *script, version int16) {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	s.send(s.toCoordinator(), req)
-	s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), req.Group))
+	s.send(s.routeToCoordinator(), req)
+	s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), req.Group))
 }
 
 // ensureGroups creates a classic consumer group, a KIP-848 consumer group, and one that has only
 // committed offsets. It does nothing if the script has already used any consumer group.
 func ensureGroups(s *script) {
 	if len(s.groups.nameByLabel) == 0 {
-		ensureOffsets(s)
+		ensureCommittedOffsets(s)
 		s.groups.classic.ensureMember()
 		s.groups.consumer.ensureMember()
 	}
 }
 
-func generateDescribeGroups(s *script, version int16) {
+func sendRandomDescribeGroups(s *script, version int16) {
 	ensureGroups(s)
-	s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName), IncludeAuthorizedOperations: chance(s, 50)})
+	s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName), IncludeAuthorizedOperations: chance(s, 50)})
 }
 
-func generateListGroups(s *script, version int16) {
+func sendRandomListGroups(s *script, version int16) {
 	ensureGroups(s)
 	req := &kmsg.ListGroupsRequest{Version: version}
 	if chance(s, 40) {
@@ -201,15 +201,15 @@ func generateListGroups(s *script, version int16) {
 	if chance(s, 40) {
 		req.TypesFilter = randomList(s, func() string { return pick(s, "classic", "consumer", "Consumer", "share", "nonsense") })
 	}
-	s.send(pickUsually(s, s.toCoordinator(), route{broker: s.farBroker, role: "non-coordinator"}), req)
+	s.send(pickUsualOrUnusual(s, s.routeToCoordinator(), route{broker: s.secondaryBroker, role: "non-coordinator"}), req)
 }
 
-func generateDeleteGroups(s *script, version int16) {
+func sendRandomDeleteGroups(s *script, version int16) {
 	ensureGroups(s)
-	s.send(s.toCoordinator(), &kmsg.DeleteGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName)})
+	s.send(s.routeToCoordinator(), &kmsg.DeleteGroupsRequest{Version: version, Groups: randomNames(s, s.groups.pickName)})
 	simple := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
-	s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), simple.group))
-	if a := s.topics.live[s.name("a")]; a != nil && pick(s, true, false) {
-		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), simple, a, 3, 3))
+	s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), simple.group))
+	if a := s.topics.liveByName[s.name("a")]; a != nil && pick(s, true, false) {
+		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), simple, a, 3, 3))
 	}
 }

@@ -14,8 +14,8 @@ const (
 	// unknownProducerID is above all IDs that the clusters allocate during a test.
 	unknownProducerID = 1 << 40
 
-	produceByIDVersion = 13
-	produceZstdVersion = 7
+	produceByTopicIDVersionMin = 13
+	produceZstdVersionMin      = 7
 )
 
 // producer holds the state of an idempotent producer.
@@ -29,7 +29,7 @@ type producer struct {
 }
 
 func newProducer(s *script) *producer {
-	resp, err := call[*kmsg.InitProducerIDResponse](s.client, s.homeBroker, &kmsg.InitProducerIDRequest{})
+	resp, err := call[*kmsg.InitProducerIDResponse](s.client, s.primaryBroker, &kmsg.InitProducerIDRequest{})
 	s.must(err)
 	s.must(firstError(resp))
 	return &producer{id: resp.ProducerID, epoch: resp.ProducerEpoch, nextSequence: map[*partition]int32{}, lastBatch: map[*partition]*batch{}}
@@ -40,14 +40,14 @@ func produceRequest(version int16, t *topic, number int32, records []byte) *kmsg
 		{Topic: t.name, TopicID: t.id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: number, Records: records}}}}}
 }
 
-// toLeaderOf returns the route to the leader of a partition.
-func toLeaderOf(t *topic, number int32) route {
+// routeToLeaderOf returns the route to the leader of a partition.
+func routeToLeaderOf(t *topic, number int32) route {
 	return route{broker: t.partitions[number].Leader, role: "leader"}
 }
 
 // produce sends one batch to the leader of a partition, and waits until it is replicated.
 func produce(s *script, t *topic, number int32, b *batch) {
-	resp := s.send(toLeaderOf(t, number), produceRequest(latestVersion(s, kmsg.Produce), t, number, b.encode()))
+	resp := s.send(routeToLeaderOf(t, number), produceRequest(latestVersion(s, kmsg.Produce), t, number, b.encode()))
 	applyProduceResponse(resp, partitionRef{topicRef{t.name, t.id, t}, number}, b)
 }
 
@@ -69,16 +69,16 @@ func applyProduceResponse(resp kmsg.Response, t partitionRef, b *batch) bool {
 	return false
 }
 
-func generateProduce(s *script, version int16) {
+func sendRandomProduce(s *script, version int16) {
 	ensureDataTopics(s)
 	to := pickLeaderRoute(s)
-	req := &kmsg.ProduceRequest{Version: version, Acks: pickUsually[int16](s, acksAll, 1, 1, 0, 2), TimeoutMillis: adminTimeoutMillis}
+	req := &kmsg.ProduceRequest{Version: version, Acks: pickUsualOrUnusual[int16](s, acksAll, 1, 1, 0, 2), TimeoutMillis: adminTimeoutMillis}
 	if req.Acks == 1 {
 		// Also try tiny timeouts. They cannot make the result depend on timing, because Kafka
 		// applies the timeout only with acks=all.
 		req.TimeoutMillis = pick[int32](s, 0, 1, adminTimeoutMillis)
 	}
-	byTopic := pickPartitions(s, version >= produceByIDVersion)
+	byTopic := pickPartitions(s, version >= produceByTopicIDVersionMin)
 	var batches []*batch
 	for _, targets := range byTopic {
 		topic := kmsg.ProduceRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
@@ -87,7 +87,7 @@ func generateProduce(s *script, version int16) {
 			records := b.encode()
 			if len(batches) == 0 && len(b.records) > 1 && chance(s, 10) {
 				defect := pick(s, batchDefects...)
-				s.note(defect.name)
+				s.annotateNextRequest(defect.name)
 				records = defect.encode(b)
 			} else if t.state() != nil && req.Acks == acksAll && chance(s, 40) {
 				b = makeIdempotent(s, t.state(), b)
@@ -122,11 +122,11 @@ func pickBatch(s *script, version int16) *batch {
 	for i := range b.records {
 		r := &b.records[i]
 		r.Key = pick(s, r.Key, nil, []byte{})
-		r.Value = pickUsually(s, r.Value, nil, []byte{}, slices.Repeat([]byte("long"), 100))
-		r.Headers = pickUsually(s, nil, []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}}, []kmsg.Header{{Value: []byte{}}})
+		r.Value = pickUsualOrUnusual(s, r.Value, nil, []byte{}, slices.Repeat([]byte("long"), 100))
+		r.Headers = pickUsualOrUnusual(s, nil, []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "h"}}, []kmsg.Header{{Value: []byte{}}})
 	}
 	codec := pick(s, kgo.CodecNone, pick(s, allCodecs...))
-	if codec == kgo.CodecZstd && version < produceZstdVersion && s.usualValuesOnly {
+	if codec == kgo.CodecZstd && version < produceZstdVersionMin && s.usualValuesOnly {
 		codec = kgo.CodecNone
 	}
 	return b.withCodec(codec)
@@ -159,37 +159,37 @@ func makeIdempotent(s *script, p *partition, b *batch) *batch {
 	case "old epoch":
 		epoch = max(0, epoch-1)
 	}
-	s.note(change)
+	s.annotateNextRequest(change)
 	return b.withProducer(s.producer.id, epoch, sequence)
 }
 
-func generateInitProducerID(s *script, version int16) {
-	req := &kmsg.InitProducerIDRequest{Version: version, TransactionalID: pickUsually(s, nil, new("")),
+func sendRandomInitProducerID(s *script, version int16) {
+	req := &kmsg.InitProducerIDRequest{Version: version, TransactionalID: pickUsualOrUnusual(s, nil, new("")),
 		TransactionTimeoutMillis: pick[int32](s, 60000, math.MaxInt32, 0, -1), ProducerID: -1, ProducerEpoch: -1}
 	if chance(s, 40) {
 		if s.producer == nil {
 			s.producer = newProducer(s)
 		}
-		req.ProducerID, req.ProducerEpoch = pickUsually(s, s.producer.id, unknownProducerID, -1), pickUsually[int16](s, 0, -1, math.MaxInt16)
+		req.ProducerID, req.ProducerEpoch = pickUsualOrUnusual(s, s.producer.id, unknownProducerID, -1), pickUsualOrUnusual[int16](s, 0, -1, math.MaxInt16)
 	}
-	s.send(s.toAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), req)
 }
 
-func generateDeleteRecords(s *script, version int16) {
+func sendRandomDeleteRecords(s *script, version int16) {
 	ensureRecords(s)
 	req := &kmsg.DeleteRecordsRequest{Version: version, TimeoutMillis: adminTimeoutMillis}
 	for _, targets := range pickPartitions(s, false) {
 		topic := kmsg.DeleteRecordsRequestTopic{Topic: targets[0].name}
 		for _, t := range targets {
 			// The offset -1 means the high watermark.
-			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: t.number, Offset: pickUsually(s, pickOffset(s, t), -1, 0)})
+			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: t.number, Offset: pickUsualOrUnusual(s, pickOffset(s, t), -1, 0)})
 		}
 		req.Topics = append(req.Topics, topic)
 	}
 	deleteRecords(s, pickLeaderRoute(s), req)
 	// Refill partition 0 of topic "a" if it is now empty, so that later requests have records to
 	// read.
-	if a := s.topics.live[s.name("a")]; a != nil && a.partitions[0].start == a.partitions[0].end {
+	if a := s.topics.liveByName[s.name("a")]; a != nil && a.partitions[0].start == a.partitions[0].end {
 		produce(s, a, 0, newBatch(60, 70, 65))
 	}
 }
@@ -202,7 +202,7 @@ func deleteRecords(s *script, to route, req *kmsg.DeleteRecordsRequest) {
 	}
 	for _, topic := range resp.Topics {
 		for _, p := range topic.Partitions {
-			if state := (partitionRef{topicRef{topic: s.topics.live[topic.Topic]}, p.Partition}).state(); state != nil && p.ErrorCode == 0 {
+			if state := (partitionRef{topicRef{topic: s.topics.liveByName[topic.Topic]}, p.Partition}).state(); state != nil && p.ErrorCode == 0 {
 				if p.LowWatermark < 0 {
 					s.must(fmt.Errorf("DeleteRecords returned the low watermark %d without an error", p.LowWatermark))
 				}

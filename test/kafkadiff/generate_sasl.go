@@ -30,20 +30,20 @@ func (m scramMechanism) upsertion(user, password string) (kmsg.AlterUserSCRAMCre
 	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: m.number, Iterations: scramIterations, Salt: []byte(scramSalt), SaltedPassword: salted}, err
 }
 
-func generateSASLHandshake(s *script, version int16) {
-	to := s.withNewConn(s.toAnyBroker(), s.cluster.saslAddrs)
-	req := &kmsg.SASLHandshakeRequest{Version: version, Mechanism: pickUsually(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name), "GSSAPI", "plain", "")}
+func sendRandomSASLHandshake(s *script, version int16) {
+	to := s.withNewConn(s.routeToAnyBroker(), s.cluster.saslAddrs)
+	req := &kmsg.SASLHandshakeRequest{Version: version, Mechanism: pickUsualOrUnusual(s, pick(s, mechanismPlain, scramMechanisms[0].name, scramMechanisms[1].name), "GSSAPI", "plain", "")}
 	resp, ok := s.send(to, req).(*kmsg.SASLHandshakeResponse)
 	// Do not repeat a version 0 handshake, because the connection then carries raw SASL messages
 	// without Kafka headers.
 	if ok && resp.ErrorCode == 0 && version > 0 && chance(s, 20) {
-		s.note("second handshake")
+		s.annotateNextRequest("second handshake")
 		s.send(to, req)
 	}
 }
 
-func generateSASLAuthenticate(s *script, version int16) {
-	to := s.withNewConn(s.toAnyBroker(), s.cluster.saslAddrs)
+func sendRandomSASLAuthenticate(s *script, version int16) {
+	to := s.withNewConn(s.routeToAnyBroker(), s.cluster.saslAddrs)
 	// authenticate sends one message. It returns the reply, and whether the server accepted it.
 	authenticate := func(message string) (string, bool) {
 		resp, ok := s.send(to, &kmsg.SASLAuthenticateRequest{Version: version, SASLAuthBytes: []byte(message)}).(*kmsg.SASLAuthenticateResponse)
@@ -53,19 +53,19 @@ func generateSASLAuthenticate(s *script, version int16) {
 		return string(resp.SASLAuthBytes), true
 	}
 	if chance(s, 5) {
-		s.note("no handshake")
+		s.annotateNextRequest("no handshake")
 		authenticate("\x00" + loginUser + "\x00" + loginPassword)
 		return
 	}
 	mechanism := pick(s, scramMechanism{name: mechanismPlain}, scramMechanisms[0], scramMechanisms[1])
 	s.send(to, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism.name})
-	user, password := pickUsually(s, loginUser, s.name("missing")), pickUsually(s, loginPassword, "wrong")
+	user, password := pickUsualOrUnusual(s, loginUser, s.name("missing")), pickUsualOrUnusual(s, loginPassword, "wrong")
 	var accepted bool
 	switch {
 	case chance(s, 10):
 		authenticate(pick(s, "", "malformed"))
 	case mechanism.name == mechanismPlain:
-		_, accepted = authenticate(pickUsually(s, "", user, "other") + "\x00" + user + "\x00" + password)
+		_, accepted = authenticate(pickUsualOrUnusual(s, "", user, "other") + "\x00" + user + "\x00" + password)
 	default:
 		client, err := scram.HashGeneratorFcn(mechanism.newHash).NewClient(user, password, "")
 		s.must(err)
@@ -85,7 +85,7 @@ func generateSASLAuthenticate(s *script, version int16) {
 		}
 	}
 	if accepted {
-		s.note("after login")
+		s.annotateNextRequest("after login")
 		s.send(to, &kmsg.SASLAuthenticateRequest{Version: version})
 	}
 }

@@ -34,14 +34,14 @@ func removeUsers(s *script, names []string) {
 		quotas.Entries = append(quotas.Entries, quotaEntry(&name, kmsg.AlterClientQuotasRequestEntryOp{Key: producerRateKey, Remove: true},
 			kmsg.AlterClientQuotasRequestEntryOp{Key: consumerRateKey, Remove: true}))
 	}
-	s.must(callExpectingSuccess(s.client, s.homeBroker, acls))
-	s.must(callExpectingSuccess(s.client, s.homeBroker, quotas))
+	s.must(callExpectingSuccess(s.client, s.primaryBroker, acls))
+	s.must(callExpectingSuccess(s.client, s.primaryBroker, quotas))
 	for _, mechanism := range scramMechanisms {
 		req := &kmsg.AlterUserSCRAMCredentialsRequest{}
 		for _, name := range names {
 			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: name, Mechanism: mechanism.number})
 		}
-		resp, err := call[kmsg.Response](s.client, s.homeBroker, req)
+		resp, err := call[kmsg.Response](s.client, s.primaryBroker, req)
 		s.must(err)
 		s.must(firstError(resp, kerr.ResourceNotFound))
 	}
@@ -75,7 +75,7 @@ func pickACL(s *script) kmsg.CreateACLsRequestCreation {
 	return acl
 }
 
-func generateCreateACLs(s *script, version int16) {
+func sendRandomCreateACLs(s *script, version int16) {
 	creations := randomList(s, func() kmsg.CreateACLsRequestCreation {
 		acl := pickACL(s)
 		if chance(s, 20) {
@@ -90,15 +90,15 @@ func generateCreateACLs(s *script, version int16) {
 		}
 		return acl
 	})
-	creations = pickUsually(s, creations, slices.Repeat(creations, 2))
-	s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: version, Creations: creations})
-	s.send(s.toAnyBroker(), describeACLsRequest(latestVersion(s, kmsg.DescribeACLs), aclFilterFor("User:"+pick(s, userNames(s)...))))
+	creations = pickUsualOrUnusual(s, creations, slices.Repeat(creations, 2))
+	s.send(s.routeToAnyBroker(), &kmsg.CreateACLsRequest{Version: version, Creations: creations})
+	s.send(s.routeToAnyBroker(), describeACLsRequest(latestVersion(s, kmsg.DescribeACLs), aclFilterFor("User:"+pick(s, userNames(s)...))))
 }
 
 // addACLs creates some valid ACLs, so that later requests with ACL filters find matches.
 func addACLs(s *script) {
 	if !s.userCleanupRegistered || pick(s, true, false, false) {
-		s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []kmsg.CreateACLsRequestCreation{pickACL(s), pickACL(s), pickACL(s), pickACL(s)}})
+		s.send(s.routeToAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []kmsg.CreateACLsRequestCreation{pickACL(s), pickACL(s), pickACL(s), pickACL(s)}})
 	}
 }
 
@@ -109,23 +109,23 @@ func pickACLFilter(s *script) kmsg.DeleteACLsRequestFilter {
 	f.ResourceType = pick(s, f.ResourceType, f.ResourceType, acl.ResourceType)
 	f.ResourceName = pick(s, nil, &acl.ResourceName, new(s.name("orders.eu")))
 	f.ResourcePatternType = pick(s, f.ResourcePatternType, kmsg.ACLResourcePatternTypeMatch, acl.ResourcePatternType)
-	f.Host = pickUsually(s, nil, &acl.Host, new(""))
-	f.Operation = pickUsually(s, f.Operation, acl.Operation)
-	f.PermissionType = pickUsually(s, f.PermissionType, acl.PermissionType)
+	f.Host = pickUsualOrUnusual(s, nil, &acl.Host, new(""))
+	f.Operation = pickUsualOrUnusual(s, f.Operation, acl.Operation)
+	f.PermissionType = pickUsualOrUnusual(s, f.PermissionType, acl.PermissionType)
 	return f
 }
 
-func generateDescribeACLs(s *script, version int16) {
+func sendRandomDescribeACLs(s *script, version int16) {
 	addACLs(s)
 	f := pickACLFilter(s)
 	f.Principal = pick(s, f.Principal, nil)
-	s.send(s.toAnyBroker(), describeACLsRequest(version, f))
+	s.send(s.routeToAnyBroker(), describeACLsRequest(version, f))
 }
 
-func generateDeleteACLs(s *script, version int16) {
+func sendRandomDeleteACLs(s *script, version int16) {
 	addACLs(s)
-	s.send(s.toAnyBroker(), &kmsg.DeleteACLsRequest{Version: version, Filters: randomList(s, func() kmsg.DeleteACLsRequestFilter { return pickACLFilter(s) })})
-	s.send(s.toAnyBroker(), describeACLsRequest(latestVersion(s, kmsg.DescribeACLs), aclFilterFor("User:"+pick(s, userNames(s)...))))
+	s.send(s.routeToAnyBroker(), &kmsg.DeleteACLsRequest{Version: version, Filters: randomList(s, func() kmsg.DeleteACLsRequestFilter { return pickACLFilter(s) })})
+	s.send(s.routeToAnyBroker(), describeACLsRequest(latestVersion(s, kmsg.DescribeACLs), aclFilterFor("User:"+pick(s, userNames(s)...))))
 }
 
 // quotaEntry returns an AlterClientQuotas entry for a user, or for the default user quotas if user
@@ -134,17 +134,19 @@ func quotaEntry(user *string, ops ...kmsg.AlterClientQuotasRequestEntryOp) kmsg.
 	return kmsg.AlterClientQuotasRequestEntry{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: userEntity, Name: user}}, Ops: ops}
 }
 
-func generateAlterClientQuotas(s *script, version int16) {
+func sendRandomAlterClientQuotas(s *script, version int16) {
 	req := &kmsg.AlterClientQuotasRequest{Version: version, ValidateOnly: chance(s, 40)}
 	users := randomNames(s, func() string { return pick(s, userNames(s)...) })
 	// Make a request that lists a user twice validate-only. Kafka would report an error for it but
 	// still apply the first change, which could leave Kafka and multiraftd in different states.
-	req.ValidateOnly = req.ValidateOnly || slices.Contains(s.notes, "duplicate")
+	req.ValidateOnly = req.ValidateOnly || slices.Contains(s.nextRequestNotes, "duplicate")
 	for _, user := range users {
 		entry := quotaEntry(&user)
-		for _, key := range randomNames(s, func() string { return pickUsually(s, pick(s, producerRateKey, consumerRateKey), "no_such_quota") }) {
+		for _, key := range randomNames(s, func() string {
+			return pickUsualOrUnusual(s, pick(s, producerRateKey, consumerRateKey), "no_such_quota")
+		}) {
 			entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Remove: chance(s, 25),
-				Value: pickUsually(s, pick(s, 1024.0, 1e9), 1, 0, -1, 1.5, math.MaxFloat64)})
+				Value: pickUsualOrUnusual(s, pick(s, 1024.0, 1e9), 1, 0, -1, 1.5, math.MaxFloat64)})
 		}
 		if req.ValidateOnly && chance(s, 30) {
 			entry.Entity = pick(s, nil, slices.Repeat(entry.Entity, 2), []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "no-such-type", Name: &user}},
@@ -152,55 +154,55 @@ func generateAlterClientQuotas(s *script, version int16) {
 		}
 		req.Entries = append(req.Entries, entry)
 	}
-	s.send(s.toAnyBroker(), req)
-	s.send(s.toAnyBroker(), &kmsg.DescribeClientQuotasRequest{Version: latestVersion(s, kmsg.DescribeClientQuotas)})
+	s.send(s.routeToAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), &kmsg.DescribeClientQuotasRequest{Version: latestVersion(s, kmsg.DescribeClientQuotas)})
 }
 
-func generateDescribeClientQuotas(s *script, version int16) {
+func sendRandomDescribeClientQuotas(s *script, version int16) {
 	if !s.userCleanupRegistered {
 		entry := quotaEntry(&userNames(s)[0], kmsg.AlterClientQuotasRequestEntryOp{Key: producerRateKey, Value: 2048})
-		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}})
+		s.send(s.routeToAnyBroker(), &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}})
 	}
 	req := &kmsg.DescribeClientQuotasRequest{Version: version, Strict: chance(s, 50)}
-	for _, kind := range randomNames(s, func() string { return pickUsually(s, userEntity, "client-id", "ip", "no-such-type", "") }) {
+	for _, kind := range randomNames(s, func() string { return pickUsualOrUnusual(s, userEntity, "client-id", "ip", "no-such-type", "") }) {
 		c := kmsg.DescribeClientQuotasRequestComponent{EntityType: kind, MatchType: pick(s, kmsg.QuotasMatchTypeExact, kmsg.QuotasMatchTypeDefault, kmsg.QuotasMatchTypeAny)}
 		if (c.MatchType == kmsg.QuotasMatchTypeExact) != chance(s, 10) {
 			c.Match = new(pick(s, userNames(s)...))
 		}
 		req.Components = append(req.Components, c)
 	}
-	s.send(s.toAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), req)
 }
 
-func generateAlterCredentials(s *script, version int16) {
+func sendRandomAlterCredentials(s *script, version int16) {
 	req := &kmsg.AlterUserSCRAMCredentialsRequest{Version: version}
-	for _, user := range randomNames(s, func() string { return pickUsually(s, pick(s, userNames(s)...), "") }) {
+	for _, user := range randomNames(s, func() string { return pickUsualOrUnusual(s, pick(s, userNames(s)...), "") }) {
 		mechanism := pick(s, scramMechanisms...)
-		number := pickUsually(s, mechanism.number, 0, 3)
+		number := pickUsualOrUnusual(s, mechanism.number, 0, 3)
 		if chance(s, 35) {
 			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: user, Mechanism: number})
 			continue
 		}
 		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: number,
-			Iterations: pickUsually(s, pick[int32](s, scramIterations, 8192), scramIterations-1, 16384, 16385, 0, -1),
+			Iterations: pickUsualOrUnusual(s, pick[int32](s, scramIterations, 8192), scramIterations-1, 16384, 16385, 0, -1),
 			Salt:       []byte(scramSalt), SaltedPassword: bytes.Repeat([]byte{7}, mechanism.newHash().Size())})
 	}
-	s.send(s.toAnyBroker(), req)
-	s.send(s.toAnyBroker(), &kmsg.DescribeUserSCRAMCredentialsRequest{})
+	s.send(s.routeToAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), &kmsg.DescribeUserSCRAMCredentialsRequest{})
 }
 
-func generateDescribeCredentials(s *script, version int16) {
+func sendRandomDescribeCredentials(s *script, version int16) {
 	if !s.userCleanupRegistered {
 		upsertion, err := scramMechanisms[0].upsertion(userNames(s)[0], loginPassword)
 		s.must(err)
-		s.send(s.toAnyBroker(), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion}})
+		s.send(s.routeToAnyBroker(), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{upsertion}})
 	}
 	req := &kmsg.DescribeUserSCRAMCredentialsRequest{Version: version}
 	if !chance(s, 20) { // A null list selects all users.
 		req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{}
-		for _, name := range randomNames(s, func() string { return pickUsually(s, pick(s, userNames(s)...), s.name("missing"), "") }) {
+		for _, name := range randomNames(s, func() string { return pickUsualOrUnusual(s, pick(s, userNames(s)...), s.name("missing"), "") }) {
 			req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
 		}
 	}
-	s.send(s.toAnyBroker(), req)
+	s.send(s.routeToAnyBroker(), req)
 }

@@ -16,8 +16,9 @@ const (
 	kip848GroupLabel     = "consumer" // has members that use ConsumerGroupHeartbeat (KIP-848)
 	memberlessGroupLabel = "simple"   // has only committed offsets
 	missingGroupLabel    = "missing"  // is never created
-	// script.farBroker coordinates this consumer group. script.homeBroker coordinates the others.
-	farBrokerGroupLabel = "far"
+	// script.secondaryBroker coordinates this consumer group. script.primaryBroker coordinates the
+	// others.
+	secondaryBrokerGroupLabel = "far"
 )
 
 // groupSet tracks a test script's consumer groups. Each consumer group must have the same
@@ -40,10 +41,10 @@ func newGroupSet(s *script) *groupSet {
 }
 
 func (gs *groupSet) coordinatorOf(label string) int32 {
-	if label == farBrokerGroupLabel {
-		return gs.s.farBroker
+	if label == secondaryBrokerGroupLabel {
+		return gs.s.secondaryBroker
 	}
-	return gs.s.homeBroker
+	return gs.s.primaryBroker
 }
 
 // name returns the name of the consumer group with the given label.
@@ -53,13 +54,13 @@ func (gs *groupSet) name(label string) string {
 	}
 	if gs.unusedNames == nil {
 		var err error
-		gs.unusedNames, err = findGroupNames(gs.s.client, gs.s.homeBroker, gs.s.transcript.Prefix)
+		gs.unusedNames, err = groupNamesByCoordinator(gs.s.client, gs.s.primaryBroker, gs.s.transcript.Prefix)
 		gs.s.must(err)
 	}
 	broker := gs.coordinatorOf(label)
 	unused := gs.unusedNames[broker]
 	if len(unused) == 0 {
-		gs.s.must(fmt.Errorf("broker %d coordinates too few of %d consumer group names", broker, groupCandidateCount))
+		gs.s.must(fmt.Errorf("broker %d coordinates too few of %d consumer group names", broker, groupNameCandidateCount))
 	}
 	gs.nameByLabel[label], gs.unusedNames[broker] = unused[0], unused[1:]
 	gs.s.transcript.Aliases[unused[0]] = label
@@ -68,16 +69,16 @@ func (gs *groupSet) name(label string) string {
 
 // pickName returns the name of any of the script's consumer groups.
 func (gs *groupSet) pickName() string {
-	return gs.name(pickUsually(gs.s, pick(gs.s, classicGroupLabel, kip848GroupLabel, memberlessGroupLabel), missingGroupLabel, farBrokerGroupLabel))
+	return gs.name(pickUsualOrUnusual(gs.s, pick(gs.s, classicGroupLabel, kip848GroupLabel, memberlessGroupLabel), missingGroupLabel, secondaryBrokerGroupLabel))
 }
 
-// awaitCoordinatorWrites waits until the group coordinator on script.homeBroker has committed its
-// pending writes, so that later reads see them. It sends DeleteGroups for a consumer group that
+// awaitCoordinatorWrites waits until the group coordinator on script.primaryBroker has committed
+// its pending writes, so that later reads see them. It sends DeleteGroups for a consumer group that
 // does not exist. Kafka treats that request as a write, and responds only after all earlier writes
 // are committed.
 func (gs *groupSet) awaitCoordinatorWrites() {
 	if len(gs.nameByLabel) > 0 {
-		gs.remove(gs.s.homeBroker, gs.name(missingGroupLabel))
+		gs.remove(gs.s.primaryBroker, gs.name(missingGroupLabel))
 	}
 }
 

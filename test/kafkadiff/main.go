@@ -31,7 +31,7 @@ const (
 
 // options holds the command-line flags.
 type options struct {
-	plan
+	testPlan
 	binDir, resultsDir string
 	// clusters names the clusters to run the scripts against. For any other cluster, the recording
 	// of an earlier run is loaded from resultsDir.
@@ -89,18 +89,18 @@ func parseFlags(args []string) (o options, err error) {
 }
 
 func run(ctx context.Context, o options) error {
-	accepted, err := parseAccepted(acceptedFile)
+	accepted, err := parseAcceptedDifferences(acceptedDifferencesYAML)
 	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(o.resultsDir, 0o755); err != nil {
 		return err
 	}
-	kafka, multiraftd, err := recordBoth(ctx, o)
+	kafka, multiraftd, err := recordBothClusters(ctx, o)
 	if err != nil {
 		return err
 	}
-	r, err := compareRecordings(o.plan, kafka, multiraftd, accepted)
+	r, err := compareRecordings(o.testPlan, kafka, multiraftd, accepted)
 	if err != nil {
 		return err
 	}
@@ -115,12 +115,12 @@ func run(ctx context.Context, o options) error {
 	return nil
 }
 
-// recordBoth runs the scripts against Kafka and multiraftd concurrently, and returns both
+// recordBothClusters runs the scripts against Kafka and multiraftd concurrently, and returns both
 // recordings. For a cluster that o.clusters omits, it loads the recording of an earlier run.
-func recordBoth(ctx context.Context, o options) (kafka, multiraftd *recording, err error) {
+func recordBothClusters(ctx context.Context, o options) (kafka, multiraftd *recording, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	offers := &offeredVersions{known: make(chan struct{})}
+	offers := &offeredVersions{versionsReady: make(chan struct{})}
 	obtain := func(r recorder) *recording {
 		result, err := r.recordOrLoad(ctx)
 		if err != nil {
@@ -142,15 +142,15 @@ func recordBoth(ctx context.Context, o options) (kafka, multiraftd *recording, e
 // offeredVersions shares the request versions that multiraftd supports between the concurrent test
 // runs against Kafka and multiraftd, so that both send the same versions.
 type offeredVersions struct {
-	once     sync.Once
-	known    chan struct{} // closed when versions is set
-	versions apiVersions
+	once          sync.Once
+	versionsReady chan struct{} // closed when versions is set
+	versions      apiVersions
 }
 
 func (o *offeredVersions) set(versions apiVersions) {
 	o.once.Do(func() {
 		o.versions = versions
-		close(o.known)
+		close(o.versionsReady)
 	})
 }
 
@@ -164,8 +164,8 @@ type recorder struct {
 	clusterAgeMax      time.Duration
 	multiraftdVersions *offeredVersions
 
-	result  recording
-	pending []scriptSpec
+	result         recording
+	pendingScripts []scriptSpec
 }
 
 func (r *recorder) recordOrLoad(ctx context.Context) (*recording, error) {
@@ -177,16 +177,16 @@ func (r *recorder) recordOrLoad(ctx context.Context) (*recording, error) {
 		}
 		return loaded, err
 	}
-	for round := 1; round == 1 || len(r.pending) > 0; round++ {
-		if err := r.runCluster(ctx, round); err != nil {
+	for round := 1; round == 1 || len(r.pendingScripts) > 0; round++ {
+		if err := r.runScriptsOnNewCluster(ctx, round); err != nil {
 			return nil, err
 		}
 	}
 	return &r.result, r.result.save(path)
 }
 
-// runCluster starts a cluster, runs queued test scripts on it, and stops it.
-func (r *recorder) runCluster(ctx context.Context, round int) (err error) {
+// runScriptsOnNewCluster starts a cluster, runs queued test scripts on it, and stops it.
+func (r *recorder) runScriptsOnNewCluster(ctx context.Context, round int) (err error) {
 	dir, err := os.MkdirTemp("", "kafkadiff-"+r.name)
 	if err != nil {
 		return err
@@ -206,28 +206,28 @@ func (r *recorder) runCluster(ctx context.Context, round int) (err error) {
 		r.multiraftdVersions.set(c.supportedVersions)
 	}
 	select {
-	case <-r.multiraftdVersions.known:
+	case <-r.multiraftdVersions.versionsReady:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if round == 1 {
-		r.result.Offered, r.pending = r.multiraftdVersions.versions, r.scripts(r.multiraftdVersions.versions)
+		r.result.Offered, r.pendingScripts = r.multiraftdVersions.versions, r.scripts(r.multiraftdVersions.versions)
 	}
 	ready := time.Since(started)
-	r.runPending(ctx, c, started)
-	fmt.Printf("%s: ready after %.0f s, stopped after %.0f s; %d scripts done, %d left\n", r.name, ready.Seconds(), time.Since(started).Seconds(), len(r.result.Transcripts), len(r.pending))
+	r.runPendingScripts(ctx, c, started)
+	fmt.Printf("%s: ready after %.0f s, stopped after %.0f s; %d scripts done, %d left\n", r.name, ready.Seconds(), time.Since(started).Seconds(), len(r.result.Transcripts), len(r.pendingScripts))
 	return ctx.Err()
 }
 
-// runPending starts the pending scripts in order, until none is left or the cluster is older than
-// clusterAgeMax. It waits for the started scripts.
-func (r *recorder) runPending(ctx context.Context, c *cluster, started time.Time) {
+// runPendingScripts starts the pending scripts in order, until none is left or the cluster is older
+// than clusterAgeMax. It waits for the started scripts.
+func (r *recorder) runPendingScripts(ctx context.Context, c *cluster, started time.Time) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var mu sync.Mutex // guards r.result
 	slots := make(chan struct{}, r.parallelScriptsMax)
-	for count := 0; len(r.pending) > 0 && ctx.Err() == nil; count++ {
-		spec := r.pending[0]
+	for count := 0; len(r.pendingScripts) > 0 && ctx.Err() == nil; count++ {
+		spec := r.pendingScripts[0]
 		if spec.runsAlone {
 			wg.Wait()
 		}
@@ -235,7 +235,7 @@ func (r *recorder) runPending(ctx context.Context, c *cluster, started time.Time
 		if count > 0 && r.clusterAgeMax > 0 && time.Since(started) > r.clusterAgeMax {
 			return
 		}
-		r.pending = r.pending[1:]
+		r.pendingScripts = r.pendingScripts[1:]
 		wg.Go(func() {
 			defer func() { <-slots }()
 			t := runScript(ctx, c, r.result.Offered, spec)

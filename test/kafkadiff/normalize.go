@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// node is a part of a normalized message: a scalar, a struct or a list of structs.
-type node struct {
+// messageNode is a part of a normalized message: a scalar, a struct or a list of structs.
+type messageNode struct {
 	// name identifies the node within its parent:
 	//   - for a struct field, the field name;
 	//   - for an item of an unordered list, its key, such as a topic name;
@@ -23,7 +23,7 @@ type node struct {
 	name     string
 	kind     nodeKind
 	value    string // for a scalar, its text; for a null list, nullValue; otherwise empty
-	children []*node
+	children []*messageNode
 }
 
 type nodeKind int
@@ -41,7 +41,7 @@ const (
 	textBytesMax = 80
 )
 
-func (n *node) child(name string) *node {
+func (n *messageNode) child(name string) *messageNode {
 	for _, c := range n.children {
 		if c.name == name {
 			return c
@@ -50,7 +50,7 @@ func (n *node) child(name string) *node {
 	return nil
 }
 
-func (n *node) String() string {
+func (n *messageNode) String() string {
 	if n.kind == scalarNode || n.value == nullValue {
 		return n.value
 	}
@@ -72,11 +72,11 @@ var (
 	// keyFields lists the fields that identify a list item, in the order in which they form its key.
 	keyFields = []string{"ApiKey", "Topic", "TopicID", "Partition", "Group", "MemberID", "User", "NodeID", "ReplicaID", "Entity", "Type",
 		"ResourceType", "ResourcePatternType", "ResourceName", "Name", "Key", "Principal", "Operation", "PermissionType", "Mechanism"}
-	// orderedLists lists the fields in which the order of the items has a meaning.
-	orderedLists = []string{"Replicas", "ConfigSynonyms", "RecordBatches", "Records", "Headers", "Protocols", "Creations", "Filters"}
-	// groupedLists names the list fields that a message splits up by topic or by resource, such as
-	// the Partitions of each topic.
-	groupedLists = []string{"Partitions", "ACLs"}
+	// orderedListFields lists the fields in which the order of the items has a meaning.
+	orderedListFields = []string{"Replicas", "ConfigSynonyms", "RecordBatches", "Records", "Headers", "Protocols", "Creations", "Filters"}
+	// regroupableListFields names the list fields that a message splits up by topic or by resource,
+	// such as the Partitions of each topic.
+	regroupableListFields = []string{"Partitions", "ACLs"}
 
 	scriptPrefixPattern = regexp.MustCompile(`kd[0-9a-f]{8}-`)
 	// scramRandomPattern matches the parts of a SCRAM message that depend on the random nonces.
@@ -87,14 +87,14 @@ var (
 // the other cluster. It must receive the exchanges in order.
 type normalizer struct {
 	transcript *transcript
-	// ordinals numbers the producer IDs and fetch session IDs in the order of their first use.
-	ordinals map[string]int
-	// generations holds the generation that each member has last received from JoinGroup.
-	generations map[string]int32
+	// ordinalByID numbers the producer IDs and fetch session IDs in the order of their first use.
+	ordinalByID map[string]int
+	// generationByMember holds the generation that each member has last received from JoinGroup.
+	generationByMember map[string]int32
 }
 
 func newNormalizer(t *transcript) *normalizer {
-	return &normalizer{transcript: t, ordinals: map[string]int{}, generations: map[string]int32{}}
+	return &normalizer{transcript: t, ordinalByID: map[string]int{}, generationByMember: map[string]int32{}}
 }
 
 // valueContext describes where in a message a value is.
@@ -103,25 +103,25 @@ type valueContext struct {
 	// request is nil while a request is being normalized. While a response is being normalized, it
 	// holds the decoded request for that response.
 	request    kmsg.Request
-	partitions []leadership // leaders of the enclosing topic's partitions; nil if unknown
-	partition  *leadership  // the partition that contains the value; nil if unknown
+	partitions []partitionLeaderState // leaders of the enclosing topic's partitions; nil if unknown
+	partition  *partitionLeaderState  // the partition that contains the value; nil if unknown
 	// Epoch of the consumer group that contains the value, in a ConsumerGroupDescribe response.
 	groupEpoch int64
-	// isDownReplica is true if the value is in a DescribeQuorum response and describes the broker
-	// that the test has killed.
-	isDownReplica bool
+	// describesDownBroker is true if the value is in a DescribeQuorum response and describes the
+	// broker that the test has killed.
+	describesDownBroker bool
 }
 
 // normalize converts an exchange's request and response to trees for the comparison. If there was
 // no response, the response tree is a single node with the outcome, such as "connection closed".
-func (n *normalizer) normalize(e *exchange) (request, response *node, err error) {
+func (n *normalizer) normalize(e *exchange) (request, response *messageNode, err error) {
 	req, err := e.decodeRequest()
 	if err != nil {
 		return nil, nil, fmt.Errorf("decoding a recorded %s request: %w", e.Key.Name(), err)
 	}
 	request = n.convert(valueContext{exchange: e}, "", reflect.ValueOf(req))
 	if e.Outcome != outcomeResponse {
-		return request, &node{value: e.Outcome}, nil
+		return request, &messageNode{value: e.Outcome}, nil
 	}
 	resp, err := decodeResponse(e.Key, e.Version, e.Response)
 	if err != nil {
@@ -132,22 +132,22 @@ func (n *normalizer) normalize(e *exchange) (request, response *node, err error)
 		removeAbortedBatches(fetched)
 	}
 	if e.Race != 0 {
-		normalizeRace(resp)
+		normalizeConcurrentResponse(resp)
 	}
 	response = n.convert(valueContext{exchange: e, request: req}, "", reflect.ValueOf(resp))
 	if joined, ok := resp.(*kmsg.JoinGroupResponse); ok && joined.Generation > 0 {
-		response.child("Generation").value = relativeEpoch(int64(joined.Generation), int64(n.generations[joined.MemberID]), "the member's last")
-		n.generations[joined.MemberID] = joined.Generation
+		response.child("Generation").value = relativeEpoch(int64(joined.Generation), int64(n.generationByMember[joined.MemberID]), "the member's last")
+		n.generationByMember[joined.MemberID] = joined.Generation
 	}
 	return request, response, nil
 }
 
-func (n *normalizer) convert(sc valueContext, name string, v reflect.Value) *node {
+func (n *normalizer) convert(sc valueContext, name string, v reflect.Value) *messageNode {
 	switch {
 	case name == "Documentation" && !v.IsNil():
-		return &node{name: name, value: "text"}
+		return &messageNode{name: name, value: "text"}
 	case (v.Kind() == reflect.Pointer || v.Kind() == reflect.Slice) && v.IsNil() && !isStructList(v):
-		return &node{name: name, value: nullValue}
+		return &messageNode{name: name, value: nullValue}
 	case v.Kind() == reflect.Pointer:
 		return n.convert(sc, name, v.Elem())
 	case v.Kind() == reflect.Struct:
@@ -157,22 +157,22 @@ func (n *normalizer) convert(sc valueContext, name string, v reflect.Value) *nod
 	case name == "Records" || name == "RecordBatches":
 		return n.convertList(sc, name, reflect.ValueOf(decodeBatches(v.Bytes())))
 	}
-	return &node{name: name, value: n.scalarText(sc, name, v)}
+	return &messageNode{name: name, value: n.scalarText(sc, name, v)}
 }
 
 func isStructList(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct
 }
 
-func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value) *node {
-	sc = sc.enter(v)
-	result := &node{name: name, kind: structNode}
+func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value) *messageNode {
+	sc = sc.forStruct(v)
+	result := &messageNode{name: name, kind: structNode}
 	for field, value := range v.Fields() {
 		switch field.Name {
 		case "Version", "ErrorMessage":
 		case "UnknownTags":
 			if tags := value.Interface().(kmsg.Tags); tags.Len() > 0 {
-				result.children = append(result.children, &node{name: field.Name, value: strconv.Itoa(tags.Len())})
+				result.children = append(result.children, &messageNode{name: field.Name, value: strconv.Itoa(tags.Len())})
 			}
 		default:
 			result.children = append(result.children, n.convert(sc, field.Name, value))
@@ -182,14 +182,14 @@ func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value
 	// NotLeader field to that partition. Patterns in accepted.yaml can then match such requests.
 	if sc.request == nil && sc.partition != nil && result.child("Partition") != nil && sc.exchange.Role != "any broker" &&
 		!strings.Contains(sc.exchange.Role, "coordinator") && sc.partition.Leader != sc.exchange.Broker {
-		result.children = append(result.children, &node{name: "NotLeader", value: "true"})
+		result.children = append(result.children, &messageNode{name: "NotLeader", value: "true"})
 	}
 	return result
 }
 
-// enter returns the context for the fields of the struct v. If v names a topic or a partition, the
-// returned context records that topic or partition.
-func (sc valueContext) enter(v reflect.Value) valueContext {
+// forStruct returns the context for the fields of the struct v. If v names a topic or a partition,
+// the returned context records that topic or partition.
+func (sc valueContext) forStruct(v reflect.Value) valueContext {
 	if name := reflect.Indirect(v.FieldByName("Topic")); name.IsValid() && name.String() != "" {
 		sc.partitions = sc.exchange.Partitions[name.String()]
 	} else if id := v.FieldByName("TopicID"); id.IsValid() {
@@ -202,19 +202,19 @@ func (sc valueContext) enter(v reflect.Value) valueContext {
 	case kmsg.ConsumerGroupDescribeResponseGroup:
 		sc.groupEpoch = int64(item.Epoch)
 	case kmsg.DescribeQuorumResponseTopicPartitionReplicaState:
-		sc.isDownReplica = item.ReplicaID == sc.exchange.DownBroker
+		sc.describesDownBroker = item.ReplicaID == sc.exchange.DownBroker
 	}
 	return sc
 }
 
-func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) *node {
-	list := &node{name: name, kind: listNode}
+func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) *messageNode {
+	list := &messageNode{name: name, kind: listNode}
 	if v.IsNil() {
 		list.value = nullValue
 	}
 	for i := range v.Len() {
 		item := n.convert(sc, "", v.Index(i))
-		if item.name = itemKey(item); item.name == "" || slices.Contains(orderedLists, name) {
+		if item.name = itemKey(item); item.name == "" || slices.Contains(orderedListFields, name) {
 			item.name = strconv.Itoa(i)
 		}
 		// Drop the items of other test scripts, which run concurrently. Each script prefixes its
@@ -228,8 +228,8 @@ func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) 
 	if sc.request == nil {
 		return list
 	}
-	list.children = mergeGroupingItems(list.children)
-	if !slices.Contains(orderedLists, name) {
+	list.children = mergeItemsWithSameKey(list.children)
+	if !slices.Contains(orderedListFields, name) {
 		sortItems(list.children)
 	}
 	// Report a null list as empty in two cases:
@@ -248,7 +248,7 @@ func isNullableInResponse(key kmsg.Key, field string) bool {
 }
 
 // itemKey returns the text that identifies a list item, or "" if it has no identifying field.
-func itemKey(item *node) string {
+func itemKey(item *messageNode) string {
 	var parts []string
 	for _, field := range keyFields {
 		c := item.child(field)
@@ -269,14 +269,14 @@ func itemKey(item *node) string {
 	return strings.Join(parts, " ")
 }
 
-// mergeGroupingItems hides how a broker grouped partitions or ACLs, because clients do not depend
-// on that. For example, a Fetch response may list a topic twice, or list it without partitions. The
-// function merges items that have the same key, and removes empty items.
-func mergeGroupingItems(items []*node) []*node {
-	var kept []*node
-	groupByKey := map[string]*node{}
+// mergeItemsWithSameKey hides how a broker grouped partitions or ACLs, because clients do not
+// depend on that. For example, a Fetch response may list a topic twice, or list it without
+// partitions. The function merges items that have the same key, and removes empty items.
+func mergeItemsWithSameKey(items []*messageNode) []*messageNode {
+	var kept []*messageNode
+	groupByKey := map[string]*messageNode{}
 	for _, item := range items {
-		i := slices.IndexFunc(item.children, func(c *node) bool { return c.kind == listNode && slices.Contains(groupedLists, c.name) })
+		i := slices.IndexFunc(item.children, func(c *messageNode) bool { return c.kind == listNode && slices.Contains(regroupableListFields, c.name) })
 		if i < 0 || item.child("ErrorCode") != nil {
 			kept = append(kept, item)
 		} else if group := groupByKey[item.name]; group != nil {
@@ -289,8 +289,8 @@ func mergeGroupingItems(items []*node) []*node {
 	return kept
 }
 
-func sortItems(items []*node) {
-	slices.SortStableFunc(items, func(a, b *node) int {
+func sortItems(items []*messageNode) {
+	slices.SortStableFunc(items, func(a, b *messageNode) int {
 		if a.name == b.name {
 			return cmp.Compare(a.String(), b.String())
 		}
@@ -324,7 +324,7 @@ func (n *normalizer) scalarText(sc valueContext, name string, v reflect.Value) s
 	}
 	switch {
 	case v.CanInt():
-		return cmp.Or(n.symbolFor(sc, name, v.Int()), strconv.FormatInt(v.Int(), 10))
+		return cmp.Or(n.placeholderFor(sc, name, v.Int()), strconv.FormatInt(v.Int(), 10))
 	case name == "Port":
 		// Hide the port number, which differs between the clusters. This case sees only controller
 		// ports, which are unsigned. Broker ports are signed, so the previous case handles them.
@@ -372,7 +372,7 @@ func (n *normalizer) scalarListText(sc valueContext, name string, v reflect.Valu
 	for i := range v.Len() {
 		items = append(items, n.scalarText(sc, name, v.Index(i)))
 	}
-	if sc.request != nil && !slices.Contains(orderedLists, name) {
+	if sc.request != nil && !slices.Contains(orderedListFields, name) {
 		slices.Sort(items)
 	}
 	return "[" + strings.Join(items, " ") + "]"

@@ -12,63 +12,64 @@ import (
 const (
 	randomScriptPrefix = "random/"
 	randomScriptSteps  = 40
-	// fullSweepCount is the number of sweeps per request type in a full run. A sweep is a script
-	// that sends every version of one request type.
-	fullSweepCount = 3
-	// sweepStepsMin is the minimum number of random requests in a sweep, which is a script that
-	// sends every version of one request type. The sweep's initial valid requests do not count.
-	sweepStepsMin = 16
+	// versionSweepsPerType is the number of sweeps per request type in a full run. A sweep is a
+	// script that sends every version of one request type.
+	versionSweepsPerType = 3
+	// versionSweepRequestsMin is the minimum number of random requests in a sweep, which is a
+	// script that sends every version of one request type. The sweep's initial valid requests do
+	// not count.
+	versionSweepRequestsMin = 16
 )
 
-// requestGenerator sends a request of one type in the given version, with random content. It may
+// randomRequestSender sends a request of one type in the given version, with random content. It may
 // first send other requests to create the state that it needs.
-type requestGenerator func(s *script, version int16)
+type randomRequestSender func(s *script, version int16)
 
-var generators = map[kmsg.Key]requestGenerator{
-	kmsg.Produce:                      generateProduce,
-	kmsg.InitProducerID:               generateInitProducerID,
-	kmsg.DeleteRecords:                generateDeleteRecords,
-	kmsg.Fetch:                        generateFetch,
-	kmsg.ListOffsets:                  generateListOffsets,
-	kmsg.OffsetForLeaderEpoch:         generateOffsetForLeaderEpoch,
-	kmsg.Metadata:                     generateMetadata,
-	kmsg.DescribeTopicPartitions:      generateDescribeTopicPartitions,
-	kmsg.CreateTopics:                 generateCreateTopics,
-	kmsg.DeleteTopics:                 generateDeleteTopics,
-	kmsg.CreatePartitions:             generateCreatePartitions,
-	kmsg.DescribeConfigs:              generateDescribeConfigs,
-	kmsg.AlterConfigs:                 generateAlterConfigs,
-	kmsg.IncrementalAlterConfigs:      generateIncrementalAlterConfigs,
-	kmsg.ListConfigResources:          generateListConfigResources,
-	kmsg.ApiVersions:                  generateAPIVersions,
-	kmsg.DescribeCluster:              generateDescribeCluster,
-	kmsg.DescribeQuorum:               generateDescribeQuorum,
-	kmsg.DescribeLogDirs:              generateDescribeLogDirs,
-	kmsg.ElectLeaders:                 generateElectLeaders,
-	kmsg.AlterPartitionAssignments:    generateAlterReassignments,
-	kmsg.ListPartitionReassignments:   generateListReassignments,
-	kmsg.FindCoordinator:              generateFindCoordinator,
-	kmsg.OffsetCommit:                 generateOffsetCommit,
-	kmsg.OffsetFetch:                  generateOffsetFetch,
-	kmsg.OffsetDelete:                 generateOffsetDelete,
-	kmsg.DescribeGroups:               generateDescribeGroups,
-	kmsg.ListGroups:                   generateListGroups,
-	kmsg.DeleteGroups:                 generateDeleteGroups,
-	kmsg.JoinGroup:                    generateJoinGroup,
-	kmsg.SyncGroup:                    generateSyncGroup,
-	kmsg.Heartbeat:                    generateHeartbeat,
-	kmsg.LeaveGroup:                   generateLeaveGroup,
-	kmsg.ConsumerGroupHeartbeat:       generateConsumerGroupHeartbeat,
-	kmsg.ConsumerGroupDescribe:        generateConsumerGroupDescribe,
-	kmsg.CreateACLs:                   generateCreateACLs,
-	kmsg.DescribeACLs:                 generateDescribeACLs,
-	kmsg.DeleteACLs:                   generateDeleteACLs,
-	kmsg.AlterClientQuotas:            generateAlterClientQuotas,
-	kmsg.DescribeClientQuotas:         generateDescribeClientQuotas,
-	kmsg.AlterUserSCRAMCredentials:    generateAlterCredentials,
-	kmsg.DescribeUserSCRAMCredentials: generateDescribeCredentials,
-	kmsg.SASLHandshake:                generateSASLHandshake,
-	kmsg.SASLAuthenticate:             generateSASLAuthenticate,
+var randomSenderByRequestType = map[kmsg.Key]randomRequestSender{
+	kmsg.Produce:                      sendRandomProduce,
+	kmsg.InitProducerID:               sendRandomInitProducerID,
+	kmsg.DeleteRecords:                sendRandomDeleteRecords,
+	kmsg.Fetch:                        sendRandomFetch,
+	kmsg.ListOffsets:                  sendRandomListOffsets,
+	kmsg.OffsetForLeaderEpoch:         sendRandomOffsetForLeaderEpoch,
+	kmsg.Metadata:                     sendRandomMetadata,
+	kmsg.DescribeTopicPartitions:      sendRandomDescribeTopicPartitions,
+	kmsg.CreateTopics:                 sendRandomCreateTopics,
+	kmsg.DeleteTopics:                 sendRandomDeleteTopics,
+	kmsg.CreatePartitions:             sendRandomCreatePartitions,
+	kmsg.DescribeConfigs:              sendRandomDescribeConfigs,
+	kmsg.AlterConfigs:                 sendRandomAlterConfigs,
+	kmsg.IncrementalAlterConfigs:      sendRandomIncrementalAlterConfigs,
+	kmsg.ListConfigResources:          sendRandomListConfigResources,
+	kmsg.ApiVersions:                  sendRandomAPIVersions,
+	kmsg.DescribeCluster:              sendRandomDescribeCluster,
+	kmsg.DescribeQuorum:               sendRandomDescribeQuorum,
+	kmsg.DescribeLogDirs:              sendRandomDescribeLogDirs,
+	kmsg.ElectLeaders:                 sendRandomElectLeaders,
+	kmsg.AlterPartitionAssignments:    sendRandomAlterReassignments,
+	kmsg.ListPartitionReassignments:   sendRandomListReassignments,
+	kmsg.FindCoordinator:              sendRandomFindCoordinator,
+	kmsg.OffsetCommit:                 sendRandomOffsetCommit,
+	kmsg.OffsetFetch:                  sendRandomOffsetFetch,
+	kmsg.OffsetDelete:                 sendRandomOffsetDelete,
+	kmsg.DescribeGroups:               sendRandomDescribeGroups,
+	kmsg.ListGroups:                   sendRandomListGroups,
+	kmsg.DeleteGroups:                 sendRandomDeleteGroups,
+	kmsg.JoinGroup:                    sendRandomJoinGroup,
+	kmsg.SyncGroup:                    sendRandomSyncGroup,
+	kmsg.Heartbeat:                    sendRandomHeartbeat,
+	kmsg.LeaveGroup:                   sendRandomLeaveGroup,
+	kmsg.ConsumerGroupHeartbeat:       sendRandomConsumerGroupHeartbeat,
+	kmsg.ConsumerGroupDescribe:        sendRandomConsumerGroupDescribe,
+	kmsg.CreateACLs:                   sendRandomCreateACLs,
+	kmsg.DescribeACLs:                 sendRandomDescribeACLs,
+	kmsg.DeleteACLs:                   sendRandomDeleteACLs,
+	kmsg.AlterClientQuotas:            sendRandomAlterClientQuotas,
+	kmsg.DescribeClientQuotas:         sendRandomDescribeClientQuotas,
+	kmsg.AlterUserSCRAMCredentials:    sendRandomAlterCredentials,
+	kmsg.DescribeUserSCRAMCredentials: sendRandomDescribeCredentials,
+	kmsg.SASLHandshake:                sendRandomSASLHandshake,
+	kmsg.SASLAuthenticate:             sendRandomSASLAuthenticate,
 }
 
 // relatedRequestTypes holds lists of request types that act on the same state, such as records or
@@ -95,24 +96,24 @@ type scriptSpec struct {
 	hasIndependentRequests bool
 }
 
-// plan selects which test scripts run.
-type plan struct {
+// testPlan selects which test scripts run.
+type testPlan struct {
 	short             bool
 	randomScriptCount int
 	seed              uint64
 	filter            *regexp.Regexp // nil selects all scripts
 }
 
-// includesDefaultRun reports whether the plan has all scripts that run when no flag is set.
-func (p plan) includesDefaultRun() bool {
+// includesDefaultScripts reports whether the plan has all scripts that run when no flag is set.
+func (p testPlan) includesDefaultScripts() bool {
 	return p.filter == nil && !p.short && p.seed == defaultSeed && p.randomScriptCount >= fullRandomScriptCount
 }
 
 // scripts returns the scripts in the order in which they start.
-func (p plan) scripts(offered apiVersions) []scriptSpec {
+func (p testPlan) scripts(offered apiVersions) []scriptSpec {
 	all := slices.Concat(compactionScenarios, recordScenarios, topicScenarios, groupScenarios, transactionScenarios)
-	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool { return generators[key] == nil })
-	for number := 1; number == 1 || !p.short && number <= fullSweepCount; number++ {
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool { return randomSenderByRequestType[key] == nil })
+	for number := 1; number == 1 || !p.short && number <= versionSweepsPerType; number++ {
 		for _, key := range keys {
 			all = append(all, scriptSpec{name: fmt.Sprintf("sweep/%s/%d", key.Name(), number), run: func(s *script) { sendEveryVersion(s, key, number == 1) }})
 		}
@@ -131,8 +132,8 @@ func sendEveryVersion(s *script, key kmsg.Key, startPlain bool) {
 	offered := s.offeredVersions[key]
 	count := offered.Max - offered.Min + 1
 	generate := func(i int16) {
-		s.nextStep()
-		generators[key](s, offered.Max-i%count)
+		s.reseedForNextStep()
+		randomSenderByRequestType[key](s, offered.Max-i%count)
 	}
 	if s.usualValuesOnly = startPlain; s.usualValuesOnly {
 		for i := range count {
@@ -140,7 +141,7 @@ func sendEveryVersion(s *script, key kmsg.Key, startPlain bool) {
 		}
 	}
 	s.usualValuesOnly = false
-	for i := range max(count, sweepStepsMin) {
+	for i := range max(count, versionSweepRequestsMin) {
 		generate(i)
 	}
 }
@@ -148,11 +149,11 @@ func sendEveryVersion(s *script, key kmsg.Key, startPlain bool) {
 func sendRandomRequests(s *script, keys []kmsg.Key) {
 	theme := pick(s, relatedRequestTypes...)
 	for range randomScriptSteps {
-		s.nextStep()
+		s.reseedForNextStep()
 		key := pick(s, theme...)
 		if chance(s, 20) || !slices.Contains(keys, key) {
 			key = pick(s, keys...)
 		}
-		generators[key](s, pickVersion(s, key))
+		randomSenderByRequestType[key](s, pickVersion(s, key))
 	}
 }

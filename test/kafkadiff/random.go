@@ -2,10 +2,10 @@ package main
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// unusualPercent is the probability, in percent, that a field of a random request gets an unusual
-// value. It is low, because a request has many fields, and the error for one invalid field often
-// hides how the broker treats the other fields.
-const unusualPercent = 15
+// unusualValuePercent is the probability, in percent, that a field of a random request gets an
+// unusual value. It is low, because a request has many fields, and the error for one invalid field
+// often hides how the broker treats the other fields.
+const unusualValuePercent = 15
 
 // pick returns one of the options.
 func pick[T any](s *script, options ...T) T { return options[s.rand.IntN(len(options))] }
@@ -14,9 +14,9 @@ func pick[T any](s *script, options ...T) T { return options[s.rand.IntN(len(opt
 // s.usualValuesOnly is set, so that the request gets no unusual values.
 func chance(s *script, percent int) bool { return s.rand.IntN(100) < percent && !s.usualValuesOnly }
 
-// pickUsually returns usual, or sometimes one of the unusual values.
-func pickUsually[T any](s *script, usual T, unusual ...T) T {
-	if chance(s, unusualPercent) {
+// pickUsualOrUnusual returns usual, or sometimes one of the unusual values.
+func pickUsualOrUnusual[T any](s *script, usual T, unusual ...T) T {
+	if chance(s, unusualValuePercent) {
 		return pick(s, unusual...)
 	}
 	return usual
@@ -38,13 +38,13 @@ func randomList[T any](s *script, item func() T) []T {
 // randomDistinctList returns a random list whose items usually have distinct keys. Occasionally it
 // keeps a duplicate, and then marks the next request with the note "duplicate" for the report.
 func randomDistinctList[T any, K comparable](s *script, item func() T, key func(T) K) []T {
-	allowDuplicates, seen, items := chance(s, unusualPercent), map[K]bool{}, []T{}
+	allowDuplicates, seen, items := chance(s, unusualValuePercent), map[K]bool{}, []T{}
 	for _, candidate := range randomList(s, item) {
 		if seen[key(candidate)] {
 			if !allowDuplicates {
 				continue
 			}
-			s.note("duplicate")
+			s.annotateNextRequest("duplicate")
 		}
 		seen[key(candidate)] = true
 		items = append(items, candidate)

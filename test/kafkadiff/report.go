@@ -34,7 +34,7 @@ type report struct {
 //     compared.
 //   - If the plan includes all default scripts, the differences in accepted.yaml must have
 //     occurred.
-func compareRecordings(p plan, kafka, multiraftd *recording, accepted acceptedDifferences) (*report, error) {
+func compareRecordings(p testPlan, kafka, multiraftd *recording, accepted acceptedDifferences) (*report, error) {
 	r := new(report)
 	if !maps.Equal(kafka.Offered, multiraftd.Offered) {
 		r.problems = append(r.problems, "multiraftd offered other versions when Kafka's responses were recorded; record both clusters again")
@@ -58,8 +58,8 @@ func compareRecordings(p plan, kafka, multiraftd *recording, accepted acceptedDi
 	if p.filter == nil {
 		r.checkCoverage(multiraftd.Offered)
 	}
-	if p.includesDefaultRun() {
-		for _, c := range accepted.unmatched() {
+	if p.includesDefaultScripts() {
+		for _, c := range accepted.unmatchedPatterns() {
 			r.problems = append(r.problems, fmt.Sprintf("accepted.yaml lists a difference that no script shows: %s", c))
 		}
 	}
@@ -125,7 +125,7 @@ func (r *report) write(out io.Writer, brief bool) error {
 	}
 	var steps, skipped, differences, unaccepted int
 	for _, c := range r.comparisons {
-		steps, skipped, unaccepted = steps+len(c.steps), skipped+c.skippedSteps, unaccepted+len(c.unaccepted())
+		steps, skipped, unaccepted = steps+len(c.steps), skipped+c.skippedSteps, unaccepted+len(c.unacceptedDifferences())
 		for _, s := range c.steps {
 			differences += len(s.differences)
 		}
@@ -154,7 +154,7 @@ func (w *reportWriter) writeFailure(c *comparison) {
 	}
 	w.line("FAIL %s; repeat it with: make test-kafka-diff %sARGS='-run %s'", c.script, seed, c.script)
 	steps := c.steps
-	if differences := c.unaccepted(); len(c.problems) == 0 {
+	if differences := c.unacceptedDifferences(); len(c.problems) == 0 {
 		steps = steps[:differences[len(differences)-1].step.number]
 	}
 	for _, s := range steps {
@@ -177,8 +177,8 @@ func (w *reportWriter) writeFailure(c *comparison) {
 func (w *reportWriter) writeSummary(failures []*comparison) {
 	byField := map[string]map[string][]*difference{}
 	for _, c := range failures {
-		for _, d := range c.unaccepted() {
-			field := d.step.exchange.Key.Name() + " " + keyPattern.ReplaceAllString(d.field, "[*]")
+		for _, d := range c.unacceptedDifferences() {
+			field := d.step.exchange.Key.Name() + " " + listItemKeyPattern.ReplaceAllString(d.field, "[*]")
 			if byField[field] == nil {
 				byField[field] = map[string][]*difference{}
 			}
@@ -196,12 +196,12 @@ func (w *reportWriter) writeSummary(failures []*comparison) {
 				w.line("  and %d other pairs of values", len(byField[field])-i)
 				break
 			}
-			w.writeGroup(values, byField[field][values])
+			w.writeDifferenceGroup(values, byField[field][values])
 		}
 	}
 }
 
-func (w *reportWriter) writeGroup(values string, group []*difference) {
+func (w *reportWriter) writeDifferenceGroup(values string, group []*difference) {
 	example, exampleText := group[0], group[0].step.describe(group[0].keys)
 	versions, keys := versionRange{example.step.exchange.Version, example.step.exchange.Version}, map[string]bool{}
 	for _, d := range group {

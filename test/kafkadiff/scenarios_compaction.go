@@ -37,8 +37,8 @@ func compactionKeysScenario(s *script) {
 	t := s.topics.create("a", 1, "cleanup.policy", "compact")
 	for version := s.offeredVersions[kmsg.Produce].Min; version <= latestVersion(s, kmsg.Produce); version++ {
 		for _, codec := range allCodecs {
-			if codec != kgo.CodecZstd || version >= produceZstdVersion {
-				s.send(s.toLeader(), produceRequest(version, t, 0, newBatch(1, 2, 3, 4).withoutKeys(1, 3).withCodec(codec).encode()))
+			if codec != kgo.CodecZstd || version >= produceZstdVersionMin {
+				s.send(s.routeToLeader(), produceRequest(version, t, 0, newBatch(1, 2, 3, 4).withoutKeys(1, 3).withCodec(codec).encode()))
 			}
 		}
 	}
@@ -72,8 +72,8 @@ func compactionPoliciesScenario(s *script) {
 	} {
 		req := setConfigRequest(t.name, "cleanup.policy", change.value)
 		req.Resources[0].Configs[0].Op = change.op
-		s.send(s.toAnyBroker(), req)
-		s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, "cleanup.policy"))
+		s.send(s.routeToAnyBroker(), req)
+		s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, "cleanup.policy"))
 		produce(s, t, 0, newBatch(3).withoutKeys(0))
 		deleteRecordsBefore(s, t, 0, 1)
 		deleteRecordsBefore(s, t, 0, 1000)
@@ -90,8 +90,8 @@ func compactionSettingsScenario(s *script) {
 		{"max.compaction.lag.ms", "1000"}, {"min.compaction.lag.ms", "1001"}, {"min.compaction.lag.ms", "1000"}, {"max.compaction.lag.ms", "999"},
 		{"min.cleanable.dirty.ratio", "1"}, {"min.cleanable.dirty.ratio", "1e-3d"}, {"min.cleanable.dirty.ratio", ".00025"},
 	} {
-		s.send(s.toAnyBroker(), setConfigRequest(t.name, setting[0], setting[1]))
-		s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, setting[0], "retention.ms"))
+		s.send(s.routeToAnyBroker(), setConfigRequest(t.name, setting[0], setting[1]))
+		s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), t.name, setting[0], "retention.ms"))
 	}
 }
 
@@ -121,7 +121,7 @@ func compactedRecordsScenario(s *script) {
 		write(newBatch(at+6, at+7).withKeys(oldKey, oldKey).withCodec(codec), 0)
 	}
 	write(newBatch(60).withKeys("c"), 1)
-	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.farBroker)}})
+	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.secondaryBroker)}})
 	s.awaitMetadata()
 	s.topics.awaitAndRecordLeaders(t.name, "has its preferred leader", hasPreferredLeader)
 	write(newBatch(61, 62, 63).withKeys("deleted", "d", oldKey), 1, "last record removed", "last record removed", "offset after the last remaining record")
@@ -130,25 +130,25 @@ func compactedRecordsScenario(s *script) {
 	tombstone.records[0].Value = nil
 	write(tombstone, 1, "tombstone")
 	write(newBatch(lastTimestamp).withKeys("last"), 1)
-	s.send(s.toAnyBroker(), setConfigRequest(t.name, "min.cleanable.dirty.ratio", "0"))
-	s.send(s.toAnyBroker(), setConfigRequest(t.name, "cleanup.policy", "compact"))
+	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "min.cleanable.dirty.ratio", "0"))
+	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "cleanup.policy", "compact"))
 	awaitRecordCount(s, t, remaining)
 
 	for offset := range t.partitions[0].end + 1 {
 		if note := notes[offset]; note != "" {
-			s.note(note)
+			s.annotateNextRequest(note)
 		}
 		// Fetch only one batch, by setting a limit of 1 byte. With a larger limit, the responses
 		// could differ, because Kafka ends a fetch at the end of a segment.
 		req := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, 0)
 		req.Topics[0].Partitions[0].PartitionMaxBytes = 1
-		s.send(toLeaderOf(t, 0), req)
+		s.send(routeToLeaderOf(t, 0), req)
 	}
 	for _, timestamp := range []int64{latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 6, baseTimestamp + 61, baseTimestamp + 63} {
-		s.send(toLeaderOf(t, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
+		s.send(routeToLeaderOf(t, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
 	for _, epoch := range []int32{t.partitions[0].PreviousEpoch, t.partitions[0].Epoch} {
-		s.send(toLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{Version: latestVersion(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+		s.send(routeToLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{Version: latestVersion(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
 			{Topic: t.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}})
 	}
 }

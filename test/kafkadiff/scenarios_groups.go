@@ -18,20 +18,20 @@ var groupScenarios = []scriptSpec{
 
 // inspectGroup sends every request that reads the state of a consumer group.
 func inspectGroup(s *script, name string) {
-	s.send(s.toCoordinator(), &kmsg.DescribeGroupsRequest{Version: latestVersion(s, kmsg.DescribeGroups), Groups: []string{name}})
-	s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
-	s.send(s.toCoordinator(), &kmsg.ListGroupsRequest{Version: latestVersion(s, kmsg.ListGroups)})
-	s.send(s.toCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), name))
+	s.send(s.routeToCoordinator(), &kmsg.DescribeGroupsRequest{Version: latestVersion(s, kmsg.DescribeGroups), Groups: []string{name}})
+	s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
+	s.send(s.routeToCoordinator(), &kmsg.ListGroupsRequest{Version: latestVersion(s, kmsg.ListGroups)})
+	s.send(s.routeToCoordinator(), fetchOffsetsRequest(latestVersion(s, kmsg.OffsetFetch), name))
 }
 
 // tryDeleteOffsetAndGroup tries to delete an offset of a consumer group, and then the group.
 func tryDeleteOffsetAndGroup(s *script, name string, t *topic) {
-	s.send(s.toCoordinator(), &kmsg.OffsetDeleteRequest{Group: name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
-	s.send(s.toCoordinator(), &kmsg.DeleteGroupsRequest{Version: latestVersion(s, kmsg.DeleteGroups), Groups: []string{name}})
+	s.send(s.routeToCoordinator(), &kmsg.OffsetDeleteRequest{Group: name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: t.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
+	s.send(s.routeToCoordinator(), &kmsg.DeleteGroupsRequest{Version: latestVersion(s, kmsg.DeleteGroups), Groups: []string{name}})
 }
 
 func (g *classicGroup) leave(m *classicMember) {
-	g.s.send(g.s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(g.s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.lastJoinRequest.MemberID}}})
+	g.s.send(g.s.routeToCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(g.s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.lastJoinRequest.MemberID}}})
 	g.dropDepartedMembers()
 }
 
@@ -39,20 +39,20 @@ func (g *classicGroup) leave(m *classicMember) {
 func classicGroupScenario(s *script) {
 	t, g := s.topics.create("a", 2), &s.groups.classic
 	useIdentity := func(note string, id memberIdentity) {
-		s.note(note)
-		s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
-		s.note(note)
-		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
+		s.annotateNextRequest(note)
+		s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
+		s.annotateNextRequest(note)
+		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
 		inspectGroup(s, id.group)
 	}
 	first, second := g.ensureMember(), new(classicMember)
 	useIdentity("before SyncGroup", g.identityOf(first))
-	g.syncLeader(latestVersion(s, kmsg.SyncGroup))
+	g.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
 	old := g.identityOf(first)
 	useIdentity("current generation", old)
 	g.join(second, g.firstJoinRequest(latestVersion(s, kmsg.JoinGroup)))
-	g.syncLeader(latestVersion(s, kmsg.SyncGroup))
-	s.send(s.toCoordinator(), g.syncRequest(latestVersion(s, kmsg.SyncGroup), g.identityOf(second)))
+	g.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
+	s.send(s.routeToCoordinator(), g.syncRequest(latestVersion(s, kmsg.SyncGroup), g.identityOf(second)))
 	useIdentity("previous generation", old)
 	tryDeleteOffsetAndGroup(s, g.name(), t)
 	g.leave(first)
@@ -72,23 +72,23 @@ func staticMembersScenario(s *script) {
 		req.InstanceID = &instance
 		g.join(new(classicMember), req)
 	}
-	if len(g.members) != membersMax {
+	if len(g.members) != groupMembersMax {
 		s.must(errors.New("the static members could not join"))
 	}
-	g.syncLeader(latestVersion(s, kmsg.SyncGroup))
-	for _, version := range []int16{joinStaticMemberVersion, latestVersion(s, kmsg.JoinGroup)} {
+	g.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
+	for _, version := range []int16{staticMembershipVersionMin, latestVersion(s, kmsg.JoinGroup)} {
 		for _, m := range g.members {
 			replaced, req := g.identityOf(m), m.lastJoinRequest
 			req.Version, req.MemberID = version, ""
-			s.note("restart of a static member")
+			s.annotateNextRequest("restart of a static member")
 			g.join(m, req)
-			s.send(s.toCoordinator(), g.syncRequest(latestVersion(s, kmsg.SyncGroup), g.identityOf(m)))
-			s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), replaced))
-			s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), replaced, t, 1, 0))
+			s.send(s.routeToCoordinator(), g.syncRequest(latestVersion(s, kmsg.SyncGroup), g.identityOf(m)))
+			s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), replaced))
+			s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), replaced, t, 1, 0))
 		}
 	}
 	inspectGroup(s, g.name())
-	s.send(s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("follower")}}})
+	s.send(s.routeToCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: g.name(), Members: []kmsg.LeaveGroupRequestMember{{InstanceID: new("follower")}}})
 	g.dropDepartedMembers()
 }
 
@@ -98,8 +98,8 @@ func consumerGroupScenario(s *script) {
 	t, g, version := s.topics.create("a", 4), &s.groups.consumer, latestVersion(s, kmsg.ConsumerGroupHeartbeat)
 	name := s.groups.name(kip848GroupLabel)
 	commit := func(note string, m *consumerMember, epoch int32) {
-		s.note(note)
-		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), memberIdentity{name, m.id, nil, epoch}, t, 1, 0, 1, 2, 3))
+		s.annotateNextRequest(note)
+		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), memberIdentity{name, m.id, nil, epoch}, t, 1, 0, 1, 2, 3))
 	}
 	first := g.ensureMember()
 	g.acknowledgeAssignment(version, first)
@@ -109,15 +109,15 @@ func consumerGroupScenario(s *script) {
 	inspectGroup(s, name)
 	for _, m := range []*consumerMember{first, second, first, second, second} {
 		g.acknowledgeAssignment(version, m)
-		s.send(s.toCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
+		s.send(s.routeToCoordinator(), &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{name}})
 	}
 	tryDeleteOffsetAndGroup(s, name, t)
-	s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), memberIdentity{name, first.id, nil, first.epoch}))
+	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), memberIdentity{name, first.id, nil, first.epoch}))
 	commit("future epoch", first, first.epoch+100)
 	// Simulate a lost response: the first member sends a heartbeat with its previous epoch.
 	retry := g.heartbeatRequest(version, first)
 	retry.MemberEpoch, retry.Topics = firstEpoch, first.assigned
-	s.note("previous epoch")
+	s.annotateNextRequest("previous epoch")
 	g.heartbeat(first, retry)
 	for _, m := range []*consumerMember{second, first} {
 		req := g.heartbeatRequest(version, m)
@@ -140,7 +140,7 @@ func patternSubscriptionScenario(s *script) {
 	// Kafka resolves the regular expression in the background, so the first heartbeats depend on
 	// timing and are not compared.
 	s.await("the member has an assignment", func() error {
-		resp, err := call[*kmsg.ConsumerGroupHeartbeatResponse](s.client, s.homeBroker, req)
+		resp, err := call[*kmsg.ConsumerGroupHeartbeatResponse](s.client, s.primaryBroker, req)
 		s.must(err)
 		s.must(firstError(resp))
 		g.applyHeartbeatResponse(m, req, resp)
@@ -159,12 +159,12 @@ func protocolUpgradeScenario(s *script) {
 	s.topics.create("a", 2)
 	classic, consumer := &s.groups.classic, &s.groups.consumer
 	old := classic.ensureMember()
-	classic.syncLeader(latestVersion(s, kmsg.SyncGroup))
+	classic.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
 	s.groups.nameByLabel[kip848GroupLabel] = classic.name()
 	upgraded := consumer.ensureMember()
 	inspectGroup(s, classic.name())
-	s.send(s.toCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), classic.identityOf(old)))
-	s.send(s.toCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: classic.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.lastJoinRequest.MemberID}}})
+	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), classic.identityOf(old)))
+	s.send(s.routeToCoordinator(), &kmsg.LeaveGroupRequest{Version: latestVersion(s, kmsg.LeaveGroup), Group: classic.name(), Members: []kmsg.LeaveGroupRequestMember{{MemberID: old.lastJoinRequest.MemberID}}})
 	consumer.acknowledgeAssignment(latestVersion(s, kmsg.ConsumerGroupHeartbeat), upgraded)
 	inspectGroup(s, classic.name())
 }
@@ -177,8 +177,8 @@ func concurrentCommitsScenario(s *script) {
 	for number := range int32(len(t.partitions)) {
 		commits = append(commits, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(number), number))
 	}
-	s.sendConcurrently([]route{s.toCoordinator()}, commits...)
+	s.sendConcurrently([]route{s.routeToCoordinator()}, commits...)
 	inspectGroup(s, id.group)
-	s.sendConcurrently([]route{s.toCoordinator()}, slices.Repeat([]kmsg.Request{&kmsg.DeleteGroupsRequest{Groups: []string{id.group}}}, 4)...)
+	s.sendConcurrently([]route{s.routeToCoordinator()}, slices.Repeat([]kmsg.Request{&kmsg.DeleteGroupsRequest{Groups: []string{id.group}}}, 4)...)
 	inspectGroup(s, id.group)
 }

@@ -27,16 +27,16 @@ var recordScenarios = []scriptSpec{
 	{name: "scenario/leader-change", run: leaderChangeScenario},
 }
 
-// waitForeverMillis is a Fetch wait time longer than the test's responseTimeout. If a broker waits
-// when it should respond early, the test records a missing response.
-const waitForeverMillis = 60_000
+// veryLongFetchWaitMillis is a Fetch wait time longer than the test's responseTimeout. If a broker
+// waits when it should respond early, the test records a missing response.
+const veryLongFetchWaitMillis = 60_000
 
 // batchDefectsScenario sends each defective batch to a partition of its own.
 func batchDefectsScenario(s *script) {
 	t := s.topics.create("a", int32(len(batchDefects)))
 	for i, defect := range batchDefects {
-		s.note(defect.name)
-		s.send(toLeaderOf(t, int32(i)), produceRequest(latestVersion(s, kmsg.Produce), t, int32(i), defect.encode(newBatch(1, 2))))
+		s.annotateNextRequest(defect.name)
+		s.send(routeToLeaderOf(t, int32(i)), produceRequest(latestVersion(s, kmsg.Produce), t, int32(i), defect.encode(newBatch(1, 2))))
 	}
 }
 
@@ -62,41 +62,41 @@ func codecsScenario(s *script) {
 		produce(s, t, 0, newBatch(int64(i), 50, 20).withCodec(codec))
 	}
 	for version := s.offeredVersions[kmsg.Fetch].Min; version <= latestVersion(s, kmsg.Fetch); version++ {
-		s.send(s.toLeader(), fetchRequest(version, t, 0, 0))
-		s.send(s.toLeader(), fetchRequest(version, t, t.partitions[0].end-1, 0))
+		s.send(s.routeToLeader(), fetchRequest(version, t, 0, 0))
+		s.send(s.routeToLeader(), fetchRequest(version, t, t.partitions[0].end-1, 0))
 	}
 }
 
 func compressionTypeScenario(s *script) {
 	t := s.topics.create("a", 1)
 	for _, setting := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd", "producer"} {
-		s.send(s.toAnyBroker(), setConfigRequest(t.name, "compression.type", setting))
+		s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "compression.type", setting))
 		start := t.partitions[0].end
 		for _, codec := range allCodecs {
 			produce(s, t, 0, newBatch(5, 9, 7).withCodec(codec))
 		}
-		s.send(s.toLeader(), fetchRequest(latestVersion(s, kmsg.Fetch), t, start, 0))
+		s.send(s.routeToLeader(), fetchRequest(latestVersion(s, kmsg.Fetch), t, start, 0))
 		// Fetch version 9 is the last one without zstd support.
-		s.send(s.toLeader(), fetchRequest(9, t, start, 0))
+		s.send(s.routeToLeader(), fetchRequest(9, t, start, 0))
 	}
 }
 
 func logAppendTimeScenario(s *script) {
 	t, p := s.topics.create("a", 1), newProducer(s)
 	produce(s, t, 0, newBatch(1, 2))
-	keepOneSegment(s, t.name)
-	s.send(s.toAnyBroker(), setConfigRequest(t.name, "message.timestamp.type", "LogAppendTime"))
+	disableSegmentRolling(s, t.name)
+	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "message.timestamp.type", "LogAppendTime"))
 	idempotent := newBatch(3, 4).withProducer(p.id, 0, 0)
 	produce(s, t, 0, idempotent)
-	s.note("retry")
+	s.annotateNextRequest("retry")
 	produce(s, t, 0, idempotent)
 	for _, timestamp := range []int64{maxTimestampOffset, baseTimestamp + 2, baseTimestamp + 3, baseTimestamp + 1000} {
-		s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
+		s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
 	produce(s, t, 0, newBatch(5, 6).withCodec(kgo.CodecLz4))
 	// A LogAppendTime topic must accept the old timestamp of the next batch, although it violates
 	// message.timestamp.before.max.ms.
-	s.send(s.toAnyBroker(), setConfigRequest(t.name, "message.timestamp.before.max.ms", "1000"))
+	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "message.timestamp.before.max.ms", "1000"))
 	produce(s, t, 0, newBatch(7))
 	fetchAll(s, t, 0)
 }
@@ -118,9 +118,9 @@ func timestampBoundsScenario(s *script) {
 		produce(s, t, 0, b)
 	}
 	batches()
-	s.send(s.toAnyBroker(), setConfigRequest(t.name, "message.timestamp.after.max.ms", "3600000"))
+	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "message.timestamp.after.max.ms", "3600000"))
 	batches()
-	s.send(s.toAnyBroker(), setConfigRequest(t.name, "message.timestamp.before.max.ms", "3600000"))
+	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "message.timestamp.before.max.ms", "3600000"))
 	batches()
 	fetchAll(s, t, 0)
 }
@@ -131,7 +131,7 @@ func timestampSearchScenario(s *script) {
 	t := s.topics.create("a", 1)
 	search := func() {
 		for _, timestamp := range []int64{latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 20, baseTimestamp + 31, baseTimestamp + 50, baseTimestamp + 51} {
-			s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
+			s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 		}
 	}
 	search()
@@ -147,14 +147,14 @@ func timestampSearchScenario(s *script) {
 }
 
 func deleteRecordsBefore(s *script, t *topic, number int32, offset int64) {
-	deleteRecords(s, toLeaderOf(t, number), &kmsg.DeleteRecordsRequest{Version: latestVersion(s, kmsg.DeleteRecords), TimeoutMillis: adminTimeoutMillis,
+	deleteRecords(s, routeToLeaderOf(t, number), &kmsg.DeleteRecordsRequest{Version: latestVersion(s, kmsg.DeleteRecords), TimeoutMillis: adminTimeoutMillis,
 		Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: t.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: number, Offset: offset}}}}})
 }
 
 func idempotenceScenario(s *script) {
 	t, p := s.topics.create("a", 1), newProducer(s)
 	send := func(note string, epoch int16, sequence int32) {
-		s.note(note)
+		s.annotateNextRequest(note)
 		produce(s, t, 0, newBatch(1, 2).withProducer(p.id, epoch, sequence))
 	}
 	for i := range int32(7) {
@@ -179,20 +179,20 @@ func idempotenceScenario(s *script) {
 func unknownProducerScenario(s *script) {
 	t, p := s.topics.create("a", 2), newProducer(s)
 	produce(s, t, 1, newBatch(1))
-	s.note("unknown producer on an empty partition")
+	s.annotateNextRequest("unknown producer on an empty partition")
 	produce(s, t, 0, newBatch(1).withProducer(p.id, 0, 5))
-	s.note("unknown producer")
+	s.annotateNextRequest("unknown producer")
 	produce(s, t, 1, newBatch(1).withProducer(p.id, 0, 5))
 }
 
 func concurrentProducersScenario(s *script) {
 	t, p, version := s.topics.create("a", 1), newProducer(s), latestVersion(s, kmsg.Produce)
 	request := func(b *batch) kmsg.Request { return produceRequest(version, t, 0, b.encode()) }
-	s.sendConcurrently([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
-	s.sendConcurrently([]route{s.toLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
+	s.sendConcurrently([]route{s.routeToLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
+	s.sendConcurrently([]route{s.routeToLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
 	// Pipeline batches with the sequence numbers 1, 2, 4 and 3. The result is deterministic,
 	// because a broker handles the requests of one connection in order.
-	s.pipeline(s.toLeader(), request(newBatch(4).withProducer(p.id, 0, 1)), request(newBatch(5).withProducer(p.id, 0, 2)),
+	s.pipeline(s.routeToLeader(), request(newBatch(4).withProducer(p.id, 0, 1)), request(newBatch(5).withProducer(p.id, 0, 2)),
 		request(newBatch(6).withProducer(p.id, 0, 4)), request(newBatch(7).withProducer(p.id, 0, 3)), listOffsetsRequest(4, t, 0, latestOffset))
 	fetchAll(s, t, 0)
 }
@@ -209,7 +209,7 @@ func fetchLimitsScenario(s *script) {
 		for _, each := range limits {
 			req := fetchRequest(latestVersion(s, kmsg.Fetch), t, 1, 1, 0)
 			req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes, req.Topics[0].Partitions[1].PartitionMaxBytes = total, each, each
-			s.send(s.toLeader(), req)
+			s.send(s.routeToLeader(), req)
 		}
 	}
 }
@@ -220,23 +220,23 @@ func fetchWaitScenario(s *script) {
 	t, size := s.topics.create("a", 2), int32(len(newBatch(1, 2).encode()))
 	waiting := func(minBytes int32, offset int64, numbers ...int32) *kmsg.FetchRequest {
 		req := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, numbers...)
-		req.MaxWaitMillis, req.MinBytes = waitForeverMillis, minBytes
+		req.MaxWaitMillis, req.MinBytes = veryLongFetchWaitMillis, minBytes
 		return req
 	}
-	pending := s.sendAsync(s.toLeader(), waiting(2*size, 0, 0, 1))
+	pending := s.sendAsync(s.routeToLeader(), waiting(2*size, 0, 0, 1))
 	produce(s, t, 1, newBatch(1, 2))
 	produce(s, t, 0, newBatch(1, 2))
 	pending.wait()
 	outOfRange := waiting(1, 2, 0, 1)
 	outOfRange.Topics[0].Partitions[1].FetchOffset = 3
-	s.send(s.toLeader(), outOfRange)
-	s.send(s.toLeader(), waiting(1, 0))
+	s.send(s.routeToLeader(), outOfRange)
+	s.send(s.routeToLeader(), waiting(1, 0))
 	produce(s, t, 0, newBatch(1, 2))
 	full := waiting(size+1, 0, 0)
 	full.Topics[0].Partitions[0].PartitionMaxBytes = size + 1
-	s.note("minimum equals the partition limit")
-	s.send(s.toLeader(), full)
-	s.send(s.toLeader(), waiting(0, 4, 0))
+	s.annotateNextRequest("minimum equals the partition limit")
+	s.send(s.routeToLeader(), full)
+	s.send(s.routeToLeader(), waiting(0, 4, 0))
 }
 
 func fetchSessionScenario(s *script) {
@@ -246,16 +246,16 @@ func fetchSessionScenario(s *script) {
 		req.SessionID, req.SessionEpoch = s.session.id, s.session.epoch
 		return req
 	}
-	sendInSession(s, next(0, 0, 1))
-	sendInSession(s, next(0))
+	sendSessionFetch(s, next(0, 0, 1))
+	sendSessionFetch(s, next(0))
 	produce(s, t, 1, newBatch(1, 2))
-	sendInSession(s, next(0))
+	sendSessionFetch(s, next(0))
 	// This fetch returns the same records again, because the partition's fetch offset in the
 	// session is unchanged.
-	sendInSession(s, next(0))
-	sendInSession(s, next(2, 1))
+	sendSessionFetch(s, next(0))
+	sendSessionFetch(s, next(2, 1))
 	deleteRecordsBefore(s, t, 1, 1)
-	sendInSession(s, next(0))
+	sendSessionFetch(s, next(0))
 	// With a MaxBytes so small that only one batch fits, successive fetches in the session
 	// alternate between the partitions.
 	produce(s, t, 0, newBatch(3))
@@ -263,18 +263,18 @@ func fetchSessionScenario(s *script) {
 	for range 3 {
 		req := next(0)
 		req.MaxBytes = 1
-		sendInSession(s, req)
+		sendSessionFetch(s, req)
 	}
 	forget := next(0)
 	forget.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Topic: t.name, TopicID: t.id, Partitions: []int32{0}}}
-	sendInSession(s, forget)
+	sendSessionFetch(s, forget)
 	repeated := next(0)
 	repeated.SessionEpoch--
-	sendInSession(s, repeated)
+	sendSessionFetch(s, repeated)
 	afterClose, closing := next(0), next(0)
 	closing.SessionEpoch = noSessionEpoch
-	sendInSession(s, closing)
-	sendInSession(s, afterClose)
+	sendSessionFetch(s, closing)
+	sendSessionFetch(s, afterClose)
 }
 
 // leaderChangeScenario moves a partition's leadership. It then sends requests to both the old and
@@ -283,17 +283,17 @@ func leaderChangeScenario(s *script) {
 	t, p := s.topics.create("a", 1), newProducer(s)
 	beforeChange := newBatch(1, 2).withProducer(p.id, 0, 0)
 	produce(s, t, 0, beforeChange)
-	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.farBroker)}})
+	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.secondaryBroker)}})
 	s.awaitMetadata()
 	s.topics.awaitAndRecordLeaders(t.name, "has its preferred leader", hasPreferredLeader)
-	s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
-	state, oldLeader := t.partitions[0], route{broker: s.homeBroker, role: "former leader"}
+	s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
+	state, oldLeader := t.partitions[0], route{broker: s.primaryBroker, role: "former leader"}
 	s.send(oldLeader, produceRequest(latestVersion(s, kmsg.Produce), t, 0, newBatch(3).encode()))
-	s.note("retry")
+	s.annotateNextRequest("retry")
 	produce(s, t, 0, beforeChange)
 	produce(s, t, 0, newBatch(3).withProducer(p.id, 0, 2))
 	for _, epoch := range []int32{state.PreviousEpoch, state.Epoch, state.Epoch + 1} {
-		for _, to := range []route{toLeaderOf(t, 0), oldLeader} {
+		for _, to := range []route{routeToLeaderOf(t, 0), oldLeader} {
 			fetch, list := fetchRequest(latestVersion(s, kmsg.Fetch), t, 0, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, earliestOffset)
 			fetch.Topics[0].Partitions[0].CurrentLeaderEpoch, list.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch, epoch
 			s.send(to, fetch)
@@ -303,6 +303,6 @@ func leaderChangeScenario(s *script) {
 		}
 		diverged := fetchRequest(latestVersion(s, kmsg.Fetch), t, 3, 0)
 		diverged.Topics[0].Partitions[0].LastFetchedEpoch = epoch
-		s.send(toLeaderOf(t, 0), diverged)
+		s.send(routeToLeaderOf(t, 0), diverged)
 	}
 }

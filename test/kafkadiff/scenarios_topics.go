@@ -22,7 +22,7 @@ var topicScenarios = []scriptSpec{
 	{name: "scenario/zero-timeout", run: zeroTimeoutScenario, hasIndependentRequests: true},
 	{name: "scenario/setting-values", run: settingValuesScenario},
 	{name: "scenario/stored-settings", run: storedSettingsScenario, hasIndependentRequests: true},
-	{name: "scenario/other-settings", run: otherSettingsScenario},
+	{name: "scenario/other-settings", run: nonTopicSettingsScenario},
 	{name: "scenario/unusual-acls", run: unusualACLsScenario, hasIndependentRequests: true},
 	{name: "scenario/unusual-quotas", run: unusualQuotasScenario},
 	{name: "scenario/unknown-version", run: unknownVersionScenario},
@@ -51,12 +51,12 @@ func topicLimitsScenario(s *script) {
 		if req.ValidateOnly, req.Topics[0].ReplicaAssignment = true, assignment; assignment != nil {
 			req.Topics[0].ReplicationFactor = -1
 		}
-		s.send(s.toAnyBroker(), req)
+		s.send(s.routeToAnyBroker(), req)
 	}
 	longest := s.name(strings.Repeat("n", topicNameBytesMax-len(s.transcript.Prefix)))
 	for _, name := range []string{longest, longest + "n", s.name("x_y"), s.name("X.Y"), s.name("ä"), s.name("a/b"), quorumTopic} {
 		validate(name, 1)
-		s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
+		s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
 	}
 	for _, count := range []int32{1000, 1001, math.MaxInt32} {
 		validate(s.name("large"), count)
@@ -67,7 +67,7 @@ func topicLimitsScenario(s *script) {
 		if req.ValidateOnly = true; count == 2 {
 			req.Topics[0].Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: allBrokers}}
 		}
-		s.send(s.toAnyBroker(), req)
+		s.send(s.routeToAnyBroker(), req)
 	}
 }
 
@@ -78,23 +78,23 @@ func recreatedTopicScenario(s *script) {
 	produce(s, old, 0, newBatch(1, 2).withProducer(p.id, 0, 0))
 	open := fetchRequest(latestVersion(s, kmsg.Fetch), old, 2, 0)
 	open.SessionEpoch = 0
-	sendInSession(s, open)
+	sendSessionFetch(s, open)
 	useOldTopic := func() {
 		incremental := newFetchRequest(latestVersion(s, kmsg.Fetch))
 		incremental.SessionID, incremental.SessionEpoch = s.session.id, s.session.epoch
-		sendInSession(s, incremental)
-		s.send(s.toAnyBroker(), &kmsg.MetadataRequest{Version: latestVersion(s, kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{TopicID: old.id}}})
-		s.send(s.toAnyBroker(), &kmsg.DeleteTopicsRequest{Version: deleteTopicsByIDVersion, TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: old.id}}})
-		s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), old, 0, latestOffset))
-		for _, version := range []int16{fetchByIDVersion - 1, latestVersion(s, kmsg.Fetch)} {
-			s.send(s.toLeader(), fetchRequest(version, old, 2, 0))
+		sendSessionFetch(s, incremental)
+		s.send(s.routeToAnyBroker(), &kmsg.MetadataRequest{Version: latestVersion(s, kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{TopicID: old.id}}})
+		s.send(s.routeToAnyBroker(), &kmsg.DeleteTopicsRequest{Version: deleteByTopicIDVersionMin, TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: old.id}}})
+		s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), old, 0, latestOffset))
+		for _, version := range []int16{fetchByTopicIDVersionMin - 1, latestVersion(s, kmsg.Fetch)} {
+			s.send(s.routeToLeader(), fetchRequest(version, old, 2, 0))
 		}
 		for _, version := range []int16{9, latestVersion(s, kmsg.Produce)} {
-			s.note("producer of the deleted topic")
-			s.send(s.toLeader(), produceRequest(version, old, 0, newBatch(3).withProducer(p.id, 0, 2).encode()))
+			s.annotateNextRequest("producer of the deleted topic")
+			s.send(s.routeToLeader(), produceRequest(version, old, 0, newBatch(3).withProducer(p.id, 0, 2).encode()))
 		}
 	}
-	s.send(s.toAnyBroker(), deleteTopicRequest(old.name))
+	s.send(s.routeToAnyBroker(), deleteTopicRequest(old.name))
 	s.topics.recordDeletedTopics()
 	useOldTopic()
 	recreated := s.topics.create("a", 1)
@@ -108,24 +108,24 @@ func recreatedTopicScenario(s *script) {
 func recreatedTopicOffsetsScenario(s *script) {
 	old, id := s.topics.create("a", 1), memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	useOldTopic := func() {
-		for _, version := range []int16{offsetsByIDVersion - 1, latestVersion(s, kmsg.OffsetFetch)} {
+		for _, version := range []int16{offsetsByTopicIDVersionMin - 1, latestVersion(s, kmsg.OffsetFetch)} {
 			req := fetchOffsetsRequest(version, id.group)
-			s.send(s.toCoordinator(), req)
+			s.send(s.routeToCoordinator(), req)
 			req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: old.name, TopicID: old.id, Partitions: []int32{0}}}
-			s.send(s.toCoordinator(), req)
+			s.send(s.routeToCoordinator(), req)
 		}
-		s.send(s.toCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, old, 5, 0))
-		s.send(s.toCoordinator(), commitRequest(offsetsByIDVersion-1, id, old, 5, 0))
+		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, old, 5, 0))
+		s.send(s.routeToCoordinator(), commitRequest(offsetsByTopicIDVersionMin-1, id, old, 5, 0))
 	}
 	useOldTopic()
-	s.send(s.toAnyBroker(), deleteTopicRequest(old.name))
+	s.send(s.routeToAnyBroker(), deleteTopicRequest(old.name))
 	s.topics.recordDeletedTopics()
 	useOldTopic()
 	s.topics.create("a", 1)
 	useOldTopic()
 }
 
-func toEveryBroker(s *script) (routes []route) {
+func routesToLiveBrokers(s *script) (routes []route) {
 	for _, broker := range s.cluster.liveBrokers() {
 		routes = append(routes, route{broker: broker, role: "any broker"})
 	}
@@ -135,14 +135,16 @@ func toEveryBroker(s *script) (routes []route) {
 // concurrentAdminsScenario sends the same admin request, such as CreateTopics, to all brokers
 // concurrently. Only one of the copies can succeed.
 func concurrentAdminsScenario(s *script) {
-	race := func(req kmsg.Request) { s.sendConcurrently(toEveryBroker(s), slices.Repeat([]kmsg.Request{req}, 6)...) }
+	race := func(req kmsg.Request) {
+		s.sendConcurrently(routesToLiveBrokers(s), slices.Repeat([]kmsg.Request{req}, 6)...)
+	}
 	name := s.name("a")
 	race(createTopicRequest(s, name, 1))
-	s.topics.placeLeaders(name)
+	s.topics.moveLeadersToFixedBrokers(name)
 	race(createPartitionsRequest(s, name, 2))
-	s.topics.placeLeaders(name)
-	s.sendConcurrently(toEveryBroker(s), setConfigRequest(name, "retention.ms", "3600000"), setConfigRequest(name, "retention.bytes", "1000000"), setConfigRequest(name, "segment.ms", "1000"))
-	s.send(s.toAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name, "retention.ms", "retention.bytes", "segment.ms"))
+	s.topics.moveLeadersToFixedBrokers(name)
+	s.sendConcurrently(routesToLiveBrokers(s), setConfigRequest(name, "retention.ms", "3600000"), setConfigRequest(name, "retention.bytes", "1000000"), setConfigRequest(name, "segment.ms", "1000"))
+	s.send(s.routeToAnyBroker(), describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name, "retention.ms", "retention.bytes", "segment.ms"))
 	race(deleteTopicRequest(name))
 	s.topics.recordDeletedTopics()
 }
@@ -154,8 +156,8 @@ func autoCreateRequest(s *script, name string) *kmsg.MetadataRequest {
 }
 
 func concurrentAutoCreationScenario(s *script) {
-	s.sendConcurrently(toEveryBroker(s), slices.Repeat([]kmsg.Request{autoCreateRequest(s, s.name("a"))}, 6)...)
-	inspectAndRemove(s, s.name("a"))
+	s.sendConcurrently(routesToLiveBrokers(s), slices.Repeat([]kmsg.Request{autoCreateRequest(s, s.name("a"))}, 6)...)
+	describeAndDeleteTopic(s, s.name("a"))
 }
 
 // autoCreationAfterRefusalScenario sends a CreateTopics request with an invalid setting, and then
@@ -164,13 +166,13 @@ func concurrentAutoCreationScenario(s *script) {
 func autoCreationAfterRefusalScenario(s *script) {
 	req := createTopicRequest(s, s.name("a"), 1)
 	req.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms", Value: new("soon")}}
-	s.send(s.toAnyBroker(), req)
-	s.note("after a refused CreateTopics")
-	s.send(s.toAnyBroker(), autoCreateRequest(s, s.name("a")))
+	s.send(s.routeToAnyBroker(), req)
+	s.annotateNextRequest("after a refused CreateTopics")
+	s.send(s.routeToAnyBroker(), autoCreateRequest(s, s.name("a")))
 	// Kafka auto-creates the topic in the background. Create it explicitly too, so that it
 	// certainly exists in both clusters.
-	ensureCreated(s, s.name("a"))
-	inspectAndRemove(s, s.name("a"))
+	ensureTopicExists(s, s.name("a"))
+	describeAndDeleteTopic(s, s.name("a"))
 }
 
 // replicationFactorScenario removes a replica from one topic, and adds replicas to another.
@@ -180,41 +182,41 @@ func replicationFactorScenario(s *script) {
 	grown := s.topics.awaitAndRecordLeaders(s.name("grown"), "has its preferred leader", hasPreferredLeader)
 	s.awaitMetadata()
 	for _, t := range []*topic{shrunk, grown} {
-		replicas := []int32{s.homeBroker, s.farBroker}
+		replicas := []int32{s.primaryBroker, s.secondaryBroker}
 		if t == grown {
 			replicas = replicasLedBy(t.partitions[0].Leader)
 		}
 		produce(s, t, 0, newBatch(1, 2))
-		s.send(s.toAnyBroker(), reassignRequest(s, t, 0, replicas))
+		s.send(s.routeToAnyBroker(), reassignRequest(s, t, 0, replicas))
 		s.topics.awaitReassignments(t.name, 0)
 		s.awaitMetadata()
 		s.topics.awaitAndRecordLeaders(t.name, "has its new replicas", func(p kmsg.MetadataResponseTopicPartition) bool {
 			return len(p.Replicas) == len(replicas) && hasPreferredLeader(p)
 		})
-		s.send(s.toAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
-		s.send(toLeaderOf(t, 0), listOffsetsRequest(3, t, 0, latestOffset))
+		s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
+		s.send(routeToLeaderOf(t, 0), listOffsetsRequest(3, t, 0, latestOffset))
 	}
-	s.send(route{broker: nextBroker(s.farBroker), role: "former replica"}, fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
+	s.send(route{broker: nextBroker(s.secondaryBroker), role: "former replica"}, fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
 }
 
 // zeroTimeoutScenario sends admin requests, such as CreateTopics, with a timeout of 0. It compares
 // only the responses, because a request that has timed out may or may not take effect.
 func zeroTimeoutScenario(s *script) {
 	t := s.topics.create("a", 1)
-	reassign, grow, remove := reassignRequest(s, t, 0, replicasLedBy(s.homeBroker)), createPartitionsRequest(s, t.name, 2), deleteTopicRequest(s.name("missing"))
+	reassign, grow, remove := reassignRequest(s, t, 0, replicasLedBy(s.primaryBroker)), createPartitionsRequest(s, t.name, 2), deleteTopicRequest(s.name("missing"))
 	create := createTopicRequest(s, s.name("new"), 1)
 	reassign.TimeoutMillis, grow.TimeoutMillis, remove.TimeoutMillis, create.TimeoutMillis = 0, 0, 0, 0
 	elect := &kmsg.ElectLeadersRequest{Version: latestVersion(s, kmsg.ElectLeaders), Topics: []kmsg.ElectLeadersRequestTopic{{Topic: t.name, Partitions: []int32{0}}}}
 	for _, req := range []kmsg.Request{elect, reassign, grow, remove, create} {
-		s.send(s.toAnyBroker(), req)
+		s.send(s.routeToAnyBroker(), req)
 	}
-	ensureCreated(s, s.name("new"))
+	ensureTopicExists(s, s.name("new"))
 	s.topics.remove(s.name("new"))
 }
 
-// ensureCreated creates a topic with the default partition count, unless the topic exists.
-func ensureCreated(s *script, name string) {
-	resp, err := call[kmsg.Response](s.client, s.homeBroker, createTopicRequest(s, name, -1))
+// ensureTopicExists creates a topic with the default partition count, unless the topic exists.
+func ensureTopicExists(s *script, name string) {
+	resp, err := call[kmsg.Response](s.client, s.primaryBroker, createTopicRequest(s, name, -1))
 	s.must(err)
 	s.must(firstError(resp, kerr.TopicAlreadyExists))
 	s.awaitMetadata()
@@ -228,17 +230,17 @@ func reassignRequest(s *script, t *topic, number int32, replicas []int32) *kmsg.
 // settingValuesScenario tries every value in topicSettings with validate-only
 // IncrementalAlterConfigs, AlterConfigs and CreateTopics requests.
 func settingValuesScenario(s *script) {
-	name := ensureConfigTopic(s)
+	name := ensureSettingsTestTopic(s)
 	for _, setting := range topicSettings {
 		for _, value := range slices.Concat(setting.validValues, setting.edgeCaseValues) {
 			incremental := setConfigRequest(name, setting.name, value)
 			incremental.ValidateOnly = true
-			s.send(s.toAnyBroker(), incremental)
-			s.send(s.toAnyBroker(), &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
+			s.send(s.routeToAnyBroker(), incremental)
+			s.send(s.routeToAnyBroker(), &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
 				{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: &value}}}}})
 			create := createTopicRequest(s, s.name("new"), 1)
 			create.ValidateOnly, create.Topics[0].Configs = true, []kmsg.CreateTopicsRequestTopicConfig{{Name: setting.name, Value: &value}}
-			s.send(s.toAnyBroker(), create)
+			s.send(s.routeToAnyBroker(), create)
 		}
 	}
 }
@@ -246,11 +248,11 @@ func settingValuesScenario(s *script) {
 // storedSettingsScenario sets each topic setting that has valid values, and then deletes every
 // setting. It reads the settings back after both steps.
 func storedSettingsScenario(s *script) {
-	name := ensureConfigTopic(s)
+	name := ensureSettingsTestTopic(s)
 	describeAll := func() {
 		req := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name)
 		req.IncludeSynonyms, req.IncludeDocumentation = true, true
-		s.send(s.toAnyBroker(), req)
+		s.send(s.routeToAnyBroker(), req)
 	}
 	// Pipeline the requests, so that the test waits for metadata propagation only twice: after
 	// setting all values, and after deleting them.
@@ -265,14 +267,14 @@ func storedSettingsScenario(s *script) {
 	}
 	describeAll()
 	for _, changes := range [][]kmsg.Request{sets, deletions} {
-		s.pipeline(s.toAnyBroker(), changes...)
+		s.pipeline(s.routeToAnyBroker(), changes...)
 		s.awaitMetadata()
 		describeAll()
 	}
 }
 
-// otherSettingsScenario describes and validates the settings of resources other than topics.
-func otherSettingsScenario(s *script) {
+// nonTopicSettingsScenario describes and validates the settings of resources other than topics.
+func nonTopicSettingsScenario(s *script) {
 	to := route{broker: 1, role: "any broker"}
 	for _, r := range []configResource{{kmsg.ConfigResourceTypeBroker, "1"}, {kmsg.ConfigResourceTypeBroker, ""},
 		{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, {kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")}} {
@@ -309,9 +311,9 @@ func unusualACLsScenario(s *script) {
 		a := acl{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: s.name("orders"), ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Principal: "User:" + userNames(s)[0], Host: "*", Operation: kmsg.ACLOperationDescribe, PermissionType: kmsg.ACLPermissionTypeAllow}
 		change(&a)
-		s.send(s.toAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []acl{a}})
+		s.send(s.routeToAnyBroker(), &kmsg.CreateACLsRequest{Version: latestVersion(s, kmsg.CreateACLs), Creations: []acl{a}})
 	}
-	s.must(callExpectingSuccess(s.client, s.homeBroker, &kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{aclFilterFor(otherPrincipal)}}))
+	s.must(callExpectingSuccess(s.client, s.primaryBroker, &kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{aclFilterFor(otherPrincipal)}}))
 }
 
 // unusualQuotasScenario sends validate-only AlterClientQuotas requests for quotas other than a
@@ -320,7 +322,7 @@ func unusualQuotasScenario(s *script) {
 	type entity = kmsg.AlterClientQuotasRequestEntryEntity
 	user, clientID := entity{Type: userEntity, Name: new(s.name("alice"))}, entity{Type: "client-id", Name: new(s.name("client"))}
 	validate := func(key string, entities ...entity) {
-		s.send(s.toAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latestVersion(s, kmsg.AlterClientQuotas), ValidateOnly: true,
+		s.send(s.routeToAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latestVersion(s, kmsg.AlterClientQuotas), ValidateOnly: true,
 			Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: entities, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: 50}}}}})
 	}
 	validate(producerRateKey, clientID)
@@ -334,6 +336,6 @@ func unusualQuotasScenario(s *script) {
 // version, as a client that is newer than the broker would.
 func unknownVersionScenario(s *script) {
 	for _, version := range []int16{99, 3} {
-		s.send(route{broker: s.homeBroker, role: "any broker"}, &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "kafkadiff", ClientSoftwareVersion: "1", NodeID: -1})
+		s.send(route{broker: s.primaryBroker, role: "any broker"}, &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: "kafkadiff", ClientSoftwareVersion: "1", NodeID: -1})
 	}
 }

@@ -33,9 +33,9 @@ func transactionAdminScenario(s *script) {
 	b.Attributes |= transactionalFlag
 	write := produceRequest(produceVersion, t, 0, b.encode())
 	write.TransactionID = &id
-	s.send(toLeaderOf(t, 0), write)
+	s.send(routeToLeaderOf(t, 0), write)
 	s.send(coordinator, describe)
-	s.send(toLeaderOf(t, 0), &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: t.name, Partitions: []int32{0, 9}}, {Topic: s.name("missing"), Partitions: []int32{0}}}})
+	s.send(routeToLeaderOf(t, 0), &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: t.name, Partitions: []int32{0, 9}}, {Topic: s.name("missing"), Partitions: []int32{0}}}})
 
 	own := new(s.name(".*"))
 	for _, req := range []kmsg.ListTransactionsRequest{
@@ -50,7 +50,7 @@ func transactionAdminScenario(s *script) {
 		s.send(coordinator, &req)
 	}
 	abort := func(version int16, producerID int64, epoch int16) {
-		s.send(toLeaderOf(t, 0), &kmsg.WriteTxnMarkersRequest{Version: version, Markers: []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: producerID, ProducerEpoch: epoch,
+		s.send(routeToLeaderOf(t, 0), &kmsg.WriteTxnMarkersRequest{Version: version, Markers: []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: producerID, ProducerEpoch: epoch,
 			Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: t.name, Partitions: []int32{0, 9}}}}}})
 	}
 	abort(1, p.ProducerID, p.ProducerEpoch-1)
@@ -61,7 +61,7 @@ func transactionAdminScenario(s *script) {
 // findTransactionCoordinator returns the route to the coordinator of a transactional ID.
 func findTransactionCoordinator(s *script, id string) (to route) {
 	s.await("the transactional ID has a coordinator", func() error {
-		resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.homeBroker, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: id})
+		resp, err := call[*kmsg.FindCoordinatorResponse](s.client, s.primaryBroker, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: coordinatorTypeTransaction, CoordinatorKey: id})
 		if err != nil {
 			return err
 		}

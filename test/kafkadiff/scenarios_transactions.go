@@ -22,7 +22,7 @@ func transactionScenariosOf(protocol string, v transactionVersions) []scriptSpec
 		{name: prefix + "/reads", run: func(s *script) { transactionReadsScenario(s, "transactions "+protocol, v) }},
 		{name: prefix + "/offsets", run: func(s *script) { transactionOffsetsScenario(s, v) }},
 		{name: prefix + "/states", run: func(s *script) { transactionStatesScenario(s, v) }, hasIndependentRequests: true},
-		{name: prefix + "/identities", run: func(s *script) { transactionIdentitiesScenario(s, v) }, hasIndependentRequests: true},
+		{name: prefix + "/identities", run: func(s *script) { wrongProducerIdentityScenario(s, v) }, hasIndependentRequests: true},
 	}
 }
 
@@ -33,13 +33,13 @@ func transactionVersionsScenario(s *script) {
 	for i := range int16(6) {
 		v := transactionVersions{init: i, addPartitions: min(i, 3), addOffsets: min(i, 4), produce: 7 + i, commitOffsets: i, end: i}
 		p := newTransactionalProducer(s, v, t)
-		s.send(s.toAnyBroker(), p.findCoordinatorRequest(1+i))
+		s.send(s.routeToAnyBroker(), p.findCoordinatorRequest(1+i))
 		p.write(0)
 		p.commitOffset(int64(i))
-		p.end(true)
+		p.endTransaction(true)
 		p.fence()
 		for _, req := range p.allRequests() {
-			s.note("fenced")
+			s.annotateNextRequest("fenced")
 			p.send(req)
 		}
 	}
@@ -49,7 +49,7 @@ func transactionVersionsScenario(s *script) {
 // protocol uses.
 func (p *transactionalProducer) allRequests() []kmsg.Request {
 	all := []kmsg.Request{p.produceRequest(0), p.commitOffsetRequest(9), p.endRequest(true), p.endRequest(false)}
-	if !p.usesV2() {
+	if !p.usesTransactionV2() {
 		all = append(all, p.addPartitionsRequest(0), p.addOffsetsRequest())
 	}
 	if p.versions.init >= 3 { // InitProducerID has a producer ID field only from version 3.
@@ -69,40 +69,40 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 			for _, offset := range offsets {
 				fetch := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, 0)
 				fetch.IsolationLevel = level
-				s.note(protocol)
-				s.send(s.toLeader(), fetch)
+				s.annotateNextRequest(protocol)
+				s.send(s.routeToLeader(), fetch)
 			}
 			for _, timestamp := range []int64{latestOffset, earliestOffset, baseTimestamp, baseTimestamp + 50} {
 				list := listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp)
 				list.IsolationLevel = level
-				s.send(s.toLeader(), list)
+				s.send(s.routeToLeader(), list)
 			}
 		}
 	}
 	first, second := newTransactionalProducer(s, v, t), newTransactionalProducer(s, v, t)
-	first.write(0, farBrokerPartition)
+	first.write(0, secondaryBrokerPartition)
 	second.write(0)
 	produce(s, t, 0, newBatch(50))
 	read(0, 2, 3)
-	first.end(true) // The commit marker takes offset 3.
+	first.endTransaction(true) // The commit marker takes offset 3.
 	awaitLastStableOffset(s, t, 0, 1)
 	read(0, 1)
-	second.end(false)
+	second.endTransaction(false)
 	first.write(0)
-	first.end(false)
+	first.endTransaction(false)
 	first.write(0)
-	first.end(true)
+	first.endTransaction(true)
 	awaitLastStableOffset(s, t, 0, 9)
 	read(0, 1, 4, 5, 9)
-	awaitLastStableOffset(s, t, farBrokerPartition, 2)
-	s.note(protocol)
-	fetchAll(s, t, farBrokerPartition)
+	awaitLastStableOffset(s, t, secondaryBrokerPartition, 2)
+	s.annotateNextRequest(protocol)
+	fetchAll(s, t, secondaryBrokerPartition)
 
-	if !first.usesV2() {
+	if !first.usesTransactionV2() {
 		first.send(first.addPartitionsRequest(1))
-		first.end(true)
-		s.note("transaction without records")
-		s.send(s.toLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 1, latestOffset))
+		first.endTransaction(true)
+		s.annotateNextRequest("transaction without records")
+		s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 1, latestOffset))
 	}
 }
 
@@ -114,18 +114,18 @@ func transactionOffsetsScenario(s *script, v transactionVersions) {
 		named := stableOffsetsRequest(s, 9)
 		named.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: t.name, Partitions: []int32{0, 1}}}
 		for _, req := range []kmsg.Request{named, stableOffsetsRequest(s, 7), stableOffsetsRequest(s, 10), fetchOffsetsRequest(9, s.groups.name(memberlessGroupLabel))} {
-			s.note(note)
-			s.send(s.toCoordinator(), req)
+			s.annotateNextRequest(note)
+			s.send(s.routeToCoordinator(), req)
 		}
 	}
 	p := newTransactionalProducer(s, v, t)
 	for i, note := range []string{"first offset is pending", "offset is pending", "pending offset is superseded"} {
 		p.commitOffset(int64(10 + i))
 		if i == 2 {
-			s.send(s.toCoordinator(), commitRequest(9, memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}, t, 20, 0, 1))
+			s.send(s.routeToCoordinator(), commitRequest(9, memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}, t, 20, 0, 1))
 		}
 		fetch(note)
-		p.end(i != 1)
+		p.endTransaction(i != 1)
 		awaitStableOffsets(s, t)
 		fetch("no offset is pending")
 	}
@@ -152,7 +152,7 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 			}
 			req := build(p)
 			if state == "committed" || state == "aborted" {
-				p.end(state == "committed")
+				p.endTransaction(state == "committed")
 				if _, isEnd := req.(*kmsg.EndTxnRequest); !isEnd {
 					// Ending the transaction may have raised the producer epoch, so build the
 					// request again. A repeated EndTxn keeps the old epoch, as a retry would.
@@ -160,7 +160,7 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 					req = build(p)
 				}
 			}
-			s.note(state + " transaction")
+			s.annotateNextRequest(state + " transaction")
 			p.send(req)
 			p.fence()
 		}
@@ -169,14 +169,14 @@ func transactionStatesScenario(s *script, v transactionVersions) {
 
 // awaitNoOpenTransaction waits until partition 0 has no open transaction.
 func (p *transactionalProducer) awaitNoOpenTransaction() {
-	resp, err := call[*kmsg.ListOffsetsResponse](p.s.client, p.s.homeBroker, listOffsetsRequest(4, p.topic, 0, latestOffset))
+	resp, err := call[*kmsg.ListOffsetsResponse](p.s.client, p.s.primaryBroker, listOffsetsRequest(4, p.topic, 0, latestOffset))
 	p.s.must(err)
 	awaitLastStableOffset(p.s, p.topic, 0, resp.Topics[0].Partitions[0].Offset)
 }
 
-// transactionIdentitiesScenario sends every transactional request with a wrong epoch, producer ID
+// wrongProducerIdentityScenario sends every transactional request with a wrong epoch, producer ID
 // or transactional ID, and to the wrong coordinator.
-func transactionIdentitiesScenario(s *script, v transactionVersions) {
+func wrongProducerIdentityScenario(s *script, v transactionVersions) {
 	t := s.topics.create("a", 1)
 	changes := map[string]func(*transactionalProducer){
 		"future epoch":     func(p *transactionalProducer) { p.epoch += 5 },
@@ -192,7 +192,7 @@ func transactionIdentitiesScenario(s *script, v transactionVersions) {
 		wrong := *p
 		changes[name](&wrong)
 		for _, req := range wrong.allRequests() {
-			s.note(name)
+			s.annotateNextRequest(name)
 			wrong.send(req)
 		}
 		p.fence()
@@ -217,7 +217,7 @@ func transactionArgumentsScenario(s *script) {
 			r.Topics[0].Partitions[0].Metadata = new(strings.Repeat("m", offsetMetadataBytesMax+1))
 		},
 		func(r *kmsg.TxnOffsetCommitRequest) { r.MemberID, r.Generation = s.name("stranger"), 1 },
-		func(r *kmsg.TxnOffsetCommitRequest) { r.Group = s.groups.name(farBrokerGroupLabel) },
+		func(r *kmsg.TxnOffsetCommitRequest) { r.Group = s.groups.name(secondaryBrokerGroupLabel) },
 	} {
 		req := p.commitOffsetRequest(2)
 		change(req)
@@ -230,7 +230,7 @@ func transactionArgumentsScenario(s *script) {
 		p.send(add)
 		p.send(req)
 	}
-	p.end(false)
+	p.endTransaction(false)
 	for _, millis := range []int32{0, -1, 3_600_001, 3_600_000} {
 		req := p.initRequest()
 		req.TransactionTimeoutMillis = millis

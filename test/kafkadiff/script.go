@@ -30,16 +30,16 @@ type script struct {
 	step uint64
 	rand *rand.Rand
 	// usualValuesOnly restricts the random request generators to usual, valid values.
-	usualValuesOnly bool
-	notes           []string // remarks that script.note has queued for the next request
+	usualValuesOnly  bool
+	nextRequestNotes []string // remarks that script.annotateNextRequest has queued for the next request
 
-	// These are broker IDs. homeBroker leads most of the script's partitions and coordinates most
-	// of its consumer groups. farBroker leads and coordinates the rest.
-	homeBroker, farBroker int32
-	topics                *topicSet
-	groups                *groupSet
-	producer              *producer
-	session               fetchSession
+	// These are broker IDs. primaryBroker leads most of the script's partitions and coordinates
+	// most of its consumer groups. secondaryBroker leads and coordinates the rest.
+	primaryBroker, secondaryBroker int32
+	topics                         *topicSet
+	groups                         *groupSet
+	producer                       *producer
+	session                        fetchSession
 	// userCleanupRegistered is true once userNames has arranged to remove the script's users when
 	// the script ends.
 	userCleanupRegistered bool
@@ -55,23 +55,23 @@ func runScript(ctx context.Context, c *cluster, offered apiVersions, spec script
 	s := &script{client: newClient(ctx, c), offeredVersions: offered, seed: hash.Sum64()}
 	s.transcript = &transcript{Script: spec.name, Prefix: fmt.Sprintf("kd%08x-", uint32(s.seed)), Independent: spec.hasIndependentRequests,
 		Aliases: map[string]string{c.id: "this cluster"}, BrokerByPort: c.brokerByPort(), Start: time.Now()}
-	s.nextStep()
-	s.homeBroker = pick(s, allBrokers...)
-	s.farBroker = nextBroker(s.homeBroker)
+	s.reseedForNextStep()
+	s.primaryBroker = pick(s, allBrokers...)
+	s.secondaryBroker = nextBroker(s.primaryBroker)
 	s.topics, s.groups = newTopicSet(s), newGroupSet(s)
 	defer s.close()
 
-	runUntilAbort(func() { spec.run(s) })
+	runInAbortableGoroutine(func() { spec.run(s) })
 	for _, cleanup := range slices.Backward(s.cleanups) {
-		runUntilAbort(cleanup)
+		runInAbortableGoroutine(cleanup)
 	}
 	s.transcript.End = time.Now()
 	return s.transcript
 }
 
-// runUntilAbort calls f in a new goroutine, and waits for that goroutine to exit. This lets
-// script.must abort f with runtime.Goexit without ending the caller.
-func runUntilAbort(f func()) {
+// runInAbortableGoroutine calls f in a new goroutine, and waits for that goroutine to exit. This
+// lets script.must abort f with runtime.Goexit without ending the caller.
+func runInAbortableGoroutine(f func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -97,9 +97,9 @@ func (s *script) await(condition string, check func() error) {
 
 func (s *script) awaitMetadata() { s.must(s.cluster.awaitMetadata(s.client)) }
 
-// nextStep reseeds the random number generator for the script's next step. Each step's random
-// choices are then independent of how many numbers the earlier steps drew.
-func (s *script) nextStep() {
+// reseedForNextStep reseeds the random number generator for the script's next step. Each step's
+// random choices are then independent of how many numbers the earlier steps drew.
+func (s *script) reseedForNextStep() {
 	s.step++
 	s.rand = rand.New(rand.NewPCG(s.seed, s.step))
 }
@@ -114,17 +114,20 @@ func (s *script) uniqueName(label string) string {
 	return s.name(fmt.Sprint(label, s.nameCount))
 }
 
-// alias registers a stable name, such as "member#1", for an ID that differs between the clusters.
-// The comparison uses that name instead of the ID. An ID keeps its first alias.
-func (s *script) alias(id, label string) {
+// registerAlias registers a stable name, such as "member#1", for an ID that differs between the
+// clusters. The comparison uses that name instead of the ID. An ID keeps its first alias.
+func (s *script) registerAlias(id, label string) {
 	if _, known := s.transcript.Aliases[id]; !known && id != "" {
 		s.transcript.Aliases[id] = s.uniqueName(label + "#")
 	}
 }
 
-// note attaches a remark, such as "duplicate", to the next request. Reports show the remark, and
-// the patterns in accepted.yaml (the list of accepted differences from Kafka) can match it.
-func (s *script) note(text string) { s.notes = append(s.notes, text) }
+// annotateNextRequest attaches a remark, such as "duplicate", to the next request. Reports show the
+// remark, and the patterns in accepted.yaml (the list of accepted differences from Kafka) can match
+// it.
+func (s *script) annotateNextRequest(text string) {
+	s.nextRequestNotes = append(s.nextRequestNotes, text)
+}
 
 // route is the destination of a request.
 type route struct {
@@ -133,10 +136,12 @@ type route struct {
 	conn   *conn // if nil, the request uses the test script's default connection to the broker
 }
 
-func (s *script) toLeader() route      { return route{broker: s.homeBroker, role: "leader"} }
-func (s *script) toCoordinator() route { return route{broker: s.homeBroker, role: "coordinator"} }
+func (s *script) routeToLeader() route { return route{broker: s.primaryBroker, role: "leader"} }
+func (s *script) routeToCoordinator() route {
+	return route{broker: s.primaryBroker, role: "coordinator"}
+}
 
-func (s *script) toAnyBroker() route {
+func (s *script) routeToAnyBroker() route {
 	return route{broker: pick(s, s.cluster.liveBrokers()...), role: "any broker"}
 }
 
@@ -220,9 +225,9 @@ func (s *script) sendConcurrently(routes []route, reqs ...kmsg.Request) {
 // write sends a request without reading its response, and records the request in the script's
 // transcript.
 func (s *script) write(to route, req kmsg.Request) *pendingCall {
-	e := &exchange{Key: kmsg.Key(req.Key()), Version: req.GetVersion(), Broker: to.broker, Role: to.role, Note: strings.Join(s.notes, ", "),
-		Request: req.AppendTo(nil), Partitions: s.topics.leaderships(), DeletedTopics: slices.Sorted(maps.Keys(s.topics.deleted)), DownBroker: s.cluster.downBroker}
-	s.notes = nil
+	e := &exchange{Key: kmsg.Key(req.Key()), Version: req.GetVersion(), Broker: to.broker, Role: to.role, Note: strings.Join(s.nextRequestNotes, ", "),
+		Request: req.AppendTo(nil), Partitions: s.topics.leaderships(), DeletedTopics: slices.Sorted(maps.Keys(s.topics.deletedNames)), DownBroker: s.cluster.downBroker}
+	s.nextRequestNotes = nil
 	sent, err := e.decodeRequest()
 	s.must(err)
 	s.transcript.Exchanges = append(s.transcript.Exchanges, e)
@@ -230,26 +235,26 @@ func (s *script) write(to route, req kmsg.Request) *pendingCall {
 	// to Kafka in the oldest version that Kafka supports. pendingCall.read converts the response
 	// back to the requested version.
 	sent.SetVersion(max(e.Version, s.cluster.supportedVersions[e.Key].Min))
-	c := &pendingCall{conn: to.conn, exchange: e, awaited: sent, done: make(chan struct{})}
+	c := &pendingCall{conn: to.conn, exchange: e, awaitedRequest: sent, done: make(chan struct{})}
 	c.correlationID, c.err = to.conn.write(sent)
 	if produce, ok := sent.(*kmsg.ProduceRequest); ok && produce.Acks == 0 && c.err == nil {
 		// A Produce request with acks=0 gets no response. Send an ApiVersions request after it,
 		// whose response shows that the broker has kept the connection open.
-		c.awaited = &kmsg.ApiVersionsRequest{}
-		c.correlationID, c.err = to.conn.write(c.awaited)
+		c.awaitedRequest = &kmsg.ApiVersionsRequest{}
+		c.correlationID, c.err = to.conn.write(c.awaitedRequest)
 	}
 	return c
 }
 
 // pendingCall is a request that has been sent, and whose response may not have been read yet.
 type pendingCall struct {
-	conn          *conn
-	exchange      *exchange
-	awaited       kmsg.Request // the request whose response arrives next
-	correlationID int32
-	err           error
-	response      kmsg.Response // nil if there is none; valid once done is closed
-	done          chan struct{}
+	conn           *conn
+	exchange       *exchange
+	awaitedRequest kmsg.Request // the request whose response arrives next
+	correlationID  int32
+	err            error
+	response       kmsg.Response // nil if there is none; valid once done is closed
+	done           chan struct{}
 }
 
 // read reads the response and completes the exchange.
@@ -257,22 +262,22 @@ func (c *pendingCall) read() {
 	defer close(c.done)
 	e := c.exchange
 	if c.err == nil {
-		e.Response, c.err = c.conn.read(c.awaited, c.correlationID)
+		e.Response, c.err = c.conn.read(c.awaitedRequest, c.correlationID)
 	}
 	if c.err != nil {
 		e.Outcome = outcomeOf(c.err)
 		return
 	}
-	if c.awaited.Key() != e.Key.Int16() {
+	if c.awaitedRequest.Key() != e.Key.Int16() {
 		e.Response, e.Outcome = nil, outcomeNoResponse
 		return
 	}
-	resp, err := decodeResponse(e.Key, c.awaited.GetVersion(), e.Response)
+	resp, err := decodeResponse(e.Key, c.awaitedRequest.GetVersion(), e.Response)
 	if err != nil {
 		e.Outcome = outcomeMalformed
 		return
 	}
-	if c.awaited.GetVersion() != e.Version {
+	if c.awaitedRequest.GetVersion() != e.Version {
 		e.Response = encodeInOlderVersion(resp, e.Version)
 	}
 	c.response, e.Outcome = resp, outcomeResponse

@@ -9,16 +9,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// symbolFor returns a placeholder for a number that may differ between Kafka and multiraftd, such
-// as a producer ID. It returns "" if the exact number is to be compared. That is normally the case
-// for negative numbers, which mean "none". Error codes are always replaced by their names.
-func (n *normalizer) symbolFor(sc valueContext, field string, value int64) string {
+// placeholderFor returns a placeholder for a number that may differ between Kafka and multiraftd,
+// such as a producer ID. It returns "" if the exact number is to be compared. That is normally the
+// case for negative numbers, which mean "none". Error codes are always replaced by their names.
+func (n *normalizer) placeholderFor(sc valueContext, field string, value int64) string {
 	switch {
 	case field == "ErrorCode" || field == "ConfigErrorCode":
 		return errorName(int16(value))
 	case field == "ApiKey":
 		return kmsg.NameForKey(int16(value))
-	case sc.isDownReplica && field != "ReplicaID":
+	case sc.describesDownBroker && field != "ReplicaID":
 		// Do not compare the DescribeQuorum state of a killed broker. That state depends on whether
 		// the metadata leader has changed since the kill.
 		return "any"
@@ -31,17 +31,17 @@ func (n *normalizer) symbolFor(sc valueContext, field string, value int64) strin
 	}
 	switch field {
 	case "ProducerID", "ProducerIDFilters":
-		return n.ordinal("producer", value)
+		return n.ordinalPlaceholder("producer", value)
 	case "SessionID":
 		if value > 0 {
-			return n.ordinal("session", value)
+			return n.ordinalPlaceholder("session", value)
 		}
 	case "Port":
 		if broker, ok := n.transcript.BrokerByPort[int32(value)]; ok {
 			return fmt.Sprintf("port of broker %d", broker)
 		}
 	case "ControllerID", "Leader", "LeaderID":
-		return brokerSymbol(sc, int32(value))
+		return brokerPlaceholder(sc, int32(value))
 	case "Timestamp", "MaxTimestamp", "LogAppendTime", "LastFetchTimestamp", "LastCaughtUpTimestamp", "StartTimestamp", "LastTimestamp":
 		// Replace a recent wall-clock time with "now". Recent starts one minute before the test
 		// script did, because a quorum member's LastFetchTimestamp can be that early.
@@ -51,11 +51,11 @@ func (n *normalizer) symbolFor(sc valueContext, field string, value int64) strin
 	case "Size":
 		return "a size"
 	case "TotalBytes", "UsableBytes", "HeartbeatIntervalMillis":
-		return positiveSymbol(value)
+		return positivePlaceholder(value)
 	case "FinalizedFeaturesEpoch":
 		return "an epoch"
 	}
-	return epochSymbol(sc, field, value)
+	return epochPlaceholder(sc, field, value)
 }
 
 func isTransactionLookup(req kmsg.Request) bool {
@@ -63,25 +63,25 @@ func isTransactionLookup(req kmsg.Request) bool {
 	return ok && find.CoordinatorType == coordinatorTypeTransaction
 }
 
-func (n *normalizer) ordinal(kind string, id int64) string {
+func (n *normalizer) ordinalPlaceholder(kind string, id int64) string {
 	key := fmt.Sprint(kind, id)
-	if n.ordinals[key] == 0 {
-		n.ordinals[key] = len(n.ordinals) + 1
+	if n.ordinalByID[key] == 0 {
+		n.ordinalByID[key] = len(n.ordinalByID) + 1
 	}
-	return fmt.Sprintf("%s#%d", kind, n.ordinals[key])
+	return fmt.Sprintf("%s#%d", kind, n.ordinalByID[key])
 }
 
-func positiveSymbol(value int64) string {
+func positivePlaceholder(value int64) string {
 	if value > 0 {
 		return "positive"
 	}
 	return ""
 }
 
-// brokerSymbol returns a placeholder for a leader's or controller's broker ID, because Kafka and
-// multiraftd may choose different brokers. It returns "" if the exact ID is to be compared, for
+// brokerPlaceholder returns a placeholder for a leader's or controller's broker ID, because Kafka
+// and multiraftd may choose different brokers. It returns "" if the exact ID is to be compared, for
 // example because the test chose that leader.
-func brokerSymbol(sc valueContext, broker int32) string {
+func brokerPlaceholder(sc valueContext, broker int32) string {
 	switch p := sc.partition; {
 	case p == nil && slices.Contains(allBrokers, broker) && broker != sc.exchange.DownBroker:
 		return "a live broker"
@@ -91,26 +91,26 @@ func brokerSymbol(sc valueContext, broker int32) string {
 	return ""
 }
 
-// epochSymbol returns a placeholder for an epoch, such as "current" or "previous". Kafka and
+// epochPlaceholder returns a placeholder for an epoch, such as "current" or "previous". Kafka and
 // multiraftd need not have equal epochs, because clients cannot rely on an epoch's starting value
 // or step size. The result is "" if the exact value is to be compared.
-func epochSymbol(sc valueContext, field string, value int64) string {
+func epochPlaceholder(sc valueContext, field string, value int64) string {
 	switch key := sc.exchange.Key; {
 	case key == kmsg.OffsetCommit && field == "LeaderEpoch", key == kmsg.OffsetFetch && field == "LeaderEpoch":
 		// Compare the exact value, because the coordinator stores the client's value without
 		// interpreting it.
 		return ""
 	case key == kmsg.DescribeQuorum && (field == "LeaderEpoch" || field == "HighWatermark" || field == "LogEndOffset"):
-		return positiveSymbol(value)
+		return positivePlaceholder(value)
 	case sc.request == nil && (field == "MemberEpoch" || field == "Generation"):
 		// In a request, show only that the epoch is positive, because exact epochs differ between
 		// the clusters. If the test sends a wrong epoch on purpose, it records that in
 		// exchange.Note.
-		return positiveSymbol(value)
+		return positivePlaceholder(value)
 	case key == kmsg.ConsumerGroupHeartbeat && field == "MemberEpoch" && value > 0:
 		return relativeEpoch(value, int64(sc.request.(*kmsg.ConsumerGroupHeartbeatRequest).MemberEpoch), "request")
 	case key == kmsg.ConsumerGroupDescribe && field == "Epoch":
-		return positiveSymbol(value)
+		return positivePlaceholder(value)
 	case key == kmsg.ConsumerGroupDescribe && (field == "MemberEpoch" || field == "AssignmentEpoch") && value > 0:
 		return relativeEpoch(value, sc.groupEpoch, "group epoch")
 	}
@@ -175,10 +175,10 @@ func normalizeConfigSources(resp kmsg.Response) {
 	}
 }
 
-// normalizeRace removes timing-dependent differences from a response. When several clients
-// auto-create or delete the same topic concurrently, Kafka can give each of them one of several
-// responses. normalizeRace rewrites all of these to the same response.
-func normalizeRace(resp kmsg.Response) {
+// normalizeConcurrentResponse removes timing-dependent differences from a response. When several
+// clients auto-create or delete the same topic concurrently, Kafka can give each of them one of
+// several responses. normalizeConcurrentResponse rewrites all of these to the same response.
+func normalizeConcurrentResponse(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.MetadataResponse:
 		// Depending on timing, a client gets either the topic's metadata or a retriable error.

@@ -19,7 +19,7 @@ func ensureDataTopics(s *script) {
 	var specs []kmsg.CreateTopicsRequestTopic
 	for _, label := range []string{"a", "b"} {
 		name := s.name(label)
-		if s.topics.live[name] == nil && (!s.topics.deleted[name] || s.usualValuesOnly || chance(s, 30)) {
+		if s.topics.liveByName[name] == nil && (!s.topics.deletedNames[name] || s.usualValuesOnly || chance(s, 30)) {
 			specs = append(specs, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: dataTopicPartitionCounts[label], ReplicationFactor: 3})
 		}
 	}
@@ -28,7 +28,7 @@ func ensureDataTopics(s *script) {
 		// Discard the fetch session if it identifies topics by name instead of by ID. After a topic
 		// is recreated, such a session would still hold the deleted topic's leader epochs, and the
 		// broker would check them against the new topic.
-		if s.session.version < fetchByIDVersion {
+		if s.session.version < fetchByTopicIDVersionMin {
 			s.session = fetchSession{}
 		}
 	}
@@ -37,7 +37,7 @@ func ensureDataTopics(s *script) {
 // ensureRecords calls ensureDataTopics, and writes some records to the topic "a" if it has none.
 func ensureRecords(s *script) {
 	ensureDataTopics(s)
-	if a := s.topics.live[s.name("a")]; a != nil && a.partitions[0].end == 0 {
+	if a := s.topics.liveByName[s.name("a")]; a != nil && a.partitions[0].end == 0 {
 		produce(s, a, 0, newBatch(10, 30, 20))
 		produce(s, a, 0, newBatch(25, 40))
 		produce(s, a, 1, newBatch(50))
@@ -47,7 +47,7 @@ func ensureRecords(s *script) {
 // pickTopicName usually returns the name of topic "a" or "b", which hold the test's records.
 // Sometimes it returns an unknown or invalid name.
 func pickTopicName(s *script) string {
-	return pickUsually(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"), s.name("bad name"), "")
+	return pickUsualOrUnusual(s, s.name(pick(s, "a", "a", "b")), s.name("missing"), s.name("missing"), s.name("bad name"), "")
 }
 
 // topicRef holds the name and ID by which a request refers to a topic. The topic may not exist.
@@ -60,8 +60,8 @@ type topicRef struct {
 // pickTopic chooses a topic for a request. Set byID if the request names topics only by their IDs.
 func pickTopic(s *script, byID bool) topicRef {
 	ref := topicRef{name: pickTopicName(s), id: unknownTopicID}
-	formerID, hasFormer := s.topics.formerID[ref.name]
-	ref.topic = s.topics.live[ref.name]
+	formerID, hasFormer := s.topics.deletedIDByName[ref.name]
+	ref.topic = s.topics.liveByName[ref.name]
 	if hasFormer && (ref.topic == nil || byID && chance(s, 30)) {
 		ref.id, ref.topic = formerID, nil
 	} else if ref.topic != nil {
@@ -96,7 +96,7 @@ func (t partitionRef) isLedBy(broker int32) bool {
 }
 
 // pickPartitions chooses random partitions for a request, grouped by topic. Most of them exist and
-// are led by s.homeBroker. A topic may appear in more than one inner list.
+// are led by s.primaryBroker. A topic may appear in more than one inner list.
 func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
 	targets := randomDistinctList(s, func() partitionRef {
 		t := partitionRef{topicRef: pickTopic(s, byID)}
@@ -104,7 +104,7 @@ func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
 		if t.topic != nil {
 			count = int32(len(t.topic.partitions))
 		}
-		t.number = pickUsually(s, pick[int32](s, 0, 0, 1, 3)%count, farBrokerPartition, farBrokerPartition, count, -1, math.MaxInt32)
+		t.number = pickUsualOrUnusual(s, pick[int32](s, 0, 0, 1, 3)%count, secondaryBrokerPartition, secondaryBrokerPartition, count, -1, math.MaxInt32)
 		return t
 	}, func(t partitionRef) partitionRef { return t })
 	repeatTopics := chance(s, 5)
@@ -115,7 +115,7 @@ func pickPartitions(s *script, byID bool) (byTopic [][]partitionRef) {
 			continue
 		}
 		if i >= 0 {
-			s.note("repeated topic")
+			s.annotateNextRequest("repeated topic")
 		}
 		byTopic = append(byTopic, []partitionRef{t})
 	}
@@ -129,13 +129,13 @@ func partitionNumbers(targets []partitionRef) (numbers []int32) {
 	return numbers
 }
 
-// pickLeaderRoute usually returns the route to s.homeBroker, which leads most of the test script's
-// partitions. Sometimes it returns the route to a broker that leads none of them.
+// pickLeaderRoute usually returns the route to s.primaryBroker, which leads most of the test
+// script's partitions. Sometimes it returns the route to a broker that leads none of them.
 func pickLeaderRoute(s *script) route {
 	if chance(s, 5) {
-		return route{broker: nextBroker(s.farBroker), role: "non-leader"}
+		return route{broker: nextBroker(s.secondaryBroker), role: "non-leader"}
 	}
-	return s.toLeader()
+	return s.routeToLeader()
 }
 
 // olderEpoch returns a leader epoch before the current one.
@@ -152,7 +152,7 @@ func pickCurrentEpoch(s *script, t partitionRef) int32 {
 	if p == nil {
 		return -1
 	}
-	return pickUsually(s, pick(s, -1, p.Epoch), p.olderEpoch(), p.Epoch+1)
+	return pickUsualOrUnusual(s, pick(s, -1, p.Epoch), p.olderEpoch(), p.Epoch+1)
 }
 
 // pickOffset returns an offset in the partition, or sometimes one outside it.
@@ -161,5 +161,5 @@ func pickOffset(s *script, t partitionRef) int64 {
 	if p == nil {
 		return 0
 	}
-	return pickUsually(s, pick(s, p.start, p.end, p.start+s.rand.Int64N(p.end-p.start+1)), p.start-1, p.end+1, -2, math.MaxInt64)
+	return pickUsualOrUnusual(s, pick(s, p.start, p.end, p.start+s.rand.Int64N(p.end-p.start+1)), p.start-1, p.end+1, -2, math.MaxInt64)
 }

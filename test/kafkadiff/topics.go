@@ -11,22 +11,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// farBrokerPartition is the number of the partition that script.farBroker leads in every topic. All
-// other partitions have script.homeBroker as their leader, so that one request can cover several of
-// them.
-const farBrokerPartition = 2
+// secondaryBrokerPartition is the number of the partition that script.secondaryBroker leads in
+// every topic. All other partitions have script.primaryBroker as their leader, so that one request
+// can cover several of them.
+const secondaryBrokerPartition = 2
 
 // topicSet tracks the topics of one test script. It places their leaders on the same broker IDs in
 // Kafka and in multiraftd.
 type topicSet struct {
-	s       *script
-	live    map[string]*topic
-	deleted map[string]bool // names of the deleted topics that have not been recreated
-	// formerID maps a topic name to the ID of the last deleted topic with that name.
-	formerID map[string][16]byte
-	// rewritesBatches is true once a topic setting makes the broker compress or timestamp batches
-	// itself. Batch sizes and timestamps can then differ between Kafka and multiraftd.
-	rewritesBatches bool
+	s            *script
+	liveByName   map[string]*topic
+	deletedNames map[string]bool // names of the deleted topics that have not been recreated
+	// deletedIDByName maps a topic name to the ID of the last deleted topic with that name.
+	deletedIDByName map[string][16]byte
+	// brokerRewritesBatches is true once a topic setting makes the broker compress or timestamp
+	// batches itself. Batch sizes and timestamps can then differ between Kafka and multiraftd.
+	brokerRewritesBatches bool
 }
 
 type topic struct {
@@ -36,14 +36,14 @@ type topic struct {
 }
 
 type partition struct {
-	leadership
+	partitionLeaderState
 	start, end int64 // log start offset and log end offset
 }
 
 func newTopicSet(s *script) *topicSet {
-	ts := &topicSet{s: s, live: map[string]*topic{}, deleted: map[string]bool{}, formerID: map[string][16]byte{}}
+	ts := &topicSet{s: s, liveByName: map[string]*topic{}, deletedNames: map[string]bool{}, deletedIDByName: map[string][16]byte{}}
 	s.cleanups = append(s.cleanups, func() {
-		defer ts.remove(slices.Sorted(maps.Keys(ts.live))...)
+		defer ts.remove(slices.Sorted(maps.Keys(ts.liveByName))...)
 		ts.checkLeadersUnchanged()
 	})
 	return ts
@@ -53,11 +53,11 @@ func topicIDText(id [16]byte) string { return hex.EncodeToString(id[:]) }
 
 // leaderships returns a copy of the current leadership of all partitions. Each topic appears under
 // both its name and its ID.
-func (ts *topicSet) leaderships() map[string][]leadership {
-	all := map[string][]leadership{}
-	for name, t := range ts.live { // The order does not matter for filling a map.
+func (ts *topicSet) leaderships() map[string][]partitionLeaderState {
+	all := map[string][]partitionLeaderState{}
+	for name, t := range ts.liveByName { // The order does not matter for filling a map.
 		for _, p := range t.partitions {
-			all[name] = append(all[name], p.leadership)
+			all[name] = append(all[name], p.partitionLeaderState)
 		}
 		all[topicIDText(t.id)] = all[name]
 	}
@@ -65,14 +65,14 @@ func (ts *topicSet) leaderships() map[string][]leadership {
 }
 
 // create creates a topic with three replicas, and moves its leaders to fixed brokers (see
-// placeLeaders). The settings are alternating names and values.
+// moveLeadersToFixedBrokers). The settings are alternating names and values.
 func (ts *topicSet) create(label string, partitionCount int32, settings ...string) *topic {
 	spec := kmsg.CreateTopicsRequestTopic{Topic: ts.s.name(label), NumPartitions: partitionCount, ReplicationFactor: 3}
 	for pair := range slices.Chunk(settings, 2) {
 		spec.Configs = append(spec.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: pair[0], Value: &pair[1]})
 	}
 	ts.createAll(spec)
-	return ts.live[spec.Topic]
+	return ts.liveByName[spec.Topic]
 }
 
 func (ts *topicSet) createAll(specs ...kmsg.CreateTopicsRequestTopic) {
@@ -83,7 +83,7 @@ func (ts *topicSet) createAll(specs ...kmsg.CreateTopicsRequestTopic) {
 	for _, spec := range specs {
 		names = append(names, spec.Topic)
 	}
-	ts.placeLeaders(names...)
+	ts.moveLeadersToFixedBrokers(names...)
 }
 
 // remove deletes topics. The request is not recorded for the comparison.
@@ -94,7 +94,7 @@ func (ts *topicSet) remove(names ...string) {
 	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.cluster.liveBrokers()[0], &kmsg.DeleteTopicsRequest{Version: 4, TopicNames: names, TimeoutMillis: adminTimeoutMillis}))
 	ts.s.awaitMetadata()
 	for _, name := range names {
-		delete(ts.live, name)
+		delete(ts.liveByName, name)
 	}
 }
 
@@ -124,10 +124,10 @@ func (ts *topicSet) exists(name string) bool {
 // recordDeletedTopics asks the cluster which topics still exist, and marks the missing ones as
 // deleted. Call it after a request that may have deleted topics.
 func (ts *topicSet) recordDeletedTopics() {
-	for _, name := range slices.Sorted(maps.Keys(ts.live)) {
+	for _, name := range slices.Sorted(maps.Keys(ts.liveByName)) {
 		if !ts.exists(name) {
-			ts.deleted[name], ts.formerID[name] = true, ts.live[name].id
-			delete(ts.live, name)
+			ts.deletedNames[name], ts.deletedIDByName[name] = true, ts.liveByName[name].id
+			delete(ts.liveByName, name)
 		}
 	}
 	// Kafka removes a deleted topic's committed offsets in the background. Wait until the group
@@ -174,16 +174,16 @@ func (ts *topicSet) awaitTopic(name, condition string, check partitionCheck) (ag
 // ts.live.
 func (ts *topicSet) awaitAndRecordLeaders(name, condition string, check partitionCheck) *topic {
 	metadata := ts.awaitTopic(name, condition, check)
-	t := ts.live[name]
+	t := ts.liveByName[name]
 	if t == nil {
 		t = &topic{name: name, id: metadata.TopicID}
-		ts.live[name] = t
-		delete(ts.deleted, name)
-		ts.s.alias(topicIDText(t.id), strings.TrimPrefix(name, ts.s.transcript.Prefix))
+		ts.liveByName[name] = t
+		delete(ts.deletedNames, name)
+		ts.s.registerAlias(topicIDText(t.id), strings.TrimPrefix(name, ts.s.transcript.Prefix))
 	}
 	for i, reported := range metadata.Partitions {
 		if i == len(t.partitions) {
-			t.partitions = append(t.partitions, &partition{leadership: leadership{Epoch: reported.LeaderEpoch, PreviousEpoch: -1}})
+			t.partitions = append(t.partitions, &partition{partitionLeaderState: partitionLeaderState{Epoch: reported.LeaderEpoch, PreviousEpoch: -1}})
 		}
 		p := t.partitions[i]
 		if p.Epoch != reported.LeaderEpoch {
@@ -206,20 +206,20 @@ func replicasLedBy(leader int32) []int32 {
 // assignment holds replica lists by topic name and partition.
 type assignment map[string]map[int32][]int32
 
-// placeLeaders moves the leaders of the topics' new partitions to fixed brokers, so that Kafka and
-// multiraftd have the same leaders. Partition number farBrokerPartition goes to script.farBroker,
-// and all other partitions go to script.homeBroker.
-func (ts *topicSet) placeLeaders(names ...string) {
+// moveLeadersToFixedBrokers moves the leaders of the topics' new partitions to fixed brokers, so
+// that Kafka and multiraftd have the same leaders. Partition number secondaryBrokerPartition goes
+// to script.secondaryBroker, and all other partitions go to script.primaryBroker.
+func (ts *topicSet) moveLeadersToFixedBrokers(names ...string) {
 	detour, final := assignment{}, assignment{}
 	for _, name := range names {
 		detour[name], final[name] = map[int32][]int32{}, map[int32][]int32{}
 		for i, p := range ts.awaitTopic(name, "has a leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader > 0 }).Partitions {
-			if known := ts.live[name]; known != nil && i < len(known.partitions) {
+			if known := ts.liveByName[name]; known != nil && i < len(known.partitions) {
 				continue
 			}
-			leader := ts.s.homeBroker
-			if p.Partition == farBrokerPartition {
-				leader = ts.s.farBroker
+			leader := ts.s.primaryBroker
+			if p.Partition == secondaryBrokerPartition {
+				leader = ts.s.secondaryBroker
 			}
 			final[name][p.Partition] = replicasLedBy(leader)
 			// If the partition already has the wanted leader at epoch 0, move the leadership away
@@ -254,7 +254,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 	if len(elect.Topics) == 0 {
 		return
 	}
-	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.homeBroker, reassign))
+	ts.s.must(callExpectingSuccess(ts.s.client, ts.s.primaryBroker, reassign))
 	for _, t := range elect.Topics {
 		ts.awaitReassignments(t.Topic, t.Partitions...)
 		ts.awaitTopic(t.Topic, "has its new replicas", func(p kmsg.MetadataResponseTopicPartition) bool {
@@ -262,7 +262,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 		})
 	}
 	ts.s.await("the preferred leaders are elected", func() error {
-		resp, err := call[*kmsg.ElectLeadersResponse](ts.s.client, ts.s.homeBroker, elect)
+		resp, err := call[*kmsg.ElectLeadersResponse](ts.s.client, ts.s.primaryBroker, elect)
 		if err != nil {
 			return err
 		}
@@ -273,7 +273,7 @@ func (ts *topicSet) moveLeaders(a assignment) {
 // awaitReassignments waits until none of the topic's given partitions is being reassigned.
 func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 	ts.s.await("the reassignments of "+name+" have finished", func() error {
-		resp, err := call[*kmsg.ListPartitionReassignmentsResponse](ts.s.client, ts.s.homeBroker, listReassignmentsRequest(name, partitions...))
+		resp, err := call[*kmsg.ListPartitionReassignmentsResponse](ts.s.client, ts.s.primaryBroker, listReassignmentsRequest(name, partitions...))
 		if err != nil {
 			return err
 		}
@@ -288,10 +288,10 @@ func (ts *topicSet) awaitReassignments(name string, partitions ...int32) {
 // example on an overloaded machine. Without this check, the change would show up as confusing
 // differences between Kafka's and multiraftd's responses.
 func (ts *topicSet) checkLeadersUnchanged() {
-	for _, name := range slices.Sorted(maps.Keys(ts.live)) {
-		reported, err := ts.lookUp(ts.s.homeBroker, name)
+	for _, name := range slices.Sorted(maps.Keys(ts.liveByName)) {
+		reported, err := ts.lookUp(ts.s.primaryBroker, name)
 		ts.s.must(err)
-		for i, p := range ts.live[name].partitions {
+		for i, p := range ts.liveByName[name].partitions {
 			if i < len(reported.Partitions) && p.LeaderPlaced && reported.Partitions[i].LeaderEpoch != p.Epoch {
 				ts.s.must(fmt.Errorf("the leader of %s/%d changed unexpectedly; the machine may be overloaded", name, i))
 			}

@@ -41,7 +41,7 @@ type transactionalProducer struct {
 func newTransactionalProducer(s *script, versions transactionVersions, t *topic) *transactionalProducer {
 	p := &transactionalProducer{s: s, versions: versions, topic: t, transactionalID: s.uniqueName("transaction"), id: -1, epoch: -1}
 	s.await("the transaction coordinator serves requests", func() error {
-		found, err := call[*kmsg.FindCoordinatorResponse](s.client, s.homeBroker, p.findCoordinatorRequest(3))
+		found, err := call[*kmsg.FindCoordinatorResponse](s.client, s.primaryBroker, p.findCoordinatorRequest(3))
 		if err != nil || found.ErrorCode != 0 {
 			return fmt.Errorf("got %+v: %v", found, err)
 		}
@@ -52,21 +52,21 @@ func newTransactionalProducer(s *script, versions transactionVersions, t *topic)
 		}
 		return firstError(resp, kerr.InvalidProducerIDMapping)
 	})
-	p.adoptProducerIDAndEpoch(s.send(p.coordinator, p.initRequest()))
+	p.updateIDAndEpoch(s.send(p.coordinator, p.initRequest()))
 	return p
 }
 
-func (p *transactionalProducer) usesV2() bool { return p.versions.end >= transactionV2.end }
+func (p *transactionalProducer) usesTransactionV2() bool { return p.versions.end >= transactionV2.end }
 
-// adoptProducerIDAndEpoch updates the producer's ID and epoch from an InitProducerId response. With
+// updateIDAndEpoch updates the producer's ID and epoch from an InitProducerId response. With
 // version 2 of the transaction protocol, it also does so from an EndTxn response.
-func (p *transactionalProducer) adoptProducerIDAndEpoch(resp kmsg.Response) {
+func (p *transactionalProducer) updateIDAndEpoch(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
 		p.s.must(firstError(resp))
 		p.id, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
 	case *kmsg.EndTxnResponse:
-		if p.s.must(firstError(resp)); p.usesV2() {
+		if p.s.must(firstError(resp)); p.usesTransactionV2() {
 			p.id, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
 		}
 	}
@@ -111,16 +111,16 @@ func (p *transactionalProducer) endRequest(commit bool) *kmsg.EndTxnRequest {
 func (p *transactionalProducer) send(req kmsg.Request) kmsg.Response {
 	switch req := req.(type) {
 	case *kmsg.ProduceRequest:
-		return p.s.send(toLeaderOf(p.topic, req.Topics[0].Partitions[0].Partition), req)
+		return p.s.send(routeToLeaderOf(p.topic, req.Topics[0].Partitions[0].Partition), req)
 	case *kmsg.TxnOffsetCommitRequest:
-		return p.s.send(p.s.toCoordinator(), req)
+		return p.s.send(p.s.routeToCoordinator(), req)
 	}
 	return p.s.send(p.coordinator, req)
 }
 
 // write produces one record to each of the given partitions, within the transaction.
 func (p *transactionalProducer) write(numbers ...int32) {
-	if !p.usesV2() {
+	if !p.usesTransactionV2() {
 		p.send(p.addPartitionsRequest(numbers...))
 	}
 	for _, number := range numbers {
@@ -131,17 +131,17 @@ func (p *transactionalProducer) write(numbers ...int32) {
 
 // commitOffset adds a consumer group's offset commit for partition 0 to the transaction.
 func (p *transactionalProducer) commitOffset(offset int64) {
-	if !p.usesV2() {
+	if !p.usesTransactionV2() {
 		p.send(p.addOffsetsRequest())
 	}
 	p.send(p.commitOffsetRequest(offset))
 }
 
-// end commits or aborts the transaction, and waits until the coordinator has written the
+// endTransaction commits or aborts the transaction, and waits until the coordinator has written the
 // transaction markers. Before that, Kafka rejects a repeated EndTxn with CONCURRENT_TRANSACTIONS.
-func (p *transactionalProducer) end(commit bool) {
+func (p *transactionalProducer) endTransaction(commit bool) {
 	req := p.endRequest(commit)
-	p.adoptProducerIDAndEpoch(p.send(req))
+	p.updateIDAndEpoch(p.send(req))
 	p.s.await("the transaction has ended", func() error { return callExpectingSuccess(p.s.client, p.coordinator.broker, req) })
 }
 
@@ -178,7 +178,7 @@ func stableOffsetsRequest(s *script, version int16) *kmsg.OffsetFetchRequest {
 func awaitStableOffsets(s *script, t *topic) {
 	req := stableOffsetsRequest(s, 7)
 	req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: t.name, Partitions: []int32{0}}}
-	s.await("the committed offsets are stable", func() error { return callExpectingSuccess(s.client, s.homeBroker, req) })
+	s.await("the committed offsets are stable", func() error { return callExpectingSuccess(s.client, s.primaryBroker, req) })
 }
 
 // removeAbortedBatches does to a Fetch response what a read_committed consumer does: it drops the

@@ -63,7 +63,7 @@ type exchange struct {
 
 	// Partitions holds the leadership of each partition when the request was sent. Each topic
 	// appears under both its name and its ID.
-	Partitions    map[string][]leadership
+	Partitions    map[string][]partitionLeaderState
 	DeletedTopics []string
 	DownBroker    int32 // ID of the broker that has been killed, or 0 if all brokers are up
 }
@@ -76,8 +76,8 @@ const (
 	outcomeMalformed  = "malformed response"
 )
 
-// leadership describes the leader of a partition.
-type leadership struct {
+// partitionLeaderState describes the leader of a partition.
+type partitionLeaderState struct {
 	Leader        int32
 	Epoch         int32
 	PreviousEpoch int32 // the leader epoch before the last observed leader change, or -1

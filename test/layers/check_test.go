@@ -12,7 +12,7 @@ import (
 
 // findStructureViolations applies all rules to a source tree and returns one message per violation.
 func findStructureViolations(t *sourceTree) []string {
-	var found violations
+	var found violationList
 	for _, name := range t.topLevelNames {
 		if !slices.Contains(allowedRootEntries, name) {
 			found.add(name, "has no place at the top level: move it into a room, or add it to topLevel with a reason")
@@ -30,14 +30,14 @@ func findStructureViolations(t *sourceTree) []string {
 	return found
 }
 
-type violations []string
+type violationList []string
 
-func (fs *violations) add(where, format string, args ...any) {
+func (fs *violationList) add(where, format string, args ...any) {
 	*fs = append(*fs, where+": "+fmt.Sprintf(format, args...))
 }
 
 // checkPackage checks a package's name and its doc.go.
-func (fs *violations) checkPackage(files []sourceFile) {
+func (fs *violationList) checkPackage(files []sourceFile) {
 	dir := files[0].dir
 	if slices.Contains(bannedPackageNames, path.Base(dir)) {
 		fs.add(dir, "the name says nothing: name the package after what it does")
@@ -51,7 +51,7 @@ func (fs *violations) checkPackage(files []sourceFile) {
 	}
 }
 
-func (fs *violations) checkLineLimits(fset *token.FileSet, f sourceFile) {
+func (fs *violationList) checkLineLimits(fset *token.FileSet, f sourceFile) {
 	if f.generated {
 		return
 	}
@@ -70,7 +70,7 @@ func (fs *violations) checkLineLimits(fset *token.FileSet, f sourceFile) {
 	}
 }
 
-func (fs *violations) checkImports(f sourceFile) {
+func (fs *violationList) checkImports(f sourceFile) {
 	at := slices.IndexFunc(importRules, func(r importRule) bool { return matchesAny(f.dir, splitWords(r.packagePattern)) })
 	if at < 0 {
 		fs.add(f.path, "package without a room: add it to importRules")
@@ -89,7 +89,7 @@ func (fs *violations) checkImports(f sourceFile) {
 	}
 }
 
-func (fs *violations) checkDependencies(f sourceFile, imported string) {
+func (fs *violationList) checkDependencies(f sourceFile, imported string) {
 	for _, rule := range dependencyRules {
 		exempt := f.isTest && !rule.appliesToTests
 		if !exempt && matchesAny(imported, splitWords(rule.restrictedImports)) && !f.matches(splitWords(rule.allowedImporters)) {
@@ -98,7 +98,7 @@ func (fs *violations) checkDependencies(f sourceFile, imported string) {
 	}
 }
 
-func (fs *violations) checkDeterminism(fset *token.FileSet, f sourceFile) {
+func (fs *violationList) checkDeterminism(fset *token.FileSet, f sourceFile) {
 	if f.isTest {
 		fs.checkBannedUses(fset, f, callsBannedInTests, "wait for the event instead, or use testkit.Eventually")
 		return
@@ -124,7 +124,7 @@ func (fs *violations) checkDeterminism(fset *token.FileSet, f sourceFile) {
 
 // checkBannedUses reports references to banned standard library names such as time.Now, whether
 // they are called or passed as values.
-func (fs *violations) checkBannedUses(fset *token.FileSet, f sourceFile, banned []string, reason string) {
+func (fs *violationList) checkBannedUses(fset *token.FileSet, f sourceFile, banned []string, reason string) {
 	ast.Inspect(f.syntaxTree, func(n ast.Node) bool {
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {
@@ -140,7 +140,7 @@ func (fs *violations) checkBannedUses(fset *token.FileSet, f sourceFile, banned 
 
 // checkDocComments requires a doc comment on each exported package-level name. In a grouped
 // declaration, the group's comment or a trailing comment is enough.
-func (fs *violations) checkDocComments(fset *token.FileSet, f sourceFile) {
+func (fs *violationList) checkDocComments(fset *token.FileSet, f sourceFile) {
 	if f.generated || f.isTest {
 		return
 	}
@@ -158,7 +158,7 @@ func (fs *violations) checkDocComments(fset *token.FileSet, f sourceFile) {
 	}
 }
 
-func (fs *violations) checkSpecDocComment(fset *token.FileSet, d *ast.GenDecl, spec ast.Spec) {
+func (fs *violationList) checkSpecDocComment(fset *token.FileSet, d *ast.GenDecl, spec ast.Spec) {
 	var names []*ast.Ident
 	var comment bool
 	switch s := spec.(type) {

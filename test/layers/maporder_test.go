@@ -71,7 +71,7 @@ func findUncommentedMapLoops(fset *token.FileSet, pkg string, files []sourceFile
 			if !ok {
 				return true
 			}
-			if _, is := info.TypeOf(r.X).Underlying().(*types.Map); is && !hasMapOrderComment(fset, f, r.Pos()) {
+			if _, is := info.TypeOf(r.X).Underlying().(*types.Map); is && !hasIterationOrderComment(fset, f, r.Pos()) {
 				found = append(found, formatPosition(fset.Position(r.Pos()))+": ranges over a map: sort the keys, or explain in a comment why the order does not matter")
 			}
 			return true
@@ -80,7 +80,7 @@ func findUncommentedMapLoops(fset *token.FileSet, pkg string, files []sourceFile
 	return found, nil
 }
 
-func hasMapOrderComment(fset *token.FileSet, f sourceFile, at token.Pos) bool {
+func hasIterationOrderComment(fset *token.FileSet, f sourceFile, at token.Pos) bool {
 	line := fset.Position(at).Line
 	return slices.ContainsFunc(f.syntaxTree.Comments, func(c *ast.CommentGroup) bool {
 		first, last := fset.Position(c.Pos()).Line, fset.Position(c.End()).Line
@@ -88,9 +88,9 @@ func hasMapOrderComment(fset *token.FileSet, f sourceFile, at token.Pos) bool {
 	})
 }
 
-// deterministicFiles returns two lists: the files of dir that a determinismRule covers, and all of
-// the directory's non-test files.
-func deterministicFiles(t *sourceTree, dir string) (deterministic, all []sourceFile) {
+// filesUnderDeterminismRules returns two lists: the files of dir that a determinismRule covers, and
+// all of the directory's non-test files.
+func filesUnderDeterminismRules(t *sourceTree, dir string) (deterministic, all []sourceFile) {
 	for _, f := range t.files {
 		if built, err := build.Default.MatchFile("../../"+f.dir, path.Base(f.path)); f.dir != dir || f.isTest || err == nil && !built {
 			continue // skip other directories, tests, and files for other platforms
@@ -129,7 +129,7 @@ func TestSimulatedCodeIgnoresMapOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, dir := range dirs {
-		pure, all := deterministicFiles(tree, dir)
+		pure, all := filesUnderDeterminismRules(tree, dir)
 		if len(pure) == 0 {
 			t.Errorf("%s has no files", dir)
 		}

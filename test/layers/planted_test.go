@@ -25,7 +25,7 @@ func findViolationsInFile(t *testing.T, filePath, source string) []string {
 	return findStructureViolations(tree)
 }
 
-func TestCheckAcceptsValidPackage(t *testing.T) {
+func TestStructureRulesAcceptValidPackage(t *testing.T) {
 	found := findViolationsInFile(t, "actors/replica.go", `package actors
 
 import (
@@ -54,7 +54,7 @@ func C(store.KV) {}
 	}
 }
 
-func TestCheckReportsEachViolation(t *testing.T) {
+func TestStructureRulesReportEachViolation(t *testing.T) {
 	ours := func(p string) string { return "import _ \"" + modulePath + "/" + p + "\"" }
 	for _, c := range []struct{ name, at, body, want string }{
 		{"a room imports one above it", "raftcore/a.go", ours("actors"), "raftcore/a.go: imports actors;"},
@@ -116,7 +116,7 @@ func TestDocCommentRequiredUnlessGenerated(t *testing.T) {
 	}
 }
 
-func TestCheckSkipsExemptFiles(t *testing.T) {
+func TestStructureRulesSkipExemptFiles(t *testing.T) {
 	const sleeper = "package store\nimport (\"os\"; \"time\"; \"github.com/cockroachdb/pebble/v2\")\nfunc f() { go f(); time.Sleep(1); os.Exit(1); pebble.Open() }\n"
 	tree, err := loadTree(fstest.MapFS{
 		"raftcore/store/doc.go":      {Data: []byte("// Package store.\npackage store\n")},

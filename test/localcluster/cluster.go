@@ -180,7 +180,7 @@ func (c *Cluster) Wait(ctx context.Context, id int) (code int, err error) {
 func (c *Cluster) UnexpectedExitError() error {
 	for id := 1; id <= c.nodeCount(); id++ {
 		if p := c.processByNode[id]; p != nil && !p.Running() && !p.signaled.Load() {
-			return fmt.Errorf("node %d ended by itself (%w); the end of its log:\n%s", id, nonNilExitError(p.exitErr), c.LogTail(id))
+			return fmt.Errorf("node %d ended by itself (%w); the end of its log:\n%s", id, exitStatusAsError(p.exitErr), c.LogTail(id))
 		}
 	}
 	return nil
@@ -188,7 +188,7 @@ func (c *Cluster) UnexpectedExitError() error {
 
 var errExitStatusZero = errors.New("exit status 0")
 
-func nonNilExitError(err error) error {
+func exitStatusAsError(err error) error {
 	if err == nil {
 		return errExitStatusZero
 	}

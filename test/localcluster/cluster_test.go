@@ -59,7 +59,7 @@ func TestClusterRestartsKilledNode(t *testing.T) {
 	}
 }
 
-func TestAdvertisePeerSetsFlags(t *testing.T) {
+func TestAdvertisedPeerAddrAppearsInFlags(t *testing.T) {
 	c := newClusterWithFakeBinaries(t, `echo "$@"; exec sleep 1000`, "exit 0")
 	const addr = "127.0.0.1:1"
 	c.SetAdvertisedPeerAddr(3, addr)
@@ -93,7 +93,7 @@ func waitForLogMessage(t *testing.T, c *Cluster, id int, text string) string {
 	return c.LogTail(id)
 }
 
-func TestHealthyReportsExitedNode(t *testing.T) {
+func TestWaitHealthyReportsExitedNode(t *testing.T) {
 	c := newClusterWithFakeBinaries(t, "echo no space left >&2; exit 4", "exit 1")
 	if err := c.Start(1); err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestHealthyReportsExitedNode(t *testing.T) {
 	}
 }
 
-func TestHealthyStopsOnCanceledContext(t *testing.T) {
+func TestWaitHealthyStopsOnCanceledContext(t *testing.T) {
 	c := newClusterWithFakeBinaries(t, "exec sleep 1000", "echo no leader; exit 10")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -14,14 +14,14 @@ import (
 func (c *Cluster) Metrics(ctx context.Context, ids ...int) (map[string]float64, error) {
 	sums := make(map[string]float64)
 	for _, id := range ids {
-		if err := scrape(ctx, "http://"+c.HTTPAddr(id)+"/metrics", sums); err != nil {
+		if err := scrapeMetrics(ctx, "http://"+c.HTTPAddr(id)+"/metrics", sums); err != nil {
 			return nil, fmt.Errorf("metrics of node %d: %w", id, err)
 		}
 	}
 	return sums, nil
 }
 
-func scrape(ctx context.Context, url string, sums map[string]float64) error {
+func scrapeMetrics(ctx context.Context, url string, sums map[string]float64) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -34,10 +34,10 @@ func scrape(ctx context.Context, url string, sums map[string]float64) error {
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("HTTP status %s", resp.Status)
 	}
-	return addSamples(resp.Body, sums)
+	return sumMetricSamples(resp.Body, sums)
 }
 
-func addSamples(text io.Reader, sums map[string]float64) error {
+func sumMetricSamples(text io.Reader, sums map[string]float64) error {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(text)
 	for name, f := range families { // The order does not matter, because each name has its own sum.

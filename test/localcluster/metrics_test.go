@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-func TestAddSamplesSumsByName(t *testing.T) {
+func TestMetricSamplesAreSummedByName(t *testing.T) {
 	sums := make(map[string]float64)
 	for range 2 {
-		err := addSamples(strings.NewReader("# HELP a_total Words.\n# TYPE a_total counter\na_total{reason=\"x y\"} 1\na_total{reason=\"z\"} 2\nb_total 1e3\n"), sums)
+		err := sumMetricSamples(strings.NewReader("# HELP a_total Words.\n# TYPE a_total counter\na_total{reason=\"x y\"} 1\na_total{reason=\"z\"} 2\nb_total 1e3\n"), sums)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -16,7 +16,7 @@ func TestAddSamplesSumsByName(t *testing.T) {
 	if sums["a_total"] != 6 || sums["b_total"] != 2000 {
 		t.Errorf("got %v", sums)
 	}
-	if err := addSamples(strings.NewReader("a_total many\n"), sums); err == nil {
+	if err := sumMetricSamples(strings.NewReader("a_total many\n"), sums); err == nil {
 		t.Error("a value that is no number passes")
 	}
 }

@@ -105,15 +105,16 @@ func newPods(t *testing.T, names []string, domains ...string) *localPods {
 	return p
 }
 
-// beginDeployTest skips the test outside "make test-deploy", and otherwise returns its context.
-func beginDeployTest(t *testing.T) context.Context {
+// deployTestContextOrSkip skips the test outside "make test-deploy", and otherwise returns its
+// context.
+func deployTestContextOrSkip(t *testing.T) context.Context {
 	t.Helper()
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
 	t.Parallel()
 	must(t, buildBinaries())
-	ctx, cancel := context.WithTimeout(t.Context(), runTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), deployTestTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -264,7 +265,7 @@ func (p *localPods) mustRunMrctl(ctx context.Context, args ...string) string {
 
 func (p *localPods) waitUntil(what string, check func() error) {
 	p.t.Helper()
-	testkit.Eventually(p.t, what, check, testkit.WaitTimeout(runTimeout))
+	testkit.Eventually(p.t, what, check, testkit.WaitTimeout(deployTestTimeout))
 }
 
 func (p *localPods) waitHealthy(ctx context.Context) {

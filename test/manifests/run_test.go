@@ -15,11 +15,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// runTimeout is the time limit of one test. It only catches hangs and is not a performance limit.
-const runTimeout = 3 * time.Minute
+// deployTestTimeout is the time limit of one test. It only catches hangs and is not a performance
+// limit.
+const deployTestTimeout = 3 * time.Minute
 
-func TestComposeServesHostAndContainers(t *testing.T) {
-	ctx := beginDeployTest(t)
+func TestComposeReachableFromHostAndContainers(t *testing.T) {
+	ctx := deployTestContextOrSkip(t)
 	var file struct {
 		Services map[string]struct {
 			Command, Ports []string
@@ -53,7 +54,7 @@ func TestComposeServesHostAndContainers(t *testing.T) {
 }
 
 func TestChartGrowsFromOneNode(t *testing.T) {
-	ctx := beginDeployTest(t)
+	ctx := deployTestContextOrSkip(t)
 	r := newHelmRelease(t, 3)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
 	r.renderChart(ctx, "--values=testdata/one-node.yaml")
@@ -73,7 +74,7 @@ func TestChartGrowsFromOneNode(t *testing.T) {
 }
 
 func TestChartScalingAndVolumeLoss(t *testing.T) {
-	ctx := beginDeployTest(t)
+	ctx := deployTestContextOrSkip(t)
 	r := newHelmRelease(t, 4)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
 	r.renderChart(ctx)
@@ -134,9 +135,9 @@ func (r *helmRelease) fetchReplicaStatus(ctx context.Context, ordinal int, group
 	return replicaStatus{}
 }
 
-// makePod3NeedSnapshot stops pod 3, and then writes so much to a new topic that the pod needs a
+// forceSnapshotForThirdPod stops pod 3, and then writes so much to a new topic that the pod needs a
 // snapshot of several megabytes. It returns the topic's Raft group.
-func (r *helmRelease) makePod3NeedSnapshot(ctx context.Context) (group uint64) {
+func (r *helmRelease) forceSnapshotForThirdPod(ctx context.Context) (group uint64) {
 	r.t.Helper()
 	r.mustRunMrctl(ctx, "topic", "create", "bulk", "--partitions=1", "--replicas=3", "--retention-bytes=8MiB")
 	var topic struct {
@@ -164,14 +165,14 @@ func (r *helmRelease) makePod3NeedSnapshot(ctx context.Context) (group uint64) {
 }
 
 func TestChartRolloutWaitsForCatchUp(t *testing.T) {
-	ctx := beginDeployTest(t)
+	ctx := deployTestContextOrSkip(t)
 	r := newHelmRelease(t, 3)
 	kafka := kafkaClient{pods: r.localPods, port: "9092"}
 	r.renderChart(ctx)
 	r.startMissingPods(ctx)
 	r.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions=1", "--replicas=3")
 	kafka.waitForTopic(ctx)
-	group := r.makePod3NeedSnapshot(ctx)
+	group := r.forceSnapshotForThirdPod(ctx)
 
 	// Throttle pod 3, so that it would need hours to receive the snapshot and catch up. The pod
 	// passes the plain /readyz check. The Helm chart's readiness probe must still fail, so that a

@@ -48,7 +48,7 @@ func (r *helmRelease) tlsFile(name string) string {
 }
 
 func TestChartWithTLSUsersAndBackup(t *testing.T) {
-	ctx := beginDeployTest(t)
+	ctx := deployTestContextOrSkip(t)
 	r := newHelmRelease(t, 6)
 	r.secrets["node-tls"] = newTLSSecret(t)
 	r.secrets["admin-password"] = map[string]string{"password": "the admin's password\n"}
@@ -84,7 +84,7 @@ func TestChartWithTLSUsersAndBackup(t *testing.T) {
 }
 
 func TestChartExternalAccess(t *testing.T) {
-	ctx := beginDeployTest(t)
+	ctx := deployTestContextOrSkip(t)
 	r := newHelmRelease(t, 3)
 	r.secrets["node-tls"] = newTLSSecret(t)
 	for i := 1; i <= 3; i++ {

@@ -15,15 +15,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// offsetsTopic stores how far MirrorMaker has copied each partition.
-const offsetsTopic = "mm2-offsets.kafka.internal"
+// mirrorMakerOffsetsTopic stores how far MirrorMaker has copied each partition.
+const mirrorMakerOffsetsTopic = "mm2-offsets.kafka.internal"
 
 // internalTopics lists the topics in multiraftd that MirrorMaker reads when it starts.
-var internalTopics = []string{offsetsTopic, "mm2-configs.kafka.internal", "mm2-status.kafka.internal", "kafka.checkpoints.internal"}
+var internalTopics = []string{mirrorMakerOffsetsTopic, "mm2-configs.kafka.internal", "mm2-status.kafka.internal", "kafka.checkpoints.internal"}
 
 // testCompactedTopics checks that compacted topics arrive with their settings and tombstones, and
 // that the settings take effect in multiraftd.
-func (m *migration) testCompactedTopics(t *testing.T) {
+func (m *migrationFixture) testCompactedTopics(t *testing.T) {
 	topics := []topic{
 		// With cleanup.policy=compact, retention.ms is ignored. No record may expire, although
 		// retention.ms is 1.
@@ -60,7 +60,7 @@ func (m *migration) testCompactedTopics(t *testing.T) {
 
 // updateAndDeleteKeys deletes a third of a topic's keys in Kafka and updates another third. It
 // returns the latest record of every key.
-func (m *migration) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo.Record {
+func (m *migrationFixture) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo.Record {
 	t.Helper()
 	var unchanged, tombstones, updates []*kgo.Record
 	for i, old := range m.producedByTopic[topic.name] {
@@ -83,7 +83,7 @@ func (m *migration) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo.Record
 
 // waitForCompactedRecords waits until compaction has removed records from a topic in multiraftd,
 // and exactly the records in want are left.
-func (m *migration) waitForCompactedRecords(t *testing.T, topic topic, want []*kgo.Record) {
+func (m *migrationFixture) waitForCompactedRecords(t *testing.T, topic topic, want []*kgo.Record) {
 	t.Helper()
 	m.mirrorMaker.WaitUntil(t, "topic "+topic.name+" is compacted", func() error {
 		got, err := m.target.ReadTopic(t.Context(), topic.name)
@@ -105,7 +105,7 @@ func formatRecords(records []*kgo.Record) string {
 }
 
 // testCompactedInternalTopics checks that multiraftd compacts MirrorMaker's own topics.
-func (m *migration) testCompactedInternalTopics(t *testing.T) {
+func (m *migrationFixture) testCompactedInternalTopics(t *testing.T) {
 	// Compaction has work to do only if each internal topic has an overwritten record. The earlier
 	// test steps added topics, which overwrote MirrorMaker's task configurations and statuses. The
 	// following calls overwrite its stored offsets and its checkpoint for one topic.
@@ -134,14 +134,14 @@ func (m *migration) testCompactedInternalTopics(t *testing.T) {
 }
 
 // waitForMirrorMakerOffsets waits until MirrorMaker has recorded that it has copied all of a topic.
-func (m *migration) waitForMirrorMakerOffsets(t *testing.T, topic topic) {
+func (m *migrationFixture) waitForMirrorMakerOffsets(t *testing.T, topic topic) {
 	t.Helper()
 	want := map[int32]int64{}
 	for partition := range topic.partitions {
 		want[partition] = m.sourceEndOffset(topic) - 1
 	}
 	m.mirrorMaker.WaitUntil(t, "the offsets of topic "+topic.name+" are stored", func() error {
-		contents, err := m.target.ReadTopic(t.Context(), offsetsTopic)
+		contents, err := m.target.ReadTopic(t.Context(), mirrorMakerOffsetsTopic)
 		if err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func parseMirrorMakerOffsets(t *testing.T, contents harness.TopicContents, name 
 // testRestart kills and restarts MirrorMaker, and checks that it resumes from the offsets in its
 // compacted internal topics. If compaction had lost the offset of a partition, MirrorMaker would
 // copy that partition again from the start.
-func (m *migration) testRestart(t *testing.T) {
+func (m *migrationFixture) testRestart(t *testing.T) {
 	m.mirrorMaker.Kill(t)
 	oldKeys := map[string]bool{}
 	for _, record := range m.producedByTopic[ordersTopic.name] {

@@ -34,18 +34,18 @@ multiraftd.plugin.discovery = service_load
 
 // fixture is a Kafka broker, a multiraftd cluster, and the MirrorMaker process between them.
 type fixture struct {
-	dir            string // holds the data and logs of all processes
-	mirrorMakerLib string // holds MirrorMaker's JAR files
-	mirrorMaker    *harness.JVM
-	source, target kafkaClient
-	cluster        *localcluster.Cluster
+	dir               string // holds the data and logs of all processes
+	mirrorMakerJARDir string // holds MirrorMaker's JAR files
+	mirrorMaker       *harness.JVM
+	source, target    kafkaClient
+	cluster           *localcluster.Cluster
 }
 
 // newFixture starts Kafka and multiraftd, but not MirrorMaker. brokerLib and mirrorMakerLib name
 // directories of JAR files in bin/kafka.
 func newFixture(t *testing.T, brokerLib, mirrorMakerLib string) *fixture {
 	bin := harness.BinDir(t)
-	f := &fixture{dir: t.ArtifactDir(), mirrorMakerLib: filepath.Join(bin, "kafka", mirrorMakerLib)}
+	f := &fixture{dir: t.ArtifactDir(), mirrorMakerJARDir: filepath.Join(bin, "kafka", mirrorMakerLib)}
 	broker := f.startKafka(t, filepath.Join(bin, "kafka", brokerLib))
 	// multiraftd auto-creates topics by default, so MirrorMaker's producer can create a topic just
 	// by writing to it.
@@ -90,7 +90,7 @@ func (f *fixture) startMirrorMaker(t *testing.T) {
 	properties = fmt.Appendf(properties, mirrorMakerConfigOverrides, strings.Join(f.source.Addrs, ","), strings.Join(f.target.Addrs, ","))
 	file := filepath.Join(f.dir, "mirrormaker.properties")
 	testkit.Must(t, os.WriteFile(file, properties, 0o644))
-	f.mirrorMaker = harness.StartJVM(t, f.logFile("mirrormaker"), f.mirrorMakerLib, "org.apache.kafka.connect.mirror.MirrorMaker", file)
+	f.mirrorMaker = harness.StartJVM(t, f.logFile("mirrormaker"), f.mirrorMakerJARDir, "org.apache.kafka.connect.mirror.MirrorMaker", file)
 }
 
 func (f *fixture) logFile(name string) string { return filepath.Join(f.dir, name+".log") }
@@ -103,7 +103,7 @@ func (f *fixture) findInLog(t *testing.T, name, pattern string) string {
 	return string(regexp.MustCompile(pattern).Find(log))
 }
 
-func (f *fixture) listAutoCreateBlockedTopics(t *testing.T) string {
+func (f *fixture) topicsBlockedFromAutoCreate(t *testing.T) string {
 	t.Helper()
 	out, err := f.cluster.MrctlCommand(testkit.Context(t), "topic", "list", "--blocked").CombinedOutput()
 	if err != nil {

@@ -43,9 +43,9 @@ var (
 	initialTopics = []topic{ordersTopic, noRetentionLimitTopic, compressedTopic, largeRecordTopic, logAppendTimeTopic}
 )
 
-// migration is the state of one migration from Kafka to multiraftd: the running processes, and the
-// records that the test has written to Kafka.
-type migration struct {
+// migrationFixture is the state of one migration from Kafka to multiraftd: the running processes,
+// and the records that the test has written to Kafka.
+type migrationFixture struct {
 	*fixture
 	producedByTopic map[string][]*kgo.Record
 }
@@ -56,7 +56,7 @@ func TestMirrorMaker(t *testing.T) {
 		{"4.4", "server", "mirror4.3"},
 	} {
 		t.Run(kafka.version, func(t *testing.T) {
-			m := &migration{fixture: newFixture(t, kafka.brokerLib, kafka.mirrorMakerLib), producedByTopic: map[string][]*kgo.Record{}}
+			m := &migrationFixture{fixture: newFixture(t, kafka.brokerLib, kafka.mirrorMakerLib), producedByTopic: map[string][]*kgo.Record{}}
 			for _, topic := range initialTopics {
 				m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
 				m.produceToAllPartitions(t, topic)
@@ -80,13 +80,13 @@ func TestMirrorMaker(t *testing.T) {
 	}
 }
 
-func (m *migration) testTopics(t *testing.T) {
+func (m *migrationFixture) testTopics(t *testing.T) {
 	for _, topic := range initialTopics {
 		m.waitForTopic(t, topic)
 	}
 }
 
-func (m *migration) testRecords(t *testing.T) {
+func (m *migrationFixture) testRecords(t *testing.T) {
 	for _, topic := range initialTopics {
 		m.checkRecords(t, topic)
 	}
@@ -95,7 +95,7 @@ func (m *migration) testRecords(t *testing.T) {
 // testCommittedOffsets checks that committed offsets are migrated. In Kafka, it commits a
 // partition's end offset for a consumer group. In multiraftd, that consumer group must then resume
 // after the last copied record.
-func (m *migration) testCommittedOffsets(t *testing.T) {
+func (m *migrationFixture) testCommittedOffsets(t *testing.T) {
 	m.source.commitOffset(t, consumerGroup, ordersTopic.name, m.sourceEndOffset(ordersTopic))
 	copies := m.target.consume(t, ordersTopic.name, len(m.producedByTopic[ordersTopic.name]))[0]
 	m.mirrorMaker.WaitUntil(t, "the committed offset is copied", func() error {
@@ -106,7 +106,7 @@ func (m *migration) testCommittedOffsets(t *testing.T) {
 // testChangedSettings checks that changed, added and removed topic settings are copied. With each
 // change, MirrorMaker also asks multiraftd to delete every setting that has its default value in
 // Kafka. multiraftd must therefore accept the names of all those settings.
-func (m *migration) testChangedSettings(t *testing.T) {
+func (m *migrationFixture) testChangedSettings(t *testing.T) {
 	changed := []topic{
 		{ordersTopic.name, ordersTopic.partitions, settings{"retention.ms": "-1", "compression.type": "lz4"}},
 		{noRetentionLimitTopic.name, noRetentionLimitTopic.partitions, settings{"retention.ms": "2592000000", "max.message.bytes": "10485760"}},
@@ -122,7 +122,7 @@ func (m *migration) testChangedSettings(t *testing.T) {
 	}
 }
 
-func (m *migration) testAddedPartitions(t *testing.T) {
+func (m *migrationFixture) testAddedPartitions(t *testing.T) {
 	grown := topic{"grown", 2, settings{"retention.ms": "-1"}}
 	m.source.CreateTopic(t, grown.name, grown.partitions, grown.settings)
 	m.produceToAllPartitions(t, grown)
@@ -139,7 +139,7 @@ func (m *migration) testAddedPartitions(t *testing.T) {
 // testRejectedSetting checks a Kafka topic that has a setting that multiraftd rejects, so that
 // MirrorMaker fails to create the copy. MirrorMaker's producer must not auto-create the topic
 // instead. Once the setting is removed, the topic must be copied.
-func (m *migration) testRejectedSetting(t *testing.T) {
+func (m *migrationFixture) testRejectedSetting(t *testing.T) {
 	rejected := topic{"unclean", 2, settings{rejectedSetting: "true", "retention.ms": "-1"}}
 	m.source.CreateTopic(t, rejected.name, rejected.partitions, rejected.settings)
 	m.produceToAllPartitions(t, rejected)
@@ -152,7 +152,7 @@ func (m *migration) testRejectedSetting(t *testing.T) {
 	if _, err := m.target.DescribePartitions(testkit.Context(t), rejected.name); !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Fatalf("describing the topic returned %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 	}
-	if blocked := m.listAutoCreateBlockedTopics(t); !strings.Contains(blocked, rejected.name) {
+	if blocked := m.topicsBlockedFromAutoCreate(t); !strings.Contains(blocked, rejected.name) {
 		t.Fatalf("the topic is not in the list of blocked names:\n%s", blocked)
 	}
 
@@ -162,7 +162,7 @@ func (m *migration) testRejectedSetting(t *testing.T) {
 	m.checkRecords(t, rejected)
 }
 
-func (m *migration) testNoAdvertisedAddrWarnings(t *testing.T) {
+func (m *migrationFixture) testNoAdvertisedAddrWarnings(t *testing.T) {
 	for id := 1; id <= harness.NodeCount; id++ {
 		if line := m.findInLog(t, fmt.Sprint("node", id), `.*never connected to an advertised address.*`); line != "" {
 			t.Errorf("node %d logged: %s", id, line)
@@ -172,11 +172,11 @@ func (m *migration) testNoAdvertisedAddrWarnings(t *testing.T) {
 
 // sourceEndOffset returns the end offset that all partitions of a topic have in Kafka. It assumes
 // that they all hold the same number of records.
-func (m *migration) sourceEndOffset(topic topic) int64 {
+func (m *migrationFixture) sourceEndOffset(topic topic) int64 {
 	return int64(len(m.producedByTopic[topic.name])) / int64(topic.partitions)
 }
 
-func (m *migration) produceToAllPartitions(t *testing.T, topic topic) {
+func (m *migrationFixture) produceToAllPartitions(t *testing.T, topic topic) {
 	t.Helper()
 	var records []*kgo.Record
 	for partition := range topic.partitions {
@@ -188,7 +188,7 @@ func (m *migration) produceToAllPartitions(t *testing.T, topic topic) {
 }
 
 // produce gives each record a unique key, a header and a past timestamp, and writes it to Kafka.
-func (m *migration) produce(t *testing.T, records ...*kgo.Record) {
+func (m *migrationFixture) produce(t *testing.T, records ...*kgo.Record) {
 	t.Helper()
 	for _, record := range records {
 		record.Key = fmt.Appendf(nil, "key %d", len(m.producedByTopic[record.Topic]))
@@ -202,7 +202,7 @@ func (m *migration) produce(t *testing.T, records ...*kgo.Record) {
 }
 
 // waitForTopic waits until multiraftd has the topic with exactly the wanted partitions and settings.
-func (m *migration) waitForTopic(t *testing.T, want topic) {
+func (m *migrationFixture) waitForTopic(t *testing.T, want topic) {
 	t.Helper()
 	// Multiraftd's default retention settings.
 	retention := settings{"retention.ms": "604800000", "retention.bytes": "-1"}
@@ -233,7 +233,7 @@ func (m *migration) waitForTopic(t *testing.T, want topic) {
 
 // checkRecords checks that each partition in multiraftd has the produced records in their original
 // order. It also checks that they are stored as the topic's settings require.
-func (m *migration) checkRecords(t *testing.T, topic topic) {
+func (m *migrationFixture) checkRecords(t *testing.T, topic topic) {
 	t.Helper()
 	copies := m.target.consume(t, topic.name, len(m.producedByTopic[topic.name]))
 	wantAppendTime := topic.settings["message.timestamp.type"] == "LogAppendTime"

@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// installToReadTimeout is the longest time allowed between installing the package and reading the
-// first record.
-const installToReadTimeout = 2 * time.Minute
+// installToFirstReadTimeout is the longest time allowed between installing the package and reading
+// the first record.
+const installToFirstReadTimeout = 2 * time.Minute
 
-// fakeSSH is a script that replaces ssh on the first test machine. It runs the command in the
+// fakeSSHScript is a script that replaces ssh on the first test machine. It runs the command in the
 // target machine's chroot directory, which is under /machines.
-const fakeSSH = "#!/bin/sh\nhost=$1; shift\nexec chroot /machines/$host \"$@\"\n"
+const fakeSSHScript = "#!/bin/sh\nhost=$1; shift\nexec chroot /machines/$host \"$@\"\n"
 
 func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	deb := distFile(t, "*_linux_amd64.deb")
@@ -27,7 +27,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	first.runShell("mrctl topic create hello --partitions 2 --replicas 1 && echo first | mrctl append hello")
 	want := "first\n"
 	checkRecords(t, first, want)
-	if took := time.Since(begin); took > installToReadTimeout {
+	if took := time.Since(begin); took > installToFirstReadTimeout {
 		t.Errorf("%v from the package to the first record", took)
 	} else {
 		t.Logf("%.1f s from the package to the first record", took.Seconds())
@@ -55,7 +55,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 		m.stopNode()
 	}
 	first.runShell("dpkg -r multiraftd")
-	if exists(first.hostPath("usr/bin/multiraftd")) || !exists(first.hostPath("var/lib/multiraftd/data")) || !exists(first.hostPath("etc/multiraftd/tls/node.key")) {
+	if fileExists(first.hostPath("usr/bin/multiraftd")) || !fileExists(first.hostPath("var/lib/multiraftd/data")) || !fileExists(first.hostPath("etc/multiraftd/tls/node.key")) {
 		t.Error("removing takes the programs, and nothing else")
 	}
 	first.install(later)
@@ -68,7 +68,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	first.stopNode()
 	first.runShell("dpkg -P multiraftd")
 	for _, name := range []string{"var/lib/multiraftd", "etc/multiraftd"} {
-		if exists(first.hostPath(name)) {
+		if fileExists(first.hostPath(name)) {
 			t.Errorf("%s is there after a purge", name)
 		}
 	}
@@ -88,7 +88,7 @@ var joinCommandPattern = regexp.MustCompile(`(?m)^    (ssh .+)$`)
 // growCluster adds two machines by running the commands that `multiraftd open` prints.
 func growCluster(t *testing.T, first *chrootMachine, deb string) (others []*chrootMachine) {
 	t.Helper()
-	must(t, os.WriteFile(first.hostPath("usr/local/bin/ssh"), []byte(fakeSSH), 0o755))
+	must(t, os.WriteFile(first.hostPath("usr/local/bin/ssh"), []byte(fakeSSHScript), 0o755))
 	for i := 2; i <= 3; i++ {
 		m := newChrootMachine(t, first.hostPath(fmt.Sprintf("machines/127.0.0.%d", i)))
 		m.install(deb)
@@ -122,8 +122,8 @@ func buildNewerPackage(t *testing.T, deb string) string {
 	t.Helper()
 	dir := t.TempDir()
 	content, later := filepath.Join(dir, "content"), filepath.Join(dir, "later.deb")
-	mustOutput(t, "dpkg-deb", "-R", deb, content)
-	mustOutput(t, "sed", "-i", "s/^Version: .*/&.later/", filepath.Join(content, "DEBIAN/control"))
-	mustOutput(t, "dpkg-deb", "-Zgzip", "-z1", "-b", content, later)
+	mustRunCommand(t, "dpkg-deb", "-R", deb, content)
+	mustRunCommand(t, "sed", "-i", "s/^Version: .*/&.later/", filepath.Join(content, "DEBIAN/control"))
+	mustRunCommand(t, "dpkg-deb", "-Zgzip", "-z1", "-b", content, later)
 	return later
 }

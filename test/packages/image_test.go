@@ -33,7 +33,7 @@ func readOCIIndexOrManifest(t *testing.T, file string) (c ociIndexOrManifest) {
 
 func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	dir, root := t.TempDir(), t.TempDir()
-	mustOutput(t, "tar", "-C", dir, "-xf", distFile(t, "*_oci.tar"))
+	mustRunCommand(t, "tar", "-C", dir, "-xf", distFile(t, "*_oci.tar"))
 	blob := func(d ociDescriptor) string {
 		return filepath.Join(dir, "blobs", strings.Replace(d.Digest, ":", "/", 1))
 	}
@@ -50,7 +50,7 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	}
 	manifest := readOCIIndexOrManifest(t, blob(platforms[runtime.GOARCH]))
 	for _, layer := range manifest.Layers {
-		mustOutput(t, "tar", "-C", root, "-xzf", blob(layer))
+		mustRunCommand(t, "tar", "-C", root, "-xzf", blob(layer))
 	}
 	var config ociDescriptor
 	must(t, json.Unmarshal(manifest.Config, &config))
@@ -64,7 +64,7 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	}
 	must(t, json.Unmarshal(text, &run))
 	line := append([]string{"--userspec=" + run.Config.User, root}, run.Config.Entrypoint...)
-	if said := mustOutput(t, "chroot", append(line, "version")...); !strings.HasPrefix(said, "multiraftd ") {
+	if said := mustRunCommand(t, "chroot", append(line, "version")...); !strings.HasPrefix(said, "multiraftd ") {
 		t.Errorf("got version output %q, want the program name first", said)
 	}
 }

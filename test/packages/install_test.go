@@ -21,8 +21,8 @@ func newUserGoModule(t *testing.T) *userGoModule {
 	t.Helper()
 	distDir(t)
 	dir := t.TempDir()
-	mustOutput(t, "git", "clone", "--quiet", "--bare", "../..", filepath.Join(dir, "multiraftd.git"))
-	commit := strings.TrimSpace(mustOutput(t, "git", "--git-dir", filepath.Join(dir, "multiraftd.git"), "rev-parse", "HEAD"))
+	mustRunCommand(t, "git", "clone", "--quiet", "--bare", "../..", filepath.Join(dir, "multiraftd.git"))
+	commit := strings.TrimSpace(mustRunCommand(t, "git", "--git-dir", filepath.Join(dir, "multiraftd.git"), "rev-parse", "HEAD"))
 	return &userGoModule{t, dir, commit}
 }
 
@@ -45,7 +45,7 @@ func (o *userGoModule) runGo(args ...string) string {
 func TestGoInstallFromGit(t *testing.T) {
 	o := newUserGoModule(t)
 	o.runGo("install", modulePath+"/cmd/mrctl@"+o.commit, modulePath+"/cmd/multiraftd@"+o.commit)
-	if said := mustOutput(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
+	if said := mustRunCommand(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
 		t.Errorf("got version output %q, want commit %s", said, o.commit)
 	}
 }

@@ -24,7 +24,7 @@ type chrootMachine struct {
 func newChrootMachine(t *testing.T, root string) *chrootMachine {
 	t.Helper()
 	must(t, os.MkdirAll(root, 0o755))
-	mustOutput(t, "tar", "-C", root, "--exclude=./usr/share/locale", "--exclude=./usr/share/zoneinfo", "--exclude=./var/cache/apt/*", "-xf", os.Getenv("TEST_DIST_DEBIAN"))
+	mustRunCommand(t, "tar", "-C", root, "--exclude=./usr/share/locale", "--exclude=./usr/share/zoneinfo", "--exclude=./var/cache/apt/*", "-xf", os.Getenv("TEST_DIST_DEBIAN"))
 	must(t, syscall.Mount("proc", filepath.Join(root, "proc"), "proc", 0, ""))
 	t.Cleanup(func() { must(t, syscall.Unmount(filepath.Join(root, "proc"), 0)) })
 	return &chrootMachine{t: t, root: root}
@@ -35,7 +35,7 @@ func (m *chrootMachine) hostPath(name string) string { return filepath.Join(m.ro
 // runShell runs a shell command as root inside the chroot.
 func (m *chrootMachine) runShell(line string) string {
 	m.t.Helper()
-	return mustOutput(m.t, "chroot", m.root, "sh", "-ec", line)
+	return mustRunCommand(m.t, "chroot", m.root, "sh", "-ec", line)
 }
 
 // install copies a .deb into the machine and installs it.
@@ -43,7 +43,7 @@ func (m *chrootMachine) install(deb string) {
 	m.t.Helper()
 	inside := m.hostPath("package.deb")
 	must(m.t, os.RemoveAll(inside))
-	mustOutput(m.t, "cp", deb, inside)
+	mustRunCommand(m.t, "cp", deb, inside)
 	m.runShell("dpkg -i /package.deb")
 }
 
@@ -104,7 +104,7 @@ func (m *chrootMachine) verifySystemdUnit() {
 	must(m.t, err)
 	shown := filepath.Join(m.t.TempDir(), "multiraftd.service")
 	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.hostPath("usr/bin")+"/")), 0o644))
-	if logged := mustOutput(m.t, "systemd-analyze", "verify", shown); strings.Contains(logged, "multiraftd.service") {
+	if logged := mustRunCommand(m.t, "systemd-analyze", "verify", shown); strings.Contains(logged, "multiraftd.service") {
 		m.t.Error(logged)
 	}
 }

@@ -34,8 +34,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// mustOutput runs a command that must succeed, and returns its output.
-func mustOutput(t *testing.T, name string, args ...string) string {
+// mustRunCommand runs a command that must succeed, and returns its output.
+func mustRunCommand(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
 	if err != nil {
@@ -44,7 +44,7 @@ func mustOutput(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-func exists(name string) bool {
+func fileExists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil
 }

@@ -8,19 +8,19 @@ import (
 
 func TestRPMInstallAndErase(t *testing.T) {
 	file, root := distFile(t, "*_linux_amd64.rpm"), t.TempDir()
-	if said := mustOutput(t, "rpm", "-qp", "--qf", "%{NAME} %{ARCH} %{LICENSE}", file); said != "multiraftd x86_64 Apache-2.0" {
+	if said := mustRunCommand(t, "rpm", "-qp", "--qf", "%{NAME} %{ARCH} %{LICENSE}", file); said != "multiraftd x86_64 Apache-2.0" {
 		t.Errorf("it is %q", said)
 	}
-	if settings := mustOutput(t, "rpm", "-qpc", file); strings.TrimSpace(settings) != "/etc/multiraftd/multiraftd.yaml" {
+	if settings := mustRunCommand(t, "rpm", "-qpc", file); strings.TrimSpace(settings) != "/etc/multiraftd/multiraftd.yaml" {
 		t.Errorf("files of settings: %q", settings)
 	}
 	// Skip the install scripts, which need an RPM-based distribution.
-	mustOutput(t, "rpm", "--root", root, "--nodeps", "--noscripts", "--ignorearch", "-i", file)
-	if said := mustOutput(t, filepath.Join(root, "usr/bin/multiraftd"), "version"); !strings.HasPrefix(said, "multiraftd ") {
+	mustRunCommand(t, "rpm", "--root", root, "--nodeps", "--noscripts", "--ignorearch", "-i", file)
+	if said := mustRunCommand(t, filepath.Join(root, "usr/bin/multiraftd"), "version"); !strings.HasPrefix(said, "multiraftd ") {
 		t.Errorf("got version output %q, want the program name first", said)
 	}
-	mustOutput(t, "rpm", "--root", root, "--noscripts", "-e", "multiraftd")
-	if exists(filepath.Join(root, "usr/bin/multiraftd")) {
+	mustRunCommand(t, "rpm", "--root", root, "--noscripts", "-e", "multiraftd")
+	if fileExists(filepath.Join(root, "usr/bin/multiraftd")) {
 		t.Error("it is there after it was erased")
 	}
 }

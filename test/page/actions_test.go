@@ -68,13 +68,13 @@ func (r *fixture) checkHTTPStatus(want int) {
 
 // consoleAction is an operation that a user performs in the web console.
 type consoleAction struct {
-	name       string
-	path       string   // the page on which the user starts
-	links      []string // text of the links to click to reach the form
-	values     map[string]string
-	button     string
-	resultText string
-	hasEffect  func() bool // reports whether the action has taken effect in the cluster
+	name         string
+	path         string   // the page on which the user starts
+	linksToClick []string // text of the links to click to reach the form
+	formValues   map[string]string
+	button       string
+	resultText   string
+	tookEffect   func() bool // reports whether the action has taken effect in the cluster
 }
 
 // runAction submits the form of an action twice: first as the denied user, then as the allowed
@@ -84,10 +84,10 @@ func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 	for _, isAllowed := range []bool{false, true} {
 		r.actAs(allowed)
 		r.openPage(r.url(2, a.path))
-		for _, link := range a.links {
+		for _, link := range a.linksToClick {
 			r.click(link)
 		}
-		if r.fillFormFields(a.values); isAllowed {
+		if r.fillFormFields(a.formValues); isAllowed {
 			r.click(a.button)
 			r.checkHTTPStatus(http.StatusOK)
 			r.waitForText(a.resultText)
@@ -96,7 +96,7 @@ func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 			r.click(a.button)
 			r.checkHTTPStatus(http.StatusForbidden)
 		}
-		if a.hasEffect() != isAllowed {
+		if a.tookEffect() != isAllowed {
 			r.Fatalf("%s: allowed is %v, but the effect in the cluster is %v", a.name, isAllowed, !isAllowed)
 		}
 	}
@@ -283,15 +283,15 @@ func (r *fixture) checkReadOnlyActions(allowed, denied identityHeaders) {
 	for _, a := range []consoleAction{
 		{name: "browse", path: "/topic?name=events", button: "← Older", resultText: "secret-0-0."},
 		{name: "browse from the start", path: "/topic?name=events&from=earliest", button: "Newer →", resultText: "secret-1-19."},
-		{name: "search", path: "/topic?name=events", values: values{"find": "-1-7."}, button: "Show", resultText: "secret-1-7."},
+		{name: "search", path: "/topic?name=events", formValues: values{"find": "-1-7."}, button: "Show", resultText: "secret-1-7."},
 		{name: "open the live tail", path: "/topic?name=events", button: "Live tail", resultText: "secret-1-19."},
-		{name: "preview a reset", path: "/group?name=billing", values: values{"partition": "1", "to": "1h"}, button: "Preview reset", resultText: "will read 5 records again"},
+		{name: "preview a reset", path: "/group?name=billing", formValues: values{"partition": "1", "to": "1h"}, button: "Preview reset", resultText: "will read 5 records again"},
 		{name: "list users", path: "/users", button: "Search", resultText: "Create a user"},
 		{name: "list ACLs", path: "/acls", button: "Search", resultText: "Add an ACL"},
 	} {
 		r.actAs(allowed)
 		r.openPage(r.url(2, a.path))
-		r.fillFormFields(a.values)
+		r.fillFormFields(a.formValues)
 		r.click(a.button)
 		r.waitForText(a.resultText)
 		r.actAs(denied)

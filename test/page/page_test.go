@@ -34,17 +34,17 @@ const injectedHTML = `"><img src=x onerror=alert(1)><script>alert(2)</script>`
 func TestThePage(t *testing.T) {
 	r := newFixture(t, false)
 	must(t, r.browser.EmulateDisplay(desktop))
-	r.checkHealthyOverviewPage()
+	r.checkHealthyClusterOverview()
 	r.checkRecordsDisplayed()
 	r.checkHTMLEscaping()
 	r.submitForms()
 	r.checkPageWithManyTopics()
 	r.checkDeadNodeDisplayed()
 	r.checkQuorumLossDisplayed()
-	r.checkPageAfterItsNodeDies()
+	r.checkPageAfterServerDies()
 }
 
-func (r *fixture) checkHealthyOverviewPage() {
+func (r *fixture) checkHealthyClusterOverview() {
 	r.createTopic("orders", 3, 3)
 	r.createTopic("alone", 3, 1)
 	r.openPage(r.url(1, "/"))
@@ -182,9 +182,9 @@ func (r *fixture) checkQuorumLossDisplayed() {
 	r.checkNoBrowserErrors()
 }
 
-// checkPageAfterItsNodeDies checks that an open page stops showing a healthy cluster when the node
+// checkPageAfterServerDies checks that an open page stops showing a healthy cluster when the node
 // that serves it dies.
-func (r *fixture) checkPageAfterItsNodeDies() {
+func (r *fixture) checkPageAfterServerDies() {
 	_, err := r.cluster.Kill(1)
 	must(r, err)
 	r.waitForText("This node is not responding.")

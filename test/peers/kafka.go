@@ -36,8 +36,8 @@ func newKafkaBenchmark(serve startServersFunc) func(context.Context, runParams) 
 	}
 }
 
-// withMultiraftdServers is the startServersFunc for multiraftd with Kafka listeners.
-func withMultiraftdServers(ctx context.Context, bin string, s *serverSet, onStarted func(pids []int) error) error {
+// startMultiraftdServers is the startServersFunc for multiraftd with Kafka listeners.
+func startMultiraftdServers(ctx context.Context, bin string, s *serverSet, onStarted func(pids []int) error) error {
 	config := localcluster.Config{Bin: bin, Dir: s.dir, NodeFlags: make(map[int][]string)}
 	for i, addr := range s.clientAddrs {
 		config.NodeFlags[i+1] = []string{"--kafka-addr", addr}

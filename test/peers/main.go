@@ -72,11 +72,11 @@ func parseFlags(args []string) (options, error) {
 	return o, errors.Join(errs[:]...)
 }
 
-// namedChoice is a workload or a benchmarkedSystem. Command-line flags select both by their
+// displayNamer is a workload or a benchmarkedSystem. Command-line flags select both by their
 // display name.
-type namedChoice interface{ displayName() string }
+type displayNamer interface{ displayName() string }
 
-func joinNames[T namedChoice](all []T) string {
+func joinNames[T displayNamer](all []T) string {
 	list := make([]string, len(all))
 	for i, one := range all {
 		list[i] = one.displayName()
@@ -85,7 +85,7 @@ func joinNames[T namedChoice](all []T) string {
 }
 
 // selectByName returns the elements named in a comma-separated list, in the list's order.
-func selectByName[T namedChoice](all []T, list string) (chosen []T, err error) {
+func selectByName[T displayNamer](all []T, list string) (chosen []T, err error) {
 	for name := range strings.SplitSeq(list, ",") {
 		i := slices.IndexFunc(all, func(one T) bool { return one.displayName() == name })
 		if i < 0 {
@@ -138,5 +138,5 @@ func formatOutcome(f trial.Results, err error) string {
 	if err != nil {
 		return "failed: " + err.Error()
 	}
-	return fmt.Sprintf("%.0f records/s, p50 %s ms", f.RecordsPerS, trial.FormatThreeDigits(f.Latency.P50))
+	return fmt.Sprintf("%.0f records/s, p50 %s ms", f.RecordsPerS, trial.FormatSignificantDigits(f.Latency.P50))
 }

@@ -76,7 +76,7 @@ func TestNATSConfigSyncInterval(t *testing.T) {
 }
 
 func TestTableOmitsEmptyColumns(t *testing.T) {
-	x := newTable(workloads[0], []benchmarkedSystem{{name: "ours", fsyncGuarantee: fsyncMajority}})
+	x := newTable(workloads[0], []benchmarkedSystem{{name: "ours", fsyncGuarantee: fsyncOnMajority}})
 	f := newResult(100, 1)
 	f.MemoryMB = 64
 	x.rows[0].addResult(f, nil)
@@ -94,7 +94,7 @@ func newResult(rate, p50 float64) trial.Results {
 }
 
 func TestTableIgnoresFailedRounds(t *testing.T) {
-	x := newTable(workloads[0], []benchmarkedSystem{{name: "ours", fsyncGuarantee: fsyncMajority}, {name: "theirs", fsyncGuarantee: fsyncNone}, {name: "broken", fsyncGuarantee: fsyncMajority}})
+	x := newTable(workloads[0], []benchmarkedSystem{{name: "ours", fsyncGuarantee: fsyncOnMajority}, {name: "theirs", fsyncGuarantee: fsyncOnNoReplica}, {name: "broken", fsyncGuarantee: fsyncOnMajority}})
 	failed := errors.New("failed")
 	for round, f := range []trial.Results{newResult(100, 1), newResult(200, 2), newResult(900, 30)} {
 		x.rows[0].addResult(f, nil)
@@ -120,7 +120,7 @@ func TestTableIgnoresFailedRounds(t *testing.T) {
 	}
 }
 
-func TestUnbatchedSystemSkipsSerialWorkload(t *testing.T) {
+func TestUnbatchedRunSkippedIfOneRecordInFlight(t *testing.T) {
 	for _, w := range workloads {
 		there := slices.ContainsFunc(newTable(w, systems).rows, func(r *resultRow) bool { return r.system.name == "multiraftd-single" })
 		if there != (w.recordsInFlight > 1) {
@@ -131,8 +131,8 @@ func TestUnbatchedSystemSkipsSerialWorkload(t *testing.T) {
 
 func TestCompareContinuesAfterFailedRun(t *testing.T) {
 	turn := 0
-	broken := benchmarkedSystem{name: "broken", fsyncGuarantee: fsyncMajority, run: func(context.Context, runParams) (trial.Results, error) { return trial.Results{}, errors.New("no disk") }}
-	works := benchmarkedSystem{name: "works", fsyncGuarantee: fsyncMajority, run: func(context.Context, runParams) (trial.Results, error) {
+	broken := benchmarkedSystem{name: "broken", fsyncGuarantee: fsyncOnMajority, run: func(context.Context, runParams) (trial.Results, error) { return trial.Results{}, errors.New("no disk") }}
+	works := benchmarkedSystem{name: "works", fsyncGuarantee: fsyncOnMajority, run: func(context.Context, runParams) (trial.Results, error) {
 		turn++
 		return newResult(100, 1), nil
 	}}

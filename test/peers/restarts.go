@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	restartsProgram     = "kafkarestarts"
-	partitionsPerMember = 2
+	consumerRestartProgram = "kafkarestarts"
+	partitionsPerMember    = 2
 )
 
 // This file compares rolling restarts of a consumer group: the members restart one by one, as in a
@@ -27,7 +27,7 @@ var consumerRestartSystems = []struct {
 	name  string
 	serve startServersFunc
 }{
-	{"multiraftd", withMultiraftdServers},
+	{"multiraftd", startMultiraftdServers},
 	{"Kafka as installed", newKafkaServerStarter("min.insync.replicas=2")},
 }
 
@@ -104,7 +104,7 @@ func measureConsumerRestart(ctx context.Context, o options, r consumerRestartRow
 		err = consumerRestartSystems[r.systemIndex].serve(ctx, o.binDir, s, func([]int) error {
 			flags := append([]string{"-addr", strings.Join(s.clientAddrs, ","), "-members", fmt.Sprint(o.consumersToRestart), "-partitions", fmt.Sprint(partitionsPerMember * o.consumersToRestart)},
 				rebalanceProtocols[r.protocolIndex].flags...)
-			output, err := exec.CommandContext(ctx, runParams{binDir: o.binDir}.programPath(restartsProgram), flags...).Output()
+			output, err := exec.CommandContext(ctx, runParams{binDir: o.binDir}.programPath(consumerRestartProgram), flags...).Output()
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 				return fmt.Errorf("%w: %s", err, exit.Stderr)
 			}
@@ -131,7 +131,7 @@ func printConsumerRestartTable(out io.Writer, o options, rows []consumerRestartR
 				all = append(all, get(f))
 			}
 			slices.Sort(all)
-			return trial.FormatThreeDigits(all[len(all)/2])
+			return trial.FormatSignificantDigits(all[len(all)/2])
 		}
 		fmt.Fprintf(out, "| %s | %s | %s | %s | %s / %s / %s | %s |\n", rebalanceProtocols[r.protocolIndex].name, consumerRestartSystems[r.systemIndex].name,
 			of(func(f consumerRestartResult) float64 { return f.FirstRecordMillis }), of(func(f consumerRestartResult) float64 { return f.RestartSeconds }),

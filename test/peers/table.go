@@ -64,13 +64,13 @@ func (r *resultRow) formatThroughputRatio(base *resultRow) string {
 			these, those = append(these, b.RecordsPerS), append(those, f.RecordsPerS)
 		}
 	}
-	switch mid, low, high := trial.RatioWithConfidence(these, those); len(these) {
+	switch mid, low, high := trial.RatioWithConfidenceInterval(these, those); len(these) {
 	case 0:
 		return "?"
 	case 1:
-		return trial.FormatThreeDigits(mid) + " (one round)"
+		return trial.FormatSignificantDigits(mid) + " (one round)"
 	default:
-		return fmt.Sprintf("%s (%s to %s)", trial.FormatThreeDigits(mid), trial.FormatThreeDigits(low), trial.FormatThreeDigits(high))
+		return fmt.Sprintf("%s (%s to %s)", trial.FormatSignificantDigits(mid), trial.FormatSignificantDigits(low), trial.FormatSignificantDigits(high))
 	}
 }
 
@@ -128,7 +128,7 @@ func (t *resultTable) print(w io.Writer) {
 	for _, r := range t.rows {
 		fmt.Fprintf(w, "| %s | %s |", r.name(), r.system.fsyncGuarantee)
 		for _, c := range shown {
-			fmt.Fprintf(w, " %s |", trial.FormatThreeDigits(trial.Median(r.columnValues(c.value))))
+			fmt.Fprintf(w, " %s |", trial.FormatSignificantDigits(trial.Median(r.columnValues(c.value))))
 		}
 		if r == base {
 			fmt.Fprintln(w, " |")

@@ -101,7 +101,7 @@ type promtoolTestFile struct {
 	}
 }
 
-func TestAlertsTestedFiringAndNotFiring(t *testing.T) {
+func TestAlertsHaveFiringAndNonFiringTests(t *testing.T) {
 	fires, quiet := map[string]bool{}, map[string]bool{}
 	for _, file := range promtoolTestFiles {
 		var u promtoolTestFile
@@ -188,10 +188,10 @@ func TestPromtoolChecksPass(t *testing.T) {
 	}
 }
 
-// TestAlertTestsFailIfAlertNeverFires checks that every alert has an effective promtool unit test.
+// TestPromtoolDetectsNeverFiringAlerts checks that every alert has an effective promtool unit test.
 // It replaces every alert expression with one that never fires. The unit tests must then fail for
 // each alert.
-func TestAlertTestsFailIfAlertNeverFires(t *testing.T) {
+func TestPromtoolDetectsNeverFiringAlerts(t *testing.T) {
 	requireTools(t, "promtool")
 	var r alertRuleFile
 	text := readFile(t, "alerts.yaml")

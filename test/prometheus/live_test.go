@@ -17,10 +17,10 @@ import (
 // The live test runs in accelerated time: the scrape interval and the durations in the rules and
 // dashboards are divided by timeSpeedup.
 const (
-	timeSpeedup    = 30
-	scrapeInterval = 15 * time.Second / timeSpeedup
-	rateWindow     = 5 * time.Minute / timeSpeedup
-	liveTimeout    = 4 * time.Minute // generous, because it only guards against hangs
+	timeSpeedup     = 30
+	scrapeInterval  = 15 * time.Second / timeSpeedup
+	rateWindow      = 5 * time.Minute / timeSpeedup
+	liveTestTimeout = 4 * time.Minute // generous, because it only guards against hangs
 )
 
 var durationPattern = regexp.MustCompile(`(for: |\[)(\d+[smh])\b`)
@@ -64,7 +64,7 @@ func startLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	load := c.Command(ctx, "mrbench", "mixed", "--addr", c.ClientAddrsFlagValue(), "--topic", "events", "--create", "--partitions", "6", "--replicas", "3",
-		"--duration", liveTimeout.String(), "--size", "100", "--clients", "2", "--window", "50", "--rate", "200")
+		"--duration", liveTestTimeout.String(), "--size", "100", "--clients", "2", "--window", "50", "--rate", "200")
 	load.WaitDelay = time.Second
 	must(t, load.Start())
 	t.Cleanup(func() {
@@ -77,7 +77,7 @@ func startLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 
 func TestLiveAlertsAndDashboards(t *testing.T) {
 	requireTools(t, "prometheus", "promtool")
-	ctx, cancel := context.WithTimeout(t.Context(), liveTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), liveTestTimeout)
 	defer cancel()
 	c, prom := startMonitoredCluster(ctx, t)
 	begin := time.Now()

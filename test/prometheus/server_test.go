@@ -72,7 +72,7 @@ func (s *promServer) waitUntil(t *testing.T, what string, condition func() bool)
 			return fmt.Errorf("the log of Prometheus:\n%s", s.logTail())
 		}
 		return nil
-	}, testkit.WaitTimeout(liveTimeout))
+	}, testkit.WaitTimeout(liveTestTimeout))
 	return time.Since(begin)
 }
 

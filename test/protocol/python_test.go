@@ -19,7 +19,7 @@ import (
 const (
 	pythonPath  = "/usr/bin/python3" // Debian's Python, which finds Debian's grpc package
 	recordCount = 3000
-	timeout     = 3 * time.Minute // generous, because it only guards against hangs
+	testTimeout = 3 * time.Minute // generous, because it only guards against hangs
 )
 
 func must(t *testing.T, err error) {
@@ -64,7 +64,7 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	bin, dir := t.TempDir(), installPythonClient(t)
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {

@@ -196,7 +196,7 @@ func (a *aclChecker) compareWithModel(n *node, actual *metadata.Access, want *ac
 		return
 	}
 	for _, u := range actual.Users() {
-		if !a.claimUserID(u, want.accounts[u.GetName()]) {
+		if !a.registerUniqueUserID(u, want.accounts[u.GetName()]) {
 			a.sim.failf("an id of a user is given out twice", "node %d: %d, to %s", n.id, u.GetUserId(), u.GetName())
 		}
 	}
@@ -236,14 +236,14 @@ type loginSession struct {
 
 func (a *aclChecker) startClient(i int, name string, topic *trackedTopic) {
 	ac := &authClient{checker: a, userName: name, usesPassword: a.rnd.IntN(4) > 0, sessionByNode: map[uint64]*loginSession{}}
-	ac.producer = &producer{sim: a.sim, clientID: firstAuthClientID + i, partition: topic.partitions[i%len(topic.partitions)], authClient: ac}
-	ac.reader = &readerClient{sim: a.sim, id: firstAuthClientID + i, partitions: topic.partitions}
+	ac.producer = &producer{sim: a.sim, clientID: authClientIDBase + i, partition: topic.partitions[i%len(topic.partitions)], authClient: ac}
+	ac.reader = &readerClient{sim: a.sim, id: authClientIDBase + i, partitions: topic.partitions}
 	a.sim.workload.producers = append(a.sim.workload.producers, ac.producer)
 	ac.producer.produceLoop()
 	ac.requestLoop()
 }
 
-const firstAuthClientID = 500
+const authClientIDBase = 500
 
 // errDenied is the simulated response to an unauthorized request.
 var errDenied = errors.New("no rule allows it")
@@ -299,7 +299,7 @@ func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource
 	case errors.As(err, &denied) && denied.ACLsMayBeStale:
 		ac.checker.sim.recordFault(requestDeniedForStaleACLs, "")
 	case errors.As(err, &denied) && denied.LoginInvalidated:
-		ac.checkLogoutWasJustified(n)
+		ac.checkLogoutDueToUserChange(n)
 	default:
 		ac.checkAuthzDecision(n, op, resource, err)
 	}
@@ -319,16 +319,16 @@ func (ac *authClient) connect(n *node) bool {
 		if !known || !exists || fakePasswordOf(user) != current.fakePassword {
 			return false
 		}
-		l.user, l.account = user, ac.checker.expectedACLsOn(n).accounts[ac.userName]
+		l.user, l.account = user, ac.checker.expectedACLsOnNode(n).accounts[ac.userName]
 	}
 	ac.sessionByNode[n.id] = l
 	return true
 }
 
-// checkLogoutWasJustified is called when a node has ended the client's login session. The node may
-// do that only if the user was changed or deleted.
-func (ac *authClient) checkLogoutWasJustified(n *node) {
-	if ac.checker.expectedACLsOn(n).accounts[ac.userName] == ac.sessionByNode[n.id].account {
+// checkLogoutDueToUserChange is called when a node has ended the client's login session. The node
+// may do that only if the user was changed or deleted.
+func (ac *authClient) checkLogoutDueToUserChange(n *node) {
+	if ac.checker.expectedACLsOnNode(n).accounts[ac.userName] == ac.sessionByNode[n.id].account {
 		ac.checker.sim.failf("a login ends", "node %d wrongly reports that user %s was deleted or has a new password", n.id, ac.userName)
 	}
 	delete(ac.sessionByNode, n.id)
@@ -337,7 +337,7 @@ func (ac *authClient) checkLogoutWasJustified(n *node) {
 // checkAuthzDecision checks that an authorization decision follows the ACLs that the node has
 // applied, and that these ACLs were not superseded too long ago.
 func (ac *authClient) checkAuthzDecision(n *node, op acl.Operation, resource acl.Resource, err error) {
-	sim, l, session := ac.checker.sim, ac.checker.expectedACLsOn(n), ac.sessionByNode[n.id]
+	sim, l, session := ac.checker.sim, ac.checker.expectedACLsOnNode(n), ac.sessionByNode[n.id]
 	if l == nil { // the node has not loaded its store yet
 		sim.failf("a node decides without rules", "node %d: %s, %s %v: %v", n.id, ac.userName, op, resource, err)
 		return
@@ -358,11 +358,11 @@ func (ac *authClient) checkAuthzDecision(n *node, op acl.Operation, resource acl
 	}
 }
 
-// expectedACLsOn returns the users and ACLs that node n should have at its applied index of the
+// expectedACLsOnNode returns the users and ACLs that node n should have at its applied index of the
 // metadata log. It returns nil if the node's metadata replica has not published its status yet. A
 // running node must match the result exactly, because the node has processed all of its queued
 // messages.
-func (a *aclChecker) expectedACLsOn(n *node) *aclState {
+func (a *aclChecker) expectedACLsOnNode(n *node) *aclState {
 	s := n.status(raftcore.MetadataGroup)
 	if s == nil {
 		return nil

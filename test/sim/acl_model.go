@@ -161,9 +161,9 @@ type userIdentity struct {
 	createdRevision uint64
 }
 
-// claimUserID records u as the owner of its user ID, unless the ID already has an owner. It returns
-// false if a different user has had that ID.
-func (l *aclModel) claimUserID(u *metav1.User, a userAccount) bool {
+// registerUniqueUserID records u as the owner of its user ID, unless the ID already has an owner.
+// It returns false if a different user has had that ID.
+func (l *aclModel) registerUniqueUserID(u *metav1.User, a userAccount) bool {
 	identity := userIdentity{u.GetName(), a.createdRevision}
 	if _, taken := l.userByID[u.GetUserId()]; !taken {
 		l.userByID[u.GetUserId()] = identity

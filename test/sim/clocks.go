@@ -64,10 +64,11 @@ func (c *wrongClockFault) isPlausibleTime(millis int64) bool {
 	return max(off, -off) < (year / 2).Milliseconds()
 }
 
-// checkEntryTimes checks the timestamps that a leader writes into log entries. If one node's clock
-// is years off, the leader must not use that time once it can identify the wrong clock. It can do
-// so in a Raft group of at least three voters, after it has received the time of every voter.
-func (c *wrongClockFault) checkEntryTimes(n *node, env *raftv1.Envelope) {
+// checkEntryTimestamps checks the timestamps that a leader writes into log entries. If one node's
+// clock is years off, the leader must not use that time once it can identify the wrong clock. It
+// can do so in a Raft group of at least three voters, after it has received the time of every
+// voter.
+func (c *wrongClockFault) checkEntryTimestamps(n *node, env *raftv1.Envelope) {
 	l := c.sim.recordChecker.partitionByGroup[raftcore.GroupID(env.GetGroupId())]
 	if l == nil || c.nodeID == 0 || l.retention.hasFutureTimestamps {
 		return
@@ -86,17 +87,17 @@ func (c *wrongClockFault) checkEntryTimes(n *node, env *raftv1.Envelope) {
 	}
 }
 
-// eraseClockReadingsByRestart tests that nodes do not trust a wrong clock when they have few other
+// restartToForgetPeerClocks tests that nodes do not trust a wrong clock when they have few other
 // clocks to compare it with. It restarts nodes, so that they forget the correct clock readings from
 // their peers. It injects one of two faults:
 //   - All nodes restart, except the node with the wrong clock.
 //   - All nodes restart, and the outbound links of one node with a correct clock are cut.
-func (c *wrongClockFault) eraseClockReadingsByRestart() {
+func (c *wrongClockFault) restartToForgetPeerClocks() {
 	sim := c.sim
 	if c.nodeID == 0 || !sim.faultInjector.enabled {
 		return
 	}
-	sim.eventLoop.scheduleAfter(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.eraseClockReadingsByRestart)
+	sim.eventLoop.scheduleAfter(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.restartToForgetPeerClocks)
 	wrongNode := sim.nodes[c.nodeID-1]
 	if wrongNode.clock.injectedOffset == 0 || !wrongNode.up {
 		return
@@ -106,7 +107,7 @@ func (c *wrongClockFault) eraseClockReadingsByRestart() {
 		sim.recordFault(nodeIsolated, "node %d is cut off, while the clock of node %d is wrong", silent.id, wrongNode.id)
 		for _, n := range sim.nodes {
 			if n != silent {
-				sim.network.blockLink(silent.id, n.id, clockFaultIsolationTime)
+				sim.network.blockLink(silent.id, n.id, correctClockIsolationTime)
 			}
 		}
 	}
@@ -119,10 +120,10 @@ func (c *wrongClockFault) eraseClockReadingsByRestart() {
 	}
 }
 
-// clockFaultIsolationTime is how long eraseClockReadingsByRestart isolates a node that has a
+// correctClockIsolationTime is how long restartToForgetPeerClocks isolates a node that has a
 // correct clock. It is long enough for the other nodes to elect a leader, stop waiting for that
 // node's clock reading, and delete expired records.
-const clockFaultIsolationTime = 4 * electionTimeout
+const correctClockIsolationTime = 4 * electionTimeout
 
 // nodeClock is a node's clock, with its drift and skew.
 type nodeClock struct {

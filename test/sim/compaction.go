@@ -27,22 +27,22 @@ type compactionDriver struct {
 	// keyMapBytes limits the memory for compaction's map of record keys. compactedEntryBytesMax
 	// limits the size of a Raft entry that holds compacted records. 0 means the production default.
 	keyMapBytes, compactedEntryBytesMax int
-	cleanerBytesPerSecond               int64 // compaction's write rate limit; 0 means the production default
+	compactionBytesPerSecond            int64 // compaction's write rate limit; 0 means the production default
 	// writesOffsetGaps is true if a simulated client appends batches with explicit offsets, and
 	// leaves gaps between these offsets. A restore from a backup appends such batches.
-	writesOffsetGaps   bool
-	lastSparseRecordID uint64
-	// cleanerBytesRead is the total number of bytes that compaction had read on all nodes at the
-	// last call of maybeDisturbCompaction.
-	cleanerBytesRead uint64
+	writesOffsetGaps        bool
+	lastGappedBatchRecordID uint64
+	// compactionBytesRead is the total number of bytes that compaction had read on all nodes at the
+	// last call of maybeRaceWithCompaction.
+	compactionBytesRead uint64
 
 	topic        *trackedTopic // nil until the topic's creation is requested
 	model        *compacted.Topic
 	modelByGroup map[raftcore.GroupID]*compacted.Partition
-	// holdVersion7Until is the time until which a rolling upgrade pauses at cluster version 7, the
-	// last version without compaction. It is 0 until shouldHoldClusterVersion7 has chosen that
+	// upgradePausedUntil is the time until which a rolling upgrade pauses at cluster version 7, the
+	// last version without compaction. It is 0 until shouldPauseUpgrade has chosen that
 	// time.
-	holdVersion7Until time.Duration
+	upgradePausedUntil time.Duration
 }
 
 const keyedTopicName = "keyed"
@@ -66,7 +66,7 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 		d.keyMapBytes = 1 + rnd.IntN(400) // memory for only 1 to 20 keys per compaction run
 	}
 	if rnd.IntN(3) == 0 {
-		d.cleanerBytesPerSecond = 2000 + rnd.Int64N(10_000)
+		d.compactionBytesPerSecond = 2000 + rnd.Int64N(10_000)
 	}
 	return d
 }
@@ -83,7 +83,7 @@ func (d *compactionDriver) createTopicAndStartClients() {
 		// In a rolling upgrade the cluster starts on an old version, which has no topic settings.
 		d.model, config = compacted.NewTopic(nil, false)
 	} else {
-		d.model, config = compacted.NewTopic(&s, s.Policy != compacted.Delete && d.rnd.IntN(8) > 0)
+		d.model, config = compacted.NewTopic(&s, s.CleanupPolicy != compacted.Delete && d.rnd.IntN(8) > 0)
 	}
 	d.topic = sim.topicAdmin.createTopicWithConfig(keyedTopicName, 1+d.rnd.IntN(4)/3, 3, config, func() {
 		for i, l := range d.topic.partitions {
@@ -99,10 +99,10 @@ func (d *compactionDriver) createTopicAndStartClients() {
 	}
 	for _, l := range d.topic.partitions {
 		sim.workload.startProducer(l)
-		d.startTableReadersLoop(l)
+		d.startKeyedReadersLoop(l)
 	}
 	if d.writesOffsetGaps {
-		d.appendSparseBatchLoop(d.topic.partitions[0])
+		d.appendOffsetGapsLoop(d.topic.partitions[0])
 	}
 }
 
@@ -142,7 +142,7 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	if model == nil || d.sim.violation != nil {
 		return
 	}
-	bounds := compacted.RemovalLimits{LeaderTimeMillisMax: d.leaderClockMillisMax()}
+	bounds := compacted.RecordRemovalLimits{LeaderTimeMillisMax: d.leaderClockMillisMax()}
 	if l := d.sim.recordChecker.partitionByGroup[g]; l != nil {
 		bounds.RequestedDeleteOffset = l.retention.requestedDeleteOffset
 	}
@@ -151,9 +151,9 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	counts := &d.sim.faultCounts
 	counts[recordSuperseded] += uint64(effects.SupersededRecords)
 	counts[tombstoneExpired] += uint64(effects.ExpiredTombstones)
-	counts[compactionCommandStale] += uint64(effects.StaleCommands)
+	counts[staleCompactionCommand] += uint64(effects.StaleCommands)
 	if effects.CompletedPasses > 0 {
-		d.sim.recordFault(compactionPassCompleted, "group %d is compacted: %+v", g, model.Summary())
+		d.sim.recordFault(compactionRunCompleted, "group %d is compacted: %+v", g, model.Summary())
 	}
 }
 
@@ -200,21 +200,21 @@ func (d *compactionDriver) compactedEntryIndexes(g raftcore.GroupID) (indexes []
 	return indexes
 }
 
-// checkRecovered checks a compacted partition after a disaster recovery. It compares the
+// checkRecoveredPartition checks a compacted partition after a disaster recovery. It compares the
 // acknowledged records below the offset `end` with the model.
-func (d *compactionDriver) checkRecovered(kv *store.MemKV, l *observedPartition, end raftcore.Offset) {
+func (d *compactionDriver) checkRecoveredPartition(kv *store.MemKV, l *observedPartition, end raftcore.Offset) {
 	ackedEnd := l.firstOffset
 	for offset := range l.valueByOffset { // takes the maximum: the order does not matter
 		ackedEnd = max(ackedEnd, offset+1)
 	}
-	d.failOnError(nil, l.group, withReplicaSource(kv.View, l.group, func(s compacted.ReplicaView) error {
+	d.failOnError(nil, l.group, withReplicaView(kv.View, l.group, func(s compacted.ReplicaView) error {
 		return l.compactionModel.CheckRecoveredReplica(s, min(end, ackedEnd))
 	}))
 }
 
-// withReplicaSource calls f with a view of the replica of Raft group g. The view reads from the
+// withReplicaView calls f with a view of the replica of Raft group g. The view reads from the
 // store view that openView returns.
-func withReplicaSource(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.ReplicaView) error) error {
+func withReplicaView(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.ReplicaView) error) error {
 	v, err := openView()
 	if err != nil {
 		return err
@@ -253,9 +253,9 @@ func (d *compactionDriver) alterSettingsLoop() {
 	}
 	c := compacted.SettingsChange{Settings: d.generator.Settings()}
 	if d.rnd.IntN(4) == 0 {
-		c.Compacting = new(c.Policy != compacted.Delete && d.rnd.IntN(2) == 0)
+		c.Compacting = new(c.CleanupPolicy != compacted.Delete && d.rnd.IntN(2) == 0)
 	}
-	d.topic.maybeCutLinkFromMetadataLeader()
+	d.topic.maybeBlockMetadataUpdates()
 	d.alterSettings(c)
 }
 
@@ -264,7 +264,7 @@ func (d *compactionDriver) alterSettingsLoop() {
 // settings.
 func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 	sim, command := d.sim, c.AlterCommand(d.topic.topicID)
-	d.model.ExpectChange(marshalCommand(command), c)
+	d.model.ExpectSettingsChange(marshalCommand(command), c)
 	sim.logf("topic %d is to have the settings %+v", d.topic.topicID, c)
 	sim.proposeMetadata(nil, command, func(res actors.ProposeResult) {
 		if res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
@@ -275,92 +275,92 @@ func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
 			// know of this entry yet. The model learns of applied entries from the leader's
 			// published status, and the leader responds before it publishes.
 			sim.eventLoop.scheduleAfter(0, func() {
-				d.model.AcknowledgeChange(res.EntryPosition.Index)
+				d.model.AcknowledgeSettingsChange(res.EntryPosition.Index)
 				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged", d.topic.topicID, res.EntryPosition.Index)
 			})
 		})
 	})
 }
 
-// shouldHoldClusterVersion7 reports whether a rolling upgrade must pause at cluster version 7, the
+// shouldPauseUpgrade reports whether a rolling upgrade must pause at cluster version 7, the
 // last version without compaction. During the pause, it sets the topic's cleanup policy to
 // "compact". This tests that a policy that was set at version 7 does not start compaction, even
 // after the upgrade.
-func (d *compactionDriver) shouldHoldClusterVersion7(current raftcore.Version) bool {
+func (d *compactionDriver) shouldPauseUpgrade(current raftcore.Version) bool {
 	if d.topic == nil {
 		return false
 	}
-	if d.holdVersion7Until == 0 {
-		if s, _ := d.model.LatestSettings(); s.Policy != compacted.Compact {
+	if d.upgradePausedUntil == 0 {
+		if s, _ := d.model.LatestSettings(); s.CleanupPolicy != compacted.Compact {
 			if current == raftcore.Version7 {
 				d.alterSettings(compacted.SettingsChange{Settings: d.generator.FastCompactionSettings()})
 			}
 			return true
 		}
-		d.holdVersion7Until = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
-		d.sim.recordFault(compactPolicyBeforeVersion8, "topic %d has the compact policy at cluster version 7", d.topic.topicID)
+		d.upgradePausedUntil = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
+		d.sim.recordFault(compactPolicySetBeforeUpgrade, "topic %d has the compact policy at cluster version 7", d.topic.topicID)
 	}
-	return d.sim.eventLoop.now < d.holdVersion7Until
+	return d.sim.eventLoop.now < d.upgradePausedUntil
 }
 
-// maybeDisturbCompaction sometimes sends a request that races with a compaction in progress. The
+// maybeRaceWithCompaction sometimes sends a request that races with a compaction in progress. The
 // request either repeats an old compaction command or switches the topic to the delete policy. The
 // function is called each time an actor on node n has run, and acts only if compaction has read
 // data since the last call.
-func (d *compactionDriver) maybeDisturbCompaction(n *node) {
+func (d *compactionDriver) maybeRaceWithCompaction(n *node) {
 	if d.topic == nil {
 		return
 	}
-	before := d.cleanerBytesRead
-	if d.cleanerBytesRead = d.sim.actorMetrics.Compaction.BytesRead.Load(); d.cleanerBytesRead == before || !d.sim.faultInjector.enabled {
+	before := d.compactionBytesRead
+	if d.compactionBytesRead = d.sim.actorMetrics.Compaction.BytesRead.Load(); d.compactionBytesRead == before || !d.sim.faultInjector.enabled {
 		return
 	}
 	switch perMille := d.rnd.IntN(1000); {
 	case perMille < 100:
-		d.repeatOldCommand(n)
+		d.replayOldCompactionCommand(n)
 	case perMille < 110:
 		c := compacted.SettingsChange{Settings: d.generator.Settings()}
-		c.Policy = compacted.Delete
+		c.CleanupPolicy = compacted.Delete
 		d.alterSettings(c)
 	}
 }
 
-// repeatOldCommand proposes an already applied compaction command again, if node n leads the
-// partition. This simulates a delayed command from a former leader, which must have no effect.
-func (d *compactionDriver) repeatOldCommand(n *node) {
+// replayOldCompactionCommand proposes an already applied compaction command again, if node n leads
+// the partition. This simulates a delayed command from a former leader, which must have no effect.
+func (d *compactionDriver) replayOldCompactionCommand(n *node) {
 	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
-	if old := l.compactionModel.AppliedCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
+	if old := l.compactionModel.AppliedCompactionCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
 		payload := old[len(old)-1-d.rnd.IntN(min(len(old), 10))]
 		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})}})
 	}
 }
 
-// appendSparseBatchLoop repeatedly appends batches with explicit offsets and gaps between them, as
+// appendOffsetGapsLoop repeatedly appends batches with explicit offsets and gaps between them, as
 // a restore from a backup does. It runs until fault injection ends. The partition may refuse a
 // batch, because another producer may have used those offsets first.
-func (d *compactionDriver) appendSparseBatchLoop(l *observedPartition) {
+func (d *compactionDriver) appendOffsetGapsLoop(l *observedPartition) {
 	sim := d.sim
 	if sim.faultPhaseOver {
 		return
 	}
-	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.appendSparseBatchLoop(l) })
+	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.appendOffsetGapsLoop(l) })
 	n := sim.leaderOf(l.group)
 	if n == nil || !n.routerCore.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
 	var ids []uint64
 	for range 1 + d.rnd.IntN(batchRecordsMax) {
-		d.lastSparseRecordID++
-		ids = append(ids, d.lastSparseRecordID)
+		d.lastGappedBatchRecordID++
+		ids = append(ids, d.lastGappedBatchRecordID)
 	}
 	payload, err := d.generator.SparseBatch(ids)
 	if err != nil {
 		panic("mrsim: a batch that can't be encoded: " + err.Error())
 	}
-	partition.MarkToKeepOffsets(payload, n.status(l.group).HighWatermark+raftcore.Offset(d.rnd.IntN(30)))
+	partition.MarkToKeepOriginalOffsets(payload, n.status(l.group).HighWatermark+raftcore.Offset(d.rnd.IntN(30)))
 	n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
 		if v := res.Outcome.Verdict; res.Err == nil && v == raftcore.Accepted {
-			sim.recordFault(sparseBatchAppended, "")
+			sim.recordFault(offsetGapBatchAppended, "")
 		} else if res.Err == nil && v != raftcore.Refused {
 			sim.failf("a good batch is refused", "group %d: a batch that keeps its offsets: %v", l.group, v)
 		}
@@ -368,14 +368,14 @@ func (d *compactionDriver) appendSparseBatchLoop(l *observedPartition) {
 }
 
 const (
-	// compactionPassTimeout is how long a healthy cluster may take to finish one compaction run, or
+	// compactionRunTimeout is how long a healthy cluster may take to finish one compaction run, or
 	// to remove the last tombstones. It is longer than the one-minute backoff after a compaction
 	// error.
-	compactionPassTimeout = 120 * time.Second
-	// finalCompactionPassesMax limits how many compaction runs awaitCompacted waits for. One run
+	compactionRunTimeout = 120 * time.Second
+	// compactionRunsMax limits how many compaction runs awaitCompacted waits for. One run
 	// handles only as many keys as fit in its key map, so a topic needs many runs if that map is
 	// configured to be tiny.
-	finalCompactionPassesMax = 8
+	compactionRunsMax = 8
 )
 
 // awaitCompacted checks that a healthy cluster compacts the idle topic completely. Afterwards no
@@ -386,7 +386,7 @@ func (d *compactionDriver) awaitCompacted() {
 		return
 	}
 	s, isCompacting := d.model.LatestSettings()
-	if s.Policy == compacted.Compact && !isCompacting {
+	if s.CleanupPolicy == compacted.Compact && !isCompacting {
 		// The cleanup policy is "compact", but compaction is switched off by a separate flag. Set
 		// the same policy again, to check that this alone does not switch compaction on.
 		d.awaitSettingsAltered(compacted.SettingsChange{Settings: d.generator.FastCompactionSettings()})
@@ -395,16 +395,16 @@ func (d *compactionDriver) awaitCompacted() {
 	// Switch to settings that compact everything quickly. This also restarts the cleaner (the
 	// compaction worker). If the current settings already compact everything, keep them half of the
 	// time, to check that compaction also finishes without that restart.
-	if !isCompacting || !s.CompactsEverything() || d.rnd.IntN(2) == 0 {
+	if !isCompacting || !s.AllowsFullCompaction() || d.rnd.IntN(2) == 0 {
 		s = d.generator.FastCompactionSettings()
 		d.awaitSettingsAltered(compacted.SettingsChange{Settings: s, Compacting: new(true)})
 	}
-	for range finalCompactionPassesMax {
-		passes := sim.faultCounts[compactionPassCompleted]
-		if !sim.eventLoop.await(compactionPassTimeout, func() bool {
-			return sim.faultCounts[compactionPassCompleted] > passes || d.isFullyCompacted() || d.hasFarFutureTimestamp()
+	for range compactionRunsMax {
+		passes := sim.faultCounts[compactionRunCompleted]
+		if !sim.eventLoop.await(compactionRunTimeout, func() bool {
+			return sim.faultCounts[compactionRunCompleted] > passes || d.isFullyCompacted() || d.hasFarFutureTimestamp()
 		}) {
-			sim.failf("liveness", "compaction makes no progress for %v with the settings %+v; first partition: %+v", compactionPassTimeout, s, d.model.Partitions[0].Summary())
+			sim.failf("liveness", "compaction makes no progress for %v with the settings %+v; first partition: %+v", compactionRunTimeout, s, d.model.Partitions[0].Summary())
 		}
 	}
 	if d.isFullyCompacted() {
@@ -423,7 +423,7 @@ func (d *compactionDriver) isFullyCompacted() bool {
 // compacted.
 func (d *compactionDriver) hasFarFutureTimestamp() bool {
 	return slices.ContainsFunc(d.model.Partitions, func(p *compacted.Partition) bool {
-		return p.LatestEntryMillis() > d.leaderClockMillisMax()+(year/2).Milliseconds()
+		return p.LatestEntryTimeMillis() > d.leaderClockMillisMax()+(year/2).Milliseconds()
 	})
 }
 

@@ -77,7 +77,7 @@ func randomConfig(rnd *rand.Rand) simConfig {
 	}
 	// Enable a random subset of the fault kinds (swarm testing). Some states are reachable only
 	// when certain faults are absent.
-	for _, k := range []faultKind{linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit, nodeCrashed, nodeCrashed, allNodesCrashed, crashInCommit, writeError, readError, slowDisk, stalledDisk, clockJump, nodePaused, peerExitMisreported, producerEpochBumped, partitionMoved, leadershipTransferred, fullDisk, gracefulStop} {
+	for _, k := range []faultKind{linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit, nodeCrashed, nodeCrashed, allNodesCrashed, crashDuringDiskCommit, writeError, readError, slowDisk, stalledDisk, clockJump, nodePaused, peerExitFalselyReported, producerEpochBumped, partitionMoved, leadershipTransferred, fullDisk, gracefulStop} {
 		if rnd.IntN(3) > 0 {
 			s.faultWeights[k] += 1 + rnd.IntN(4)
 		}

@@ -32,9 +32,9 @@ type consumerGroup struct {
 	// assignmentsByGeneration holds the group leader's assignment, by generation and member ID.
 	assignmentsByGeneration map[int32]map[string]string
 	// latestGeneration is the highest generation in which a member got its assignment.
-	latestGeneration   int32
-	latestGenerationAt time.Duration
-	offsetCommits      [consumedPartitionCount]offsetCommitHistory
+	latestGeneration          int32
+	latestGenerationStartedAt time.Duration
+	offsetCommits             [consumedPartitionCount]offsetCommitHistory
 }
 
 const (
@@ -138,15 +138,15 @@ func (c *consumerGroup) checkSyncResponse(m *consumerMember, assignment string) 
 		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, but its leader assigned %q", m.generation, m.consumerNumber, assignment, want)
 	}
 	if m.generation > c.latestGeneration {
-		c.latestGeneration, c.latestGenerationAt = m.generation, c.sim.eventLoop.now
+		c.latestGeneration, c.latestGenerationStartedAt = m.generation, c.sim.eventLoop.now
 		c.sim.recordFault(consumersRebalanced, "consumers agree on generation %d", m.generation)
 		c.maybeCrashCoordinator()
 	}
 }
 
-// awaitStableThenLeave runs after all faults have ended. It waits until every partition has exactly
-// one consumer, and then makes all consumers leave the group.
-func (c *consumerGroup) awaitStableThenLeave() {
+// leaveAfterAssignmentSettles runs after all faults have ended. It waits until every partition has
+// exactly one consumer, and then makes all consumers leave the group.
+func (c *consumerGroup) leaveAfterAssignmentSettles() {
 	if c == nil || c.sim.violation != nil {
 		return
 	}

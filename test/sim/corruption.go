@@ -46,14 +46,14 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	}
 	sim.eventLoop.scheduleAfter(time.Duration(rnd.Int64N(int64(electionTimeout))), cr.corruptEntriesLoop)
 	r := sim.topicAdmin.trackedTopics[rnd.IntN(len(sim.topicAdmin.trackedTopics))]
-	if r.topicID == 0 || r.deleting || r.softDeleted {
+	if r.topicID == 0 || r.deletionRequested || r.softDeleted {
 		return
 	}
 	g := r.partitions[rnd.IntN(len(r.partitions))].group
 	l := sim.leaderOf(g)
 	// Skip a Raft group that partialLeaveJointFault is targeting, because that fault will make the
 	// leader unavailable.
-	if g == sim.partialLeaveJointFault.group && sim.partialLeaveJointFault.leaveJointIndex > 0 {
+	if g == sim.partialLeaveJointFault.group && sim.partialLeaveJointFault.jointConfigExitIndex > 0 {
 		return
 	}
 	if l == nil || !l.routerCore.Table().Meta.Version().Has(raftcore.FeatureReplaceCorruptReplica) || len(l.status(g).Voters) < 3 {
@@ -68,7 +68,7 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	// unavailableVoter is the only voter that gets corruption severe enough to stop its replica. It
 	// is 0 if no voter gets such corruption.
 	unavailableVoter := raftcore.NodeID(0)
-	if !cr.hasCorruptReplica(g) && rnd.IntN(2) == 0 && !cr.jointQuorumNeedsAllVoters(g) {
+	if !cr.hasCorruptReplica(g) && rnd.IntN(2) == 0 && !cr.jointConfigCannotLoseVoter(g) {
 		unavailableVoter = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	sharedIndex := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
@@ -89,9 +89,9 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	}
 }
 
-// jointQuorumNeedsAllVoters reports whether any replica of g is in a joint configuration whose old
+// jointConfigCannotLoseVoter reports whether any replica of g is in a joint configuration whose old
 // half has only one or two voters. That half has no quorum if it loses a single voter.
-func (cr *corruptionInjector) jointQuorumNeedsAllVoters(g raftcore.GroupID) bool {
+func (cr *corruptionInjector) jointConfigCannotLoseVoter(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
 		s, err := store.InspectReplica(n.memStore.SyncedView(), g)
 		if err != nil {
@@ -202,7 +202,7 @@ func (cr *corruptionInjector) isIntactOnOtherVoter(n *node, leader *actors.Statu
 	return kept
 }
 
-func (cr *corruptionInjector) isCorruptSomewhere(key string) bool {
+func (cr *corruptionInjector) isEntryCorruptOnAnyNode(key string) bool {
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
 		return len(n.corruptValues.byKey) > 0 && slices.ContainsFunc(n.corruptValues.keysOfGroup(groupOfKey(key)), func(lost string) bool { return indexOfKey(lost) == indexOfKey(key) })
 	})
@@ -213,7 +213,7 @@ func (cr *corruptionInjector) isCorruptSomewhere(key string) bool {
 func (cr *corruptionInjector) isEntryRetained(key string) bool {
 	l := cr.sim.recordChecker.partitionByGroup[groupOfKey(key)]
 	records, ok := cr.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)].stateMachine.(actors.RecordStateMachine)
-	return ok && l != nil && !l.deleting && (indexOfKey(key) > records.Discarded() || slices.Contains(cr.sim.compaction.compactedEntryIndexes(l.group), indexOfKey(key)))
+	return ok && l != nil && !l.deletionRequested && (indexOfKey(key) > records.Discarded() || slices.Contains(cr.sim.compaction.compactedEntryIndexes(l.group), indexOfKey(key)))
 }
 
 // isIntactOnOtherDisk reports whether any disk holds an intact copy of a log entry, not counting
@@ -256,7 +256,7 @@ func (cr *corruptionInjector) hasCorruptReplica(g raftcore.GroupID) bool {
 // membership. A committed membership change is not enough: the commit index is not fsynced
 // immediately, so the old membership can return if all nodes lose power.
 func (cr *corruptionInjector) recordReplicaReplaced(s *actors.Status) {
-	if !s.Told || cr.sim.membershipChecker.latestStatus[s.Group] != s {
+	if !s.Told || cr.sim.membershipChecker.latestStatusByGroup[s.Group] != s {
 		return
 	}
 	// Keys are independent, so the order does not matter.
@@ -265,8 +265,8 @@ func (cr *corruptionInjector) recordReplicaReplaced(s *actors.Status) {
 	})
 }
 
-// wasEverCorruptOn reports whether a replica of g on n has ever had corrupt entries.
-func (cr *corruptionInjector) wasEverCorruptOn(n *node, g raftcore.GroupID) bool {
+// nodeEverHadCorruptReplica reports whether a replica of g on n has ever had corrupt entries.
+func (cr *corruptionInjector) nodeEverHadCorruptReplica(n *node, g raftcore.GroupID) bool {
 	for key := range cr.everCorruptReplicas { // any match will do: the order does not matter
 		if key.group == g && cr.sim.membershipChecker.nodeByReplica[key] == n.id {
 			return true
@@ -305,7 +305,7 @@ func (cr *corruptionInjector) checkCorruptReplicasTombstoned(n *node) {
 		cr.sim.failf("marks can't be read", "node %d: %v", n.id, err)
 	}
 	for _, m := range marks {
-		if _, err := store.CurrentKeyGeneration(v, m.Group); !errors.Is(err, store.ErrTombstone) {
+		if _, err := store.CurrentKeyGeneration(v, m.Group); !errors.Is(err, store.ErrReplicaDeleted) {
 			cr.sim.failf("a damaged replica could run again", "node %d, group %d, replica %d has no tombstone: %v", n.id, m.Group, m.Replica, err)
 		}
 	}
@@ -330,11 +330,11 @@ func (cr *corruptionInjector) maybeCrashBeforeReplacement(n *node) {
 // notifies the replica, as the real gRPC services do. It returns true if err was caused by injected
 // corruption.
 func (cr *corruptionInjector) handleReadError(n *node, g raftcore.GroupID, err error) bool {
-	if errors.Is(err, store.ErrDamaged) && cr.wasEverCorruptOn(n, g) {
+	if errors.Is(err, store.ErrDamaged) && cr.nodeEverHadCorruptReplica(n, g) {
 		n.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: &actors.CorruptionDetected{Err: err}})
 		return true
 	}
-	return errors.Is(err, store.ErrTombstone) && cr.wasEverCorruptOn(n, g)
+	return errors.Is(err, store.ErrReplicaDeleted) && cr.nodeEverHadCorruptReplica(n, g)
 }
 
 // describeRemainingCorruption describes a corrupt replica that has not been repaired or replaced.

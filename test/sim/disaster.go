@@ -35,7 +35,7 @@ import (
 const (
 	networkSplitDurationMax = 3 * electionTimeout // longest network split before the disks are lost
 	recoveryTimeout         = 30 * electionTimeout
-	lostNodesCheckDuration  = 6 * electionTimeout
+	lostNodeObservationTime = 6 * electionTimeout
 )
 
 // seedRunsDisasterScenario selects a quarter of the seeds for the disaster scenario.
@@ -106,9 +106,9 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 		return
 	}
 	sim.recordFault(disksLost, "the disks of nodes %v are lost; %d groups are recovered from other replicas, %d need no recovery", lost, len(plan.GroupRecoveries), plan.HealthyGroupCount)
-	rc := &recoveredCluster{sim: sim, recoveryPlan: plan, highestTerms: map[raftcore.GroupID]uint64{}}
-	for r := range sim.raftChecker.leaders { // takes the maximum: the order does not matter
-		rc.highestTerms[r.group] = max(rc.highestTerms[r.group], r.term)
+	rc := &recoveredCluster{sim: sim, recoveryPlan: plan, lastTermBeforeDisaster: map[raftcore.GroupID]uint64{}}
+	for r := range sim.raftChecker.leaderByTerm { // takes the maximum: the order does not matter
+		rc.lastTermBeforeDisaster[r.group] = max(rc.lastTermBeforeDisaster[r.group], r.term)
 	}
 	rc.start(survivors)
 	rc.restartLostNodes(lost)
@@ -166,8 +166,9 @@ type recoveredCluster struct {
 	sim          *simulation
 	recoveryPlan *recovery.Plan
 	nodes        []*recoveredNode
-	// highestTerms holds, per Raft group, the last term that had a leader before the disaster.
-	highestTerms map[raftcore.GroupID]uint64
+	// lastTermBeforeDisaster holds, per Raft group, the last term that had a leader before the
+	// disaster.
+	lastTermBeforeDisaster map[raftcore.GroupID]uint64
 }
 
 // start applies the recovery plan to the surviving disks, starts their nodes, and checks that all
@@ -223,13 +224,13 @@ func (rc *recoveredCluster) describeLeaderlessGroup() string {
 		if l == nil {
 			return fmt.Sprintf("group %d, %v, has no leader", d.Group, &d.Partition)
 		}
-		if s := l.status(d.Group); s.Term <= rc.highestTerms[d.Group] {
-			rc.sim.failf("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, rc.highestTerms[d.Group])
+		if s := l.status(d.Group); s.Term <= rc.lastTermBeforeDisaster[d.Group] {
+			rc.sim.failf("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, rc.lastTermBeforeDisaster[d.Group])
 		}
 	}
 	// Every Raft group needs a leader, so map order does not matter.
 	for g, l := range rc.sim.recordChecker.partitionByGroup {
-		if !l.deleting && rc.isGroupInMetadata(g) && rc.leader(g) == nil {
+		if !l.deletionRequested && rc.isGroupInMetadata(g) && rc.leader(g) == nil {
 			return fmt.Sprintf("group %d, which needed no recovery, has no leader", g)
 		}
 	}
@@ -267,7 +268,7 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 	// Raft groups are independent: the order does not matter.
 	for g, l := range rc.sim.recordChecker.partitionByGroup {
 		n := rc.leader(g)
-		if n == nil || l.deleting || rc.sim.violation != nil {
+		if n == nil || l.deletionRequested || rc.sim.violation != nil {
 			continue
 		}
 		below, limited := safeBelow[g]
@@ -275,7 +276,7 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 			below = 1 << 60
 		}
 		if l.compactionModel != nil {
-			rc.sim.compaction.checkRecovered(n.kv, l, below)
+			rc.sim.compaction.checkRecoveredPartition(n.kv, l, below)
 			continue
 		}
 		start, values, err := (&node{sim: rc.sim, memStore: n.kv}).readAll(g)
@@ -322,8 +323,8 @@ func (rc *recoveredCluster) checkPartitionsAcceptAppends() {
 
 type proposeReplyFunc func(actors.ProposeResult)
 
-// Proposed implements actors.ProposeReply.
-func (f proposeReplyFunc) Proposed(res actors.ProposeResult) { f(res) }
+// OnProposalResult implements actors.ProposeReply.
+func (f proposeReplyFunc) OnProposalResult(res actors.ProposeResult) { f(res) }
 
 // restartLostNodes starts the lost nodes from their old disks and checks that no survivor follows
 // them.
@@ -335,7 +336,7 @@ func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
 	for _, id := range lost {
 		rc.startNode(sim.node(id))
 	}
-	for end := sim.eventLoop.now + lostNodesCheckDuration; sim.eventLoop.now < end && sim.violation == nil; sim.eventLoop.runUntil(sim.eventLoop.now + awaitPollInterval) {
+	for end := sim.eventLoop.now + lostNodeObservationTime; sim.eventLoop.now < end && sim.violation == nil; sim.eventLoop.runUntil(sim.eventLoop.now + awaitPollInterval) {
 		for _, n := range rc.nodes {
 			for _, g := range n.routerCore.Table().Groups() {
 				if s := n.status(g); s != nil && slices.Contains(lost, s.Leader) && s.Leader != 0 {
@@ -370,12 +371,12 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
 		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.diskSpace, Logger: discardLogger, Dispatcher: n,
 		OnFailure:     func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
-		Controller:    actors.ControllerConfig{RebalanceAfterTicks: rc.sim.rebalanceDriver.stableWaitTicks, MinuteTicks: rc.sim.joinAndDrainDriver.ticksPerMinute, Coordinators: -1},
+		Controller:    actors.ControllerConfig{RebalanceAfterTicks: rc.sim.rebalanceDriver.ticksStableBeforeMove, MinuteTicks: rc.sim.joinAndDrainDriver.ticksPerMinute, Coordinators: -1},
 		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.singleBatchProducers.limits },
 		ActorCounters: &rc.sim.actorMetrics, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
 	})
-	n.transportLink = rc.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: self.Cluster, StoreID: self.StoreID, Node: n.id, BootHistory: self.LatestStart(), DisasterRecoveryCount: self.Recovery}, n)
-	n.transportLink.ServeSnapshots(n)
+	n.transportLink = rc.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: self.Cluster, DataDirID: self.StoreID, NodeID: n.id, BootHistory: self.LatestStart(), DisasterRecoveryCount: self.Recovery}, n)
+	n.transportLink.SetSnapshotReceiver(n)
 	n.tickLoop()
 	return n
 }
@@ -434,7 +435,7 @@ func (n *recoveredNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 
 // SendReport implements dispatch.Sender.
 func (n *recoveredNode) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
-	n.transportLink.SendReport(uint64(to), r)
+	n.transportLink.SendNodeReport(uint64(to), r)
 }
 
 // SendSnapshot implements actors.SnapshotSender.
@@ -451,7 +452,7 @@ func (n *recoveredNode) Lost(to uint64, groups []uint64) { n.routerCore.Lost(to,
 // Gone implements transport.Receiver.
 func (n *recoveredNode) Gone(peer uint64) { n.routerCore.Gone(peer) }
 
-// SnapshotChunk implements transport.SnapshotChunkReceiver.
-func (n *recoveredNode) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
-	api.SnapshotChunkReceiver{Core: n.routerCore}.SnapshotChunk(from, req, reply)
+// OnSnapshotChunk implements transport.SnapshotChunkReceiver.
+func (n *recoveredNode) OnSnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+	api.SnapshotChunkReceiver{Core: n.routerCore}.OnSnapshotChunk(from, req, reply)
 }

@@ -108,7 +108,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 	}
 	d.checkWritesWereBatched(b, sync)
 	d.node.corruptValues.checkLastCopyNotDeleted(b)
-	d.node.corruptValues.untrackOverwrittenKeys(b)
+	d.node.corruptValues.clearOverwrittenCorruption(b)
 	switch {
 	case d.node.hadIOError && d.commitsUntilError < 0:
 		d.node.sim.failf("fail-stop", "node %d writes again after a write that failed", d.node.id)
@@ -128,7 +128,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 			return err
 		}
 		kept, unsynced := d.node.crash()
-		d.node.sim.recordFault(crashInCommit, "node %d loses power in a commit, %d of %d unsynced commits stay", d.node.id, kept, unsynced)
+		d.node.sim.recordFault(crashDuringDiskCommit, "node %d loses power in a commit, %d of %d unsynced commits stay", d.node.id, kept, unsynced)
 		d.node.restartLater(2 * time.Second)
 		return errNodeDown
 	}
@@ -188,9 +188,9 @@ func (d *disk) healthy() bool {
 // production. Each node then also writes the same data to a plain in-memory store (store.MemKV).
 // Both stores must have the same contents after every restart.
 
-// seedUsesJournal decides whether the simulated disks store Raft entries in journal files.
+// seedEnablesJournal decides whether the simulated disks store Raft entries in journal files.
 // Simulations of a rolling upgrade never do, because they start with a version that has no journal.
-func seedUsesJournal(seed uint64, u *rollingUpgrade) bool {
+func seedEnablesJournal(seed uint64, u *rollingUpgrade) bool {
 	return u.rnd == nil && rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0
 }
 
@@ -365,20 +365,20 @@ type diskFullInjector struct{ sim *simulation }
 // errDiskFull is the simulated response to an append that is rejected for lack of disk space.
 var errDiskFull = errors.New("the disk is nearly full")
 
-// fillMostDisksPerMille is the chance that most disks fill up together, as they do under evenly
+// mostDisksFullPerMille is the chance that most disks fill up together, as they do under evenly
 // spread load.
-const fillMostDisksPerMille = 500
+const mostDisksFullPerMille = 500
 
 // fillDisks fills either n's disk or the disks of all other nodes for a while. A node with a full
 // disk rejects client appends. Sometimes the disk is so full that the node also rejects replicated
 // entries.
 func (ds *diskFullInjector) fillDisks(n *node) {
 	sim := ds.sim
-	level, length := actors.SpaceLow, sim.randomDuration(100*time.Millisecond, 5*time.Second)
+	level, length := actors.DiskSpaceLow, sim.randomDuration(100*time.Millisecond, 5*time.Second)
 	if sim.randomBoolPerMille(400) {
-		level = actors.SpaceShort
+		level = actors.DiskSpaceCritical
 	}
-	if !sim.randomBoolPerMille(fillMostDisksPerMille) {
+	if !sim.randomBoolPerMille(mostDisksFullPerMille) {
 		ds.fillOneDisk(n, level, length)
 		return
 	}
@@ -394,7 +394,7 @@ func (ds *diskFullInjector) fillDisks(n *node) {
 
 func (ds *diskFullInjector) fillOneDisk(n *node, level actors.SpaceLevel, length time.Duration) {
 	sim := ds.sim
-	if n.diskSpace.Level() == actors.SpaceEnough {
+	if n.diskSpace.Level() == actors.DiskSpaceEnough {
 		n.diskFullSince = sim.eventLoop.now
 	}
 	n.diskSpace.Set(level)
@@ -408,7 +408,7 @@ func (ds *diskFullInjector) fillOneDisk(n *node, level actors.SpaceLevel, length
 }
 
 // endDiskFullFault ends a full-disk fault.
-func (n *node) endDiskFullFault() { n.diskSpace.Set(actors.SpaceEnough) }
+func (n *node) endDiskFullFault() { n.diskSpace.Set(actors.DiskSpaceEnough) }
 
 // rejectsAppend reports whether node n rejects an append to g for lack of disk space. As in the
 // real gRPC service, a leader does so if its own disk or a majority of the voters' disks is full.
@@ -453,7 +453,7 @@ func (ds *diskFullInjector) checkAppendAdmission(n *node, s *actors.Status) {
 	}
 	full := 0
 	for _, id := range s.Voters {
-		if m := sim.node(id); m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) && m.diskSpace.Level() != actors.SpaceEnough && sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
+		if m := sim.node(id); m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) && m.diskSpace.Level() != actors.DiskSpaceEnough && sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
 			full++
 		}
 	}

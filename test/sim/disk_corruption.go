@@ -108,7 +108,7 @@ func (cv *corruptValueTracker) checkIntact(key string) error {
 	damage := &store.CorruptionError{Group: groupOfKey(key), File: "disk", Err: errChecksum}
 	if !l.unrepairable {
 		damage.Key = []byte(key)
-	} else if !cv.isKeyInCurrentGeneration(key) {
+	} else if !cv.keyBelongsToCurrentReplica(key) {
 		// The value belongs to an earlier, deleted replica of this Raft group. Do not call the
 		// corruption callback. The error names only the Raft group and no key, so the node would
 		// wrongly mark its current replica as corrupt.
@@ -120,7 +120,7 @@ func (cv *corruptValueTracker) checkIntact(key string) error {
 	return damage
 }
 
-func (cv *corruptValueTracker) isKeyInCurrentGeneration(key string) bool {
+func (cv *corruptValueTracker) keyBelongsToCurrentReplica(key string) bool {
 	v, err := cv.node.memStore.View()
 	if err != nil {
 		return false
@@ -148,8 +148,8 @@ func (cv *corruptValueTracker) keysOfGroup(g raftcore.GroupID) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(cv.byKey)), func(key string) bool { return groupOfKey(key) != g })
 }
 
-// untrackOverwrittenKeys clears the corruption of the values that a commit writes or deletes.
-func (cv *corruptValueTracker) untrackOverwrittenKeys(b *store.Batch) {
+// clearOverwrittenCorruption clears the corruption of the values that a commit writes or deletes.
+func (cv *corruptValueTracker) clearOverwrittenCorruption(b *store.Batch) {
 	for _, op := range b.Ops() {
 		if len(cv.byKey) == 0 {
 			return
@@ -194,7 +194,7 @@ func (cv *corruptValueTracker) checkLastCopyNotDeleted(b *store.Batch) {
 			continue
 		}
 		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
-			if key := string(k); isEntryKey(key) && n.sim.corruptionInjector.isCorruptSomewhere(key) && n.sim.corruptionInjector.isEntryRetained(key) && cv.hasIntactEntry(v, key) && !n.sim.corruptionInjector.isIntactOnOtherDisk(n, key) {
+			if key := string(k); isEntryKey(key) && n.sim.corruptionInjector.isEntryCorruptOnAnyNode(key) && n.sim.corruptionInjector.isEntryRetained(key) && cv.hasIntactEntry(v, key) && !n.sim.corruptionInjector.isIntactOnOtherDisk(n, key) {
 				n.sim.failf("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOfKey(key), indexOfKey(key))
 			}
 			return true

@@ -112,10 +112,10 @@ func (dc *durabilityChecker) checkOneVotePerTerm(env *raftv1.Envelope) {
 	n := dc.node
 	at := groupTermKey{raftcore.GroupID(env.GetGroupId()), env.GetTerm(), raftcore.ReplicaID(env.GetFromReplica())}
 	to := raftcore.ReplicaID(env.GetToReplica())
-	if before, ok := n.sim.raftChecker.votes[at]; ok && before != to {
+	if before, ok := n.sim.raftChecker.voteByTermAndVoter[at]; ok && before != to {
 		n.sim.failf("a vote changes within a term", "node %d, group %d, term %d: replica %d, before it replica %d", n.id, at.group, at.term, to, before)
 	}
-	n.sim.raftChecker.votes[at] = to
+	n.sim.raftChecker.voteByTermAndVoter[at] = to
 }
 
 // checkStartNumberIncreases checks the values that a node stores each time it starts. Peers use
@@ -144,13 +144,13 @@ func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 func (dc *durabilityChecker) checkNoReplicaVanished(groups []store.StoredReplica) {
 	for _, g := range slices.Sorted(maps.Keys(dc.highestHostedReplicaID)) {
 		hosted := metadata.Removal{Group: g, Replica: dc.highestHostedReplicaID[g]}
-		if !slices.ContainsFunc(groups, func(s store.StoredReplica) bool { return s.Group == g && dc.isKeptOrProperlyDeleted(s, hosted) }) {
+		if !slices.ContainsFunc(groups, func(s store.StoredReplica) bool { return s.Group == g && dc.isReplicaAccountedFor(s, hosted) }) {
 			dc.node.sim.failf("a replica is gone from the disk", "node %d: group %d, replica %d was deleted without a removal or without a tombstone", dc.node.id, g, hosted.Replica)
 		}
 	}
 }
 
-func (dc *durabilityChecker) isKeptOrProperlyDeleted(s store.StoredReplica, hosted metadata.Removal) bool {
+func (dc *durabilityChecker) isReplicaAccountedFor(s store.StoredReplica, hosted metadata.Removal) bool {
 	n := dc.node
 	if s.Replica != hosted.Replica {
 		return s.Replica > hosted.Replica
@@ -201,7 +201,7 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 // that was on disk when the node started.
 func (dc *durabilityChecker) checkVoteAfterSnapshot(s store.ReplicaSummary) {
 	vote, before := raftcore.ReplicaID(s.Vote), dc.replicasOnDiskAtStart[s.Group]
-	sent := dc.node.sim.raftChecker.votes[groupTermKey{s.Group, s.Term, s.Replica}]
+	sent := dc.node.sim.raftChecker.voteByTermAndVoter[groupTermKey{s.Group, s.Term, s.Replica}]
 	if vote != 0 && vote != s.Replica && vote != sent && (before.Term != s.Term || before.Vote != s.Vote) {
 		dc.node.sim.failf("a vote that was not cast", "node %d, group %d, term %d: stored vote %d, sent vote %d", dc.node.id, s.Group, s.Term, vote, sent)
 	}
@@ -209,7 +209,7 @@ func (dc *durabilityChecker) checkVoteAfterSnapshot(s store.ReplicaSummary) {
 
 // checkVoteUnchanged checks that the vote on disk is the one that the replica sent in that term.
 func (dc *durabilityChecker) checkVoteUnchanged(s store.ReplicaSummary) {
-	sent, ok := dc.node.sim.raftChecker.votes[groupTermKey{s.Group, s.Term, s.Replica}]
+	sent, ok := dc.node.sim.raftChecker.voteByTermAndVoter[groupTermKey{s.Group, s.Term, s.Replica}]
 	if ok && s.Vote != uint64(sent) {
 		dc.node.sim.failf("a vote changes on the disk", "node %d, group %d, term %d: voted for replica %d, but the stored vote is %d", dc.node.id, s.Group, s.Term, sent, s.Vote)
 	}
@@ -217,7 +217,7 @@ func (dc *durabilityChecker) checkVoteUnchanged(s store.ReplicaSummary) {
 
 func (dc *durabilityChecker) hasSyncedEntry(g raftcore.GroupID, at raftcore.Position) bool {
 	// Corruption may have destroyed the entry after its fsync, so count the entry as synced.
-	if dc.node.sim.corruptionInjector.wasEverCorruptOn(dc.node, g) {
+	if dc.node.sim.corruptionInjector.nodeEverHadCorruptReplica(dc.node, g) {
 		return true
 	}
 	v := dc.node.memStore.SyncedView()

@@ -26,7 +26,7 @@ const (
 	networkSplit
 	nodeCrashed
 	allNodesCrashed
-	crashInCommit
+	crashDuringDiskCommit
 	unsyncedWritesLost
 	writeError
 	readError
@@ -36,7 +36,7 @@ const (
 	clockDrift
 	nodePaused
 	peerExitReported
-	peerExitMisreported
+	peerExitFalselyReported
 	requestLost
 	responseLost
 	batchRetried
@@ -55,8 +55,8 @@ const (
 	topicRecreated
 	leaderRebalanced
 	staleLeaderReconnected
-	leaderTransferHidden
-	leaveJointHidden
+	oldLeaderUnawareOfTransfer
+	jointConfigExitHidden
 	leaderDeposed
 	gracefulStop
 	deadNodeReplaced
@@ -79,18 +79,18 @@ const (
 	lostDisksReturned
 	topicSoftDeleted
 	topicUndeleted
-	leaveJointDelayed
+	jointConfigExitDelayed
 	entryRepaired
-	sequenceRestarted
-	offsetCheckedWithQuorum
-	compactionPassCompleted
+	producerSequenceReset
+	offsetConfirmedByQuorum
+	compactionRunCompleted
 	recordSuperseded
 	tombstoneExpired
-	compactionCommandStale
+	staleCompactionCommand
 	topicFullyCompacted
 	cleanupSettingsAltered
-	compactPolicyBeforeVersion8
-	sparseBatchAppended
+	compactPolicySetBeforeUpgrade
+	offsetGapBatchAppended
 	keyedPartitionFullyRead
 	transactionMessageDelayed
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
@@ -220,7 +220,7 @@ func (fi *faultInjector) inject(k faultKind) {
 	switch k {
 	case linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit:
 		sim.network.injectNetworkPartition(k, n)
-	case nodeCrashed, allNodesCrashed, crashInCommit:
+	case nodeCrashed, allNodesCrashed, crashDuringDiskCommit:
 		fi.injectPowerLoss(k, n)
 	case writeError, readError, slowDisk, stalledDisk:
 		fi.injectDiskFault(k, n)
@@ -233,7 +233,7 @@ func (fi *faultInjector) inject(k faultKind) {
 		sim.recordFault(k, "node %d's clock jumps to %d", n.id, n.clock.NowMillis())
 	case nodePaused:
 		fi.pauseProcess(n)
-	case peerExitMisreported:
+	case peerExitFalselyReported:
 		if m := sim.randomOtherNode(n); n.up && m.up {
 			sim.recordFault(k, "node %d is wrongly notified that node %d has exited", n.id, m.id)
 			n.routerCore.Gone(m.id)
@@ -255,14 +255,14 @@ func (fi *faultInjector) inject(k faultKind) {
 // These are the probabilities of faults during elections: a candidate's disk stalls, or a new
 // leader loses power. The third applies to a new leader that has not yet fsynced its term.
 const (
-	stallCandidatePerMille      = 100
-	crashNewLeaderPerMille      = 100
-	crashUnsyncedLeaderPerMille = 700
+	candidateDiskStallPerMille  = 100
+	newLeaderCrashPerMille      = 100
+	unsyncedLeaderCrashPerMille = 700
 )
 
 func (fi *faultInjector) maybeStallCandidateDisk(n *node) {
 	sim := fi.sim
-	if !fi.enabled || sim.config.faultWeights[stalledDisk] == 0 || !sim.randomBoolPerMille(stallCandidatePerMille) {
+	if !fi.enabled || sim.config.faultWeights[stalledDisk] == 0 || !sim.randomBoolPerMille(candidateDiskStallPerMille) {
 		return
 	}
 	d := sim.randomDuration(20*time.Millisecond, 300*time.Millisecond)
@@ -275,9 +275,9 @@ func (fi *faultInjector) maybeCrashNewLeader(n *node, s *actors.Status) {
 	if !fi.enabled || sim.config.faultWeights[nodeCrashed] == 0 {
 		return
 	}
-	perMille := crashNewLeaderPerMille
+	perMille := newLeaderCrashPerMille
 	if synced, err := store.InspectReplica(n.memStore.SyncedView(), s.Group); err == nil && synced.Term < s.Term {
-		perMille = crashUnsyncedLeaderPerMille
+		perMille = unsyncedLeaderCrashPerMille
 	}
 	if !sim.randomBoolPerMille(perMille) {
 		return
@@ -311,7 +311,7 @@ func (fi *faultInjector) injectPowerLoss(k faultKind, n *node) {
 				n.restartLater(500 * time.Millisecond)
 			}
 		}
-	case crashInCommit:
+	case crashDuringDiskCommit:
 		if n.up && n.disk.commitsUntilCrash == 0 {
 			n.disk.commitsUntilCrash = 1 + sim.rnd.IntN(20)
 		}

@@ -34,7 +34,7 @@ func (lf *leaderFaultInjector) transferRandomLeadership() {
 		sim.workload.scheduleEndOffsetReads(n, g, leaderTransferDelay, 5)
 		sim.eventLoop.scheduleAfter(leaderTransferDelay, func() {
 			if n.stillRunning(call.incarnation) {
-				lf.keepOldLeaderUnaware(n, uint64(call.to), g)
+				lf.hideTransferFromOldLeader(n, uint64(call.to), g)
 				lf.transferLeadership(call, g)
 			}
 		})
@@ -85,8 +85,8 @@ type leaderTransferCall struct {
 	to          raftcore.NodeID
 }
 
-// Transferred implements actors.TransferReply.
-func (c *leaderTransferCall) Transferred(to raftcore.NodeID, err error) {
+// OnTransferResult implements actors.TransferReply.
+func (c *leaderTransferCall) OnTransferResult(to raftcore.NodeID, err error) {
 	sim := c.node.sim
 	if !c.node.stillRunning(c.incarnation) {
 		return
@@ -135,14 +135,14 @@ func (lf *leaderFaultInjector) maybeReconnectStaleLeader(n *node, g raftcore.Gro
 	sim.workload.scheduleEndOffsetReads(old, g, reconnectAfter+50*time.Millisecond, 1)
 }
 
-// keepOldLeaderUnaware keeps a leader from learning that its leadership transfer has succeeded. It
-// drops messages from the new leader to the old one. It also drops the old leader's messages to the
-// other nodes, because their responses would reveal the new term. Messages already in flight still
-// arrive.
-func (lf *leaderFaultInjector) keepOldLeaderUnaware(old *node, successor uint64, g raftcore.GroupID) {
+// hideTransferFromOldLeader keeps a leader from learning that its leadership transfer has
+// succeeded. It drops messages from the new leader to the old one. It also drops the old leader's
+// messages to the other nodes, because their responses would reveal the new term. Messages already
+// in flight still arrive.
+func (lf *leaderFaultInjector) hideTransferFromOldLeader(old *node, successor uint64, g raftcore.GroupID) {
 	sim := lf.sim
 	d := sim.randomDuration(electionTimeout/2, 2*electionTimeout)
-	sim.recordFault(leaderTransferHidden, "node %d transfers leadership of group %d to node %d and does not learn the outcome for %v", old.id, g, successor, d)
+	sim.recordFault(oldLeaderUnawareOfTransfer, "node %d transfers leadership of group %d to node %d and does not learn the outcome for %v", old.id, g, successor, d)
 	for _, m := range sim.nodes {
 		switch m.id {
 		case old.id:
@@ -242,61 +242,61 @@ func (lf *leaderFaultInjector) forceElection(old *node, g raftcore.GroupID, d ti
 	})
 }
 
-// partialLeaveJointFault keeps the new members of a Raft group from learning that a membership
+// hiddenJointExitFault keeps the new members of a Raft group from learning that a membership
 // change has finished. A change finishes when the leader commits the entry that leaves the joint
 // configuration. The fault cuts links, so that only the outgoing members learn of that commit. The
 // leader then becomes unavailable, and the new members must finish the change on their own.
-type partialLeaveJointFault struct {
-	sim             *simulation
-	rnd             *rand.Rand // nil if disabled
-	group           raftcore.GroupID
-	leader          *node
-	leaveJointIndex uint64 // log index of the entry that leaves the joint configuration; 0 if none
-	// leaveJointApplied is set shortly after the leader has applied the entry at leaveJointIndex.
-	// Once it is set, the simulation stops injecting faults.
-	leaveJointApplied bool
+type hiddenJointExitFault struct {
+	sim                  *simulation
+	rnd                  *rand.Rand // nil if disabled
+	group                raftcore.GroupID
+	leader               *node
+	jointConfigExitIndex uint64 // log index of the entry that leaves the joint configuration; 0 if none
+	// jointConfigExitApplied is set shortly after the leader has applied the entry at
+	// jointConfigExitIndex. Once it is set, the simulation stops injecting faults.
+	jointConfigExitApplied bool
 }
 
-// leaveJointTimeout is how long partialLeaveJointFault waits for the leader to commit the entry
+// jointConfigExitTimeout is how long hiddenJointExitFault waits for the leader to commit the entry
 // that ends a joint configuration.
-const leaveJointTimeout = 2 * electionTimeout
+const jointConfigExitTimeout = 2 * electionTimeout
 
-// newPartialLeaveJointFault enables partialLeaveJointFault for a third of the seeds.
-func newPartialLeaveJointFault(sim *simulation, seed uint64) partialLeaveJointFault {
+// newHiddenJointExitFault enables hiddenJointExitFault for a third of the seeds.
+func newHiddenJointExitFault(sim *simulation, seed uint64) hiddenJointExitFault {
 	rnd := rand.New(rand.NewPCG(seed, 4))
 	if rnd.IntN(3) > 0 {
-		return partialLeaveJointFault{sim: sim}
+		return hiddenJointExitFault{sim: sim}
 	}
-	return partialLeaveJointFault{sim: sim, rnd: rnd}
+	return hiddenJointExitFault{sim: sim, rnd: rnd}
 }
 
 // onRaftMessageSent is called for each outgoing Raft message. It watches for a voter of the new
 // configuration to acknowledge the entry that ends the joint configuration. It then cuts the link
 // from the leader to that voter, so that only the outgoing voters learn that the entry has
 // committed.
-func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raftv1.Envelope) {
+func (p *hiddenJointExitFault) onRaftMessageSent(n *node, to uint64, env *raftv1.Envelope) {
 	sim := p.sim
 	if p.rnd == nil || !sim.faultInjector.enabled {
 		return
 	}
 	switch g := raftcore.GroupID(env.GetGroupId()); env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
-		index := uint64(leaveJointEntryIndex(n.status(g), env))
+		index := uint64(findJointConfigExitIndex(n.status(g), env))
 		// Skip a Raft group with a corrupt replica. This fault takes the leader down, and that Raft
 		// group would then have no majority.
-		if index == 0 || p.leaveJointIndex > 0 || p.rnd.IntN(2) == 0 || sim.corruptionInjector.hasCorruptReplica(g) {
+		if index == 0 || p.jointConfigExitIndex > 0 || p.rnd.IntN(2) == 0 || sim.corruptionInjector.hasCorruptReplica(g) {
 			return
 		}
-		p.group, p.leader, p.leaveJointIndex = g, n, index
-		sim.eventLoop.scheduleAfter(leaveJointTimeout, func() {
-			if p.leaveJointIndex == index {
-				p.leaveJointIndex = 0
+		p.group, p.leader, p.jointConfigExitIndex = g, n, index
+		sim.eventLoop.scheduleAfter(jointConfigExitTimeout, func() {
+			if p.jointConfigExitIndex == index {
+				p.jointConfigExitIndex = 0
 			}
 		})
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		s := n.status(g)
-		if p.leaveJointIndex > 0 && g == p.group && to == p.leader.id && !env.GetReject() && env.GetIndex() >= p.leaveJointIndex && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
-			sim.network.blockLink(to, n.id, leaveJointTimeout)
+		if p.jointConfigExitIndex > 0 && g == p.group && to == p.leader.id && !env.GetReject() && env.GetIndex() >= p.jointConfigExitIndex && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
+			sim.network.blockLink(to, n.id, jointConfigExitTimeout)
 		}
 	}
 }
@@ -304,63 +304,63 @@ func (p *partialLeaveJointFault) onRaftMessageSent(n *node, to uint64, env *raft
 // onReplicaStatusChange watches for the leader to leave the joint configuration, and then stops
 // fault injection after a short delay. The delay lets the leader's messages arrive. Half of the
 // time the delay is longer, so that the outgoing replicas can be deleted first.
-func (p *partialLeaveJointFault) onReplicaStatusChange(n *node, last, s *actors.Status) {
+func (p *hiddenJointExitFault) onReplicaStatusChange(n *node, last, s *actors.Status) {
 	sim := p.sim
-	if p.leaveJointIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faultInjector.enabled {
+	if p.jointConfigExitIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faultInjector.enabled {
 		return
 	}
-	sim.recordFault(leaveJointHidden, "group %d: membership %v is in effect, but node %d has not sent it to any remaining member", s.Group, s.Voters, n.id)
+	sim.recordFault(jointConfigExitHidden, "group %d: membership %v is in effect, but node %d has not sent it to any remaining member", s.Group, s.Voters, n.id)
 	more := 50 * time.Millisecond
 	if p.rnd.IntN(2) == 0 {
 		more = electionTimeout
 	}
-	sim.eventLoop.scheduleAfter(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.leaveJointApplied = true })
+	sim.eventLoop.scheduleAfter(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.jointConfigExitApplied = true })
 }
 
-// delayedLeaveJointFault keeps Raft groups in a joint configuration for longer. For a while, it
+// delayedJointExitFault keeps Raft groups in a joint configuration for longer. For a while, it
 // drops every message that carries the entry that would end the joint configuration. Without this
 // fault a joint configuration lasts one tick, which is too short for the controller (which places
 // replicas) to observe it.
-type delayedLeaveJointFault struct {
+type delayedJointExitFault struct {
 	sim *simulation
-	// dropUntil maps each entry that ends a joint configuration to the time until which messages
-	// with that entry are dropped. The map is nil if the fault is disabled.
-	dropUntil map[groupIndexKey]time.Duration
+	// dropDeadlineByEntry maps each entry that ends a joint configuration to the time until which
+	// messages with that entry are dropped. The map is nil if the fault is disabled.
+	dropDeadlineByEntry map[groupIndexKey]time.Duration
 }
 
-// leaveJointDelay is how long delayedLeaveJointFault keeps a Raft group in a joint configuration.
-// The delay is long enough for the controller, which places replicas, to learn the Raft group's
-// state and to commit a second membership change for it.
-const leaveJointDelay = 2 * electionTimeout
+// jointConfigExitDelay is how long delayedJointExitFault keeps a Raft group in a joint
+// configuration. The delay is long enough for the controller, which places replicas, to learn the
+// Raft group's state and to commit a second membership change for it.
+const jointConfigExitDelay = 2 * electionTimeout
 
-// newDelayedLeaveJointFault enables delayedLeaveJointFault for a third of the seeds.
-func newDelayedLeaveJointFault(sim *simulation, seed uint64) delayedLeaveJointFault {
+// newDelayedJointExitFault enables delayedJointExitFault for a third of the seeds.
+func newDelayedJointExitFault(sim *simulation, seed uint64) delayedJointExitFault {
 	if rand.New(rand.NewPCG(seed, 61)).IntN(3) > 0 {
-		return delayedLeaveJointFault{sim: sim}
+		return delayedJointExitFault{sim: sim}
 	}
-	return delayedLeaveJointFault{sim: sim, dropUntil: map[groupIndexKey]time.Duration{}}
+	return delayedJointExitFault{sim: sim, dropDeadlineByEntry: map[groupIndexKey]time.Duration{}}
 }
 
 // shouldDrop reports whether to drop an outgoing message because it carries the entry that leaves a
 // joint configuration.
-func (l *delayedLeaveJointFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
+func (l *delayedJointExitFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
 	sim := l.sim
-	if l.dropUntil == nil || !sim.faultInjector.enabled {
+	if l.dropDeadlineByEntry == nil || !sim.faultInjector.enabled {
 		return false
 	}
 	g := raftcore.GroupID(env.GetGroupId())
-	end := groupIndexKey{g, leaveJointEntryIndex(n.status(g), env)}
-	if end.index != 0 && l.dropUntil[end] == 0 {
-		l.dropUntil[end] = sim.eventLoop.now + leaveJointDelay
-		sim.recordFault(leaveJointDelayed, "group %d: entry %d, which ends its joint membership, is not delivered for %v", g, end.index, leaveJointDelay)
+	end := groupIndexKey{g, findJointConfigExitIndex(n.status(g), env)}
+	if end.index != 0 && l.dropDeadlineByEntry[end] == 0 {
+		l.dropDeadlineByEntry[end] = sim.eventLoop.now + jointConfigExitDelay
+		sim.recordFault(jointConfigExitDelayed, "group %d: entry %d, which ends its joint membership, is not delivered for %v", g, end.index, jointConfigExitDelay)
 	}
-	return sim.eventLoop.now < l.dropUntil[end]
+	return sim.eventLoop.now < l.dropDeadlineByEntry[end]
 }
 
-// leaveJointEntryIndex returns the index of the entry in message env that ends the leader's joint
-// configuration, or 0 if there is none. Raft allows only one pending configuration change. While
-// the configuration is joint, an unapplied change is therefore always that entry.
-func leaveJointEntryIndex(leader *actors.Status, env *raftv1.Envelope) raftcore.Index {
+// findJointConfigExitIndex returns the index of the entry in message env that ends the leader's
+// joint configuration, or 0 if there is none. Raft allows only one pending configuration change.
+// While the configuration is joint, an unapplied change is therefore always that entry.
+func findJointConfigExitIndex(leader *actors.Status, env *raftv1.Envelope) raftcore.Index {
 	if leader == nil || !leader.Joint {
 		return 0
 	}

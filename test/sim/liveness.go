@@ -61,7 +61,7 @@ func (lc *livenessChecker) describePendingWork() string {
 		if r.softDeleted {
 			return fmt.Sprintf("topic %d, %s, is not undeleted yet", r.topicID, r.createCommand.GetName())
 		}
-		if r.deleting && !r.deleted {
+		if r.deletionRequested && !r.deleted {
 			return fmt.Sprintf("topic %d, %s, is not deleted", r.topicID, r.createCommand.GetName())
 		}
 	}
@@ -136,7 +136,7 @@ func (n *node) storedAppliedIndex(g raftcore.GroupID) raftcore.Index {
 	}
 	defer v.Close()
 	s, err := store.InspectReplica(v, g)
-	if errors.Is(err, store.ErrTombstone) && n.sim.corruptionInjector.wasEverCorruptOn(n, g) {
+	if errors.Is(err, store.ErrReplicaDeleted) && n.sim.corruptionInjector.nodeEverHadCorruptReplica(n, g) {
 		return 0
 	}
 	if err != nil {

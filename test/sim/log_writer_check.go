@@ -127,7 +127,7 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	pre := env.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
-		wr.countResponseAsWrite(g)
+		wr.recordResponseAsWrite(g)
 	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE:
 		// Fail if a node starts an election while its log writes have been waiting too long for the
 		// disk. A node that was paused during that wait is exempt, because it could not notice the
@@ -140,29 +140,29 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 		case !wr.running:
 		case pre:
 			wr.groupsWithPreVoteResponse = append(wr.groupsWithPreVoteResponse, g)
-		case !pre && sim.limits.messagesPerIterationMax == 0 && wr.voteWaitedForOtherGroups(g):
+		case !pre && sim.limits.messagesPerIterationMax == 0 && wr.voteDelayedByOtherRaftGroups(g):
 			sim.failf("a vote waits for other groups' records", "node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commitCount)
 		}
 		if !pre {
-			wr.countResponseAsWrite(g)
+			wr.recordResponseAsWrite(g)
 		}
 	}
 }
 
-// countResponseAsWrite records a Raft response of Raft group g as if g had written to disk. The
+// recordResponseAsWrite records a Raft response of Raft group g as if g had written to disk. The
 // checks for delayed votes allow a response to wait behind a write of its own Raft group. A
 // response that writes nothing may have to wait too: after a restart, the first response waits
 // until the previous process's writes are fsynced.
-func (wr *logWriterState) countResponseAsWrite(g raftcore.GroupID) {
+func (wr *logWriterState) recordResponseAsWrite(g raftcore.GroupID) {
 	if wr.running {
 		wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, true})
 	}
 }
 
-// voteWaitedForOtherGroups reports whether the writes of other Raft groups needlessly delayed the
-// vote of Raft group g. That is the case if the log writer stored their log entries before it
+// voteDelayedByOtherRaftGroups reports whether the writes of other Raft groups needlessly delayed
+// the vote of Raft group g. That is the case if the log writer stored their log entries before it
 // stored the vote, and g had no earlier write of its own to wait for.
-func (wr *logWriterState) voteWaitedForOtherGroups(g raftcore.GroupID) bool {
+func (wr *logWriterState) voteDelayedByOtherRaftGroups(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool { return t.commitNumber < wr.commitCount && !t.hardStateOnly }) &&
 		!slices.ContainsFunc(wr.writesInCurrentRun, func(t raftGroupWrite) bool {
 			return t.group == g && (t.commitNumber < wr.commitCount || !t.hardStateOnly)

@@ -19,8 +19,8 @@ import (
 
 // Exit codes.
 const (
-	exitViolation = 1 // a seed violated an invariant, or the run failed
-	exitUsage     = 2
+	exitCodeViolation = 1 // a seed violated an invariant, or the run failed
+	exitCodeUsage     = 2
 )
 
 type options struct {
@@ -36,12 +36,12 @@ type options struct {
 func main() {
 	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if err != nil {
-		os.Exit(exitUsage)
+		os.Exit(exitCodeUsage)
 	}
 	if o.sweep.MutationName != "" && !o.runMutationSelfTest {
 		if err := planted.Activate(o.sweep.MutationName); err != nil {
 			fmt.Fprintln(os.Stderr, "mrsim:", err)
-			os.Exit(exitUsage)
+			os.Exit(exitCodeUsage)
 		}
 	}
 	switch {
@@ -61,7 +61,7 @@ func main() {
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stdout, err) // scripts grep for this last line of a failed run
-		os.Exit(exitViolation)
+		os.Exit(exitCodeViolation)
 	}
 }
 

@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// sweepSeedCount is the number of seeds that TestSweepFindsNoViolation runs, and
+// sweepSeedCount is the number of seeds that TestSeedsViolateNoInvariant runs, and
 // determinismSeedCount the number that TestSeedTraceIsDeterministic runs. Both are lower in the
 // quick test suite.
 var sweepSeedCount, determinismSeedCount = testkit.QuickOrLong[uint64](12, 200), testkit.QuickOrLong[uint64](2, 5)
@@ -58,7 +58,7 @@ var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 	return sweep.BuildWithMutations(mutatedBuildDir, bugs)
 })
 
-func TestSweepFindsNoViolation(t *testing.T) {
+func TestSeedsViolateNoInvariant(t *testing.T) {
 	o := sweep.Options{FirstSeed: testkit.Seed(), SeedCount: sweepSeedCount, WorkerCount: runtime.NumCPU(), FaultNames: faultNames[:]}
 	t.Logf("seeds %d to %d", o.FirstSeed, o.FirstSeed+o.SeedCount-1)
 	var out bytes.Buffer
@@ -73,7 +73,7 @@ func TestSweepFindsNoViolation(t *testing.T) {
 // trivially.
 func TestSeedsExerciseCompaction(t *testing.T) {
 	const seedsMax = 30
-	missing := []faultKind{compactionPassCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, keyedPartitionFullyRead}
+	missing := []faultKind{compactionRunCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, keyedPartitionFullyRead}
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		if !seedHasKeyedTopic(seed) {
 			continue
@@ -138,18 +138,18 @@ func TestRackScenarioIsDeterministic(t *testing.T) {
 	}
 }
 
-// TestPausedRebalancingAddsNoVoters is a regression test. With seed 111, pausing replica
+// TestPausingRebalancerAddsNoMetadataVoters is a regression test. With seed 111, pausing replica
 // rebalancing used to add voters to the metadata Raft group, which left three of its five voters in
 // one rack.
-func TestPausedRebalancingAddsNoVoters(t *testing.T) {
+func TestPausingRebalancerAddsNoMetadataVoters(t *testing.T) {
 	if r := runRackScenario(111, nil); r.Violation != "" {
 		t.Error(r.Violation)
 	}
 }
 
-// TestCompactingTransactionsTerminates is a regression test. With seed 1165, compaction used to
+// TestCompactionFinishesWithTransactions is a regression test. With seed 1165, compaction used to
 // loop forever while it built the key map of a partition that has transactions.
-func TestCompactingTransactionsTerminates(t *testing.T) {
+func TestCompactionFinishesWithTransactions(t *testing.T) {
 	if r := runTransactionScenario(1165, nil); r.Violation != "" {
 		t.Error(r.Violation)
 	}
@@ -169,7 +169,7 @@ func TestOverloadedClusterElectsLeaders(t *testing.T) {
 	}
 }
 
-func TestSweepPrintsSummaryWhenInterrupted(t *testing.T) {
+func TestSeedRunnerPrintsSummaryOnInterrupt(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
@@ -179,7 +179,7 @@ func TestSweepPrintsSummaryWhenInterrupted(t *testing.T) {
 	}
 }
 
-func TestSweepEndsWhenWorkersDie(t *testing.T) {
+func TestSeedRunnerEndsWhenWorkersDie(t *testing.T) {
 	var out bytes.Buffer
 	err := sweep.Run(t.Context(), sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 2, WorkerBinary: "false", FaultNames: faultNames[:]}, &out, io.Discard)
 	if err == nil || !strings.Contains(out.String(), "the worker died") {
@@ -187,7 +187,7 @@ func TestSweepEndsWhenWorkersDie(t *testing.T) {
 	}
 }
 
-func TestSweepFailsHangingSeed(t *testing.T) {
+func TestSeedRunnerFailsHangingSeed(t *testing.T) {
 	worker := filepath.Join(t.TempDir(), "worker")
 	testkit.Must(t, os.WriteFile(worker, []byte("#!/bin/sh\nread seed\nread never\n"), 0o700))
 	err := sweep.Run(t.Context(), sweep.Options{FirstSeed: 17, SeedCount: 100, WorkerCount: 1, WorkerBinary: worker, SeedTimeout: 10 * time.Millisecond, FaultNames: faultNames[:]}, io.Discard, io.Discard)
@@ -362,7 +362,7 @@ func TestMutationFailsIfSourceChanged(t *testing.T) {
 	}
 }
 
-func TestCleanBuildRejectsMutation(t *testing.T) {
+func TestUnmutatedBinaryRejectsMutation(t *testing.T) {
 	if err := planted.Activate("ack-before-fsync"); err == nil {
 		t.Fatal("a bug is on")
 	}
@@ -377,7 +377,7 @@ func TestParseFlagsRejectsInvalidArguments(t *testing.T) {
 	}
 }
 
-func TestSweepErrorNamesFailedSeed(t *testing.T) {
+func TestSeedRunnerErrorNamesFailedSeed(t *testing.T) {
 	tot := sweep.NewResultTotals(sweep.Options{})
 	tot.Add(sweep.Result{Seed: 17, Violation: "at 1s: rule: text"})
 	tot.Add(sweep.Result{Seed: 18, AckedRecords: 5})

@@ -115,8 +115,8 @@ func (m *consumerMember) coordinator() *node {
 	return n
 }
 
-// afterBackoff calls f after a short random delay, unless the member has died.
-func (m *consumerMember) afterBackoff(f func()) {
+// runAfterBackoff calls f after a short random delay, unless the member has died.
+func (m *consumerMember) runAfterBackoff(f func()) {
 	m.group.sim.eventLoop.scheduleAfter(m.group.sim.randomDuration(10*time.Millisecond, 200*time.Millisecond), func() {
 		if !m.exited {
 			f()
@@ -165,7 +165,7 @@ func (m *consumerMember) rejoinAfterError(err error) {
 	case !errors.Is(err, coordinator.ErrRebalancing) && !errors.Is(err, coordinator.ErrOldGeneration):
 		m.coordinatorNode = nil
 	}
-	m.afterBackoff(m.joinGroup)
+	m.runAfterBackoff(m.joinGroup)
 }
 
 func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
@@ -211,7 +211,7 @@ func (m *consumerMember) startConsuming() {
 	m.fetchOffsets(m.assignment, func(err error) {
 		if err != nil {
 			m.coordinatorNode = nil
-			m.afterBackoff(m.startConsuming)
+			m.runAfterBackoff(m.startConsuming)
 			return
 		}
 		m.hasCurrentAssignment = true
@@ -338,7 +338,7 @@ func (m *consumerMember) leaveGroup() {
 	m.hasCurrentAssignment = false
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		if m.group.serverSideAssignment && !m.usesClassicProtocol {
-			return &coordinator.ConsumerHeartbeatRequest{Group: "readers", MemberID: m.memberID, MemberEpoch: coordinator.LeaveEpoch, Reply: func(_ coordinator.ConsumerHeartbeatResponse, err error) { reply(err) }}
+			return &coordinator.ConsumerHeartbeatRequest{Group: "readers", MemberID: m.memberID, MemberEpoch: coordinator.MemberEpochLeave, Reply: func(_ coordinator.ConsumerHeartbeatResponse, err error) { reply(err) }}
 		}
 		return &coordinator.LeaveRequest{Group: "readers", Members: []coordinator.MemberIdentity{{MemberID: m.memberID}}, Reply: func(_ []error, err error) { reply(err) }}
 	}, func(err error) {
@@ -347,6 +347,6 @@ func (m *consumerMember) leaveGroup() {
 			return
 		}
 		m.coordinatorNode = nil
-		m.afterBackoff(m.leaveGroup)
+		m.runAfterBackoff(m.leaveGroup)
 	})
 }

@@ -21,10 +21,10 @@ import (
 type kip848MemberState struct {
 	usesClassicProtocol bool  // this member uses the classic protocol instead of KIP-848
 	assignedPartitions  []int // partitions from the latest assignment
-	// ownershipNumberByPartition has an entry for each partition that the member consumes. The
+	// ownerEpochByPartition has an entry for each partition that the member consumes. The
 	// value k means that the member is the kth owner that the partition has had.
-	ownershipNumberByPartition map[int]int
-	lastSuccessfulSendAt       time.Duration // send time of the last successful request
+	ownerEpochByPartition  map[int]int
+	lastAckedRequestSentAt time.Duration // send time of the last successful request
 	// needsFullHeartbeat is true if the next heartbeat must include all fields, for example after a
 	// lost response.
 	needsFullHeartbeat   bool
@@ -40,23 +40,23 @@ const (
 	// Partitions added to the topic during the run; included in consumedPartitionCount.
 	addedPartitionCount = 2
 	// Heartbeat interval of a member whose assignment is no longer changing.
-	stableHeartbeatMillis = 1000
+	stableMemberHeartbeatMillis = 1000
 )
 
-// consumedTopics is one node's view of the consumers' topic. It implements coordinator.Topics.
-type consumedTopics struct{ partitions int }
+// singleTopicCatalog is one node's view of the consumers' topic. It implements coordinator.Topics.
+type singleTopicCatalog struct{ partitionCount int }
 
-func (t consumedTopics) topic() coordinator.Topic {
-	return coordinator.Topic{ID: consumedTopicID, Name: "shared", Partitions: t.partitions}
+func (t singleTopicCatalog) topic() coordinator.Topic {
+	return coordinator.Topic{ID: consumedTopicID, Name: "shared", Partitions: t.partitionCount}
 }
 
-func (t consumedTopics) ByName(name string) (coordinator.Topic, bool) {
+func (t singleTopicCatalog) ByName(name string) (coordinator.Topic, bool) {
 	return t.topic(), name == t.topic().Name
 }
-func (t consumedTopics) ByID(id uint64) (coordinator.Topic, bool) {
+func (t singleTopicCatalog) ByID(id uint64) (coordinator.Topic, bool) {
 	return t.topic(), id == consumedTopicID
 }
-func (t consumedTopics) All() iter.Seq[coordinator.Topic] {
+func (t singleTopicCatalog) All() iter.Seq[coordinator.Topic] {
 	return slices.Values([]coordinator.Topic{t.topic()})
 }
 
@@ -66,16 +66,16 @@ func (t consumedTopics) All() iter.Seq[coordinator.Topic] {
 func (c *consumerGroup) topicLookup(n *node) func() coordinator.Topics {
 	return func() coordinator.Topics {
 		if c == nil || c.sim.eventLoop.now < c.partitionsAddedAt+time.Duration(n.id)*electionTimeout {
-			return consumedTopics{consumedPartitionCount - addedPartitionCount}
+			return singleTopicCatalog{consumedPartitionCount - addedPartitionCount}
 		}
-		return consumedTopics{consumedPartitionCount}
+		return singleTopicCatalog{consumedPartitionCount}
 	}
 }
 
 // isReading reports whether m currently consumes partition p.
 func (m *consumerMember) isReading(p int) bool {
-	_, ok := m.ownershipNumberByPartition[p]
-	return ok && !m.exited && m.group.sim.eventLoop.now-m.lastSuccessfulSendAt < sessionTimeout/2
+	_, ok := m.ownerEpochByPartition[p]
+	return ok && !m.exited && m.group.sim.eventLoop.now-m.lastAckedRequestSentAt < sessionTimeout/2
 }
 
 // kip848HeartbeatLoop sends one heartbeat and schedules the next, until m dies or leaves.
@@ -89,7 +89,7 @@ func (m *consumerMember) kip848HeartbeatLoop() {
 		m.classicHeartbeatLoop()
 		return
 	}
-	if m.memberID == "" || sim.eventLoop.now-m.lastSuccessfulSendAt >= sessionTimeout/2 {
+	if m.memberID == "" || sim.eventLoop.now-m.lastAckedRequestSentAt >= sessionTimeout/2 {
 		m.resetMembership()
 	}
 	r := m.newHeartbeat()
@@ -128,7 +128,7 @@ func (m *consumerMember) resetMembership() {
 	if m.memberID == "" {
 		m.memberID = fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now)
 	}
-	m.assignedPartitions, m.ownershipNumberByPartition, m.generation, m.lastSuccessfulSendAt, m.assignmentReconciled = nil, map[int]int{}, coordinator.JoinEpoch, m.group.sim.eventLoop.now, false
+	m.assignedPartitions, m.ownerEpochByPartition, m.generation, m.lastAckedRequestSentAt, m.assignmentReconciled = nil, map[int]int{}, coordinator.MemberEpochJoin, m.group.sim.eventLoop.now, false
 }
 
 func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
@@ -139,7 +139,7 @@ func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 	// that the rebalance timeout evicts it.
 	now := m.group.sim.eventLoop.now
 	isAckOverdue := !m.assignmentReconciled && now-m.lastFullHeartbeatAt > rebalanceTimeout/4
-	if m.generation == coordinator.JoinEpoch || m.needsFullHeartbeat || m.group.rnd.IntN(4) == 0 || isAckOverdue {
+	if m.generation == coordinator.MemberEpochJoin || m.needsFullHeartbeat || m.group.rnd.IntN(4) == 0 || isAckOverdue {
 		m.lastFullHeartbeatAt = now
 		r.SubscribedTopics, r.RebalanceTimeoutMillis, r.OwnedPartitions = []string{"shared"}, rebalanceTimeout.Milliseconds(), m.ownedPartitions()
 	}
@@ -150,7 +150,7 @@ func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 func (m *consumerMember) ownedPartitions() []coordinator.Partition {
 	all := []coordinator.Partition{}
 	for p := range consumedPartitionCount {
-		if _, ok := m.ownershipNumberByPartition[p]; ok || m.generation != coordinator.JoinEpoch && slices.Contains(m.assignedPartitions, p) {
+		if _, ok := m.ownerEpochByPartition[p]; ok || m.generation != coordinator.MemberEpochJoin && slices.Contains(m.assignedPartitions, p) {
 			all = append(all, coordinator.Partition{TopicID: consumedTopicID, PartitionIndex: uint32(p)})
 		}
 	}
@@ -164,12 +164,12 @@ func (m *consumerMember) handleHeartbeatResponse(a coordinator.ConsumerHeartbeat
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
 	// Skip the eviction check once the consumer group is stopped, because the member may then have
 	// left voluntarily.
-	if sinceAck := m.group.sim.eventLoop.now - m.lastSuccessfulSendAt; evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
+	if sinceAck := m.group.sim.eventLoop.now - m.lastAckedRequestSentAt; evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
 		m.group.sim.failf("a live consumer is evicted", "consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v", m.consumerNumber, m.generation, sinceAck, err)
 	}
 	switch {
 	case err == nil:
-		m.lastSuccessfulSendAt, m.generation, m.assignmentReconciled = sent, a.MemberEpoch, a.HeartbeatIntervalMillis >= stableHeartbeatMillis
+		m.lastAckedRequestSentAt, m.generation, m.assignmentReconciled = sent, a.MemberEpoch, a.HeartbeatIntervalMillis >= stableMemberHeartbeatMillis
 		if a.Assignment != nil {
 			m.applyAssignment(a.Assignment)
 		}
@@ -194,11 +194,11 @@ func (m *consumerMember) applyAssignment(assignment []coordinator.Partition) {
 	}
 	name := m.memberID
 	for p := range consumedPartitionCount {
-		if _, ok := m.ownershipNumberByPartition[p]; ok && !slices.Contains(m.assignedPartitions, p) {
+		if _, ok := m.ownerEpochByPartition[p]; ok && !slices.Contains(m.assignedPartitions, p) {
 			m.commitOwnedOffsets(func(error) {
 				m.group.sim.eventLoop.scheduleAfter(m.group.sim.randomDuration(0, electionTimeout/2), func() {
 					if m.memberID == name && !slices.Contains(m.assignedPartitions, p) {
-						delete(m.ownershipNumberByPartition, p)
+						delete(m.ownerEpochByPartition, p)
 						m.needsFullHeartbeat = true
 					}
 				})
@@ -212,7 +212,7 @@ func (m *consumerMember) applyAssignment(assignment []coordinator.Partition) {
 func (m *consumerMember) startReadingAssignedPartitions() {
 	var fresh []int
 	for _, p := range m.assignedPartitions {
-		if _, ok := m.ownershipNumberByPartition[p]; !ok {
+		if _, ok := m.ownerEpochByPartition[p]; !ok {
 			fresh = append(fresh, p)
 		}
 	}
@@ -242,18 +242,18 @@ func (c *consumerGroup) startReading(m *consumerMember, p int) {
 			c.sim.failf("two consumers read a partition", "partition %d: consumer %d of epoch %d, and consumer %d of epoch %d", p, other.consumerNumber, other.generation, m.consumerNumber, m.generation)
 		}
 	}
-	m.ownershipNumberByPartition[p] = c.partitionOwners[p].setOwner(m)
+	m.ownerEpochByPartition[p] = c.partitionOwners[p].setOwner(m)
 }
 
-// partitionOwner tracks which consumer owns a partition. ownershipNumber increases by one for each
+// partitionOwner tracks which consumer owns a partition. ownerEpoch increases by one for each
 // new owner. An offset commit by an earlier owner must never overwrite a commit by a later owner.
 type partitionOwner struct {
-	ownershipNumber int
-	memberID        string
-	generation      int32
+	ownerEpoch int
+	memberID   string
+	generation int32
 }
 
-// setOwner makes m the partition's owner. It returns m's ownershipNumber, which increases with each
+// setOwner makes m the partition's owner. It returns m's ownerEpoch, which increases with each
 // new owner.
 //
 // With client-side assignment, a member that rejoins without a rebalance keeps its generation, as
@@ -261,17 +261,17 @@ type partitionOwner struct {
 // ones. Such a member therefore does not count as a new owner.
 func (r *partitionOwner) setOwner(m *consumerMember) int {
 	if !m.clientSideAssignment || r.memberID != m.memberID || r.generation != m.generation {
-		r.ownershipNumber++
+		r.ownerEpoch++
 	}
 	r.memberID, r.generation = m.memberID, m.generation
-	return r.ownershipNumber
+	return r.ownerEpoch
 }
 
 // commitOwnedOffsetsLoop commits offsets at random intervals until the fault phase ends.
 func (m *consumerMember) commitOwnedOffsetsLoop(memberID string) {
 	sim := m.group.sim
 	sim.workload.afterThinkTime(sim.randomDuration(100*time.Millisecond, time.Second), func() {
-		if !m.exited && m.memberID == memberID && !sim.faultPhaseOver && len(m.ownershipNumberByPartition) > 0 {
+		if !m.exited && m.memberID == memberID && !sim.faultPhaseOver && len(m.ownerEpochByPartition) > 0 {
 			m.commitOwnedOffsets(func(error) { m.commitOwnedOffsetsLoop(memberID) })
 		}
 	})
@@ -283,7 +283,7 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 	var all []*offsetCommit
 	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: m.generation, MemberID: m.memberID}
 	for p := range consumedPartitionCount {
-		if reader, ok := m.ownershipNumberByPartition[p]; ok && m.isReading(p) {
+		if reader, ok := m.ownerEpochByPartition[p]; ok && m.isReading(p) {
 			one := &offsetCommit{generation: int32(reader), uniqueMetadata: fmt.Sprintf("%d/%d/%d", reader, m.consumerNumber, m.commitCount), sentAt: m.group.sim.eventLoop.now}
 			m.group.offsetCommits[p].commits, all = append(m.group.offsetCommits[p].commits, one), append(all, one)
 			r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commitCount), Metadata: one.uniqueMetadata})
@@ -310,7 +310,7 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 // classicHeartbeatLoop sends one classic-protocol heartbeat and schedules the next. It rejoins
 // instead if the member has no generation or its session may have expired.
 func (m *consumerMember) classicHeartbeatLoop() {
-	if m.generation < 0 || m.group.sim.eventLoop.now-m.lastSuccessfulSendAt >= sessionTimeout/2 {
+	if m.generation < 0 || m.group.sim.eventLoop.now-m.lastAckedRequestSentAt >= sessionTimeout/2 {
 		m.sendClassicJoinGroup()
 		return
 	}
@@ -320,7 +320,7 @@ func (m *consumerMember) classicHeartbeatLoop() {
 		return &coordinator.HeartbeatRequest{Group: "readers", Generation: generation, MemberID: m.memberID, Reply: reply}
 	}, func(err error) {
 		if err == nil {
-			m.lastSuccessfulSendAt = sent
+			m.lastAckedRequestSentAt = sent
 			m.startReadingAssignedPartitions()
 		} else {
 			m.handleClassicProtocolError(err)
@@ -347,11 +347,11 @@ func (m *consumerMember) handleClassicProtocolError(err error) {
 		m.coordinatorNode = nil
 		return
 	}
-	m.assignedPartitions, m.ownershipNumberByPartition, m.generation = nil, map[int]int{}, -1
+	m.assignedPartitions, m.ownerEpochByPartition, m.generation = nil, map[int]int{}, -1
 }
 
 func (m *consumerMember) sendClassicJoinGroup() {
-	m.assignedPartitions, m.ownershipNumberByPartition, m.generation = nil, map[int]int{}, -1
+	m.assignedPartitions, m.ownerEpochByPartition, m.generation = nil, map[int]int{}, -1
 	subscription := consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"shared"}})
 	var got coordinator.JoinResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
@@ -367,7 +367,7 @@ func (m *consumerMember) sendClassicJoinGroup() {
 			if !errors.Is(err, coordinator.ErrMemberIDRequired) {
 				m.handleClassicProtocolError(err)
 			}
-			m.afterBackoff(m.kip848HeartbeatLoop)
+			m.runAfterBackoff(m.kip848HeartbeatLoop)
 			return
 		}
 		m.sendClassicSyncGroup(got)
@@ -394,10 +394,10 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 		all, parseErr := consumerprotocol.ParseAssignment(got.Assignment)
 		if err = errors.Join(err, parseErr); err != nil {
 			m.handleClassicProtocolError(err)
-			m.afterBackoff(m.kip848HeartbeatLoop)
+			m.runAfterBackoff(m.kip848HeartbeatLoop)
 			return
 		}
-		m.generation, m.lastSuccessfulSendAt, m.clientSideAssignment = j.Generation, m.group.sim.eventLoop.now, j.LeaderID != ""
+		m.generation, m.lastAckedRequestSentAt, m.clientSideAssignment = j.Generation, m.group.sim.eventLoop.now, j.LeaderID != ""
 		for _, topic := range all {
 			for _, p := range topic.Partitions {
 				m.assignedPartitions = append(m.assignedPartitions, int(p))

@@ -28,7 +28,7 @@ type membershipChecker struct {
 	nodeByReplica            map[replicaKey]uint64
 	deletedReplicas          map[replicaKey]bool // replicas that their node has reported deleted
 	checkedLearnerPromotions map[replicaKey]bool
-	latestStatus             map[raftcore.GroupID]*actors.Status // status with the highest applied index
+	latestStatusByGroup      map[raftcore.GroupID]*actors.Status // status with the highest applied index
 	// lastNonJointStatus holds, for each Raft group, the latest replica status that was not in a
 	// joint configuration.
 	lastNonJointStatus map[raftcore.GroupID]*actors.Status
@@ -41,17 +41,17 @@ type membershipChecker struct {
 func newMembershipChecker(sim *simulation) membershipChecker {
 	return membershipChecker{
 		sim: sim, nodeByReplica: map[replicaKey]uint64{}, deletedReplicas: map[replicaKey]bool{}, checkedLearnerPromotions: map[replicaKey]bool{},
-		latestStatus: map[raftcore.GroupID]*actors.Status{}, lastNonJointStatus: map[raftcore.GroupID]*actors.Status{},
+		latestStatusByGroup: map[raftcore.GroupID]*actors.Status{}, lastNonJointStatus: map[raftcore.GroupID]*actors.Status{},
 		lastJointIndex: map[raftcore.GroupID]raftcore.Index{},
 	}
 }
 
-// recordMembership stores the replica status s in latestStatus, unless a status with a higher
-// applied index is already there. If s is not in a joint configuration, it updates
+// recordMembership stores the replica status s in latestStatusByGroup, unless a status with a
+// higher applied index is already there. If s is not in a joint configuration, it updates
 // lastNonJointStatus in the same way.
 func (mc *membershipChecker) recordMembership(s *actors.Status) {
-	if known := mc.latestStatus[s.Group]; known == nil || known.Applied <= s.Applied {
-		mc.latestStatus[s.Group] = s
+	if known := mc.latestStatusByGroup[s.Group]; known == nil || known.Applied <= s.Applied {
+		mc.latestStatusByGroup[s.Group] = s
 		if s.Joint {
 			mc.lastJointIndex[s.Group] = s.Applied
 		} else {
@@ -66,7 +66,7 @@ func (mc *membershipChecker) recordMembership(s *actors.Status) {
 func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) {
 	g, voters := raftcore.GroupID(led.GetGroupId()), led.GetConfState().GetVoters()
 	jointIndex, pending := mc.lastJointIndex[g]
-	latest := mc.latestStatus[g]
+	latest := mc.latestStatusByGroup[g]
 	if !pending || latest.Joint || len(led.GetConfState().GetVotersOutgoing()) > 0 || led.GetTargetId() == 0 || led.GetTargetId() != latest.FollowedTarget {
 		return
 	}
@@ -76,7 +76,7 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 		return
 	}
 	delete(mc.lastJointIndex, g)
-	if l := mc.sim.recordChecker.partitionByGroup[g]; l != nil && l.deleting {
+	if l := mc.sim.recordChecker.partitionByGroup[g]; l != nil && l.deletionRequested {
 		return // the replicas may already be deleted with their topic
 	}
 	informed := 0
@@ -89,7 +89,7 @@ func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) 
 		// Count the voter if it has fsynced a commit index above jointIndex. Also count a voter
 		// whose replica was ever corrupt, because the corruption may have destroyed that commit
 		// index.
-		if err == nil && stored.CommitIndex > jointIndex || mc.sim.corruptionInjector.wasEverCorruptOn(n, g) {
+		if err == nil && stored.CommitIndex > jointIndex || mc.sim.corruptionInjector.nodeEverHadCorruptReplica(n, g) {
 			informed++
 		}
 	}
@@ -110,14 +110,14 @@ func (mc *membershipChecker) checkReplicaIDNotReused(n *node, s *actors.Status) 
 		mc.sim.failf("a deleted replica is back", "node %d, group %d, replica %d", n.id, s.Group, s.Replica)
 	}
 	if s.Role == raftcore.Leader && s.Joint {
-		mc.checkPromotions(s)
+		mc.checkLearnerPromotions(s)
 	}
 }
 
-// checkPromotions checks that a learner has log entries on disk before it becomes a voter. A
+// checkLearnerPromotions checks that a learner has log entries on disk before it becomes a voter. A
 // replica that was ever corrupt is exempt. It may have lost its data, and canceling a partition
 // move can still make it a voter again.
-func (mc *membershipChecker) checkPromotions(s *actors.Status) {
+func (mc *membershipChecker) checkLearnerPromotions(s *actors.Status) {
 	sim := mc.sim
 	for _, p := range s.Progress {
 		key := replicaKey{s.Group, p.Replica}
@@ -130,7 +130,7 @@ func (mc *membershipChecker) checkPromotions(s *actors.Status) {
 		}
 		v := m.memStore.SyncedView()
 		at, err := store.InspectReplica(v, s.Group)
-		if l := sim.recordChecker.partitionByGroup[s.Group]; l != nil && l.deleting {
+		if l := sim.recordChecker.partitionByGroup[s.Group]; l != nil && l.deletionRequested {
 			return // the replica may already be deleted with its topic
 		}
 		if err != nil || at.LastIndex == 0 {
@@ -159,10 +159,10 @@ func (mc *membershipChecker) checkDeletedReplicas(n *node, deleted []metadata.Re
 	}
 }
 
-// checkOutgoingVotersKept checks that the metadata does not mark a replica for deletion while the
-// replica is still a voter in a joint configuration. Corrupt replicas are exempt.
-func (mc *membershipChecker) checkOutgoingVotersKept(meta *metadata.State, g raftcore.GroupID) {
-	s := mc.latestStatus[g]
+// checkOutgoingVotersNotDeleted checks that the metadata does not mark a replica for deletion while
+// the replica is still a voter in a joint configuration. Corrupt replicas are exempt.
+func (mc *membershipChecker) checkOutgoingVotersNotDeleted(meta *metadata.State, g raftcore.GroupID) {
+	s := mc.latestStatusByGroup[g]
 	if s == nil {
 		return
 	}
@@ -185,7 +185,7 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 		if mc.sim.corruptionInjector.hasCorruptReplica(g) { // the Raft group may already lack a replica
 			return false
 		}
-		if s := mc.latestStatus[g]; s != nil && !hasQuorum(s.Voters) {
+		if s := mc.latestStatusByGroup[g]; s != nil && !hasQuorum(s.Voters) {
 			return false
 		}
 		for _, m := range mc.sim.nodes {
@@ -202,7 +202,7 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 				continue
 			}
 			target, _ := meta.Target(g)
-			if !hasQuorum(s.Voters) || !hasQuorum(mc.nodesOf(g, s.OutgoingIDs)) || !hasQuorum(target.Nodes()) {
+			if !hasQuorum(s.Voters) || !hasQuorum(mc.nodesHostingReplicas(g, s.OutgoingIDs)) || !hasQuorum(target.Nodes()) {
 				return false
 			}
 		}
@@ -210,7 +210,7 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 	return true
 }
 
-func (mc *membershipChecker) nodesOf(g raftcore.GroupID, replicas []raftcore.ReplicaID) (nodes []raftcore.NodeID) {
+func (mc *membershipChecker) nodesHostingReplicas(g raftcore.GroupID, replicas []raftcore.ReplicaID) (nodes []raftcore.NodeID) {
 	for _, r := range replicas {
 		nodes = append(nodes, raftcore.NodeID(mc.nodeByReplica[replicaKey{g, r}]))
 	}
@@ -259,7 +259,7 @@ func (ra *partitionReassigner) changeReplicationFactor(l *node, r *trackedTopic)
 	if sim.joinAndDrainDriver.willDrainNode {
 		maxReplicas--
 	}
-	if r.topicID == 0 || r.deleting || r.softDeleted || r.createCommand.GetReplicas() < 3 || maxReplicas < 3 || !l.routerCore.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+	if r.topicID == 0 || r.deletionRequested || r.softDeleted || r.createCommand.GetReplicas() < 3 || maxReplicas < 3 || !l.routerCore.Version().Has(raftcore.FeatureAlterReplicationFactor) {
 		return
 	}
 	replicas := uint32(3 + ra.rnd.IntN(min(maxReplicas, metadata.ReplicasMax)-2))

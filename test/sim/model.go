@@ -228,7 +228,7 @@ func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 	}
 	defer v.Close()
 	generation, err := store.CurrentKeyGeneration(v, g)
-	if errors.Is(err, store.ErrTombstone) || errors.Is(err, store.ErrNoGroup) {
+	if errors.Is(err, store.ErrReplicaDeleted) || errors.Is(err, store.ErrNoGroup) {
 		return // deleted or not yet created; other checks cover that
 	}
 	state, err2 := store.LoadAppliedState(v, g, generation)

@@ -96,8 +96,8 @@ func (nw *network) configuredFaults() transport.NetworkFaults {
 	sim := nw.sim
 	return transport.NetworkFaults{
 		FlushDelay:   time.Duration(sim.limits.peerSendDelayMillis) * time.Millisecond,
-		LossPerMille: sim.config.frameLossPerMille, DuplicatePerMille: sim.config.frameDuplicatePerMille, Reorder: sim.config.reorderFrames,
-		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LongDelayPerMille: sim.config.lateFramePerMille, LateDuplicatePerMille: sim.config.lateDuplicatePerMille, LongDelayMax: lateFrameDelayMax,
+		LossPerMille: sim.config.frameLossPerMille, DuplicatePerMille: sim.config.frameDuplicatePerMille, AllowReordering: sim.config.reorderFrames,
+		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LongDelayPerMille: sim.config.lateFramePerMille, DelayedDuplicatePerMille: sim.config.lateDuplicatePerMille, LongDelayMax: lateFrameDelayMax,
 		ChunkLossPerMille: max(sim.config.frameLossPerMille, sim.config.snapshots.chunkLossPerMille), ChunkCorruptPerMille: sim.config.snapshots.chunkCorruptPerMille,
 	}
 }

@@ -44,11 +44,11 @@ type node struct {
 	disk           *disk
 	storedIdentity store.Node
 	lastStatus     map[raftcore.GroupID]*actors.Status // each replica's status at the last check
-	// statusPublisherByGroup holds, for each Raft group, the actors.Board on which the replica
+	// statusSourceByRaftGroup holds, for each Raft group, the actors.Board on which the replica
 	// published lastStatus. A different Board means that the replica has restarted.
-	statusPublisherByGroup map[raftcore.GroupID]*actors.Board
-	lastCheckedMetadata    any              // metadata state as of the last check
-	lastACLState           *metadata.Access // users and ACLs as of the last check
+	statusSourceByRaftGroup map[raftcore.GroupID]*actors.Board
+	lastCheckedMetadata     any              // metadata state as of the last check
+	lastACLState            *metadata.Access // users and ACLs as of the last check
 
 	clock             nodeClock
 	corruptValues     corruptValueTracker
@@ -140,7 +140,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.messagesPerIterationMax, l.lowDiskAppendBytesMax, l.raftLimits
 	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.messagesPerIterationMax, l.storeCommitBytesMax
 	c.Controller.Plan, c.Limits = l.controllerLimits, l.nodeLimits
-	c.Cleaner.KeyMapBytes, c.Cleaner.PackBytes, c.Cleaner.BytesPerSecond = sim.compaction.keyMapBytes, sim.compaction.compactedEntryBytesMax, sim.compaction.cleanerBytesPerSecond
+	c.Cleaner.KeyMapBytes, c.Cleaner.PackBytes, c.Cleaner.BytesPerSecond = sim.compaction.keyMapBytes, sim.compaction.compactedEntryBytesMax, sim.compaction.compactionBytesPerSecond
 	r.Coordinator.SessionMillis, r.Topics = sessionTimeout.Milliseconds(), sim.consumerGroup.topicLookup(n)
 	if sim.transactions != nil {
 		r.Transactions = sim.transactions.limits
@@ -168,7 +168,7 @@ func (n *node) start() {
 	n.incarnation++
 	n.up, n.hadIOError, n.paused, n.stopping, n.pausedMailboxes = true, false, false, false, nil
 	n.lastStatus, n.pendingRequests, n.clock.peerClockCorrectSince = map[raftcore.GroupID]*actors.Status{}, map[any]bool{}, map[uint64]time.Duration{}
-	n.statusPublisherByGroup = map[raftcore.GroupID]*actors.Board{}
+	n.statusSourceByRaftGroup = map[raftcore.GroupID]*actors.Board{}
 	n.durabilityChecker.replicasOnDiskAtStart, n.healthySince = map[raftcore.GroupID]store.ReplicaSummary{}, n.sim.eventLoop.now
 	n.durabilityChecker.checkDiskAtStart()
 	n.openJournal()
@@ -198,8 +198,8 @@ func (n *node) start() {
 		RouterCounters: &dispatch.Counters{},
 	})
 	n.authorizer, n.lastACLState = nodes.NewGate(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()}), nil
-	n.transportLink = n.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: "sim", StoreID: storeID(n.id), Node: n.id, BootHistory: self.LatestStart()}, traceHashingReceiver{n, n.incarnation})
-	n.transportLink.ServeSnapshots(traceHashingReceiver{n, n.incarnation})
+	n.transportLink = n.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: "sim", DataDirID: storeID(n.id), NodeID: n.id, BootHistory: self.LatestStart()}, traceHashingReceiver{n, n.incarnation})
+	n.transportLink.SetSnapshotReceiver(traceHashingReceiver{n, n.incarnation})
 	n.tickLoop(n.incarnation)
 	n.registerInMetadata(n.incarnation)
 }
@@ -370,7 +370,7 @@ func (s invariantCheckingSender) Send(to raftcore.NodeID, env *raftv1.Envelope) 
 		s.node.durabilityChecker.checkFsyncedBeforeResponse(env)
 		s.node.disk.checkCampaignAndVoteTiming(env)
 		s.node.disk.checkStalledLeader(env)
-		s.node.sim.wrongClockFault.checkEntryTimes(s.node, env)
+		s.node.sim.wrongClockFault.checkEntryTimestamps(s.node, env)
 		if s.node.sim.delayedLeaveJointFault.shouldDrop(s.node, env) {
 			return
 		}
@@ -392,7 +392,7 @@ func (s invariantCheckingSender) SendReport(to raftcore.NodeID, r *raftv1.NodeRe
 		for _, g := range r.GetLed() {
 			s.node.sim.membershipChecker.checkMembershipChangeDurable(g)
 		}
-		s.node.transportLink.SendReport(uint64(to), r)
+		s.node.transportLink.SendNodeReport(uint64(to), r)
 	}
 }
 
@@ -427,13 +427,13 @@ func (r traceHashingReceiver) Frame(from uint64, f *raftv1.Frame) {
 	r.node.routerCore.Frame(from, f)
 }
 
-// SnapshotChunk implements transport.SnapshotChunkReceiver.
-func (r traceHashingReceiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+// OnSnapshotChunk implements transport.SnapshotChunkReceiver.
+func (r traceHashingReceiver) OnSnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
 	if !r.node.stillRunning(r.incarnation) {
 		return
 	}
 	r.node.sim.addToTraceHash(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(), uint64(len(req.GetData())))
-	api.SnapshotChunkReceiver{Core: r.node.routerCore}.SnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
+	api.SnapshotChunkReceiver{Core: r.node.routerCore}.OnSnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		if r.node.stillRunning(r.incarnation) {
 			r.node.durabilityChecker.checkSnapshotResponse(req, resp)
 			reply(resp, err)

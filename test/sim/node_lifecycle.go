@@ -17,7 +17,7 @@ import (
 // replaces the replicas of dead nodes.
 type joinAndDrainDriver struct {
 	sim                       *simulation
-	nodesToJoin               int
+	remainingJoinCount        int
 	willDrainNode             bool
 	willCancelDrain           bool
 	replaceDeadNodeAfterTicks int // downtime before a node's replicas are replaced; 0 means never
@@ -36,7 +36,7 @@ type joinAndDrainDriver struct {
 func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 	lc := joinAndDrainDriver{sim: sim, nodeIDByStoreID: map[string]uint64{}, lastMetadataByNode: map[uint64]*metadata.State{}, ticksPerMinute: 20 + sim.rnd.IntN(100)}
 	if sim.config.nodes < 5 {
-		lc.nodesToJoin = sim.rnd.IntN(3)
+		lc.remainingJoinCount = sim.rnd.IntN(3)
 	}
 	if sim.randomBoolPerMille(400) {
 		lc.replaceDeadNodeAfterTicks = 20 + sim.rnd.IntN(80)
@@ -48,14 +48,14 @@ func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 func (lc *joinAndDrainDriver) controllerConfig() actors.ControllerConfig {
 	// Disable automatic creation of consumer group coordinators, because consumerGroup.start
 	// creates one itself.
-	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeAfterTicks, RebalanceAfterTicks: lc.sim.rebalanceDriver.stableWaitTicks, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
+	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceDeadNodeAfterTicks, RebalanceAfterTicks: lc.sim.rebalanceDriver.ticksStableBeforeMove, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
 }
 
 // scheduleJoinsAndDrain schedules new nodes to join the cluster, and one node to be drained, at
 // random times while faults are being injected.
 func (lc *joinAndDrainDriver) scheduleJoinsAndDrain() {
 	sim := lc.sim
-	if lc.nodesToJoin > 0 {
+	if lc.remainingJoinCount > 0 {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration/2), lc.joinNewNode)
 	}
 	if lc.willDrainNode {
@@ -106,7 +106,7 @@ func (lc *joinAndDrainDriver) onJoined(storeID string, id uint64) {
 		sim.nodes = append(sim.nodes, n)
 		sim.recordFault(nodeJoined, "node %d joins", id)
 		n.start()
-		if lc.nodesToJoin--; lc.nodesToJoin > 0 {
+		if lc.remainingJoinCount--; lc.remainingJoinCount > 0 {
 			sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration/4), lc.joinNewNode)
 		}
 	}
@@ -176,7 +176,7 @@ func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 	}
 	lc.lastMetadataByNode[n.id] = meta
 	meta.Groups(func(g metadata.Group) bool {
-		sim.membershipChecker.checkOutgoingVotersKept(meta, g.ID)
+		sim.membershipChecker.checkOutgoingVotersNotDeleted(meta, g.ID)
 		for _, m := range g.Placed() {
 			if slices.Contains(meta.Removals(m.Node), metadata.Removal{Group: g.ID, Replica: m.ID}) {
 				sim.failf("a replica is placed and ordered deleted", "node %d: group %d, replica %d", n.id, g.ID, m.ID)

@@ -22,10 +22,11 @@ type processingCosts struct {
 	diskTimePerCommit  time.Duration // longest time for one log commit
 }
 
-// idleCosts and busyCosts were measured on real two-CPU nodes, when idle and when overloaded.
+// idleNodeCosts and overloadedNodeCosts were measured on real two-CPU nodes, when idle and when
+// overloaded.
 var (
-	idleCosts = processingCosts{cpuTimePerActorRun: 20 * time.Microsecond, diskTimePerCommit: 10 * time.Millisecond}
-	busyCosts = processingCosts{cpuTimePerActorRun: 400 * time.Microsecond, diskTimePerCommit: 600 * time.Millisecond}
+	idleNodeCosts       = processingCosts{cpuTimePerActorRun: 20 * time.Microsecond, diskTimePerCommit: 10 * time.Millisecond}
+	overloadedNodeCosts = processingCosts{cpuTimePerActorRun: 400 * time.Microsecond, diskTimePerCommit: 600 * time.Millisecond}
 )
 
 const (
@@ -41,7 +42,7 @@ const (
 func runOverloadScenario(seed uint64, partitions int, logLine func(string)) sweep.Result {
 	sim := newSimulationWithoutNodes(seed, logLine)
 	sim.processingCosts = &processingCosts{}
-	*sim.processingCosts = idleCosts
+	*sim.processingCosts = idleNodeCosts
 	sim.config = simConfig{nodes: 3, partitions: partitions, replicationFactor: 3, clockDrifts: []float64{1, 1.01, 0.99}, clockSkews: make([]time.Duration, 3), diskLatencyMaxByNode: make([]time.Duration, 3)}
 	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.LatestSupportedVersion}
 	sim.joinAndDrainDriver, sim.wrongClockFault.rnd = newJoinAndDrainDriver(sim), sim.rnd
@@ -88,7 +89,7 @@ func (cs *overloadScenario) bootstrap() {
 func (cs *overloadScenario) crashUnderLoad() time.Duration {
 	sim := cs.sim
 	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
-	*sim.processingCosts = busyCosts
+	*sim.processingCosts = overloadedNodeCosts
 	n.crash()
 	sim.recordFault(nodeCrashed, "node %d loses power, and the others are busy", n.id)
 	for _, m := range sim.nodes {
@@ -100,7 +101,7 @@ func (cs *overloadScenario) crashUnderLoad() time.Duration {
 		cs.await(5*electionTimeout, func() bool { return false })
 		cs.logProgress()
 	}
-	*sim.processingCosts = idleCosts
+	*sim.processingCosts = idleNodeCosts
 	sim.logf("the others are busy no more")
 	began := sim.eventLoop.now
 	allLed := cs.await(overloadRecoveryTimeout, func() bool { return cs.countLeaderlessPartitions() == 0 })

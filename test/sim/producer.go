@@ -229,8 +229,8 @@ type appendCall struct {
 	finished    bool
 }
 
-// Proposed implements actors.ProposeReply. It runs on the node, inside the replica's actor.
-func (c *appendCall) Proposed(res actors.ProposeResult) {
+// OnProposalResult implements actors.ProposeReply. It runs on the node, inside the replica's actor.
+func (c *appendCall) OnProposalResult(res actors.ProposeResult) {
 	sim := c.producer.sim
 	if !c.node.stillRunning(c.incarnation) {
 		return
@@ -401,7 +401,7 @@ const sequenceResetPerMille = 30
 // many batches that the partition no longer remembers the first one.
 func (p *producer) maybeResetSequence() {
 	if p.idempotent() && p.sim.faultInjector.enabled && len(p.unackedBatches) == 0 && p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.randomBoolPerMille(sequenceResetPerMille) {
-		p.sim.recordFault(sequenceRestarted, "producer %d restarts its sequence at %d", p.clientID, p.seq)
+		p.sim.recordFault(producerSequenceReset, "producer %d restarts its sequence at %d", p.clientID, p.seq)
 		p.seq, p.sequenceResetPending = 0, true
 	}
 }

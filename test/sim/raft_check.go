@@ -9,7 +9,7 @@ import (
 )
 
 // groupTermKey identifies one term of a Raft group. The replica field is set only in the keys of
-// raftChecker.votes, where it identifies the voter.
+// raftChecker.voteByTermAndVoter, where it identifies the voter.
 type groupTermKey struct {
 	group   raftcore.GroupID
 	term    uint64
@@ -32,19 +32,19 @@ type groupIndexKey struct {
 // raftChecker checks Raft's safety properties each time a replica publishes its actors.Status. It
 // also passes that Status on to the other checkers.
 type raftChecker struct {
-	sim     *simulation
-	leaders map[groupTermKey]leaderInfo
-	votes   map[groupTermKey]raftcore.ReplicaID
-	// firstStatusByAppliedIndex holds the first status that any replica published at each applied
+	sim                *simulation
+	leaderByTerm       map[groupTermKey]leaderInfo
+	voteByTermAndVoter map[groupTermKey]raftcore.ReplicaID
+	// referenceStatusByIndex holds the first status that any replica published at each applied
 	// index of each Raft group.
-	firstStatusByAppliedIndex map[groupIndexKey]*actors.Status
-	logTruncationCount        uint64 // number of times that a log's first index advanced
+	referenceStatusByIndex map[groupIndexKey]*actors.Status
+	logTruncationCount     uint64 // number of times that a log's first index advanced
 }
 
 func newRaftChecker(sim *simulation) raftChecker {
 	return raftChecker{
-		sim: sim, leaders: map[groupTermKey]leaderInfo{}, votes: map[groupTermKey]raftcore.ReplicaID{},
-		firstStatusByAppliedIndex: map[groupIndexKey]*actors.Status{},
+		sim: sim, leaderByTerm: map[groupTermKey]leaderInfo{}, voteByTermAndVoter: map[groupTermKey]raftcore.ReplicaID{},
+		referenceStatusByIndex: map[groupIndexKey]*actors.Status{},
 	}
 }
 
@@ -63,10 +63,10 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 			// Each running replica publishes its status through its own Board. A different Board
 			// means that the replica was restarted because its topic was undeleted. Ignore the
 			// status from before that restart.
-			if n.statusPublisherByGroup[g] != h.Board {
+			if n.statusSourceByRaftGroup[g] != h.Board {
 				last = nil
 			}
-			n.lastStatus[g], n.statusPublisherByGroup[g] = s, h.Board
+			n.lastStatus[g], n.statusSourceByRaftGroup[g] = s, h.Board
 			rc.checkReplicaStatus(n, last, s)
 		}
 	}
@@ -75,7 +75,7 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 	sim.joinAndDrainDriver.checkReplicaPlacement(n)
 	sim.rebalanceDriver.observeTick(n)
 	sim.aclChecker.checkNodeACLs(n)
-	sim.compaction.maybeDisturbCompaction(n)
+	sim.compaction.maybeRaceWithCompaction(n)
 }
 
 func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {
@@ -139,9 +139,9 @@ func (rc *raftChecker) checkLogMatching(n *node, s *actors.Status) {
 		rc.sim.failf("a truncation past the end", "node %d, group %d: log start %d, watermark %d", n.id, s.Group, s.LogStart, s.HighWatermark)
 	}
 	at := groupIndexKey{s.Group, s.Applied}
-	known, ok := rc.firstStatusByAppliedIndex[at]
+	known, ok := rc.referenceStatusByIndex[at]
 	if !ok {
-		rc.firstStatusByAppliedIndex[at] = s
+		rc.referenceStatusByIndex[at] = s
 		return
 	}
 	if field, a, b := diffStatus(known, s); field != "" {
@@ -180,11 +180,11 @@ func diffStatus(a, b *actors.Status) (field string, inA, inB any) {
 func (rc *raftChecker) onElected(n *node, s *actors.Status) {
 	sim := rc.sim
 	at := groupTermKey{group: s.Group, term: s.Term}
-	if known, ok := rc.leaders[at]; ok && (known.node != n.id || known.incarnation != n.incarnation) {
+	if known, ok := rc.leaderByTerm[at]; ok && (known.node != n.id || known.incarnation != n.incarnation) {
 		sim.failf("two leaders in one term", "group %d, term %d: nodes %d and %d", s.Group, s.Term, known.node, n.id)
 		return
 	}
-	rc.leaders[at] = leaderInfo{n.id, n.incarnation, sim.eventLoop.now}
+	rc.leaderByTerm[at] = leaderInfo{n.id, n.incarnation, sim.eventLoop.now}
 	sim.addToTraceHash(n.id, uint64(s.Group), s.Term)
 	sim.logf("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
 	sim.leaderFaultInjector.maybeReconnectStaleLeader(n, s.Group)
@@ -211,7 +211,7 @@ func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 	if sim.network.hasBlockedLinks() {
 		return
 	}
-	if since := rc.leaders[groupTermKey{group: s.Group, term: s.Term}].electedAt; since >= n.healthySince && sim.eventLoop.now-n.healthySince < electionTimeout {
+	if since := rc.leaderByTerm[groupTermKey{group: s.Group, term: s.Term}].electedAt; since >= n.healthySince && sim.eventLoop.now-n.healthySince < electionTimeout {
 		// This step-down is allowed. The leader was elected right after its process resumed from a
 		// pause. It then processed all the ticks that it had missed, which can trigger CheckQuorum
 		// early.

@@ -112,8 +112,8 @@ type endOffsetCall struct {
 	incarnation int
 }
 
-// ReadEnd implements actors.EndOffsetReply.
-func (c *endOffsetCall) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
+// OnEndOffset implements actors.EndOffsetReply.
+func (c *endOffsetCall) OnEndOffset(start, high raftcore.Offset, term uint64, err error) {
 	sim := c.reader.sim
 	if c.node.stillRunning(c.incarnation) {
 		delete(c.node.pendingRequests, c)
@@ -135,7 +135,7 @@ func (r *readerClient) waitAndReadNextRecord(l *observedPartition) {
 	}
 	r.waitRequestCount++
 	next, incarnation, reply := l.firstOffset+raftcore.Offset(len(l.valueByOffset)), n.incarnation, make(chan error, 1)
-	n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadable{ID: uint64(r.id)<<32 | r.waitRequestCount, Offset: next, Reply: reply}})
+	n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadableRequest{ID: uint64(r.id)<<32 | r.waitRequestCount, Offset: next, Reply: reply}})
 	h, _ := n.routerCore.Table().Hosted(l.group)
 	r.pollForNextRecord(n, incarnation, h.Replica, l, next, reply)
 }
@@ -158,28 +158,28 @@ func (r *readerClient) pollForNextRecord(n *node, incarnation int, replica raftc
 	}
 }
 
-// startTableReadersLoop starts clients that each read keyed partition l from start to end (see
-// tableReader). It starts them at random intervals until fault injection ends.
-func (d *compactionDriver) startTableReadersLoop(l *observedPartition) {
+// startKeyedReadersLoop starts clients that each read keyed partition l from start to end (see
+// keyedPartitionReader). It starts them at random intervals until fault injection ends.
+func (d *compactionDriver) startKeyedReadersLoop(l *observedPartition) {
 	sim := d.sim
 	if sim.faultPhaseOver {
 		return
 	}
 	if n := sim.randomLeaderOf(l.group); n != nil {
-		r := &tableReader{driver: d, partition: l, table: l.compactionModel.NewTable(), node: n, incarnation: n.incarnation, thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8)}
+		r := &keyedPartitionReader{driver: d, partition: l, table: l.compactionModel.NewKeyValueTable(), node: n, incarnation: n.incarnation, thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8)}
 		n.pendingRequests[r] = true
 		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.ReadEndOffset{Reply: r}})
 	}
-	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.startTableReadersLoop(l) })
+	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.startKeyedReadersLoop(l) })
 }
 
-// tableReader is a client that reads a partition with keyed records once from start to end, like an
-// application that restores its state. It often switches to another replica, and may take many
-// seconds.
-type tableReader struct {
+// keyedPartitionReader is a client that reads a partition with keyed records once from start to
+// end, like an application that restores its state. It often switches to another replica, and may
+// take many seconds.
+type keyedPartitionReader struct {
 	driver       *compactionDriver
 	partition    *observedPartition
-	table        *compacted.Table
+	table        *compacted.KeyValueTable
 	thinkTimeMax time.Duration
 	// node is the target of the next request. The first request goes to a partition leader.
 	node *node
@@ -188,8 +188,8 @@ type tableReader struct {
 	incarnation int
 }
 
-// ReadEnd implements actors.EndOffsetReply.
-func (r *tableReader) ReadEnd(start, high raftcore.Offset, _ uint64, err error) {
+// OnEndOffset implements actors.EndOffsetReply.
+func (r *keyedPartitionReader) OnEndOffset(start, high raftcore.Offset, _ uint64, err error) {
 	sim, g := r.driver.sim, r.partition.group
 	if !r.node.stillRunning(r.incarnation) {
 		return
@@ -217,7 +217,7 @@ func (r *tableReader) ReadEnd(start, high raftcore.Offset, _ uint64, err error) 
 	})
 }
 
-func (r *tableReader) readLoop() {
+func (r *keyedPartitionReader) readLoop() {
 	sim, rnd := r.driver.sim, r.driver.rnd
 	if r.table.IsComplete() {
 		r.driver.failOnError(nil, r.partition.group, r.table.Check())
@@ -237,12 +237,12 @@ func (r *tableReader) readLoop() {
 
 // readChunk reads the next records from r.node, or does nothing if that node cannot serve the read.
 // It ignores errors that an injected fault has caused.
-func (r *tableReader) readChunk() error {
+func (r *keyedPartitionReader) readChunk() error {
 	sim, n, g := r.driver.sim, r.node, r.partition.group
 	if !n.up || n.paused || sim.lacksReplica(n, g) {
 		return nil
 	}
-	err := withReplicaSource(n.routerCore.View, g, func(s compacted.ReplicaView) error {
+	err := withReplicaView(n.routerCore.View, g, func(s compacted.ReplicaView) error {
 		return r.table.ReadChunk(s, sim.readOptions(1+r.driver.rnd.IntN(2000)))
 	})
 	if _, isViolation := errors.AsType[*compacted.Violation](err); err != nil && !isViolation && (n.hadIOError || sim.corruptionInjector.handleReadError(n, g, err)) {
@@ -314,7 +314,7 @@ func (c *followerReadCheck) stopReplication(n *node, length time.Duration) {
 	sim := c.sim
 	if c.rnd.IntN(3) == 0 {
 		// With a nearly full disk, n receives heartbeats but drops large appends.
-		sim.diskFullInjector.fillOneDisk(n, actors.SpaceShort, length)
+		sim.diskFullInjector.fillOneDisk(n, actors.DiskSpaceCritical, length)
 		return
 	}
 	// Block either the messages that n sends or those that it receives, for one peer or for all.

@@ -22,11 +22,11 @@ type rebalanceDriver struct {
 	sim      *simulation
 	checker  *rebalancing.Checker // nil if no automatic move ever starts
 	operator rebalancing.Operator
-	// stableWaitTicks is how long the nodes must be stable before an automatic move starts.
-	stableWaitTicks int
-	racks           []string // indexed by node ID - 1; if nil, nodes alternate among three racks
-	lastTickByNode  map[uint64]int
-	lastMoveAt      time.Duration // when a controller last proposed an automatic move
+	// ticksStableBeforeMove is how long the nodes must be stable before an automatic move starts.
+	ticksStableBeforeMove int
+	racks                 []string // indexed by node ID - 1; if nil, nodes alternate among three racks
+	lastTickByNode        map[uint64]int
+	lastMoveAt            time.Duration // when a controller last proposed an automatic move
 }
 
 // seedsWithoutRebalancing lists regression seeds for which rebalancing stays off, although
@@ -43,21 +43,22 @@ func seedHasRebalancing(seed uint64) bool {
 	return rand.New(rand.NewPCG(seed, 84)).IntN(3) == 0 && !slices.Contains(seedsWithoutRebalancing, seed)
 }
 
-// maybeEnable allows automatic replica moves if seedHasRebalancing selects this seed. The
-// controller starts a move only after the nodes have been stable for some time. maybeEnable sets
-// that time to one election timeout, so that moves can start between faults.
-func (d *rebalanceDriver) maybeEnable() {
+// maybeEnableAutomaticMoves allows automatic replica moves if seedHasRebalancing selects this seed.
+// The controller starts a move only after the nodes have been stable for some time.
+// maybeEnableAutomaticMoves sets that time to one election timeout, so that moves can start between
+// faults.
+func (d *rebalanceDriver) maybeEnableAutomaticMoves() {
 	if seedHasRebalancing(d.sim.seed) {
-		d.enable(electionTimeout)
+		d.enableAutomaticMoves(electionTimeout)
 	}
 }
 
-// enable allows automatic replica moves. The controller waits for the nodes to be stable before it
-// starts a move. enable sets that wait to a random duration of up to waitMax.
-func (d *rebalanceDriver) enable(waitMax time.Duration) {
+// enableAutomaticMoves allows automatic replica moves. The controller waits for the nodes to be
+// stable before it starts a move. enable sets that wait to a random duration of up to waitMax.
+func (d *rebalanceDriver) enableAutomaticMoves(waitMax time.Duration) {
 	d.operator = rebalancing.Operator{Cluster: d, Rand: rand.New(rand.NewPCG(d.sim.seed, 71))}
-	d.stableWaitTicks, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
-	d.checker = rebalancing.NewChecker(d, d.stableWaitTicks)
+	d.ticksStableBeforeMove, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
+	d.checker = rebalancing.NewChecker(d, d.ticksStableBeforeMove)
 }
 
 func (d *rebalanceDriver) rackOf(node uint64) string {
@@ -78,15 +79,15 @@ func (d *rebalanceDriver) addEmptyNode() {
 	if d.checker == nil || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion || len(sim.nodes) >= 5 {
 		return
 	}
-	laterJoins := max(0, lc.nodesToJoin-1)
-	lc.nodesToJoin = 1
+	laterJoins := max(0, lc.remainingJoinCount-1)
+	lc.remainingJoinCount = 1
 	lc.joinNewNode()
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
-		return lc.nodesToJoin == 0 && sim.upgrade.versionRaised() && sim.livenessChecker.allNodesRegistered()
+		return lc.remainingJoinCount == 0 && sim.upgrade.versionRaised() && sim.livenessChecker.allNodesRegistered()
 	}) {
 		sim.failf("liveness", "a new node does not join")
 	}
-	lc.nodesToJoin = laterJoins
+	lc.remainingJoinCount = laterJoins
 }
 
 // startOperator starts the simulated operator, which interferes with rebalancing until the faults
@@ -104,7 +105,7 @@ func (d *rebalanceDriver) startOperator() {
 		d.sim.eventLoop.await(2*electionTimeout, func() bool { return d.checker.RunningMoveCount() > 0 })
 	}
 	for range d.checker.RunningMoveCount() {
-		d.Count(rebalancing.MoveDuringFaults, "")
+		d.CountEvent(rebalancing.MoveDuringFaults, "")
 	}
 	d.operator.Start()
 }
@@ -116,10 +117,10 @@ func (d *rebalanceDriver) newLogger(n *node) *slog.Logger {
 		return discardLogger
 	}
 	incarnation := n.incarnation
-	return slog.New(rebalancing.ProposalHandler(func(c *metav1.Command) {
+	return slog.New(rebalancing.ProposalLogHandler(func(c *metav1.Command) {
 		if t := c.GetSetTarget(); t != nil && n.stillRunning(incarnation) && d.checker.CheckProposal(raftcore.NodeID(n.id), t) {
 			d.lastMoveAt = d.sim.eventLoop.now
-			d.operator.MaybeInterfere(t)
+			d.operator.MaybeInterfereWithMove(t)
 		}
 	}))
 }
@@ -136,9 +137,9 @@ func (d *rebalanceDriver) observeTick(n *node) {
 	if s == nil || s.Role != raftcore.Leader {
 		return
 	}
-	d.checker.ObserveTick(raftcore.NodeID(n.id), rebalancing.View{
-		Tick: live.Tick(), Term: s.Term, Metadata: n.routerCore.Table().Meta, JustResumed: n.healthySince == d.sim.eventLoop.now,
-		SilentTicks: func(peer raftcore.NodeID) int {
+	d.checker.ObserveTick(raftcore.NodeID(n.id), rebalancing.ControllerView{
+		Tick: live.Tick(), Term: s.Term, Metadata: n.routerCore.Table().Meta, ResumedFromPause: n.healthySince == d.sim.eventLoop.now,
+		TicksSinceLastMessage: func(peer raftcore.NodeID) int {
 			ticks, _ := live.Silence(peer) // 0 for the node itself
 			return ticks
 		},
@@ -209,7 +210,7 @@ func (d *rebalanceDriver) Metadata() *metadata.State {
 	return nil
 }
 
-func (d *rebalanceDriver) Count(e rebalancing.Event, format string, args ...any) {
+func (d *rebalanceDriver) CountEvent(e rebalancing.Event, format string, args ...any) {
 	d.sim.recordFault(firstRebalancingEvent+faultKind(e), format, args...)
 }
 
@@ -245,7 +246,7 @@ func seedRunsRackScenario(seed uint64) bool { return rand.New(rand.NewPCG(seed, 
 func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := newRackScenario(seed, logLine)
 	sim := sc.sim
-	for _, phase := range []func(){sc.createTopics, sc.injectFaults, sc.restoreAllNodes, sc.checkRackLossSurvived, sc.restoreAllNodes, sc.checkMovesStop} {
+	for _, phase := range []func(){sc.createTopics, sc.injectFaults, sc.restoreAllNodes, sc.checkRackLossSurvived, sc.restoreAllNodes, sc.checkRebalancingFinishes} {
 		if sim.violation == nil {
 			phase()
 		}
@@ -274,9 +275,9 @@ func newRackScenario(seed uint64, logLine func(string)) *rackScenario {
 			sc.nonReplicaBytes = append(sc.nonReplicaBytes, []uint64{0, 10, 45, 65, 80}[rnd.IntN(5)]*simulatedDiskBytes/100)
 		}
 	}
-	sim.joinAndDrainDriver.nodesToJoin = len(sc.driver.racks) - sim.config.nodes
-	sc.driver.enable(4 * electionTimeout)
-	sim.logf("racks %q; other files on the disks %v; automatic moves wait for %d ticks", sc.driver.racks, sc.nonReplicaBytes, sc.driver.stableWaitTicks)
+	sim.joinAndDrainDriver.remainingJoinCount = len(sc.driver.racks) - sim.config.nodes
+	sc.driver.enableAutomaticMoves(4 * electionTimeout)
+	sim.logf("racks %q; other files on the disks %v; automatic moves wait for %d ticks", sc.driver.racks, sc.nonReplicaBytes, sc.driver.ticksStableBeforeMove)
 	sim.startNodes()
 	return sc
 }
@@ -362,13 +363,13 @@ func (sc *rackScenario) injectFaults() {
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
 	sc.produceLoop()
 	for range sc.rnd.IntN(3) {
-		sim.eventLoop.scheduleAfter(sim.randomDuration(0, length/2), sc.relabelNode)
+		sim.eventLoop.scheduleAfter(sim.randomDuration(0, length/2), sc.changeRackOfRandomNode)
 	}
 	end, outageStart := sim.eventLoop.now+length, sim.eventLoop.now+sim.randomDuration(0, length)
 	sim.eventLoop.runUntil(outageStart)
 	if sc.rnd.IntN(3) > 0 {
 		outage := sim.randomDuration(0, end-outageStart+1)
-		lost := sc.loseRack(outage)
+		lost := sc.takeDownRandomRack(outage)
 		sim.eventLoop.runUntil(outageStart + outage)
 		for _, n := range lost {
 			n.restartDisabled = false
@@ -379,24 +380,24 @@ func (sc *rackScenario) injectFaults() {
 	sc.stopFaultsAndAwaitProgress()
 }
 
-// relabelNode restarts a node in another rack, or without a rack.
-func (sc *rackScenario) relabelNode() {
+// changeRackOfRandomNode restarts a node in another rack, or without a rack.
+func (sc *rackScenario) changeRackOfRandomNode() {
 	n := sc.sim.randomNodeIfUp()
 	if n == nil {
 		return
 	}
 	n.crash()
 	sc.driver.racks[n.id-1] = []string{"a", "a", "b", "b", "c", "c", "d", ""}[sc.rnd.IntN(8)]
-	sc.driver.Count(rebalancing.RackRelabeled, "node %d restarts in rack %q", n.id, sc.driver.rackOf(n.id))
+	sc.driver.CountEvent(rebalancing.NodeChangedRack, "node %d restarts in rack %q", n.id, sc.driver.rackOf(n.id))
 	n.restartLater(electionTimeout)
 }
 
-// loseRack takes down a random rack and returns its nodes. It either disconnects the rack for the
-// given time, or crashes the rack's nodes, which the caller must then restart.
-func (sc *rackScenario) loseRack(length time.Duration) (lost []*node) {
+// takeDownRandomRack takes down a random rack and returns its nodes. It either disconnects the rack
+// for the given time, or crashes the rack's nodes, which the caller must then restart.
+func (sc *rackScenario) takeDownRandomRack(length time.Duration) (lost []*node) {
 	sim := sc.sim
 	rack, losesPower := sc.driver.rackOf(1+sc.rnd.Uint64N(uint64(len(sim.nodes)))), sc.rnd.IntN(2) == 0
-	sc.driver.Count(rebalancing.RackLost, "rack %q is lost for %v; loses power: %v", rack, length, losesPower)
+	sc.driver.CountEvent(rebalancing.RackLost, "rack %q is lost for %v; loses power: %v", rack, length, losesPower)
 	for _, n := range sim.nodes {
 		if sc.driver.rackOf(n.id) != rack {
 			continue
@@ -424,7 +425,7 @@ func (sc *rackScenario) checkRackLossSurvived() {
 	if sc.driver.awaitBalanced(0, sc.measureDisks); sim.violation != nil {
 		return
 	}
-	began, meta, lost := sim.eventLoop.now, sc.driver.Metadata(), sc.loseRack(forever)
+	began, meta, lost := sim.eventLoop.now, sc.driver.Metadata(), sc.takeDownRandomRack(forever)
 	keepsMajority := func(voters []raftcore.NodeID) bool {
 		return len(slices.DeleteFunc(slices.Clone(voters), func(id raftcore.NodeID) bool { return slices.Contains(lost, sim.node(id)) })) > len(voters)/2
 	}
@@ -444,22 +445,22 @@ func (sc *rackScenario) checkRackLossSurvived() {
 		return
 	}
 	if len(producers) == len(sim.workload.producers) {
-		sc.driver.Count(rebalancing.RackLossSurvived, "")
+		sc.driver.CountEvent(rebalancing.RackLossSurvived, "")
 	}
 	// Keep the rack down until the controller has moved the rack's replicas to other nodes.
 	// Sometimes keep it down until the remaining racks have rebalanced too.
 	if ticks := sim.joinAndDrainDriver.replaceDeadNodeAfterTicks; ticks > 0 {
-		sc.driver.Count(rebalancing.RackLostUntilReplaced, "")
+		sc.driver.CountEvent(rebalancing.RackDownUntilReplicasMoved, "")
 		sim.eventLoop.runUntil(began + time.Duration(ticks)*tickInterval + sim.randomDuration(3*electionTimeout, 12*electionTimeout))
 	}
 }
 
-// checkMovesStop waits until the cluster is balanced and automatic replica moves have stopped, and
-// then checks the partitions' final logs. Moves count as stopped if none starts for longer than the
-// controller needs to start one: stableWaitTicks plus one planning interval.
-func (sc *rackScenario) checkMovesStop() {
+// checkRebalancingFinishes waits until the cluster is balanced and automatic replica moves have
+// stopped, and then checks the partitions' final logs. Moves count as stopped if none starts for
+// longer than the controller needs to start one: ticksStableBeforeMove plus one planning interval.
+func (sc *rackScenario) checkRebalancingFinishes() {
 	const replanInterval = 6 * electionTimeout
-	if sc.driver.awaitBalanced(time.Duration(sc.driver.stableWaitTicks)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {
+	if sc.driver.awaitBalanced(time.Duration(sc.driver.ticksStableBeforeMove)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {
 		sc.sim.recordChecker.checkFinalLogs()
 	}
 }

@@ -25,9 +25,9 @@ type observedPartition struct {
 	firstOffset             raftcore.Offset
 	valueByOffset           map[raftcore.Offset]uint64
 	operationHistory        history.History
-	// deleting is set once a client has requested deletion of the topic.
-	deleting  bool
-	retention retentionState
+	// deletionRequested is set once a client has requested deletion of the topic.
+	deletionRequested bool
+	retention         retentionState
 	// compactionModel checks compaction. It is nil unless the partition has keyed records and may
 	// be compacted.
 	compactionModel *compacted.Partition
@@ -69,7 +69,7 @@ func (rc *recordChecker) checkAck(n *node, l *observedPartition, res actors.Prop
 	}
 	// If the topic is being deleted, skip the durability check below, because replicas may already
 	// have deleted their data.
-	if l.deleting {
+	if l.deletionRequested {
 		rc.checkValuesUnchanged(l, "an acknowledgement", res.Outcome.Offset, values)
 		return
 	}
@@ -103,7 +103,7 @@ func (rc *recordChecker) checkRead(n *node, l *observedPartition, from raftcore.
 // instead, because a membership change may have deleted some of the old replicas.
 func (rc *recordChecker) countFsyncedVoters(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
 	have, need = rc.countFsyncedOnNodes(g, at, voters)
-	now := rc.sim.membershipChecker.latestStatus[g]
+	now := rc.sim.membershipChecker.latestStatusByGroup[g]
 	if have < need && now != nil {
 		have, need = rc.countFsyncedOnNodes(g, at, now.Voters)
 	}
@@ -249,9 +249,9 @@ func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint
 	return start, values, nil
 }
 
-// outOfRangeCheck tracks a read from a lagging replica, at a valid offset that the replica has not
-// stored yet. The read must not fail as out of range.
-type outOfRangeCheck struct {
+// laggingReplicaReadCheck tracks a read from a lagging replica, at a valid offset that the replica
+// has not stored yet. The read must not fail as out of range.
+type laggingReplicaReadCheck struct {
 	node         *node
 	incarnation  int
 	group        raftcore.GroupID
@@ -264,7 +264,7 @@ type outOfRangeCheck struct {
 // The node may be unable to decide without a high watermark that a quorum has confirmed. If n is
 // the leader, the check then requests that high watermark from n and runs again.
 func (rc *recordChecker) checkValidOffsetAccepted(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
-	c := &outOfRangeCheck{n, n.incarnation, g, *stored}
+	c := &laggingReplicaReadCheck{n, n.incarnation, g, *stored}
 	if s := n.status(g); c.checkAgainstHighWatermark(partition.UnconfirmedHighWatermark) || s == nil || s.Role != raftcore.Leader {
 		return
 	}
@@ -272,13 +272,13 @@ func (rc *recordChecker) checkValidOffsetAccepted(n *node, g raftcore.GroupID, s
 	n.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: &actors.ReadEndOffset{Reply: c}})
 }
 
-// ReadEnd implements actors.EndOffsetReply.
-func (c *outOfRangeCheck) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
+// OnEndOffset implements actors.EndOffsetReply.
+func (c *laggingReplicaReadCheck) OnEndOffset(_, high raftcore.Offset, _ uint64, err error) {
 	if !c.node.stillRunning(c.incarnation) {
 		return
 	}
 	if delete(c.node.pendingRequests, c); err == nil {
-		c.node.sim.recordFault(offsetCheckedWithQuorum, "")
+		c.node.sim.recordFault(offsetConfirmedByQuorum, "")
 		c.checkAgainstHighWatermark(high)
 	}
 }
@@ -289,7 +289,7 @@ func (c *outOfRangeCheck) ReadEnd(_, high raftcore.Offset, _ uint64, err error) 
 // confirmed is the high watermark that a quorum has confirmed, or
 // partition.UnconfirmedHighWatermark if there is none. The result reports whether the node could
 // decide. If it is false, the node needs a confirmed high watermark.
-func (c *outOfRangeCheck) checkAgainstHighWatermark(confirmed raftcore.Offset) bool {
+func (c *laggingReplicaReadCheck) checkAgainstHighWatermark(confirmed raftcore.Offset) bool {
 	err := partition.CheckFetchOffset(c.errFromStore.Offset, c.errFromStore.LogStart, c.errFromStore.HighWatermark, confirmed)
 	if errors.Is(err, partition.ErrOutOfRange) {
 		c.node.sim.failf("a valid offset is out of range", "node %d, group %d: %v", c.node.id, c.group, err)

@@ -62,7 +62,7 @@ func (ta *topicAdmin) alterRetentionLoop() {
 		return
 	}
 	r := ta.trackedTopics[sim.rnd.IntN(len(ta.trackedTopics))]
-	if r.topicID != 0 && !r.deleting && !r.softDeleted && r != sim.compaction.topic {
+	if r.topicID != 0 && !r.deletionRequested && !r.softDeleted && r != sim.compaction.topic {
 		r.alterRetention(ta.chooseRetention())
 	}
 	sim.eventLoop.scheduleAfter(sim.randomDuration(500*time.Millisecond, 5*time.Second), ta.alterRetentionLoop)
@@ -138,15 +138,15 @@ func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
 	if sim.leaderOf(raftcore.MetadataGroup) == nil {
 		return
 	}
-	r.retentionCandidates = append(r.retentionCandidates, p)
-	r.maybeCutLinkFromMetadataLeader()
+	r.possiblyActiveRetentions = append(r.possiblyActiveRetentions, p)
+	r.maybeBlockMetadataUpdates()
 	sim.logf("topic %d is to be kept for %d ms, %d bytes", r.topicID, p.Millis, p.Bytes)
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
 		TopicId: r.topicID, RetentionMs: proto.Int64(p.Millis), RetentionBytes: proto.Int64(p.Bytes)}}}, func(res actors.ProposeResult) {
 		switch {
 		case errors.Is(res.Err, actors.ErrOutcomeUnknown):
 		case res.Err != nil || res.Outcome.Verdict != raftcore.Accepted:
-			r.retentionCandidates = slices.DeleteFunc(r.retentionCandidates, func(q *retentionSetting) bool { return q == p })
+			r.possiblyActiveRetentions = slices.DeleteFunc(r.possiblyActiveRetentions, func(q *retentionSetting) bool { return q == p })
 		default:
 			p.metadataIndex = res.EntryPosition.Index
 			r.reloadConfigOnLeaders(func() { r.onRetentionChangeAcked(p) })
@@ -154,10 +154,10 @@ func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
 	})
 }
 
-// maybeCutLinkFromMetadataLeader sometimes blocks messages from the metadata leader to a
+// maybeBlockMetadataUpdates sometimes blocks messages from the metadata leader to a
 // partition's leader. The partition's leader then misses changes to the topic settings while it
 // keeps leading.
-func (r *trackedTopic) maybeCutLinkFromMetadataLeader() {
+func (r *trackedTopic) maybeBlockMetadataUpdates() {
 	sim, rnd := r.sim, r.sim.wrongClockFault.rnd
 	from, to := sim.leaderOf(raftcore.MetadataGroup), sim.leaderOf(r.partitions[rnd.IntN(len(r.partitions))].group)
 	if to != nil && to != from && rnd.IntN(3) == 0 {
@@ -192,7 +192,7 @@ type topicConfigReloadCall struct {
 
 func (c *topicConfigReloadCall) send() {
 	sim := c.topic.sim
-	if c.done || sim.faultPhaseOver || c.partition.deleting {
+	if c.done || sim.faultPhaseOver || c.partition.deletionRequested {
 		return
 	}
 	if n := sim.randomLeaderOf(c.partition.group); n != nil {
@@ -213,8 +213,8 @@ func (c *topicConfigReloadCall) send() {
 // that records which node received this request.
 type topicConfigReloadAttempt struct{ call, attempt *topicConfigReloadCall }
 
-// ReadEnd implements actors.EndOffsetReply.
-func (r topicConfigReloadAttempt) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+// OnEndOffset implements actors.EndOffsetReply.
+func (r topicConfigReloadAttempt) OnEndOffset(_, _ raftcore.Offset, _ uint64, err error) {
 	if !r.attempt.node.stillRunning(r.attempt.incarnation) {
 		return
 	}
@@ -229,7 +229,7 @@ func (r topicConfigReloadAttempt) ReadEnd(_, _ raftcore.Offset, _ uint64, err er
 // no longer apply.
 func (r *trackedTopic) onRetentionChangeAcked(p *retentionSetting) {
 	r.sim.recordFault(topicSettingsAltered, "retention of topic %d is acknowledged as %d ms, %d bytes", r.topicID, p.Millis, p.Bytes)
-	r.retentionCandidates = slices.DeleteFunc(r.retentionCandidates, func(q *retentionSetting) bool { return q.metadataIndex > 0 && q.metadataIndex < p.metadataIndex })
+	r.possiblyActiveRetentions = slices.DeleteFunc(r.possiblyActiveRetentions, func(q *retentionSetting) bool { return q.metadataIndex > 0 && q.metadataIndex < p.metadataIndex })
 }
 
 // retentionState holds what the simulator needs to check that a partition does not delete records
@@ -238,12 +238,12 @@ type retentionState struct {
 	logStart raftcore.Offset // highest log start that any replica has reported
 	// requestedDeleteOffset is the highest offset in any client's request to delete records.
 	requestedDeleteOffset raftcore.Offset
-	// appendedAt holds the time at which each acknowledged batch reached the leader, keyed by the
-	// batch's last offset.
-	appendedAt map[raftcore.Offset]time.Duration
-	// onlyReplicaHadWrongClock is true if the partition ever had a single replica, and that replica
+	// appendTimeByLastOffset holds the time at which each acknowledged batch reached the leader,
+	// keyed by the batch's last offset.
+	appendTimeByLastOffset map[raftcore.Offset]time.Duration
+	// soleReplicaHadWrongClock is true if the partition ever had a single replica, and that replica
 	// was on the node with the injected clock error. No peer could then correct the time.
-	onlyReplicaHadWrongClock bool
+	soleReplicaHadWrongClock bool
 	// hasFutureTimestamps is true if a wrong clock has put timestamps in the log that are years in
 	// the future. Such timestamps expire the state of idempotent producers. They can occur when the
 	// leader knows the clocks of only two nodes, because it then trusts the clock that is ahead.
@@ -251,19 +251,19 @@ type retentionState struct {
 }
 
 func (l *retentionState) recordAppend(last raftcore.Offset, at time.Duration) {
-	if l.appendedAt == nil {
-		l.appendedAt = map[raftcore.Offset]time.Duration{}
+	if l.appendTimeByLastOffset == nil {
+		l.appendTimeByLastOffset = map[raftcore.Offset]time.Duration{}
 	}
-	l.appendedAt[last] = at
+	l.appendTimeByLastOffset[last] = at
 }
 
 // advanceLogStart moves the log start forward and returns the append time of the newest removed
 // batch, if any.
 func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Duration, found bool) {
 	for ; l.logStart < start; l.logStart++ {
-		if at, ok := l.appendedAt[l.logStart]; ok {
+		if at, ok := l.appendTimeByLastOffset[l.logStart]; ok {
 			newest, found = max(newest, at), true
-			delete(l.appendedAt, l.logStart)
+			delete(l.appendTimeByLastOffset, l.logStart)
 		}
 	}
 	return newest, found
@@ -279,22 +279,22 @@ func (rc *recordChecker) checkRetention(s *actors.Status) {
 		return
 	}
 	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClockFault.nodeID {
-		l.retention.onlyReplicaHadWrongClock, l.retention.hasFutureTimestamps = true, true
+		l.retention.soleReplicaHadWrongClock, l.retention.hasFutureTimestamps = true, true
 	}
 	newest, removed := l.retention.advanceLogStart(s.LogStart)
-	if !removed || l.retention.onlyReplicaHadWrongClock || s.LogStart <= l.retention.requestedDeleteOffset {
+	if !removed || l.retention.soleReplicaHadWrongClock || s.LogStart <= l.retention.requestedDeleteOffset {
 		return
 	}
 	i := slices.IndexFunc(sim.topicAdmin.trackedTopics, func(r *trackedTopic) bool { return r.topicID == l.topicID })
 	age := sim.eventLoop.now - newest
-	if !slices.ContainsFunc(sim.topicAdmin.trackedTopics[i].retentionCandidates, func(p *retentionSetting) bool { return p.allowsDeletion(age, s.Bytes) }) {
+	if !slices.ContainsFunc(sim.topicAdmin.trackedTopics[i].possiblyActiveRetentions, func(p *retentionSetting) bool { return p.allowsDeletion(age, s.Bytes) }) {
 		sim.failf("a record goes before its time", "node %d, group %d: log start %d, the last record before it was there for %v, %d bytes stay; promised: %v",
-			s.Node, s.Group, s.LogStart, age, s.Bytes, sim.topicAdmin.trackedTopics[i].candidateRetentions())
+			s.Node, s.Group, s.LogStart, age, s.Bytes, sim.topicAdmin.trackedTopics[i].possibleRetentionLimits())
 	}
 }
 
-func (r *trackedTopic) candidateRetentions() (all []partition.Retention) {
-	for _, p := range r.retentionCandidates {
+func (r *trackedTopic) possibleRetentionLimits() (all []partition.Retention) {
+	for _, p := range r.possiblyActiveRetentions {
 		all = append(all, p.Retention)
 	}
 	return all
@@ -331,7 +331,7 @@ func (rd *recordDeleter) proposeCommandsLoop() {
 		return
 	}
 	r := sim.topicAdmin.trackedTopics[rnd.IntN(len(sim.topicAdmin.trackedTopics))]
-	if r.topicID != 0 && !r.deleting {
+	if r.topicID != 0 && !r.deletionRequested {
 		l := r.partitions[rnd.IntN(len(r.partitions))]
 		if n := sim.leaderOf(l.group); n != nil && !n.paused && n.routerCore.Version().Has(raftcore.FeatureDeleteRecords) {
 			rd.proposePartitionCommand(n, l)
@@ -402,8 +402,8 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 	return t.AppendTo(nil), err
 }
 
-// Proposed implements actors.ProposeReply.
-func (c *partitionCommandCall) Proposed(res actors.ProposeResult) {
+// OnProposalResult implements actors.ProposeReply.
+func (c *partitionCommandCall) OnProposalResult(res actors.ProposeResult) {
 	sim := c.sim
 	if !c.node.stillRunning(c.incarnation) {
 		return

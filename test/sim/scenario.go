@@ -56,14 +56,14 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	sim.joinAndDrainDriver.awaitReplicaReplacement()
 	sc.restoreAllNodes()
 	sim.aclChecker.awaitACLPropagation()
-	sim.consumerGroup.awaitStableThenLeave()
+	sim.consumerGroup.leaveAfterAssignmentSettles()
 	// If the fault phase ended early, run until its planned end, so that no scheduled fault is left
 	// to disturb the final checks.
-	if sim.violation == nil && sim.eventLoop.now < sc.plannedFaultEnd {
-		sim.eventLoop.runUntil(sc.plannedFaultEnd)
+	if sim.violation == nil && sim.eventLoop.now < sc.plannedFaultPhaseEnd {
+		sim.eventLoop.runUntil(sc.plannedFaultPhaseEnd)
 		sc.restoreAllNodes()
 	}
-	sim.upgrade.completeAndCheckVersion()
+	sim.upgrade.finishUpgradeAndCheck()
 	sim.compaction.awaitCompacted()
 	sc.checkSnapshotLeftoversRemoved()
 	sim.joinAndDrainDriver.awaitDrained()
@@ -90,9 +90,9 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 // injection, healing and final checks.
 type standardScenario struct {
 	sim *simulation
-	// plannedFaultEnd is the simulated time at which fault injection is scheduled to stop. One
+	// plannedFaultPhaseEnd is the simulated time at which fault injection is scheduled to stop. One
 	// fault (partialLeaveJointFault) can stop it earlier.
-	plannedFaultEnd time.Duration
+	plannedFaultPhaseEnd time.Duration
 }
 
 // bootstrap waits for the cluster, creates the first topic and starts the clients, without faults.
@@ -123,7 +123,7 @@ func (sc *standardScenario) bootstrap() {
 		})
 	}
 	for _, l := range topic.partitions {
-		sim.singleBatchProducers.spawnLoop(l)
+		sim.singleBatchProducers.startProducersLoop(l)
 	}
 	sim.consumerGroup.start()
 	for i := range sim.config.readers {
@@ -166,7 +166,7 @@ func (sc *standardScenario) runFaultPhase() {
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
 	sim.topicAdmin.alterRetentionLoop()
 	sim.compaction.alterSettingsLoop()
-	sim.eventLoop.scheduleAfter(electionTimeout, sim.wrongClockFault.eraseClockReadingsByRestart)
+	sim.eventLoop.scheduleAfter(electionTimeout, sim.wrongClockFault.restartToForgetPeerClocks)
 	sim.topicAdmin.scheduleTopicDeletion()
 	sim.reassigner.randomReassignmentLoop()
 	sim.upgrade.scheduleUpgradeCompletion()
@@ -180,8 +180,8 @@ func (sc *standardScenario) runFaultPhase() {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, electionTimeout), sim.workload.startIdlePeriod)
 		length += 2 * idlePeriodMax
 	}
-	sc.plannedFaultEnd = sim.eventLoop.now + length
-	sim.eventLoop.await(length, func() bool { return sim.partialLeaveJointFault.leaveJointApplied })
+	sc.plannedFaultPhaseEnd = sim.eventLoop.now + length
+	sim.eventLoop.await(length, func() bool { return sim.partialLeaveJointFault.jointConfigExitApplied })
 	sim.workload.idleUntil = 0
 }
 
@@ -220,14 +220,14 @@ func (sc *standardScenario) stopFaultsAndAwaitProgress() time.Duration {
 // other nodes form a quorum without it. It returns the node, or nil.
 func (sc *standardScenario) maybeMakeNodeUnavailable() *node {
 	sim := sc.sim
-	if sim.randomBoolPerMille(500) && !sim.partialLeaveJointFault.leaveJointApplied {
+	if sim.randomBoolPerMille(500) && !sim.partialLeaveJointFault.jointConfigExitApplied {
 		return nil
 	}
 	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
 	if l := sim.randomLeader(); l != nil && sim.randomBoolPerMille(700) {
 		n = l
 	}
-	if sim.partialLeaveJointFault.leaveJointApplied {
+	if sim.partialLeaveJointFault.jointConfigExitApplied {
 		n = sim.partialLeaveJointFault.leader
 	}
 	if !sim.membershipChecker.hasQuorumWithout(n) {
@@ -393,7 +393,7 @@ func (sc *standardScenario) injectFaultWhileQuiesced() {
 		n.restartLater(electionTimeout / 4)
 	case 4:
 		m := sim.randomOtherNode(n)
-		sim.recordFault(peerExitMisreported, "node %d is wrongly notified that node %d has exited", m.id, n.id)
+		sim.recordFault(peerExitFalselyReported, "node %d is wrongly notified that node %d has exited", m.id, n.id)
 		m.routerCore.Gone(n.id)
 	default: // Drop some of the messages that would wake the quiesced Raft groups.
 		sim.network.makeLossy()
@@ -481,10 +481,10 @@ func (n *node) hasSnapshotLeftovers() bool {
 			return false
 		}
 		s, err := store.InspectReplica(v, g)
-		if err != nil && !errors.Is(err, store.ErrTombstone) {
+		if err != nil && !errors.Is(err, store.ErrReplicaDeleted) {
 			n.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		}
-		if err == nil && s.HasStaleGenerations {
+		if err == nil && s.HasLeftoverData {
 			return true
 		}
 	}

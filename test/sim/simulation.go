@@ -41,7 +41,7 @@ type simulation struct {
 
 	faultCounts  [numFaultKinds]uint64
 	traceHash    uint64
-	logLine      func(string) // nil disables the event log
+	writeLogLine func(string) // nil disables the event log
 	violation    *violation
 	actorMetrics actors.Counters // actor metrics, shared by all nodes
 
@@ -70,8 +70,8 @@ type simulation struct {
 	faultInjector          faultInjector
 	leaderFaultInjector    leaderFaultInjector
 	diskFullInjector       diskFullInjector
-	partialLeaveJointFault partialLeaveJointFault
-	delayedLeaveJointFault delayedLeaveJointFault
+	partialLeaveJointFault hiddenJointExitFault
+	delayedLeaveJointFault delayedJointExitFault
 	wrongClockFault        wrongClockFault
 	corruptionInjector     corruptionInjector
 
@@ -117,19 +117,19 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 	sim.config = randomConfig(sim.rnd)
 	sim.config.snapshots = randomSnapshotConfig(seed)
 	sim.joinAndDrainDriver, sim.workload.hasIdlePeriods = newJoinAndDrainDriver(sim), seedHasIdlePeriods(seed)
-	sim.partialLeaveJointFault, sim.leaderFaultInjector.deposeLeaderRand = newPartialLeaveJointFault(sim, seed), newDeposeLeaderRand(seed)
+	sim.partialLeaveJointFault, sim.leaderFaultInjector.deposeLeaderRand = newHiddenJointExitFault(sim, seed), newDeposeLeaderRand(seed)
 	sim.limits, sim.upgrade = randomLimits(seed), newRollingUpgrade(sim, seed)
 	sim.singleBatchProducers, sim.reassigner = newSingleBatchProducers(sim, seed), newPartitionReassigner(sim, seed)
 	sim.wrongClockFault = newWrongClockFault(sim, seed, sim.config.nodes)
 	sim.consumerGroup = newConsumerGroup(sim, seed)
 	sim.aclChecker = newACLChecker(sim, seed)
-	sim.recordDeleter, sim.delayedLeaveJointFault = newRecordDeleter(sim, seed), newDelayedLeaveJointFault(sim, seed)
+	sim.recordDeleter, sim.delayedLeaveJointFault = newRecordDeleter(sim, seed), newDelayedJointExitFault(sim, seed)
 	sim.firstOffsetPicker = newFirstOffsetPicker(seed, &sim.upgrade)
-	sim.useJournal = seedUsesJournal(seed, &sim.upgrade)
+	sim.useJournal = seedEnablesJournal(seed, &sim.upgrade)
 	sim.corruptionInjector = newCorruptionInjector(sim, seed)
 	sim.topicUndeleter = newTopicUndeleter(sim, seed)
 	sim.compaction = newCompactionDriver(sim, seed)
-	sim.rebalanceDriver.maybeEnable()
+	sim.rebalanceDriver.maybeEnableAutomaticMoves()
 	sim.startNodes()
 	return sim
 }
@@ -138,7 +138,7 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 // a process can run only one simulation at a time.
 func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 2))}
-	sim := &simulation{seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), logLine: logLine, traceHash: fnvOffset}
+	sim := &simulation{seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), writeLogLine: logLine, traceHash: fnvOffset}
 	sim.eventLoop = eventLoop{sim: sim}
 	sim.network = newNetwork(sim)
 
@@ -147,10 +147,10 @@ func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	sim.topicUndeleter, sim.reassigner = topicUndeleter{sim: sim}, partitionReassigner{sim: sim}
 	sim.joinAndDrainDriver, sim.upgrade = joinAndDrainDriver{sim: sim}, rollingUpgrade{sim: sim}
 	sim.compaction = compactionDriver{sim: sim}
-	sim.rebalanceDriver = rebalanceDriver{sim: sim, stableWaitTicks: int(forever / tickInterval)}
+	sim.rebalanceDriver = rebalanceDriver{sim: sim, ticksStableBeforeMove: int(forever / tickInterval)}
 
 	sim.faultInjector, sim.leaderFaultInjector, sim.diskFullInjector = faultInjector{sim: sim}, leaderFaultInjector{sim: sim}, diskFullInjector{sim: sim}
-	sim.partialLeaveJointFault, sim.delayedLeaveJointFault = partialLeaveJointFault{sim: sim}, delayedLeaveJointFault{sim: sim}
+	sim.partialLeaveJointFault, sim.delayedLeaveJointFault = hiddenJointExitFault{sim: sim}, delayedJointExitFault{sim: sim}
 	sim.wrongClockFault, sim.corruptionInjector = wrongClockFault{sim: sim}, corruptionInjector{sim: sim}
 
 	sim.raftChecker, sim.membershipChecker = newRaftChecker(sim), newMembershipChecker(sim)
@@ -189,8 +189,8 @@ func (sim *simulation) addToTraceHash(values ...uint64) {
 
 // logf writes a line to the event log, if -v is set.
 func (sim *simulation) logf(format string, args ...any) {
-	if sim.logLine != nil {
-		sim.logLine(fmt.Sprintf("%9.4f  ", sim.eventLoop.now.Seconds()) + fmt.Sprintf(format, args...))
+	if sim.writeLogLine != nil {
+		sim.writeLogLine(fmt.Sprintf("%9.4f  ", sim.eventLoop.now.Seconds()) + fmt.Sprintf(format, args...))
 	}
 }
 
@@ -319,7 +319,7 @@ func (sim *simulation) activeRaftGroups() []raftcore.GroupID {
 	all := []raftcore.GroupID{raftcore.MetadataGroup}
 	for _, r := range sim.topicAdmin.trackedTopics {
 		for _, l := range r.partitions {
-			if !l.deleting {
+			if !l.deletionRequested {
 				all = append(all, l.group)
 			}
 		}
@@ -336,8 +336,8 @@ type metadataProposalCallback struct {
 	onResult    func(actors.ProposeResult)
 }
 
-// Proposed implements actors.ProposeReply.
-func (r metadataProposalCallback) Proposed(res actors.ProposeResult) {
+// OnProposalResult implements actors.ProposeReply.
+func (r metadataProposalCallback) OnProposalResult(res actors.ProposeResult) {
 	if r.onResult != nil && r.node.stillRunning(r.incarnation) {
 		r.onResult(res)
 	}

@@ -16,13 +16,13 @@ import (
 // These constants control topic deletion. The PerMille constants are the chances, out of 1,000,
 // that a topic is deleted and that it is then created again.
 //
-// commandLifetimeMax is the longest time that a metadata command stays in flight. The simulator
+// commandInFlightTimeMax is the longest time that a metadata command stays in flight. The simulator
 // waits at least that long between creating and deleting a topic, so that a delayed CreateTopic
 // retry cannot recreate the topic.
 const (
-	topicDeletionPerMille = 500
-	commandLifetimeMax    = 200 * time.Millisecond
-	topicRecreatePerMille = 500
+	topicDeletionPerMille  = 500
+	commandInFlightTimeMax = 200 * time.Millisecond
+	topicRecreatePerMille  = 500
 )
 
 // scheduleTopicDeletion creates, fills and deletes an extra topic during the fault phase, in half
@@ -38,7 +38,7 @@ func (ta *topicAdmin) scheduleTopicDeletion() {
 			for i := range r.partitions {
 				sim.workload.startProducer(r.partitions[i])
 			}
-			sim.eventLoop.scheduleAfter(sim.randomDuration(commandLifetimeMax, sim.config.faultPhaseDuration/2), r.delete)
+			sim.eventLoop.scheduleAfter(sim.randomDuration(commandInFlightTimeMax, sim.config.faultPhaseDuration/2), r.delete)
 		})
 	})
 }
@@ -54,12 +54,12 @@ func (r *trackedTopic) delete() {
 		r.sim.eventLoop.scheduleAfter(electionTimeout, r.delete)
 		return
 	}
-	r.deleting = true
+	r.deletionRequested = true
 	for _, l := range r.partitions {
-		l.deleting = true
+		l.deletionRequested = true
 	}
 	for _, p := range r.sim.workload.producers {
-		if p.partition.deleting {
+		if p.partition.deletionRequested {
 			p.stopped, p.unackedBatches = true, nil
 		}
 	}
@@ -90,8 +90,8 @@ func (r *trackedTopic) sendDelete() {
 	sim.eventLoop.scheduleAfter(sim.randomDuration(200*time.Millisecond, electionTimeout), r.sendDelete)
 }
 
-// incarnationKey identifies one lifetime of a node's process, from its start to its crash.
-type incarnationKey struct {
+// nodeProcessKey identifies one lifetime of a node's process, from its start to its crash.
+type nodeProcessKey struct {
 	node        uint64
 	incarnation int
 }
@@ -103,12 +103,12 @@ func (r *trackedTopic) checkPresenceInMetadata(n *node, visible bool) {
 	if r.everSoftDeleted {
 		return
 	}
-	by := incarnationKey{n.id, n.incarnation}
+	by := nodeProcessKey{n.id, n.incarnation}
 	before, known := r.presentInNodeMetadata[by]
 	switch {
 	case known && !before && visible:
 		r.sim.failf("a deleted topic is back", "node %d: topic %d, %s", n.id, r.topicID, r.createCommand.GetName())
-	case known && before && !visible && !r.deleting:
+	case known && before && !visible && !r.deletionRequested:
 		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which was never deleted", n.id, r.topicID, r.createCommand.GetName())
 	}
 	if known || visible {
@@ -126,9 +126,9 @@ type topicUndeleter struct {
 	sim                   *simulation
 	rnd                   *rand.Rand // nil if disabled
 	letsGracePeriodExpire bool
-	// gracePeriodSet is true once the cluster has accepted the command that shortens how long it
-	// keeps deleted topics.
-	gracePeriodSet bool
+	// gracePeriodShortened is true once the cluster has accepted the command that shortens how long
+	// it keeps deleted topics.
+	gracePeriodShortened bool
 }
 
 // newTopicUndeleter uses the seed to choose how the simulation tests topic deletion. A quarter of
@@ -163,7 +163,7 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 		return
 	}
 	sim.eventLoop.scheduleAfter(u.randomDuration(0, 6*electionTimeout), u.deleteUndeleteLoop)
-	if r := sim.topicAdmin.trackedTopics[u.rnd.IntN(len(sim.topicAdmin.trackedTopics))]; r.topicID != 0 && !r.deleting && !r.softDeleted && sim.eventLoop.now-r.undeletedAt > commandLifetimeMax {
+	if r := sim.topicAdmin.trackedTopics[u.rnd.IntN(len(sim.topicAdmin.trackedTopics))]; r.topicID != 0 && !r.deletionRequested && !r.softDeleted && sim.eventLoop.now-r.undeletedAt > commandInFlightTimeMax {
 		r.softDeleted, r.everSoftDeleted = true, true
 		r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true}}}, func(once bool) {
 			sim.recordFault(topicSoftDeleted, "topic %d is deleted by mistake", r.topicID)
@@ -174,11 +174,11 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 				sim.eventLoop.scheduleAfter(u.randomDuration(0, clientDelayMax), r.undelete)
 				return
 			}
-			delay := u.randomDuration(commandLifetimeMax, 6*electionTimeout)
+			delay := u.randomDuration(commandInFlightTimeMax, 6*electionTimeout)
 			// After the fault phase, undelete the topic quickly, because all pending requests must
 			// then finish within progressTimeout.
 			if !sim.faultInjector.enabled {
-				delay = commandLifetimeMax
+				delay = commandInFlightTimeMax
 			}
 			sim.eventLoop.scheduleAfter(delay, r.undelete)
 		})
@@ -199,7 +199,7 @@ func (r *trackedTopic) undelete() {
 
 // proposeWithRetry proposes metadata command c until it is acknowledged, and then calls onAcked.
 // The argument sentOnce is false if c was retried. In that case a duplicate of c may still be in
-// flight, for up to commandLifetimeMax.
+// flight, for up to commandInFlightTimeMax.
 func (r *trackedTopic) proposeWithRetry(c *metav1.Command, onAcked func(sentOnce bool)) {
 	sim, done, sent := r.sim, false, 0
 	var send func()
@@ -223,7 +223,7 @@ func (r *trackedTopic) proposeWithRetry(c *metav1.Command, onAcked func(sentOnce
 			done = true
 			onAcked(sent == 1)
 		})
-		sim.eventLoop.scheduleAfter(sim.randomDuration(commandLifetimeMax, electionTimeout), send)
+		sim.eventLoop.scheduleAfter(sim.randomDuration(commandInFlightTimeMax, electionTimeout), send)
 	}
 	send()
 }
@@ -241,13 +241,13 @@ func (n *node) clusterTimeMillis() int64 {
 // until the cluster accepts the change.
 func (u *topicUndeleter) setShortGracePeriod() {
 	sim := u.sim
-	if u.gracePeriodSet || sim.violation != nil {
+	if u.gracePeriodShortened || sim.violation != nil {
 		return
 	}
 	keep := u.randomDuration(time.Millisecond, 10*electionTimeout).Milliseconds()
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &keep}}}, func(res actors.ProposeResult) {
 		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-			u.gracePeriodSet = true
+			u.gracePeriodShortened = true
 		} else if err, refused := res.Outcome.Value.(error); refused && !errors.Is(res.Err, actors.ErrOutcomeUnknown) {
 			sim.failf("a setting of the cluster is refused", "%v", err)
 		}

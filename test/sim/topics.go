@@ -27,17 +27,17 @@ type trackedTopic struct {
 	topicID             uint64
 	partitions          []*observedPartition
 	onCreated           func() // called once the topic exists; may be nil
-	// retentionCandidates holds the retention settings that may be in effect: the last acknowledged
-	// setting, and any that were requested after it.
-	retentionCandidates []*retentionSetting
+	// possiblyActiveRetentions holds the retention settings that may be in effect: the last
+	// acknowledged setting, and any that were requested after it.
+	possiblyActiveRetentions []*retentionSetting
 
-	deleting, deleted bool
+	deletionRequested, deleted bool
 	// softDeleted is true while the topic is deleted and the simulator has yet to undelete it.
 	softDeleted, everSoftDeleted bool
 	undeletedAt                  time.Duration
 	// presentInNodeMetadata has an entry for each node process that has seen the topic in its
 	// metadata. The entry becomes false when the topic disappears from that metadata.
-	presentInNodeMetadata map[incarnationKey]bool
+	presentInNodeMetadata map[nodeProcessKey]bool
 }
 
 func (ta *topicAdmin) createTopic(partitions, replicas int) *trackedTopic {
@@ -49,11 +49,11 @@ func (ta *topicAdmin) createNamedTopic(name string, partitions, replicas int, on
 }
 
 func (ta *topicAdmin) createTopicWithConfig(name string, partitions, replicas int, config *metav1.TopicConfig, onCreated func()) *trackedTopic {
-	r := &trackedTopic{sim: ta.sim, createRequestNumber: len(ta.trackedTopics) + 1, onCreated: onCreated, presentInNodeMetadata: map[incarnationKey]bool{}}
+	r := &trackedTopic{sim: ta.sim, createRequestNumber: len(ta.trackedTopics) + 1, onCreated: onCreated, presentInNodeMetadata: map[nodeProcessKey]bool{}}
 	id := binary.BigEndian.AppendUint64(make([]byte, metadata.RequestIDBytes-8), uint64(r.createRequestNumber))
 	r.createCommand = &metav1.CreateTopic{Name: name, Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id,
 		Config: config, FirstOffsets: ta.sim.firstOffsetPicker.pickOffsets(partitions)}
-	r.retentionCandidates = []*retentionSetting{{Retention: retentionOf(r.createCommand.GetConfig()), metadataIndex: 1}}
+	r.possiblyActiveRetentions = []*retentionSetting{{Retention: retentionOf(r.createCommand.GetConfig()), metadataIndex: 1}}
 	ta.trackedTopics = append(ta.trackedTopics, r)
 	r.sendCreate()
 	return r

@@ -71,7 +71,7 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 	sim, rnd := newSimulationWithoutNodes(seed, logLine), rand.New(rand.NewPCG(seed, 44))
 	sc := &transactionScenario{standardScenario: standardScenario{sim: sim}, rnd: rnd, messageDelayPerMille: 20 + rnd.IntN(300), modelByGroup: map[raftcore.GroupID]*transactional.Partition{}}
 	sc.limits = transaction.Limits{Epoch: 5, GraceMillis: 500 + rnd.Int64N(2000), BeginWaitMillis: 500 + rnd.Int64N(2000)}
-	sc.model, sim.transactions = transactional.NewModel(transactionCluster{sc}), sc
+	sc.model, sim.transactions = transactional.NewModel(transactionalClusterAdapter{sc}), sc
 
 	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.LatestSupportedVersion
 	// This fault affects only the non-transactional producers of standardScenario, so disable it.
@@ -90,7 +90,7 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 		sim.topicUndeleter = topicUndeleter{sim: sim, rnd: rnd, letsGracePeriodExpire: kind == 1}
 	}
 	sim.compaction.compactedEntryBytesMax, sim.compaction.keyMapBytes = 100+rnd.IntN(300), rnd.IntN(2)*rnd.IntN(200)
-	sim.rebalanceDriver.maybeEnable()
+	sim.rebalanceDriver.maybeEnableAutomaticMoves()
 	sim.startNodes()
 	return sc
 }
@@ -186,7 +186,7 @@ func (sc *transactionScenario) describeUnfinishedTransaction() string {
 				return fmt.Sprintf("group %d has open transactions: %v", g, m.Transactions().AllOpen())
 			}
 		case *coordinator.StateMachine:
-			if open := m.OffsetTransactions().AllOpen(); len(open) > 0 {
+			if open := m.OffsetCommitTransactions().AllOpen(); len(open) > 0 {
 				return fmt.Sprintf("group %d has pending offsets: %v", g, open)
 			}
 			for _, t := range m.Transactions().All() {
@@ -203,7 +203,7 @@ func (sc *transactionScenario) describeUnfinishedTransaction() string {
 // quiesce, and that every replica has stored the right state.
 func (sc *transactionScenario) checkFinalState() {
 	sim := sc.sim
-	if !sim.eventLoop.await(progressTimeout, sc.workload.CheckOutputsAndLeave()) {
+	if !sim.eventLoop.await(progressTimeout, sc.workload.CheckOutputsAndLeaveGroups()) {
 		sim.failf("liveness", "the final offsets are not stable after %v", progressTimeout)
 	}
 	sc.await(convergeTimeout, func() string {
@@ -213,7 +213,7 @@ func (sc *transactionScenario) checkFinalState() {
 		sim.stateMachineChecker.checkVotersStoredState(g)
 	}
 	for _, l := range sc.partitions {
-		if l.deleting || sim.violation != nil {
+		if l.deletionRequested || sim.violation != nil {
 			continue
 		}
 		n := sim.leaderOf(l.group)
@@ -240,13 +240,13 @@ func (sc *transactionScenario) readLoop() {
 // has failed.
 func (sc *transactionScenario) read(n *node, l *observedPartition, from raftcore.Offset, committedOnly bool) (next raftcore.Offset, ok bool) {
 	opts := sc.sim.readOptions(1 + sc.rnd.IntN(2000))
-	opts.CommittedOnly, opts.WithMarkers = committedOnly, sc.rnd.IntN(2) == 0
+	opts.ReadCommitted, opts.WithTransactionMarkers = committedOnly, sc.rnd.IntN(2) == 0
 	chunk, err := n.readChunk(l.group, from, opts)
 	if model := sc.modelByGroup[l.group]; err == nil {
 		if model.CheckOffsets(chunk.LogStart, chunk.LastStable, chunk.HighWatermark, l.retention.requestedDeleteOffset); sc.sim.violation == nil {
 			err = model.CheckRead(from, opts, &chunk)
 		}
-	} else if n.hadIOError || errors.Is(err, partition.ErrOutOfRange) || errors.Is(err, store.ErrTombstone) {
+	} else if n.hadIOError || errors.Is(err, partition.ErrOutOfRange) || errors.Is(err, store.ErrReplicaDeleted) {
 		// Skip this read, because the error is expected. Either an I/O error was injected, or the
 		// replica's data on disk briefly differs from the status that the replica has published.
 		return 0, false
@@ -320,32 +320,34 @@ func (sc *transactionScenario) sendMessage(from *node, to uint64, env *raftv1.En
 	from.transportLink.Send(to, env)
 }
 
-// transactionCluster implements transactional.Cluster.
-type transactionCluster struct{ *transactionScenario }
+// transactionalClusterAdapter implements transactional.Cluster.
+type transactionalClusterAdapter struct{ *transactionScenario }
 
-func (c transactionCluster) Now() time.Duration              { return c.sim.eventLoop.now }
-func (c transactionCluster) After(d time.Duration, f func()) { c.sim.eventLoop.scheduleAfter(d, f) }
-func (c transactionCluster) InjectsFaults() bool             { return c.sim.faultInjector.enabled }
-func (c transactionCluster) Logf(format string, args ...any) { c.sim.logf(format, args...) }
+func (c transactionalClusterAdapter) Now() time.Duration { return c.sim.eventLoop.now }
+func (c transactionalClusterAdapter) After(d time.Duration, f func()) {
+	c.sim.eventLoop.scheduleAfter(d, f)
+}
+func (c transactionalClusterAdapter) InjectsFaults() bool             { return c.sim.faultInjector.enabled }
+func (c transactionalClusterAdapter) Logf(format string, args ...any) { c.sim.logf(format, args...) }
 
-func (c transactionCluster) Failf(invariant, format string, args ...any) {
+func (c transactionalClusterAdapter) Failf(invariant, format string, args ...any) {
 	c.sim.failf(invariant, format, args...)
 }
 
-func (c transactionCluster) Count(e transactional.Event) {
+func (c transactionalClusterAdapter) CountEvent(e transactional.Event) {
 	c.sim.recordFault(firstTransactionEvent+faultKind(e), "")
 }
 
-func (c transactionCluster) AnyNodeWasPaused() bool {
+func (c transactionalClusterAdapter) AnyNodeWasPaused() bool {
 	return slices.ContainsFunc(c.sim.nodes, func(n *node) bool { return n.pauseCount > 0 })
 }
 
-func (c transactionCluster) CoordinatorOf(id string) raftcore.GroupID {
+func (c transactionalClusterAdapter) CoordinatorOf(id string) raftcore.GroupID {
 	i, _ := c.metadata.CoordinatorOf(id) // cannot fail: the coordinators were created earlier
 	return c.coordinatorGroups[i]
 }
 
-func (c transactionCluster) Leader(g raftcore.GroupID) transactional.Node {
+func (c transactionalClusterAdapter) Leader(g raftcore.GroupID) transactional.Node {
 	n := c.sim.leaderOf(g)
 	if c.InjectsFaults() {
 		n = c.sim.randomLeaderOf(g)

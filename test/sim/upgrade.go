@@ -91,7 +91,7 @@ func (u *rollingUpgrade) raiseClusterVersion() {
 	}
 	if l := u.sim.leaderOf(raftcore.MetadataGroup); l != nil {
 		if known, _ := l.routerCore.Table().Meta.KnownByAll(); known == raftcore.LatestSupportedVersion {
-			if u.sim.compaction.shouldHoldClusterVersion7(l.routerCore.Version()) {
+			if u.sim.compaction.shouldPauseUpgrade(l.routerCore.Version()) {
 				known = raftcore.Version7
 			}
 			l.routerCore.Raise(known)
@@ -105,9 +105,9 @@ func (u *rollingUpgrade) versionRaised() bool {
 	return l != nil && l.routerCore.Table().Meta.Version() == raftcore.LatestSupportedVersion
 }
 
-// completeAndCheckVersion finishes any upgrade in progress and checks that the cluster reaches the
+// finishUpgradeAndCheck finishes any upgrade in progress and checks that the cluster reaches the
 // current version.
-func (u *rollingUpgrade) completeAndCheckVersion() {
+func (u *rollingUpgrade) finishUpgradeAndCheck() {
 	sim := u.sim
 	if sim.violation != nil {
 		return
@@ -157,8 +157,8 @@ func (n *node) checkEntryVersion(at raftcore.Position, e *raftcore.Entry) {
 	}
 }
 
-// Empty implements actors.RecordStateMachine.
-func (m oldBuildPartitionMachine) Empty(last raftcore.Index) (partition.Truncation, bool) {
+// RaftLogOnlyTruncation implements actors.RecordStateMachine.
+func (m oldBuildPartitionMachine) RaftLogOnlyTruncation(last raftcore.Index) (partition.Truncation, bool) {
 	t, ok := m.Machine.Empty(last)
 	return partition.Truncation{To: t.NewLogStart, Bytes: t.StartBytePosition, Discard: t.CompactableIndex}, ok
 }

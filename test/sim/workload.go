@@ -157,7 +157,7 @@ type singleBatchProducers struct {
 const (
 	firstSingleBatchProducerID = 1 << 40
 	firstSingleBatchClientID   = 1000
-	producerExpiry             = 2 * time.Second
+	producerIdleTimeout        = 2 * time.Second
 	// unackedProducersMax limits how many producers of one partition wait for an acknowledgment at
 	// the same time. The limit lets all their retries finish within progressTimeout.
 	unackedProducersMax = 16
@@ -174,11 +174,11 @@ func newSingleBatchProducers(sim *simulation, seed uint64) singleBatchProducers 
 		return singleBatchProducers{sim: sim, limits: partition.Limits{BlockRows: blocks}}
 	}
 	return singleBatchProducers{sim: sim, rnd: rnd, lastProducerID: firstSingleBatchProducerID,
-		limits: partition.Limits{Sessions: 2 + rnd.IntN(6), Windows: 1 + rnd.IntN(3), IdleMillis: producerExpiry.Milliseconds(), BlockRows: blocks}}
+		limits: partition.Limits{Sessions: 2 + rnd.IntN(6), Windows: 1 + rnd.IntN(3), IdleMillis: producerIdleTimeout.Milliseconds(), BlockRows: blocks}}
 }
 
-// spawnLoop starts one producer after another on a partition, until the fault phase ends.
-func (s *singleBatchProducers) spawnLoop(l *observedPartition) {
+// startProducersLoop starts one producer after another on a partition, until the fault phase ends.
+func (s *singleBatchProducers) startProducersLoop(l *observedPartition) {
 	sim := s.sim
 	if s.rnd == nil || sim.faultPhaseOver || sim.violation != nil {
 		return
@@ -188,7 +188,7 @@ func (s *singleBatchProducers) spawnLoop(l *observedPartition) {
 		s.producers = append(s.producers, p)
 		p.addBatch()
 	}
-	sim.eventLoop.scheduleAfter(s.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() { s.spawnLoop(l) })
+	sim.eventLoop.scheduleAfter(s.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() { s.startProducersLoop(l) })
 }
 
 // countUnackedProducers counts the producers on l whose batch is not yet acknowledged.
@@ -214,7 +214,7 @@ func (s *singleBatchProducers) randomDuration(lo, hi time.Duration) time.Duratio
 func (p *producer) retryBackoff() time.Duration {
 	if s := &p.sim.singleBatchProducers; p.clientID >= firstSingleBatchClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
 		p.sim.recordFault(retryDelayed, "")
-		return s.randomDuration(producerExpiry, 2*producerExpiry)
+		return s.randomDuration(producerIdleTimeout, 2*producerIdleTimeout)
 	}
 	return p.sim.randomDuration(time.Millisecond, 50*time.Millisecond)
 }
@@ -245,7 +245,7 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 	// The producer has no acknowledged batch from which to measure its idle time if this is its
 	// first batch (sequence 0). Use the age of this batch instead.
 	if b := p.unackedBatches[0]; b.seq == 0 {
-		idle = time.Duration(b.millisSinceFirstSent(p.sim.eventLoop.now))*time.Millisecond + producerExpiry/5
+		idle = time.Duration(b.millisSinceFirstSent(p.sim.eventLoop.now))*time.Millisecond + producerIdleTimeout/5
 	}
 	// A SequenceGap rejection may stem from an expiry that happened before the producer's latest
 	// acknowledged batch. The time since that batch is then too short a measure, so count the idle
@@ -253,7 +253,7 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 	if v == raftcore.SequenceGap {
 		idle = max(idle, p.sim.eventLoop.now-p.unackedBatches[0].firstSentAt)
 	}
-	if idle < producerExpiry*(100-clockDriftPercentMax)/100 {
+	if idle < producerIdleTimeout*(100-clockDriftPercentMax)/100 {
 		return false
 	}
 	p.sim.recordFault(producerExpired, "")

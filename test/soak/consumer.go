@@ -78,7 +78,7 @@ func offsetCommitError(resp *kmsg.OffsetCommitResponse, err error) error {
 // newConsumer returns a consumer that fails if retention deletes records that it has not read.
 func (w *workload) newConsumer(t *topic, opts ...kgo.Opt) (*consumer, error) {
 	client, err := w.connect(append(opts, kgo.ConsumeTopics(t.name), kgo.ConsumeResetOffset(kgo.NoResetOffset()))...)
-	return &consumer{topic: t, client: client, checker: newSequenceChecker(t.producers, t.partitions)}, err
+	return &consumer{topic: t, client: client, checker: newSequenceChecker(t.producerCount, t.partitionCount)}, err
 }
 
 // run consumes until ctx is done.
@@ -90,7 +90,7 @@ func (c *consumer) run(ctx context.Context) error {
 		} else if err != nil {
 			return fmt.Errorf("consuming topic %s: %w", c.topic.name, err)
 		}
-		c.topic.consumed.Add(int64(n))
+		c.topic.consumedCount.Add(int64(n))
 	}
 }
 
@@ -154,7 +154,7 @@ func (w *workload) verifyCommittedOffsets(ctx context.Context) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
-	committed := make([]int64, w.eventsTopic.partitions)
+	committed := make([]int64, w.eventsTopic.partitionCount)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			committed[p.Partition] = p.Offset
@@ -188,7 +188,7 @@ func (w *workload) verifyKeys(ctx context.Context) error {
 			return err
 		}
 	}
-	return versions.compare(w.keys.versions)
+	return versions.compare(w.keyedRecords.versions)
 }
 
 // listOffsets returns one offset for each partition of t. It is the log start offset if timestamp
@@ -196,12 +196,12 @@ func (w *workload) verifyKeys(ctx context.Context) error {
 func (w *workload) listOffsets(ctx context.Context, t *topic, timestamp int64) ([]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.name}}
-	for i := range t.partitions {
+	for i := range t.partitionCount {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = int32(i), timestamp
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
-	offsets := make([]int64, t.partitions)
+	offsets := make([]int64, t.partitionCount)
 	err := kafkabench.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, w.admin)
 		if err != nil {

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// Bucket i holds latencies of up to bucketGrowth^i microseconds. The last bucket ends at about
-	// one hour.
-	bucketGrowth = 1.01
-	bucketCount  = 2220
+	// Bucket i holds latencies of up to bucketGrowthFactor^i microseconds. The last bucket ends at
+	// about one hour.
+	bucketGrowthFactor = 1.01
+	bucketCount        = 2220
 )
 
 // histogram counts latencies in buckets of exponentially growing width.
@@ -35,7 +35,7 @@ func (h *histogram) quantileMillis(q float64) float64 {
 	remaining := max(1, int64(math.Ceil(q*float64(h.count()))))
 	for i, n := range h {
 		if remaining -= n; remaining <= 0 {
-			return math.Pow(bucketGrowth, float64(i)) / 1000
+			return math.Pow(bucketGrowthFactor, float64(i)) / 1000
 		}
 	}
 	return math.Inf(1)
@@ -48,7 +48,7 @@ type latencyRecorder struct {
 }
 
 func (r *latencyRecorder) record(latency time.Duration) {
-	bucket := int(math.Ceil(math.Log(float64(max(1, latency.Microseconds()))) / math.Log(bucketGrowth)))
+	bucket := int(math.Ceil(math.Log(float64(max(1, latency.Microseconds()))) / math.Log(bucketGrowthFactor)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.window[min(bucket, bucketCount-1)]++

@@ -17,10 +17,11 @@ import (
 const (
 	recordsPerSecondMin = 100
 	recordsPerSecondMax = 10_000_000
-	// steadySamplesMin is the fewest samples that a run must take after the warm-up. The summary
-	// compares the first and last third of the samples, and each third must include a deletion by
-	// retention. Retention runs every 10 s, and a third of this many samples spans more than that.
-	steadySamplesMin = 12
+	// samplesAfterWarmupMin is the fewest samples that a run must take after the warm-up. The
+	// summary compares the first and last third of the samples, and each third must include a
+	// deletion by retention. Retention runs every 10 s, and a third of this many samples spans more
+	// than that.
+	samplesAfterWarmupMin = 12
 	// warmupMin is the shortest allowed warm-up. The topics' retention size is proportional to the
 	// warm-up. With a shorter warm-up, retention could delete records that a consumer with a few
 	// seconds of lag has not read.
@@ -28,20 +29,20 @@ const (
 	// retainedBytesMax caps the retention size, so that the three nodes stay well below
 	// diskBytesMax at any produce rate.
 	retainedBytesMax = 2 << 30
-	// retentionFillsPerWarmup determines the retention size. The size is chosen so that the warm-up
-	// writes this many times as much data.
-	retentionFillsPerWarmup = 5
+	// warmupToRetainedBytesRatio determines the retention size. The size is chosen so that the
+	// warm-up writes this many times as much data.
+	warmupToRetainedBytesRatio = 5
 
-	peakWarmup        = 5 * time.Second
-	peakDuration      = 15 * time.Second
-	peakRetainedBytes = 512 << 20
+	peakRunWarmup        = 5 * time.Second
+	peakRunDuration      = 15 * time.Second
+	peakRunRetainedBytes = 512 << 20
 )
 
 // options holds the command's flags.
 type options struct {
 	binDir, csvFile, profileDir string
 	duration, warmup            time.Duration
-	rate                        int // records per second; 0 selects half the peak
+	recordsPerSecond            int // records per second; 0 selects half the peak
 }
 
 func parseFlags(args []string) (*options, error) {
@@ -52,7 +53,7 @@ func parseFlags(args []string) (*options, error) {
 	f.StringVar(&o.profileDir, "profile", "", "directory for heap profiles of the nodes, which are taken after the warm-up and at the end")
 	f.DurationVar(&o.duration, "duration", 30*time.Minute, "length of the run, including the warm-up")
 	f.DurationVar(&o.warmup, "warmup", 5*time.Minute, "initial part of the run that the summary ignores")
-	f.IntVar(&o.rate, "rate", 0, "records per second of all producers together (default: half the measured peak)")
+	f.IntVar(&o.recordsPerSecond, "rate", 0, "records per second of all producers together (default: half the measured peak)")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
@@ -61,9 +62,9 @@ func parseFlags(args []string) (*options, error) {
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case o.warmup < warmupMin:
 		return nil, fmt.Errorf("-warmup must be at least %v", warmupMin)
-	case o.duration < o.warmup || o.duration-o.warmup < steadySamplesMin*samplePeriod:
-		return nil, fmt.Errorf("-duration must exceed -warmup (%v) by at least %v", o.warmup, steadySamplesMin*samplePeriod)
-	case o.rate != 0 && (o.rate < recordsPerSecondMin || o.rate > recordsPerSecondMax):
+	case o.duration < o.warmup || o.duration-o.warmup < samplesAfterWarmupMin*samplePeriod:
+		return nil, fmt.Errorf("-duration must exceed -warmup (%v) by at least %v", o.warmup, samplesAfterWarmupMin*samplePeriod)
+	case o.recordsPerSecond != 0 && (o.recordsPerSecond < recordsPerSecondMin || o.recordsPerSecond > recordsPerSecondMax):
 		return nil, fmt.Errorf("-rate must be between %d and %d", recordsPerSecondMin, recordsPerSecondMax)
 	}
 	return o, nil
@@ -94,7 +95,7 @@ func run(ctx context.Context, o *options) (err error) {
 			return err
 		}
 	}
-	rate := float64(o.rate)
+	rate := float64(o.recordsPerSecond)
 	if rate == 0 {
 		peak, err := measurePeakRate(ctx, o.binDir)
 		if err != nil {
@@ -103,8 +104,8 @@ func run(ctx context.Context, o *options) (err error) {
 		fmt.Printf("The peak is %.0f records/s.\n", peak)
 		rate = peak / 2
 	}
-	fillTime := o.warmup / retentionFillsPerWarmup
-	config := workloadConfig{name: "soak", binDir: o.binDir, duration: o.duration, rate: rate,
+	fillTime := o.warmup / warmupToRetainedBytesRatio
+	config := workloadConfig{name: "soak", binDir: o.binDir, duration: o.duration, recordsPerSecond: rate,
 		retainedBytes: min(rate*valueBytes*fillTime.Seconds(), retainedBytesMax), compactionLag: fillTime}
 	fmt.Printf("Running for %v at %.0f records/s, with a warm-up of %v. Retention keeps %.0f MiB.\n\n", o.duration, rate, o.warmup, config.retainedBytes/mebibyte)
 
@@ -128,14 +129,14 @@ func run(ctx context.Context, o *options) (err error) {
 // measurePeakRate returns the workload's highest rate in records per second. It uses its own
 // cluster, because memory that the nodes allocate at the peak could hide later growth.
 func measurePeakRate(ctx context.Context, binDir string) (rate float64, err error) {
-	config := workloadConfig{name: "peak", binDir: binDir, duration: peakWarmup + peakDuration,
-		retainedBytes: peakRetainedBytes, compactionLag: time.Minute}
+	config := workloadConfig{name: "peak", binDir: binDir, duration: peakRunWarmup + peakRunDuration,
+		retainedBytes: peakRunRetainedBytes, compactionLag: time.Minute}
 	err = runWorkload(ctx, config, func(ctx context.Context, w *workload) error {
-		if err := kafkabench.Sleep(ctx, peakWarmup); err != nil {
+		if err := kafkabench.Sleep(ctx, peakRunWarmup); err != nil {
 			return err
 		}
 		start, before := time.Now(), w.acknowledgedRecordCount()
-		if err := kafkabench.Sleep(ctx, peakDuration); err != nil {
+		if err := kafkabench.Sleep(ctx, peakRunDuration); err != nil {
 			return err
 		}
 		rate = float64(w.acknowledgedRecordCount()-before) / time.Since(start).Seconds()

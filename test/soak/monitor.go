@@ -71,7 +71,7 @@ func printProgress(s, earlier sample, latencies *windowLatencies) {
 	fmt.Printf("%6.1f  %9.0f  %6.1f  %6.1f  %10.1f  %10.0f  %8.0f  %10.0f  %10.0f  %9.0f  %18.0f  %12.2f\n",
 		s[elapsedSeconds]/60, s.rateSince(earlier, acknowledgedRecords),
 		latencies.idempotent.quantileMillis(0.5), latencies.idempotent.quantileMillis(0.99), latencies.transactional.quantileMillis(0.99),
-		s[memoryMiB], s[diskMiB], s[goroutines], s[openFiles], s[groupLag], s[readCommittedLag], s.rateSince(earlier, cpuSeconds))
+		s[memoryMiB], s[diskMiB], s[goroutines], s[openFiles], s[consumerGroupLag], s[readCommittedLag], s.rateSince(earlier, cpuSeconds))
 }
 
 // saveHeapProfiles saves a heap profile of each node, unless dir is empty.

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// linger and recordsPerPartitionVisit imitate the Java producer's defaults. That producer waits
-	// up to 5 ms to fill a batch, and moves to another partition after 16 KiB of records.
-	linger                   = 5 * time.Millisecond
-	recordsPerPartitionVisit = 16
+	// linger and recordsPerPartitionSwitch imitate the Java producer's defaults. That producer
+	// waits up to 5 ms to fill a batch, and moves to another partition after 16 KiB of records.
+	linger                    = 5 * time.Millisecond
+	recordsPerPartitionSwitch = 16
 
 	pacingInterval       = time.Millisecond
 	transactionWriteTime = 100 * time.Millisecond
@@ -37,7 +37,7 @@ type producer struct {
 
 func (w *workload) createProducers(ctx context.Context) error {
 	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {
-		for i := range t.producers {
+		for i := range t.producerCount {
 			opts := []kgo.Opt{kgo.DefaultProduceTopic(t.name), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(linger),
 				kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.StopProducerOnDataLossDetected()}
 			if t == &w.ordersTopic {
@@ -54,7 +54,7 @@ func (w *workload) createProducers(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("starting a producer for topic %s: %w", t.name, err)
 			}
-			w.producers = append(w.producers, &producer{workload: w, topic: t, client: client, index: i, nextSequences: make([]uint64, t.partitions)})
+			w.producers = append(w.producers, &producer{workload: w, topic: t, client: client, index: i, nextSequences: make([]uint64, t.partitionCount)})
 		}
 	}
 	return nil
@@ -86,16 +86,16 @@ func (p *producer) runTransaction(ctx context.Context, abort bool) error {
 	if !abort {
 		return p.client.EndTransaction(ctx, kgo.TryCommit)
 	}
-	p.topic.aborted.Add(p.sentRecords - sentBefore)
+	p.topic.abortedCount.Add(p.sentRecords - sentBefore)
 	return p.client.EndTransaction(ctx, kgo.TryAbort)
 }
 
 // produceFor sends records at the workload's rate for duration d, or until the workload stops. It
 // then waits for their acknowledgments.
 func (p *producer) produceFor(ctx context.Context, d time.Duration, aborted bool) error {
-	share := p.topic.recordFraction / float64(p.topic.producers)
+	share := p.topic.recordFraction / float64(p.topic.producerCount)
 	for end := time.Now().Add(d); time.Now().Before(end) && !p.workload.stopping.Load(); {
-		for due := int64(p.workload.recordsDue() * share); p.sentRecords < due && ctx.Err() == nil; p.sentRecords++ {
+		for due := int64(p.workload.recordCountDueByNow() * share); p.sentRecords < due && ctx.Err() == nil; p.sentRecords++ {
 			p.send(ctx, p.nextRecord(aborted), float64(p.sentRecords+1)/share)
 		}
 		if err := kafkabench.Sleep(ctx, pacingInterval); err != nil {
@@ -107,9 +107,9 @@ func (p *producer) produceFor(ctx context.Context, d time.Duration, aborted bool
 
 func (p *producer) nextRecord(aborted bool) *kgo.Record {
 	if p.topic == &p.workload.stateTopic {
-		return p.workload.keys.nextRecord(p.topic.partitions)
+		return p.workload.keyedRecords.nextRecord(p.topic.partitionCount)
 	}
-	partition := p.sentRecords / recordsPerPartitionVisit % int64(p.topic.partitions)
+	partition := p.sentRecords / recordsPerPartitionSwitch % int64(p.topic.partitionCount)
 	value := payload{producer: uint8(p.index), aborted: aborted, sequence: p.nextSequences[partition]}.encode()
 	if !aborted {
 		p.nextSequences[partition]++
@@ -130,9 +130,9 @@ func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) 
 			w.fail(fmt.Errorf("producing to partition %d of topic %s: %w", r.Partition, p.topic.name, err))
 			return
 		}
-		p.topic.acknowledged.Add(1)
-		if w.rate > 0 {
-			latencies.record(time.Since(w.start) - time.Duration(dueAt/w.rate*float64(time.Second)))
+		p.topic.acknowledgedCount.Add(1)
+		if w.recordsPerSecond > 0 {
+			latencies.record(time.Since(w.start) - time.Duration(dueAt/w.recordsPerSecond*float64(time.Second)))
 		}
 	})
 }

@@ -14,14 +14,15 @@ const (
 	valueBytes  = 1024
 	headerBytes = 10
 	keyBytes    = 4
-	// fillerVariants is the number of different byte strings that pad a record value after its
+	// paddingVariantCount is the number of different byte strings that pad a record value after its
 	// header.
-	fillerVariants = 4096
+	paddingVariantCount = 4096
 )
 
-// filler holds the bytes that fill up the values. They are random, so they cannot be compressed.
-var filler = func() []byte {
-	b := make([]byte, fillerVariants+valueBytes)
+// randomPaddingBytes holds the bytes that fill up the values. They are random, so they cannot be
+// compressed.
+var randomPaddingBytes = func() []byte {
+	b := make([]byte, paddingVariantCount+valueBytes)
 	rand.NewChaCha8([32]byte{}).Read(b) // It never fails.
 	return b
 }()
@@ -35,8 +36,8 @@ type payload struct {
 	aborted  bool // the producer will abort the record's transaction
 }
 
-func (p payload) filler() []byte {
-	return filler[p.sequence%fillerVariants:][:valueBytes-headerBytes]
+func (p payload) padding() []byte {
+	return randomPaddingBytes[p.sequence%paddingVariantCount:][:valueBytes-headerBytes]
 }
 
 func (p payload) encode() []byte {
@@ -45,7 +46,7 @@ func (p payload) encode() []byte {
 	if p.aborted {
 		aborted = 1
 	}
-	return append(append(value, p.producer, aborted), p.filler()...)
+	return append(append(value, p.producer, aborted), p.padding()...)
 }
 
 func decodePayload(value []byte) (payload, error) {
@@ -53,7 +54,7 @@ func decodePayload(value []byte) (payload, error) {
 		return payload{}, fmt.Errorf("the value has %d bytes instead of %d", len(value), valueBytes)
 	}
 	p := payload{sequence: binary.BigEndian.Uint64(value), producer: value[8], aborted: value[9] != 0}
-	if !bytes.Equal(value[headerBytes:], p.filler()) {
+	if !bytes.Equal(value[headerBytes:], p.padding()) {
 		return payload{}, errors.New("the value is corrupt")
 	}
 	return p, nil
@@ -125,20 +126,20 @@ func (v keyVersions) compare(written keyVersions) error {
 	return nil
 }
 
-// keyWriter generates the records of the compacted topic. It first writes every key once, so that
-// the live data has a constant size afterward. It then follows a Zipf distribution, so that the
-// last value of a rare key must survive many compaction passes.
-type keyWriter struct {
+// keyedRecordGenerator generates the records of the compacted topic. It first writes every key
+// once, so that the live data has a constant size afterward. It then follows a Zipf distribution,
+// so that the last value of a rare key must survive many compaction passes.
+type keyedRecordGenerator struct {
 	versions       keyVersions
 	writtenRecords uint64
 	zipf           *rand.Zipf
 }
 
-func newKeyWriter(keys int) *keyWriter {
-	return &keyWriter{versions: make(keyVersions, keys), zipf: rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.5, 100, uint64(keys-1))}
+func newKeyedRecordGenerator(keys int) *keyedRecordGenerator {
+	return &keyedRecordGenerator{versions: make(keyVersions, keys), zipf: rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.5, 100, uint64(keys-1))}
 }
 
-func (k *keyWriter) nextRecord(partitions int) *kgo.Record {
+func (k *keyedRecordGenerator) nextRecord(partitions int) *kgo.Record {
 	key := k.writtenRecords
 	if key >= uint64(len(k.versions)) {
 		key = k.zipf.Uint64()

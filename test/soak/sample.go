@@ -41,7 +41,7 @@ const (
 	goroutines
 	openFiles
 	// These columns hold the lag of the two consumers, in records.
-	groupLag
+	consumerGroupLag
 	readCommittedLag
 	// These columns are cumulative counters, summed over the whole cluster.
 	acknowledgedRecords
@@ -50,8 +50,8 @@ const (
 	compactionPasses
 	compactionFailures
 	compactedRecords
-	eventRecordsDeleted
-	orderRecordsDeleted
+	eventsTopicDeletedRecords
+	ordersTopicDeletedRecords
 	transactionsCommitted
 	transactionsAborted
 	offsetCommits
@@ -62,10 +62,10 @@ var csvHeader = [columnCount]string{
 	elapsedSeconds: "seconds", recordsPerSecond: "records_per_second", p50Millis: "p50_ms", p99Millis: "p99_ms",
 	transactionalP99Millis: "transactional_p99_ms",
 	memoryMiB:              "memory_mib", diskMiB: "disk_mib", goroutines: "goroutines", openFiles: "open_files",
-	groupLag: "group_lag_records", readCommittedLag: "read_committed_lag_records",
+	consumerGroupLag: "group_lag_records", readCommittedLag: "read_committed_lag_records",
 	acknowledgedRecords: "acknowledged_records", cpuSeconds: "cpu_seconds", electionsWon: "elections_won",
 	compactionPasses: "compaction_passes", compactionFailures: "compaction_failures", compactedRecords: "compacted_records",
-	eventRecordsDeleted: "events_deleted", orderRecordsDeleted: "orders_deleted",
+	eventsTopicDeletedRecords: "events_deleted", ordersTopicDeletedRecords: "orders_deleted",
 	transactionsCommitted: "transactions_committed", transactionsAborted: "transactions_aborted", offsetCommits: "offset_commits",
 }
 
@@ -106,7 +106,7 @@ func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, w
 	s[recordsPerSecond] = s.rateSince(previous, acknowledgedRecords)
 	s[p50Millis], s[p99Millis] = window.idempotent.quantileMillis(0.5), window.idempotent.quantileMillis(0.99)
 	s[transactionalP99Millis] = window.transactional.quantileMillis(0.99)
-	s[groupLag], s[readCommittedLag] = float64(w.eventsTopic.lag()), float64(w.ordersTopic.lag())
+	s[consumerGroupLag], s[readCommittedLag] = float64(w.eventsTopic.lag()), float64(w.ordersTopic.lag())
 	var totalDiskBytes float64
 	for i, pid := range w.cluster.PIDs {
 		usage, usageErr := trial.ReadResourceUsage([]int{pid})
@@ -125,10 +125,10 @@ func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, w
 	if totalDiskBytes > diskBytesMax {
 		return s, nil, fmt.Errorf("the nodes use %.1f GB of disk, more than the limit of %.0f GB", totalDiskBytes/1e9, diskBytesMax/1e9)
 	}
-	if s[eventRecordsDeleted], err = w.sumLogStartOffsets(ctx, &w.eventsTopic); err != nil {
+	if s[eventsTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.eventsTopic); err != nil {
 		return s, nil, err
 	}
-	s[orderRecordsDeleted], err = w.sumLogStartOffsets(ctx, &w.ordersTopic)
+	s[ordersTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.ordersTopic)
 	return s, window, err
 }
 

@@ -50,7 +50,7 @@ func TestSequenceCheckerFindsWrongRecords(t *testing.T) {
 func TestKeyVersionsRequireLastValue(t *testing.T) {
 	t.Parallel()
 	const keys = 3
-	writer := newKeyWriter(keys)
+	writer := newKeyedRecordGenerator(keys)
 	var log []*kgo.Record
 	for range keys + 1 {
 		log = append(log, writer.nextRecord(1))
@@ -85,7 +85,7 @@ func TestHistogramQuantilesPerWindow(t *testing.T) {
 		}
 	}
 	for _, want := range []float64{1, 50, 99, 100} {
-		if got := total.quantileMillis(want / 100); got < want || got > want*bucketGrowth {
+		if got := total.quantileMillis(want / 100); got < want || got > want*bucketGrowthFactor {
 			t.Errorf("percentile %v is %v ms", want, got)
 		}
 	}
@@ -136,14 +136,14 @@ func steadySamples() []sample {
 		for _, rule := range growthLimits {
 			s[rule.column] = 100
 		}
-		for _, a := range requiredActivities {
+		for _, a := range countersThatMustIncrease {
 			s[a.column] = float64(i)
 		}
 	}
 	return samples
 }
 
-func TestSummaryAppliesRules(t *testing.T) {
+func TestSummaryReportsUnmetRequirements(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name     string
@@ -162,7 +162,7 @@ func TestSummaryAppliesRules(t *testing.T) {
 		{"goroutine leak", goroutines, 6, 9, 130, "Goroutines"},
 		{"compaction stops", compactionPasses, 6, 9, 6, "Compaction passes"},
 		{"compaction fails", compactionFailures, 4, 9, 1, "Failed compaction"},
-		{"retention starts late", orderRecordsDeleted, 0, 3, 0, "topic orders"},
+		{"retention starts late", ordersTopicDeletedRecords, 0, 3, 0, "topic orders"},
 		{"no aborts", transactionsAborted, 0, 9, 0, "Transactions aborted"},
 		{"rate drops", acknowledgedRecords, 8, 9, 39_000, "Records/s"},
 	} {
@@ -178,7 +178,7 @@ func TestSummaryAppliesRules(t *testing.T) {
 	}
 }
 
-func TestFlagsRejectUnusableRuns(t *testing.T) {
+func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][2]string{{"", ""}, {"-duration 90s -warmup 30s", ""}, {"-duration 5m", "-duration"},
 		{"-warmup 0s", "-warmup"}, {"-rate -1", "-rate"}, {"extra", "unexpected"}} {

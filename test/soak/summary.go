@@ -32,16 +32,16 @@ var growthLimits = []struct {
 	{"Open files", openFiles, 1.25, 0},
 }
 
-// requiredActivities lists the cumulative counters that must increase during both the first and the
-// last third of the samples.
-var requiredActivities = []struct {
+// countersThatMustIncrease lists the cumulative counters that must increase during both the first
+// and the last third of the samples.
+var countersThatMustIncrease = []struct {
 	name   string
 	column column
 }{
 	{"Compaction passes", compactionPasses},
 	{"Records removed by compaction", compactedRecords},
-	{"Offsets deleted by retention, topic events", eventRecordsDeleted},
-	{"Offsets deleted by retention, topic orders", orderRecordsDeleted},
+	{"Offsets deleted by retention, topic events", eventsTopicDeletedRecords},
+	{"Offsets deleted by retention, topic orders", ordersTopicDeletedRecords},
 	{"Transactions committed", transactionsCommitted},
 	{"Transactions aborted", transactionsAborted},
 	{"Offset commits", offsetCommits},
@@ -104,7 +104,7 @@ func (s *summary) activityTable(targetRate float64) string {
 	}
 	rateMin := achievedRateFractionMin * targetRate
 	addRow("Records/s", rate(s.firstThird), rate(s.lastThird), fmt.Sprintf("At least %.0f", rateMin), min(rate(s.firstThird), rate(s.lastThird)) >= rateMin)
-	for _, a := range requiredActivities {
+	for _, a := range countersThatMustIncrease {
 		first, last := counterIncrease(s.firstThird, a.column), counterIncrease(s.lastThird, a.column)
 		addRow(a.name, first, last, "More than 0", min(first, last) > 0)
 	}

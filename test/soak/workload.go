@@ -15,13 +15,13 @@ import (
 
 const (
 	compactedKeyCount = 30_000
-	// uncompactedHeadBytes is the amount of a partition's newest data that compaction skips, as
+	// activeSegmentBytes is the amount of a partition's newest data that compaction skips, as
 	// Kafka skips the active segment. It is below the default, so that compaction starts within
 	// seconds.
-	uncompactedHeadBytes = 4 << 20
-	// peakInFlightRecordsMax limits the producers while the soak test measures peak throughput.
+	activeSegmentBytes = 4 << 20
+	// peakRunInFlightRecordsMax limits the producers while the soak test measures peak throughput.
 	// They may send at most this many records beyond what the slowest topic's progress allows.
-	peakInFlightRecordsMax = 40_000
+	peakRunInFlightRecordsMax = 40_000
 	// setupAndVerifyTimeMax limits the time for the setup and the final verification together.
 	setupAndVerifyTimeMax = 3 * time.Minute
 )
@@ -29,27 +29,27 @@ const (
 // topic describes one topic of the workload and counts its records.
 type topic struct {
 	name           string
-	partitions     int
-	producers      int
+	partitionCount int
+	producerCount  int
 	recordFraction float64 // this topic's fraction of all produced records
 
 	// These fields count the records that were acknowledged, were in aborted transactions, and were
 	// consumed.
-	acknowledged, aborted, consumed atomic.Int64
+	acknowledgedCount, abortedCount, consumedCount atomic.Int64
 }
 
 // lag returns the number of records that are acknowledged, but neither aborted nor consumed.
 func (t *topic) lag() int64 {
-	return max(0, t.acknowledged.Load()-t.aborted.Load()-t.consumed.Load())
+	return max(0, t.acknowledgedCount.Load()-t.abortedCount.Load()-t.consumedCount.Load())
 }
 
 // workloadConfig describes one run of the workload.
 type workloadConfig struct {
-	name, binDir  string
-	duration      time.Duration
-	rate          float64       // records per second; 0 runs as fast as the cluster allows
-	retainedBytes float64       // total retention.bytes, split among the topics by their traffic
-	compactionLag time.Duration // max.compaction.lag.ms of the compacted topic
+	name, binDir     string
+	duration         time.Duration
+	recordsPerSecond float64       // records per second; 0 runs as fast as the cluster allows
+	retainedBytes    float64       // total retention.bytes, split among the topics by their traffic
+	compactionLag    time.Duration // max.compaction.lag.ms of the compacted topic
 }
 
 // workload is a cluster together with its topics and clients.
@@ -62,7 +62,7 @@ type workload struct {
 	eventsTopic, stateTopic, ordersTopic topic
 	producers                            []*producer
 	groupConsumer, readCommittedConsumer *consumer
-	keys                                 *keyWriter
+	keyedRecords                         *keyedRecordGenerator
 
 	start    time.Time
 	stopping atomic.Bool             // set to make the producers finish
@@ -76,10 +76,10 @@ type workload struct {
 // runWorkload starts a cluster and runs the workload until observe returns. It then verifies the
 // records and deletes the cluster.
 func runWorkload(ctx context.Context, config workloadConfig, observe func(context.Context, *workload) error) (err error) {
-	w := &workload{workloadConfig: config, keys: newKeyWriter(compactedKeyCount),
-		eventsTopic: topic{name: "events", partitions: 48, producers: 1, recordFraction: 0.7},
-		stateTopic:  topic{name: "state", partitions: 6, producers: 1, recordFraction: 0.1},
-		ordersTopic: topic{name: "orders", partitions: 12, producers: 2, recordFraction: 0.2}}
+	w := &workload{workloadConfig: config, keyedRecords: newKeyedRecordGenerator(compactedKeyCount),
+		eventsTopic: topic{name: "events", partitionCount: 48, producerCount: 1, recordFraction: 0.7},
+		stateTopic:  topic{name: "state", partitionCount: 6, producerCount: 1, recordFraction: 0.1},
+		ordersTopic: topic{name: "orders", partitionCount: 12, producerCount: 2, recordFraction: 0.2}}
 	if w.cluster, err = kafkabench.Start(ctx, kafkabench.Config{Name: config.name, BinDir: config.binDir}); err != nil {
 		return err
 	}
@@ -148,12 +148,12 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 		return err
 	}
 	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {
-		settings := []string{fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.recordFraction/float64(t.partitions))}
+		settings := []string{fmt.Sprintf("retention.bytes=%.0f", w.retainedBytes*t.recordFraction/float64(t.partitionCount))}
 		if t == &w.stateTopic {
-			settings = []string{"cleanup.policy=compact", fmt.Sprint("segment.bytes=", uncompactedHeadBytes),
+			settings = []string{"cleanup.policy=compact", fmt.Sprint("segment.bytes=", activeSegmentBytes),
 				fmt.Sprint("max.compaction.lag.ms=", w.compactionLag.Milliseconds())}
 		}
-		if _, err := kafkabench.CreateTopic(ctx, w.admin, t.name, t.partitions, settings...); err != nil {
+		if _, err := kafkabench.CreateTopic(ctx, w.admin, t.name, t.partitionCount, settings...); err != nil {
 			return fmt.Errorf("creating topic %s: %w", t.name, err)
 		}
 	}
@@ -162,19 +162,19 @@ func (w *workload) createTopics(ctx context.Context) (err error) {
 
 // acknowledgedRecordCount returns the number of acknowledged records of all topics.
 func (w *workload) acknowledgedRecordCount() int64 {
-	return w.eventsTopic.acknowledged.Load() + w.stateTopic.acknowledged.Load() + w.ordersTopic.acknowledged.Load()
+	return w.eventsTopic.acknowledgedCount.Load() + w.stateTopic.acknowledgedCount.Load() + w.ordersTopic.acknowledgedCount.Load()
 }
 
-// recordsDue returns how many records all producers together should have sent by now.
+// recordCountDueByNow returns how many records all producers together should have sent by now.
 //
 // A run that measures peak throughput has no fixed rate. The count then follows the progress of the
 // slowest topic. That keeps the topics in their usual proportions, and lets the consumers keep up.
-func (w *workload) recordsDue() float64 {
-	if w.rate > 0 {
-		return time.Since(w.start).Seconds() * w.rate
+func (w *workload) recordCountDueByNow() float64 {
+	if w.recordsPerSecond > 0 {
+		return time.Since(w.start).Seconds() * w.recordsPerSecond
 	}
-	return peakInFlightRecordsMax + min(
-		float64(w.eventsTopic.consumed.Load())/w.eventsTopic.recordFraction,
-		float64(w.stateTopic.acknowledged.Load())/w.stateTopic.recordFraction,
-		float64(w.ordersTopic.consumed.Load()+w.ordersTopic.aborted.Load())/w.ordersTopic.recordFraction)
+	return peakRunInFlightRecordsMax + min(
+		float64(w.eventsTopic.consumedCount.Load())/w.eventsTopic.recordFraction,
+		float64(w.stateTopic.acknowledgedCount.Load())/w.stateTopic.recordFraction,
+		float64(w.ordersTopic.consumedCount.Load()+w.ordersTopic.abortedCount.Load())/w.ordersTopic.recordFraction)
 }

@@ -84,14 +84,14 @@ func TestUnitPassesSystemdVerify(t *testing.T) {
 	}
 }
 
-// systemdExposureTenthsMax is the limit for systemd's exposure score, times ten; 100 is an
+// exposureScoreTenthsMax is the limit for systemd's exposure score, times ten; 100 is an
 // unconfined root service. The remaining exposure comes from the daemon's network access.
-const systemdExposureTenthsMax = 15
+const exposureScoreTenthsMax = 15
 
 func TestUnitExposureScore(t *testing.T) {
 	requireTools(t, "systemd-analyze")
 	file := writeUnitFile(t, buildDaemon(t))
-	out, err := exec.Command("systemd-analyze", "security", "--offline=true", fmt.Sprintf("--threshold=%d", systemdExposureTenthsMax), "--no-pager", file).CombinedOutput()
+	out, err := exec.Command("systemd-analyze", "security", "--offline=true", fmt.Sprintf("--threshold=%d", exposureScoreTenthsMax), "--no-pager", file).CombinedOutput()
 	if err != nil {
 		t.Errorf("systemd-analyze security: %v\n%s", err, out)
 	}

@@ -19,9 +19,9 @@ const (
 	manyPartitionTopic     = "wide"
 	manyPartitionCount     = 48
 
-	// measurementOverrunMax limits how long a measurement may exceed its planned length.
-	measurementOverrunMax = 2 * time.Minute
-	profileSeconds        = 4
+	// measurementTimeoutMargin limits how long a measurement may exceed its planned length.
+	measurementTimeoutMargin = 2 * time.Minute
+	cpuProfileSeconds        = 4
 )
 
 // cluster is a running multiraftd or Apache Kafka cluster that has the topics latencyTopic and
@@ -140,10 +140,10 @@ func (c *cluster) saveCPUProfiles(ctx context.Context, o *options, name string, 
 	errs := make([]error, 1+kafkabench.ServerCount)
 	for node := 1; node <= kafkabench.ServerCount; node++ {
 		wg.Go(func() {
-			errs[node] = c.SaveCPUProfile(ctx, node, profileSeconds, filepath.Join(o.profileDir, fmt.Sprintf("%s-node%d.prof", name, node)))
+			errs[node] = c.SaveCPUProfile(ctx, node, cpuProfileSeconds, filepath.Join(o.profileDir, fmt.Sprintf("%s-node%d.prof", name, node)))
 		})
 	}
-	errs[0] = load(profileSeconds * time.Second)
+	errs[0] = load(cpuProfileSeconds * time.Second)
 	wg.Wait()
 	return errors.Join(errs...)
 }

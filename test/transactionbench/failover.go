@@ -39,7 +39,7 @@ func (c *cluster) measureFailover(ctx context.Context, o *options, r *systemResu
 // coordinator. At that moment the commit is decided, but the transaction markers are still being
 // written. It returns the killed server and the time until a consumer has received all the records.
 func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalID string) (victim int, elapsed time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, measurementOverrunMax)
+	ctx, cancel := context.WithTimeout(ctx, measurementTimeoutMargin)
 	defer cancel()
 	producer, err := c.newProducer(ctx, manyPartitionTopic, kgo.TransactionalID(transactionalID))
 	if err != nil {

@@ -60,7 +60,7 @@ func measureLatency(ctx context.Context, o *options, clusters []*cluster, r *rep
 				return c.wrapWithSystemName(err)
 			}
 			c.Logf("round %d, protocol version %d: %.0f transactions/s, visible after %.1f ms", round+1, protocol+1, s.transactionsPerSecond, s.visibilityDelayP50Millis)
-			r.resultsFor(c.Name).latency[protocol] = append(r.resultsFor(c.Name).latency[protocol], s)
+			r.resultsFor(c.Name).latencyByProtocol[protocol] = append(r.resultsFor(c.Name).latencyByProtocol[protocol], s)
 			return nil
 		})
 		if err != nil {
@@ -92,7 +92,7 @@ func (c *requestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _
 // runSequentialTransactions commits one-record transactions, one after another, for the duration d,
 // while a consumer reads them.
 func (c *cluster) runSequentialTransactions(ctx context.Context, protocol int, partition int32, d time.Duration) (s latencySample, err error) {
-	ctx, cancel := context.WithTimeout(ctx, d+measurementOverrunMax)
+	ctx, cancel := context.WithTimeout(ctx, d+measurementTimeoutMargin)
 	defer cancel()
 	var requests requestCounter
 	producer, err := c.newProducer(ctx, latencyTopic, append([]kgo.Opt{kgo.TransactionalID(latencyBenchmark), kgo.WithHooks(&requests)}, txnProtocolOptions[protocol]...)...)

@@ -36,7 +36,7 @@ type options struct {
 	duration, warmup                                            time.Duration
 }
 
-func (o *options) runsBenchmark(part string) bool { return slices.Contains(o.benchmarks, part) }
+func (o *options) isBenchmarkSelected(part string) bool { return slices.Contains(o.benchmarks, part) }
 
 func parseFlags(args []string) (*options, error) {
 	o := new(options)
@@ -68,7 +68,7 @@ func parseFlags(args []string) (*options, error) {
 		return nil, errors.New("counts and durations must be positive")
 	case o.producerCount < 1 || o.producerCount > producersMax:
 		return nil, fmt.Errorf("-producers must be between 1 and %d", producersMax)
-	case o.runsBenchmark(overheadBenchmark) && o.baselineBinary == "":
+	case o.isBenchmarkSelected(overheadBenchmark) && o.baselineBinary == "":
 		return nil, errors.New("the part overhead requires -baseline")
 	}
 	return o, errors.Join(kafkabench.CheckChoices("-systems", o.systems, multiraftd, kafkaDefault, kafkaFsync),
@@ -83,11 +83,11 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	var r report
-	if o.runsBenchmark(latencyBenchmark) || o.runsBenchmark(throughputBenchmark) || o.runsBenchmark(failoverBenchmark) {
+	if o.isBenchmarkSelected(latencyBenchmark) || o.isBenchmarkSelected(throughputBenchmark) || o.isBenchmarkSelected(failoverBenchmark) {
 		err = compareSystems(ctx, o, &r)
 	}
-	if o.runsBenchmark(overheadBenchmark) {
-		err = errors.Join(err, measureOverhead(ctx, o, &r))
+	if o.isBenchmarkSelected(overheadBenchmark) {
+		err = errors.Join(err, compareWithBaselineBuild(ctx, o, &r))
 	}
 	stop()
 	// A run takes minutes, so print the completed measurements even if another one failed.
@@ -110,17 +110,17 @@ func compareSystems(ctx context.Context, o *options, r *report) error {
 		configs = append(configs, config)
 	}
 	return withClusters(ctx, configs, func(clusters []*cluster) (err error) {
-		if o.runsBenchmark(latencyBenchmark) {
+		if o.isBenchmarkSelected(latencyBenchmark) {
 			if err := measureLatency(ctx, o, clusters, r); err != nil {
 				return err
 			}
 		}
 		for _, c := range clusters {
 			var partErr error
-			if o.runsBenchmark(throughputBenchmark) {
+			if o.isBenchmarkSelected(throughputBenchmark) {
 				partErr = c.measureThroughput(ctx, o, r.resultsFor(c.Name))
 			}
-			if o.runsBenchmark(failoverBenchmark) && partErr == nil {
+			if o.isBenchmarkSelected(failoverBenchmark) && partErr == nil {
 				partErr = c.measureFailover(ctx, o, r.resultsFor(c.Name))
 			}
 			err = errors.Join(err, c.wrapWithSystemName(errors.Join(partErr, c.Close())))

@@ -66,7 +66,7 @@ func (c *cluster) withLoadGenerator(ctx context.Context, o *options, transaction
 func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputSample, err error) {
 	// Flush the previous run's unsynced writes now, so that they do not slow down this run.
 	syscall.Sync()
-	ctx, cancel := context.WithTimeout(ctx, d+measurementOverrunMax)
+	ctx, cancel := context.WithTimeout(ctx, d+measurementTimeoutMargin)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -147,7 +147,7 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 	c.Logf("comparing transactional with idempotent throughput")
 	return c.withLoadGenerator(ctx, o, false, o.warmup/6, func(idempotent *loadGenerator) error {
 		return c.withLoadGenerator(ctx, o, true, o.warmup/6, func(transactional *loadGenerator) error {
-			if err := runAlternatingRounds(ctx, o.rounds, o.duration, [2]*loadGenerator{measuredIndex: transactional, baselineIndex: idempotent}, &r.throughput); err != nil {
+			if err := runAlternatingRounds(ctx, o.rounds, o.duration, [2]*loadGenerator{measuredResultIndex: transactional, baselineResultIndex: idempotent}, &r.throughput); err != nil {
 				return err
 			}
 			return errors.Join(c.profileLoad(ctx, o, "transactional", transactional), c.profileLoad(ctx, o, "idempotent", idempotent))
@@ -155,14 +155,14 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 	})
 }
 
-// measureOverhead compares the throughput of idempotent (non-transactional) producers on this build
-// and on a baseline build. It starts a new cluster for each build.
-func measureOverhead(ctx context.Context, o *options, r *report) error {
-	configs := []kafkabench.Config{measuredIndex: {Name: multiraftd, BinDir: o.binDir}, baselineIndex: {Name: "baseline", BinDir: o.binDir, Binary: o.baselineBinary}}
+// compareWithBaselineBuild compares the throughput of idempotent (non-transactional) producers on
+// this build and on a baseline build. It starts a new cluster for each build.
+func compareWithBaselineBuild(ctx context.Context, o *options, r *report) error {
+	configs := []kafkabench.Config{measuredResultIndex: {Name: multiraftd, BinDir: o.binDir}, baselineResultIndex: {Name: "baseline", BinDir: o.binDir, Binary: o.baselineBinary}}
 	return withClusters(ctx, configs, func(clusters []*cluster) error {
-		return clusters[measuredIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(current *loadGenerator) error {
-			return clusters[baselineIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(baseline *loadGenerator) error {
-				return runAlternatingRounds(ctx, o.overheadRounds, o.duration, [2]*loadGenerator{measuredIndex: current, baselineIndex: baseline}, &r.throughputByBuild)
+		return clusters[measuredResultIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(current *loadGenerator) error {
+			return clusters[baselineResultIndex].withLoadGenerator(ctx, o, false, o.warmup/3, func(baseline *loadGenerator) error {
+				return runAlternatingRounds(ctx, o.overheadRounds, o.duration, [2]*loadGenerator{measuredResultIndex: current, baselineResultIndex: baseline}, &r.throughputByBuild)
 			})
 		})
 	})

@@ -17,13 +17,13 @@ func TestReportShowsWhetherGoalsAreMet(t *testing.T) {
 		multiraftd: systemResults{
 			// multiraftd has three samples and Kafka only two, as if the benchmark had failed in
 			// its third round.
-			latency:         rates(300, 600, 900),
-			throughput:      [2][]throughputSample{measuredIndex: {{recordsPerSecond: 85}, {recordsPerSecond: 99}}, baselineIndex: {{recordsPerSecond: 100}, {recordsPerSecond: 100}}},
-			failoverSeconds: []float64{0.1, 2.5, 0.2},
+			latencyByProtocol: rates(300, 600, 900),
+			throughput:        [2][]throughputSample{measuredResultIndex: {{recordsPerSecond: 85}, {recordsPerSecond: 99}}, baselineResultIndex: {{recordsPerSecond: 100}, {recordsPerSecond: 100}}},
+			failoverSeconds:   []float64{0.1, 2.5, 0.2},
 		},
-		kafkaDefault:      systemResults{latency: rates(400, 800)},
-		kafkaFsync:        systemResults{latency: rates(100, 200)},
-		throughputByBuild: [2][]throughputSample{measuredIndex: {{recordsPerSecond: 97}}, baselineIndex: {{recordsPerSecond: 100}}},
+		kafkaDefault:      systemResults{latencyByProtocol: rates(400, 800)},
+		kafkaFsync:        systemResults{latencyByProtocol: rates(100, 200)},
+		throughputByBuild: [2][]throughputSample{measuredResultIndex: {{recordsPerSecond: 97}}, baselineResultIndex: {{recordsPerSecond: 100}}},
 	}
 	got := r.markdown()
 	for _, want := range []string{
@@ -59,7 +59,7 @@ func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 func TestBaselineFlagEnablesOverheadBenchmark(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]bool{"": false, "-baseline old": true, "-baseline old -parts latency": false} {
-		if o, err := parseFlags(strings.Fields(args)); err != nil || o.runsBenchmark(overheadBenchmark) != want {
+		if o, err := parseFlags(strings.Fields(args)); err != nil || o.isBenchmarkSelected(overheadBenchmark) != want {
 			t.Errorf("%q: got %+v, %v", args, o, err)
 		}
 	}

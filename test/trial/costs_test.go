@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestResourceUsageExcludesInitialSample(t *testing.T) {
+func TestResourceUsageCountsOnlyTheLoad(t *testing.T) {
 	// These rates imply records of 1,000 B, so the load wrote 1 MB of record values in total.
 	f := Results{Records: 1000, RecordsPerS: 500, MBPerS: 0.5}
 	f.setResourceUsage(resourceUsageSample{ResourceUsage{MemoryBytes: 9e6, CPUTime: time.Second}, 5e6}, resourceUsageSample{ResourceUsage{MemoryBytes: 7e6, CPUTime: 3 * time.Second}, 14e6}, 3)

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// FormatThreeDigits formats v with about three significant digits and no exponent, such as 1234,
-// 12.3, 1.23 or 0.12.
-func FormatThreeDigits(v float64) string {
+// FormatSignificantDigits formats v with about three significant digits and no exponent, such as
+// 1234, 12.3, 1.23 or 0.12.
+func FormatSignificantDigits(v float64) string {
 	switch {
 	case math.IsNaN(v):
 		return "?"

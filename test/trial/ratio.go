@@ -16,9 +16,10 @@ func RunInRotatingOrder(rounds, arms int, run func(round, arm int) error) error 
 	return nil
 }
 
-// RatioWithConfidence returns the geometric mean of measured[i]/base[i], with its 95% confidence
-// interval from Student's t-distribution. For a single pair the interval is 0 to infinity.
-func RatioWithConfidence(measured, base []float64) (ratio, low, high float64) {
+// RatioWithConfidenceInterval returns the geometric mean of measured[i]/base[i], with its 95%
+// confidence interval from Student's t-distribution. For a single pair the interval is 0 to
+// infinity.
+func RatioWithConfidenceInterval(measured, base []float64) (ratio, low, high float64) {
 	n := float64(len(measured))
 	var sum, squares float64
 	for i := range measured {

@@ -9,7 +9,7 @@ import (
 
 func TestRatioConfidenceInterval(t *testing.T) {
 	base := []float64{100, 200, 400, 100}
-	ratio, low, high := RatioWithConfidence([]float64{90, 180, 360, 90}, base)
+	ratio, low, high := RatioWithConfidenceInterval([]float64{90, 180, 360, 90}, base)
 	if math.Abs(ratio-0.9) > 1e-9 || math.Abs(low-0.9) > 1e-6 || math.Abs(high-0.9) > 1e-6 {
 		t.Errorf("pairs that all have the ratio 0.9: %v, %v to %v", ratio, low, high)
 	}
@@ -17,7 +17,7 @@ func TestRatioConfidenceInterval(t *testing.T) {
 	// of 0.057735. Multiplied by the Student's t quantile 3.182, that gives a confidence interval
 	// of +-0.18371 on the log scale.
 	up, down := math.Exp(0.1), math.Exp(-0.1)
-	ratio, low, high = RatioWithConfidence([]float64{100 * up, 200 * down, 400 * up, 100 * down}, base)
+	ratio, low, high = RatioWithConfidenceInterval([]float64{100 * up, 200 * down, 400 * up, 100 * down}, base)
 	if math.Abs(ratio-1) > 1e-9 || math.Abs(math.Log(high)-0.18371) > 1e-4 || math.Abs(math.Log(low)+0.18371) > 1e-4 {
 		t.Errorf("%v, %v to %v", ratio, low, high)
 	}
@@ -26,8 +26,8 @@ func TestRatioConfidenceInterval(t *testing.T) {
 	}
 }
 
-func TestRatioOfOnePairIsUnbounded(t *testing.T) {
-	if ratio, low, high := RatioWithConfidence([]float64{3}, []float64{2}); math.Abs(ratio-1.5) > 1e-9 || low != 0 || !math.IsInf(high, 1) {
+func TestRatioIntervalIsInfiniteForOneSample(t *testing.T) {
+	if ratio, low, high := RatioWithConfidenceInterval([]float64{3}, []float64{2}); math.Abs(ratio-1.5) > 1e-9 || low != 0 || !math.IsInf(high, 1) {
 		t.Errorf("%v, %v to %v", ratio, low, high)
 	}
 }

@@ -11,10 +11,10 @@ import (
 
 const firstACLClusterVersion = 5
 
-// addCIDRACLWithOldRelease stores an allow ACL whose host is a CIDR range. The earlier release
+// addIPRangeACLOnOldRelease stores an allow ACL whose host is a CIDR range. The earlier release
 // accepts such an ACL but never applies it to any client. The returned function checks that the ACL
 // still grants nothing after the upgrade.
-func (r *fixture) addCIDRACLWithOldRelease() (verifyInactive func()) {
+func (r *upgradeCluster) addIPRangeACLOnOldRelease() (verifyInactive func()) {
 	if r.oldRelease.clusterVersion < firstACLClusterVersion {
 		return func() {}
 	}
@@ -35,10 +35,10 @@ func (r *fixture) addCIDRACLWithOldRelease() (verifyInactive func()) {
 	}
 }
 
-// verifyKafkaRejectsCIDRHost sends a Kafka CreateAcls request with two ACLs, before the upgrade is
+// verifyIPRangeACLIsRejected sends a Kafka CreateAcls request with two ACLs, before the upgrade is
 // finalized. It checks that the ACL whose host is a CIDR range is refused, and that the ACL with a
 // single IP address is created.
-func (r *fixture) verifyKafkaRejectsCIDRHost() {
+func (r *upgradeCluster) verifyIPRangeACLIsRejected() {
 	if r.oldRelease.clusterVersion < firstACLClusterVersion {
 		return
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // runOldMrctl runs the mrctl of the earlier release.
-func (r *fixture) runOldMrctl(stdin string, args ...string) string {
+func (r *upgradeCluster) runOldMrctl(stdin string, args ...string) string {
 	r.t.Helper()
 	cmd := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...)
 	cmd.Stdin = strings.NewReader(stdin)
@@ -18,9 +18,9 @@ func (r *fixture) runOldMrctl(stdin string, args ...string) string {
 	return string(out)
 }
 
-// verifyReadWithBothClients reads the topic with the current mrctl and with the earlier release's
+// verifyOldAndNewMrctlRead reads the topic with the current mrctl and with the earlier release's
 // mrctl, and checks that both outputs equal want.
-func (r *fixture) verifyReadWithBothClients(topic, want string) {
+func (r *upgradeCluster) verifyOldAndNewMrctlRead(topic, want string) {
 	r.t.Helper()
 	for build, ctl := range map[string]func(string, ...string) string{"this": r.runMrctl, "the earlier": r.runOldMrctl} {
 		if got := ctl("", "read", topic, "--from", "start", "--to", "end"); got != want {
@@ -32,22 +32,22 @@ func (r *fixture) verifyReadWithBothClients(topic, want string) {
 // The current mrctl and an earlier release's mrctl must be able to read each other's records,
 // compressed or not.
 func TestOldAndNewClientsInteroperate(t *testing.T) {
-	forEachRelease(t, testOldAndNewClientsInteroperate)
+	forEachOldRelease(t, testOldAndNewClientsInteroperate)
 }
 
-func testOldAndNewClientsInteroperate(t *testing.T, r *fixture) {
+func testOldAndNewClientsInteroperate(t *testing.T, r *upgradeCluster) {
 	r.runMrctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	// The nodes still run the earlier release. If that release does not support compression, mrctl
 	// sends this batch uncompressed.
 	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
-	r.verifyReadWithBothClients("t", numberedLines())
+	r.verifyOldAndNewMrctlRead("t", numberedLines())
 	dir := filepath.Join(t.TempDir(), "backup")
 	r.runMrctl("", "backup", dir)
 	r.runOldMrctl("", "restore", dir, "--topic", "t", "--as", "restored")
-	r.verifyReadWithBothClients("restored", numberedLines())
+	r.verifyOldAndNewMrctlRead("restored", numberedLines())
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	r.runMrctl("", "cluster", "finalize")
 	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
 	r.runOldMrctl(numberedLines(), "append", "t")
-	r.verifyReadWithBothClients("t", numberedLines()+numberedLines()+numberedLines())
+	r.verifyOldAndNewMrctlRead("t", numberedLines()+numberedLines()+numberedLines())
 }

@@ -17,7 +17,7 @@ import (
 
 // createCompactTopic creates a topic with cleanup.policy=compact, and appends records that all have
 // the same key.
-func (r *fixture) createCompactTopic(name string) {
+func (r *upgradeCluster) createCompactTopic(name string) {
 	r.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.kafkaAddrs[1]))
 	r.must(err)
@@ -31,7 +31,7 @@ func (r *fixture) createCompactTopic(name string) {
 	r.runMrctl(numberedLines(), "append", name, "--key", "k")
 }
 
-func (r *fixture) alterTopic(name string, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (r *upgradeCluster) alterTopic(name string, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
 	r.t.Helper()
 	conn, err := grpc.NewClient(r.ClientAddr(1), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	r.must(err)
@@ -40,7 +40,7 @@ func (r *fixture) alterTopic(name string, req *multiraftv1.AlterTopicRequest) (*
 	return multiraftv1.NewAdminServiceClient(conn).AlterTopic(r.ctx, req)
 }
 
-func (r *fixture) awaitTopicCompacted(topic string) {
+func (r *upgradeCluster) awaitTopicCompacted(topic string) {
 	r.t.Helper()
 	testkit.Eventually(r.t, "topic "+topic+" is compacted", func() bool {
 		values := strings.Fields(r.runMrctl("", "read", topic))
@@ -53,7 +53,7 @@ func (r *fixture) awaitTopicCompacted(topic string) {
 // compacted only after an operator opts in. Once a topic is compacted, the earlier release's mrctl
 // must fail to read it, rather than silently skip records.
 func TestCompactionRequiresOptIn(t *testing.T) {
-	r := newFixture(t, release{clusterVersion: 7})
+	r := newUpgradeCluster(t, release{clusterVersion: 7})
 	r.createCompactTopic("old")
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	if _, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)}); err == nil || !strings.Contains(err.Error(), "finalize") {
@@ -66,7 +66,7 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 	}
 	r.createCompactTopic("new")
 	r.awaitTopicCompacted("new")
-	r.verifyReadWithBothClients("old", numberedLines())
+	r.verifyOldAndNewMrctlRead("old", numberedLines())
 
 	_, err = r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)})
 	r.must(err)

@@ -16,7 +16,7 @@ type rebalanceStatus struct {
 	Running, Planned struct{ Count int }
 }
 
-func (r *fixture) rebalanceStatus() (s rebalanceStatus) {
+func (r *upgradeCluster) rebalanceStatus() (s rebalanceStatus) {
 	r.t.Helper()
 	r.must(json.Unmarshal([]byte(r.runMrctl("", "cluster", "rebalance", "-o", "json")), &s))
 	return s
@@ -24,14 +24,14 @@ func (r *fixture) rebalanceStatus() (s rebalanceStatus) {
 
 // countPartitionReplicas returns the number of replicas on a node, excluding its replica of the
 // metadata Raft group.
-func (r *fixture) countPartitionReplicas(id int) int {
+func (r *upgradeCluster) countPartitionReplicas(id int) int {
 	r.t.Helper()
 	var nodes []struct{ Replicas int }
 	r.must(json.Unmarshal([]byte(r.runMrctl("", "node", "list", "-o", "json")), &nodes))
 	return nodes[id-1].Replicas - 1
 }
 
-func (r *fixture) wantMrctlError(text string, args ...string) {
+func (r *upgradeCluster) wantMrctlError(text string, args ...string) {
 	r.t.Helper()
 	if out, err := r.MrctlCommand(r.ctx, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), text) {
 		r.t.Errorf("mrctl %v: %v, want %q in: %s", args, err, text, out)
@@ -39,9 +39,9 @@ func (r *fixture) wantMrctlError(text string, args ...string) {
 }
 
 // An upgraded cluster must not move replicas automatically until an operator turns rebalancing on.
-func TestRebalancingRequiresOptIn(t *testing.T) { forEachRelease(t, testRebalancingRequiresOptIn) }
+func TestRebalancingRequiresOptIn(t *testing.T) { forEachOldRelease(t, testRebalancingRequiresOptIn) }
 
-func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
+func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 	for range 3 {
 		r.createAndVerifyTopic()
 	}
@@ -50,7 +50,7 @@ func testRebalancingRequiresOptIn(t *testing.T, r *fixture) {
 	for id := 1; id <= 5; id++ {
 		_, err := r.Stop(id)
 		r.must(err)
-		r.SetBuild(id, "")
+		r.SetNodeBinary(id, "")
 		r.SetNodeFlags(id, []string{"--rebalance-after", "1s", "--kafka-addr", r.kafkaAddrs[id]})
 		r.must(r.Start(id))
 		r.must(r.WaitHealthy(r.ctx))

@@ -13,7 +13,7 @@ import (
 
 // Transactions are refused until the upgrade is finalized, so that it can still be rolled back.
 func TestTransactionsRequireFinalize(t *testing.T) {
-	r := newFixture(t, release{clusterVersion: 7})
+	r := newUpgradeCluster(t, release{clusterVersion: 7})
 	r.runMrctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	newClient := func(opts ...kgo.Opt) *kgo.Client {

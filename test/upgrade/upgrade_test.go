@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// fixture is a five-node cluster that was bootstrapped with an earlier release.
-type fixture struct {
+// upgradeCluster is a five-node cluster that was bootstrapped with an earlier release.
+type upgradeCluster struct {
 	*localcluster.Cluster
 	t          *testing.T
 	ctx        context.Context
@@ -38,17 +38,17 @@ type release struct {
 	dataDirTooNewError string
 }
 
-// forEachRelease runs test once for each earlier multiraftd release, on a cluster bootstrapped with
-// that release.
-func forEachRelease(t *testing.T, test func(*testing.T, *fixture)) {
+// forEachOldRelease runs test once for each earlier multiraftd release, on a cluster bootstrapped
+// with that release.
+func forEachOldRelease(t *testing.T, test func(*testing.T, *upgradeCluster)) {
 	for _, from := range []release{{2, "A-NEWER-MULTIRAFTD-WROTE-THIS"}, {7, "a later build is needed"}} {
-		t.Run(from.binDirName(), func(t *testing.T) { test(t, newFixture(t, from)) })
+		t.Run(from.binDirName(), func(t *testing.T) { test(t, newUpgradeCluster(t, from)) })
 	}
 }
 
 func (r release) binDirName() string { return fmt.Sprint("v", r.clusterVersion) }
 
-func newFixture(t *testing.T, from release) *fixture {
+func newUpgradeCluster(t *testing.T, from release) *upgradeCluster {
 	t.Helper()
 	bin := os.Getenv("UPGRADE_TEST_BIN")
 	if bin == "" {
@@ -65,10 +65,10 @@ func newFixture(t *testing.T, from release) *fixture {
 			t.Error(err)
 		}
 	})
-	r := &fixture{Cluster: c, t: t, ctx: ctx, oldRelease: from, oldBinary: filepath.Join(bin, from.binDirName(), "multiraftd"), kafkaAddrs: map[int]string{}}
+	r := &upgradeCluster{Cluster: c, t: t, ctx: ctx, oldRelease: from, oldBinary: filepath.Join(bin, from.binDirName(), "multiraftd"), kafkaAddrs: map[int]string{}}
 	for id := 1; id <= 5; id++ {
 		r.kafkaAddrs[id] = testkit.ReserveAddr(t)
-		r.SetBuild(id, r.oldBinary)
+		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
 	}
 	r.must(r.WaitHealthy(ctx))
@@ -78,9 +78,9 @@ func newFixture(t *testing.T, from release) *fixture {
 // firstKafkaClusterVersion is the first cluster version that serves Kafka clients.
 const firstKafkaClusterVersion = 4
 
-// SetBuild selects the binary for a node's next start; "" selects this build. The node gets a Kafka
-// listener if its build supports one.
-func (r *fixture) SetBuild(id int, build string) {
+// SetNodeBinary selects the binary for a node's next start; "" selects this build. The node gets a
+// Kafka listener if its build supports one.
+func (r *upgradeCluster) SetNodeBinary(id int, build string) {
 	r.Cluster.SetBinary(id, build)
 	if r.SetNodeFlags(id, nil); build == "" || r.oldRelease.clusterVersion >= firstKafkaClusterVersion {
 		r.SetNodeFlags(id, []string{"--kafka-addr", r.kafkaAddrs[id]})
@@ -88,7 +88,7 @@ func (r *fixture) SetBuild(id int, build string) {
 }
 
 // servesKafka reports whether a node responds to a Kafka ApiVersions request.
-func (r *fixture) servesKafka(id int) bool {
+func (r *upgradeCluster) servesKafka(id int) bool {
 	r.t.Helper()
 	conn, err := net.Dial("tcp", r.kafkaAddrs[id])
 	if err != nil {
@@ -104,14 +104,14 @@ func (r *fixture) servesKafka(id int) bool {
 	return answer[7] == 1
 }
 
-func (r *fixture) must(err error) {
+func (r *upgradeCluster) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *fixture) runMrctl(stdin string, args ...string) string {
+func (r *upgradeCluster) runMrctl(stdin string, args ...string) string {
 	r.t.Helper()
 	cmd := r.MrctlCommand(r.ctx, args...)
 	cmd.Stdin = strings.NewReader(stdin)
@@ -124,20 +124,20 @@ func (r *fixture) runMrctl(stdin string, args ...string) string {
 
 // rollingRestart restarts the given nodes one by one, and waits for a healthy cluster after each.
 // build names the binary to run; "" selects the current build.
-func (r *fixture) rollingRestart(build string, ids ...int) {
+func (r *upgradeCluster) rollingRestart(build string, ids ...int) {
 	r.t.Helper()
 	for _, id := range ids {
 		if code, err := r.Stop(id); err != nil || code != 0 {
 			r.t.Fatalf("node %d ended with %d: %v", id, code, err)
 		}
-		r.SetBuild(id, build)
+		r.SetNodeBinary(id, build)
 		r.must(r.Start(id))
 		r.must(r.WaitHealthy(r.ctx))
 	}
 }
 
 // createAndVerifyTopic creates a topic, appends records to it, and reads them back.
-func (r *fixture) createAndVerifyTopic() {
+func (r *upgradeCluster) createAndVerifyTopic() {
 	r.t.Helper()
 	name := fmt.Sprint("t", r.topicCount)
 	r.runMrctl("", "topic", "create", name, "--partitions", "3", "--replicas", "3")
@@ -154,7 +154,7 @@ func numberedLines() string {
 	return lines.String()
 }
 
-func (r *fixture) verifyTopicRecords(topic string) {
+func (r *upgradeCluster) verifyTopicRecords(topic string) {
 	r.t.Helper()
 	got := strings.Fields(r.runMrctl("", "read", topic, "--from", "start", "--to", "end"))
 	slices.Sort(got)
@@ -165,7 +165,7 @@ func (r *fixture) verifyTopicRecords(topic string) {
 
 // verifyTopicsAndMetadata reads every topic back, and checks that the replicas of the metadata Raft
 // group have the same state.
-func (r *fixture) verifyTopicsAndMetadata() {
+func (r *upgradeCluster) verifyTopicsAndMetadata() {
 	r.t.Helper()
 	r.must(r.WaitHealthy(r.ctx))
 	for i := range r.topicCount {
@@ -191,7 +191,7 @@ func (r *fixture) verifyTopicsAndMetadata() {
 
 // clusterVersion returns the cluster version: the format version that all nodes use, which
 // determines the features that are enabled.
-func (r *fixture) clusterVersion() (v uint32) {
+func (r *upgradeCluster) clusterVersion() (v uint32) {
 	r.t.Helper()
 	var status struct{ Version uint32 }
 	r.must(json.Unmarshal([]byte(r.runMrctl("", "cluster", "status", "-o", "json")), &status))
@@ -200,11 +200,11 @@ func (r *fixture) clusterVersion() (v uint32) {
 
 // The test upgrades a cluster, rolls it back, upgrades it again and finalizes the upgrade, all
 // while the cluster is in use.
-func TestUpgradeRollbackFinalize(t *testing.T) { forEachRelease(t, testUpgradeRollbackFinalize) }
+func TestUpgradeRollbackFinalize(t *testing.T) { forEachOldRelease(t, testUpgradeRollbackFinalize) }
 
-func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
+func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 	r.createAndVerifyTopic()
-	verifyRangeACLInactive := r.addCIDRACLWithOldRelease()
+	verifyRangeACLInactive := r.addIPRangeACLOnOldRelease()
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	r.createAndVerifyTopic()
 	r.rollingRestart(r.oldBinary, 2, 4)
@@ -217,7 +217,7 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	if v := r.clusterVersion(); v != r.oldRelease.clusterVersion || r.servesKafka(1) != (v >= firstKafkaClusterVersion) {
 		t.Errorf("before finalizing: version %d, Kafka clients served: %v", v, r.servesKafka(1))
 	}
-	r.verifyKafkaRejectsCIDRHost()
+	r.verifyIPRangeACLIsRejected()
 	r.runMrctl("", "cluster", "finalize")
 	r.createAndVerifyTopic()
 	if v := r.clusterVersion(); v < 8 {
@@ -232,13 +232,13 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	for _, id := range []int{2, 4} {
 		_, err := r.Stop(id)
 		r.must(err)
-		r.SetBuild(id, r.oldBinary)
+		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
 		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.LogTail(id), r.oldRelease.dataDirTooNewError) {
 			t.Errorf("the earlier build on node %d ends with %d: %v, %s", id, code, err, r.LogTail(id))
 		}
 		r.createAndVerifyTopic()
-		r.SetBuild(id, "")
+		r.SetNodeBinary(id, "")
 		r.must(r.Start(id))
 		r.verifyTopicsAndMetadata()
 	}
@@ -246,16 +246,16 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 
 // A node that was down while the upgrade was finalized must be refused by its peers as long as it
 // runs the earlier release.
-func TestFinalizeRefusesOldNode(t *testing.T) { forEachRelease(t, testFinalizeRefusesOldNode) }
+func TestFinalizeRefusesOldNode(t *testing.T) { forEachOldRelease(t, testFinalizeRefusesOldNode) }
 
-func testFinalizeRefusesOldNode(t *testing.T, r *fixture) {
+func testFinalizeRefusesOldNode(t *testing.T, r *upgradeCluster) {
 	r.createAndVerifyTopic()
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	_, err := r.Stop(2)
 	r.must(err)
 	r.runMrctl("", "cluster", "finalize")
 	r.createAndVerifyTopic()
-	r.SetBuild(2, r.oldBinary)
+	r.SetNodeBinary(2, r.oldBinary)
 	r.must(r.Start(2))
 	testkit.Eventually(t, "node 2 asks for a later build", func() bool {
 		r.must(r.UnexpectedExitError())
@@ -268,10 +268,10 @@ func testFinalizeRefusesOldNode(t *testing.T, r *fixture) {
 
 // upgradeWithoutHealthCheck restarts a node with the current build, without checking the cluster's
 // health.
-func (r *fixture) upgradeWithoutHealthCheck(id int) {
+func (r *upgradeCluster) upgradeWithoutHealthCheck(id int) {
 	r.t.Helper()
 	_, err := r.Stop(id)
 	r.must(err)
-	r.SetBuild(id, "")
+	r.SetNodeBinary(id, "")
 	r.must(r.Start(id))
 }

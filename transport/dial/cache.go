@@ -12,14 +12,14 @@ import (
 const (
 	// lookupTimeout limits one DNS lookup. The system resolver normally gives up sooner.
 	lookupTimeout = 30 * time.Second
-	// perFamilyQueryDelay is how long a combined IPv4 and IPv6 DNS query may run before a separate
-	// query is started for each address family.
-	perFamilyQueryDelay = 250 * time.Millisecond
-	// skipSearchDomainsDelay is how long after perFamilyQueryDelay a slow lookup starts one more
-	// kind of query: for the host name as given, without DNS search domains.
+	// separateIPv4IPv6QueryDelay is how long a combined IPv4 and IPv6 DNS query may run before a
+	// separate query is started for each address family.
+	separateIPv4IPv6QueryDelay = 250 * time.Millisecond
+	// skipSearchDomainsDelay is how long after separateIPv4IPv6QueryDelay a slow lookup starts one
+	// more kind of query: for the host name as given, without DNS search domains.
 	skipSearchDomainsDelay = time.Second
-	// moreAddressesTimeout is how long to wait for more addresses after the first ones arrive.
-	moreAddressesTimeout = 50 * time.Millisecond
+	// additionalAddrsWaitMax is how long to wait for more addresses after the first ones arrive.
+	additionalAddrsWaitMax = 50 * time.Millisecond
 	// cacheFallbackDelay is how long to wait for DNS before falling back to the cached addresses.
 	cacheFallbackDelay = time.Second
 	cacheEntriesMax    = 1024 // host names in the cache
@@ -30,8 +30,8 @@ const (
 // outlast a connection attempt. Therefore:
 //
 //   - A lookup continues after its caller gives up, and the next attempt uses its result.
-//   - After perFamilyQueryDelay, IPv4 and IPv6 are queried separately, and the addresses that
-//     arrive first are used.
+//   - After separateIPv4IPv6QueryDelay, IPv4 and IPv6 are queried separately, and the addresses
+//     that arrive first are used.
 //   - After a further skipSearchDomainsDelay, the name is also queried without search domains,
 //     which is the system resolver's last resort too. Doing so sooner could return an unrelated
 //     host with the same name.
@@ -45,8 +45,8 @@ type dnsCache struct {
 
 // cacheEntry is the cached state of one host name. It is guarded by dnsCache.mu.
 type cacheEntry struct {
-	addrs   []string // last known addresses; nil if the name never resolved
-	pending *pendingLookup
+	addrs            []string // last known addresses; nil if the name never resolved
+	lookupInProgress *pendingLookup
 }
 
 // pendingLookup is a lookup that several callers can wait for. Its result is valid after done is
@@ -61,8 +61,8 @@ func newDNSCache(r resolver) *dnsCache {
 	return &dnsCache{resolve: r, entries: map[string]*cacheEntry{}}
 }
 
-// defaultCache is shared by the whole process, like the system resolver.
-var defaultCache = newDNSCache(func(ctx context.Context, network, host string) ([]netip.Addr, error) {
+// sharedDNSCache is shared by the whole process, like the system resolver.
+var sharedDNSCache = newDNSCache(func(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, network, host)
 })
 
@@ -102,21 +102,21 @@ func (n *dnsCache) startLookup(host string) (*pendingLookup, []string) {
 		k = new(cacheEntry)
 		n.entries[host] = k
 	}
-	if k.pending == nil {
+	if k.lookupInProgress == nil {
 		q := &pendingLookup{done: make(chan struct{})}
-		k.pending = q
+		k.lookupInProgress = q
 		go func() {
 			q.addrs, q.err = n.resolve.lookupHost(host)
 			n.finishLookup(k, q)
 		}()
 	}
-	return k.pending, k.addrs
+	return k.lookupInProgress, k.addrs
 }
 
 func (n *dnsCache) finishLookup(k *cacheEntry, q *pendingLookup) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if k.pending = nil; q.err == nil {
+	if k.lookupInProgress = nil; q.err == nil {
 		k.addrs = q.addrs
 	}
 	close(q.done)
@@ -129,7 +129,7 @@ func (n *dnsCache) evictEntriesIfFull() {
 		if len(n.entries) < cacheEntriesMax {
 			return
 		}
-		if k.pending == nil {
+		if k.lookupInProgress == nil {
 			delete(n.entries, host)
 		}
 	}

@@ -72,7 +72,7 @@ func TestNXDOMAINSkipsFallbackQueries(t *testing.T) {
 	}
 }
 
-func TestNotFoundRequiresIPv4AndIPv6Results(t *testing.T) {
+func TestLookupPrefersTimeoutOverNotFound(t *testing.T) {
 	slow := &net.DNSError{Err: "i/o timeout", Name: "node-1", IsTimeout: true}
 	for _, c := range []struct {
 		answers []queryResult

@@ -36,13 +36,13 @@ func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Co
 	if err != nil || host == "" {
 		return dial(ctx, "tcp", addr)
 	}
-	found, err := defaultCache.lookupAddrs(ctx, host)
+	found, err := sharedDNSCache.lookupAddrs(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	var failures []error
 	for i, ip := range found {
-		conn, err := dialWithSplitTimeout(ctx, len(found)-i, net.JoinHostPort(ip, port), dial)
+		conn, err := dialWithShareOfTimeout(ctx, len(found)-i, net.JoinHostPort(ip, port), dial)
 		if err == nil {
 			return conn, nil
 		}
@@ -51,9 +51,9 @@ func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Co
 	return nil, errors.Join(failures...)
 }
 
-// dialWithSplitTimeout dials addr, which is one of addrsLeft addresses still to be tried. It uses
+// dialWithShareOfTimeout dials addr, which is one of addrsLeft addresses still to be tried. It uses
 // only an equal share of the time left in ctx, so that the other addresses get their turn.
-func dialWithSplitTimeout(ctx context.Context, addrsLeft int, addr string, dial dialFunc) (net.Conn, error) {
+func dialWithShareOfTimeout(ctx context.Context, addrsLeft int, addr string, dial dialFunc) (net.Conn, error) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(addrsLeft))

@@ -115,7 +115,7 @@ func useFakeDNS(t *testing.T, ips ...[4]byte) *fakeDNSServer {
 	must(t, err)
 	n := &fakeDNSServer{}
 	n.addrs.Store(&ips)
-	go n.serve(conn)
+	go n.answerQueries(conn)
 	fakeDNSAddr.Store(new(conn.LocalAddr().String()))
 	t.Cleanup(func() {
 		fakeDNSAddr.Store(nil)
@@ -124,7 +124,7 @@ func useFakeDNS(t *testing.T, ips ...[4]byte) *fakeDNSServer {
 	return n
 }
 
-func (n *fakeDNSServer) serve(conn net.PacketConn) {
+func (n *fakeDNSServer) answerQueries(conn net.PacketConn) {
 	buf := make([]byte, 512)
 	for {
 		size, from, err := conn.ReadFrom(buf)

@@ -43,13 +43,13 @@ func (r resolver) lookupHost(host string) ([]string, error) {
 	defer cancel()
 	l := &hostLookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(addressFamilies)), pendingIPFamilyCount: len(addressFamilies)}
 	l.startQuery("ip", host, len(addressFamilies))
-	splitFamilies, skipSearchDomains := time.After(perFamilyQueryDelay), time.After(perFamilyQueryDelay+skipSearchDomainsDelay)
+	splitFamilies, skipSearchDomains := time.After(separateIPv4IPv6QueryDelay), time.After(separateIPv4IPv6QueryDelay+skipSearchDomainsDelay)
 	var graceOver <-chan time.Time
 	for l.pendingIPFamilyCount > 0 {
 		select {
 		case a := <-l.results:
 			if l.addResult(a); graceOver == nil && len(l.foundAddrs) > 0 {
-				graceOver = time.After(moreAddressesTimeout)
+				graceOver = time.After(additionalAddrsWaitMax)
 			}
 		case <-splitFamilies:
 			l.queryEachFamily(host, 1)

@@ -63,52 +63,52 @@ func (e *TooManyElementsError) Error() string {
 }
 
 func checkElementCount(b []byte, d protoreflect.MessageDescriptor) error {
-	if len(b) <= protoElementBaseAllowance { // a message this short cannot exceed the element limit
+	if len(b) <= protoElementsAlwaysAllowed { // a message this short cannot exceed the element limit
 		return nil
 	}
-	limit := min(protoElementBaseAllowance+len(b)/bytesPerExtraProtoElement, protoElementsMax)
-	if left := countedFieldsOf(d).subtractElementCount(b, limit); left < 0 {
+	limit := min(protoElementsAlwaysAllowed+len(b)/bytesPerExtraProtoElement, protoElementsMax)
+	if left := elementFieldTableOf(d).remainingElementBudget(b, limit); left < 0 {
 		return &TooManyElementsError{len(b), limit}
 	}
 	return nil
 }
 
-// countedProtoFields lists the fields of one protobuf message type that checkElementCount counts:
+// elementFieldTable lists the fields of one protobuf message type that checkElementCount counts:
 // nested messages and repeated strings or bytes. The slice is indexed by field number, and holds
 // nil for the other fields.
-type countedProtoFields struct{ fields []*countedProtoField }
+type elementFieldTable struct{ fields []*elementField }
 
-type countedProtoField struct {
+type elementField struct {
 	descriptor protoreflect.MessageDescriptor // nil for string and bytes fields
 	once       sync.Once
-	nested     *countedProtoFields
+	nested     *elementFieldTable
 }
 
-func (e *countedProtoField) nestedCountedFields() *countedProtoFields {
+func (e *elementField) nestedFieldTable() *elementFieldTable {
 	e.once.Do(func() {
 		if e.descriptor != nil {
-			e.nested = countedFieldsOf(e.descriptor)
+			e.nested = elementFieldTableOf(e.descriptor)
 		}
 	})
 	return e.nested
 }
 
-// countedFieldNumberMax is the highest protobuf field number that checkElementCount inspects when
+// inspectedFieldNumberMax is the highest protobuf field number that checkElementCount inspects when
 // it counts the nested messages and repeated strings in a message. In the schemas that this server
 // uses, no field of those types has a higher number.
-const countedFieldNumberMax = 255
+const inspectedFieldNumberMax = 255
 
-var countedFieldsCache sync.Map // protoreflect.FullName -> *countedProtoFields
+var elementFieldTableCache sync.Map // protoreflect.FullName -> *elementFieldTable
 
-func countedFieldsOf(d protoreflect.MessageDescriptor) *countedProtoFields {
-	if s, ok := countedFieldsCache.Load(d.FullName()); ok {
-		return s.(*countedProtoFields)
+func elementFieldTableOf(d protoreflect.MessageDescriptor) *elementFieldTable {
+	if s, ok := elementFieldTableCache.Load(d.FullName()); ok {
+		return s.(*elementFieldTable)
 	}
-	s := &countedProtoFields{}
+	s := &elementFieldTable{}
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
 		n := int(f.Number())
-		if n > countedFieldNumberMax || f.Message() == nil && f.Cardinality() != protoreflect.Repeated {
+		if n > inspectedFieldNumberMax || f.Message() == nil && f.Cardinality() != protoreflect.Repeated {
 			continue
 		}
 		if f.Message() == nil && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind {
@@ -119,18 +119,18 @@ func countedFieldsOf(d protoreflect.MessageDescriptor) *countedProtoFields {
 		for len(s.fields) <= n {
 			s.fields = append(s.fields, nil)
 		}
-		s.fields[n] = &countedProtoField{descriptor: f.Message()}
+		s.fields[n] = &elementField{descriptor: f.Message()}
 	}
-	kept, _ := countedFieldsCache.LoadOrStore(d.FullName(), s)
-	return kept.(*countedProtoFields)
+	kept, _ := elementFieldTableCache.LoadOrStore(d.FullName(), s)
+	return kept.(*elementFieldTable)
 }
 
-// subtractElementCount counts the nested messages and repeated strings in the encoded message b. It
-// returns budget minus that count, which is negative if there are too many. b may be malformed.
+// remainingElementBudget counts the nested messages and repeated strings in the encoded message b.
+// It returns budget minus that count, which is negative if there are too many. b may be malformed.
 //
 // It runs for every field of every incoming message, so it has fast paths for one-byte tags and
 // lengths.
-func (s *countedProtoFields) subtractElementCount(b []byte, budget int) int {
+func (s *elementFieldTable) remainingElementBudget(b []byte, budget int) int {
 	for len(b) > 0 && budget >= 0 {
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
 		if b[0] >= 0x80 {
@@ -158,8 +158,8 @@ func (s *countedProtoFields) subtractElementCount(b []byte, budget int) int {
 			continue
 		}
 		budget--
-		if inner := s.fields[number].nestedCountedFields(); inner != nil {
-			budget = inner.subtractElementCount(content, budget)
+		if inner := s.fields[number].nestedFieldTable(); inner != nil {
+			budget = inner.remainingElementBudget(content, budget)
 		}
 	}
 	return budget

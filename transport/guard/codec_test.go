@@ -91,7 +91,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 }
 
 func TestCodecRejectsMalformedMessages(t *testing.T) {
-	long := bytes.Repeat([]byte{0xff}, protoElementBaseAllowance+1)
+	long := bytes.Repeat([]byte{0xff}, protoElementsAlwaysAllowed+1)
 	for name, b := range map[string][]byte{"short": {0xff}, "long": long, "cut off": append(encodeRepeatedField(1, 5000, nil), 0x0a, 0xff, 0xff, 0xff, 0x7f)} {
 		if err := decode(b, new(multiraftv1.AppendRequest)); err == nil {
 			t.Errorf("%s: it was taken", name)
@@ -109,9 +109,9 @@ func FuzzCodecElementLimit(f *testing.F) {
 	f.Add(encodeSingleField(2, encodeRepeatedField(3, 10_000, encodeSingleField(8, nil))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range []proto.Message{new(multiraftv1.AppendRequest), new(raftv1.ExchangeRequest), new(raftv1.AppendEntriesRequest), new(multiraftv1.NodeStatusRequest)} {
-			limit := min(protoElementBaseAllowance+len(b)/bytesPerExtraProtoElement, protoElementsMax)
-			left := countedFieldsOf(m.ProtoReflect().Descriptor()).subtractElementCount(b, len(b)+1)
-			if err := decode(b, m); err == nil && len(b) > protoElementBaseAllowance && len(b)+1-left > limit {
+			limit := min(protoElementsAlwaysAllowed+len(b)/bytesPerExtraProtoElement, protoElementsMax)
+			left := elementFieldTableOf(m.ProtoReflect().Descriptor()).remainingElementBudget(b, len(b)+1)
+			if err := decode(b, m); err == nil && len(b) > protoElementsAlwaysAllowed && len(b)+1-left > limit {
 				t.Errorf("%T: %d elements in %d bytes were unpacked", m, len(b)+1-left, len(b))
 			}
 		}

@@ -30,10 +30,10 @@ type conn struct {
 	slotKind         connSlotKind // guarded by listener.mu
 	usesOverflowSlot atomic.Bool  // true if the connection was accepted above the regular limits
 	evicted          atomic.Bool  // true if the connection must close to make space for a newer one
-	// lastWriteProgress is when a write last made progress. It is set only if Config.NonHTTP2 is
+	// lastWriteProgressAt is when a write last made progress. It is set only if Config.NonHTTP2 is
 	// set.
-	lastWriteProgress  atomic.Pointer[time.Time]
-	bytesSinceProgress atomic.Int64
+	lastWriteProgressAt atomic.Pointer[time.Time]
+	bytesSinceProgress  atomic.Int64
 
 	// mu guards the fields below, because gRPC reads and writes in separate goroutines.
 	mu                            sync.Mutex
@@ -169,8 +169,8 @@ func WriteBuffers(to net.Conn, b net.Buffers) error {
 	return err
 }
 
-// writeTrackingProgress writes b and updates lastWriteProgress meanwhile. It closes the connection
-// if the write fails or makes no progress for WriteTimeout.
+// writeTrackingProgress writes b and updates lastWriteProgressAt meanwhile. It closes the
+// connection if the write fails or makes no progress for WriteTimeout.
 func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
 	timeout, stalledSince := c.listener.limits.WriteTimeout, time.Now()
 	for {
@@ -182,7 +182,7 @@ func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
 		if c.bytesSinceProgress.Add(n) >= writeProgressBytesMin {
 			stalledSince = time.Now()
 			c.bytesSinceProgress.Store(0)
-			c.lastWriteProgress.Store(new(stalledSince))
+			c.lastWriteProgressAt.Store(new(stalledSince))
 		}
 		if err == nil {
 			return written, nil
@@ -199,7 +199,7 @@ func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
 // such a connection and the result would not be about any one call.
 func LastWriteProgress(ctx context.Context) time.Time {
 	if c := connOf(ctx); c != nil {
-		if at := c.lastWriteProgress.Load(); at != nil {
+		if at := c.lastWriteProgressAt.Load(); at != nil {
 			return *at
 		}
 	}

@@ -8,18 +8,18 @@ const (
 	frameHeaderBytes   = 9
 	grpcPrefixBytes    = 5
 
-	frameData           = 0x0
-	frameHeaders        = 0x1
-	frameRST            = 0x3
-	frameGoAway         = 0x7
-	frameContinuation   = 0x9
-	goAwayBytes         = 8 // size of a GOAWAY frame's fixed fields: last stream ID and error code
-	codeNoError         = 0x0
-	codeEnhanceYourCalm = 0xb
-	flagEndStream       = 0x1
-	flagPadded          = 0x8
-	streamIDMask        = 1<<31 - 1
-	unknownPadding      = -1
+	frameData             = 0x0
+	frameHeaders          = 0x1
+	frameRST              = 0x3
+	frameGoAway           = 0x7
+	frameContinuation     = 0x9
+	goAwayFixedFieldBytes = 8 // size of a GOAWAY frame's fixed fields: last stream ID and error code
+	codeNoError           = 0x0
+	codeEnhanceYourCalm   = 0xb
+	flagEndStream         = 0x1
+	flagPadded            = 0x8
+	streamIDMask          = 1<<31 - 1
+	unknownPadding        = -1
 )
 
 // frameParser incrementally parses one direction of an HTTP/2 connection. It does not validate the
@@ -36,7 +36,7 @@ type frameParser struct {
 	frameType, flags byte
 	streamID         uint32
 	payloadBytesLeft int // payload bytes not yet read
-	padding          int // trailing padding bytes; unknownPadding until the length is read
+	paddingBytes     int // trailing padding bytes; unknownPadding until the length is read
 }
 
 // frameSink receives the events of a frameParser: onFrameHeader for each frame header, onData for
@@ -72,9 +72,9 @@ func (f *frameParser) feed(b []byte) {
 func (f *frameParser) parseHeader() {
 	f.headerLen = 0
 	f.payloadBytesLeft = int(f.headerBuf[0])<<16 | int(f.headerBuf[1])<<8 | int(f.headerBuf[2])
-	f.frameType, f.flags, f.streamID, f.padding = f.headerBuf[3], f.headerBuf[4], binary.BigEndian.Uint32(f.headerBuf[5:])&streamIDMask, 0
+	f.frameType, f.flags, f.streamID, f.paddingBytes = f.headerBuf[3], f.headerBuf[4], binary.BigEndian.Uint32(f.headerBuf[5:])&streamIDMask, 0
 	if f.frameType == frameData && f.flags&flagPadded != 0 {
-		f.padding = unknownPadding
+		f.paddingBytes = unknownPadding
 	}
 	f.sink.onFrameHeader(f.frameType, f.streamID, f.payloadBytesLeft)
 	if f.payloadBytesLeft == 0 {
@@ -85,10 +85,10 @@ func (f *frameParser) parseHeader() {
 func (f *frameParser) parsePayload(b []byte) {
 	f.payloadBytesLeft -= len(b)
 	if f.frameType == frameData {
-		if f.padding == unknownPadding {
-			f.padding, b = int(b[0]), b[1:]
+		if f.paddingBytes == unknownPadding {
+			f.paddingBytes, b = int(b[0]), b[1:]
 		}
-		if extra := f.padding - f.payloadBytesLeft; extra > 0 {
+		if extra := f.paddingBytes - f.payloadBytesLeft; extra > 0 {
 			b = b[:max(0, len(b)-extra)]
 		}
 		if len(b) > 0 {
@@ -96,7 +96,7 @@ func (f *frameParser) parsePayload(b []byte) {
 		}
 	}
 	if f.frameType == frameGoAway {
-		f.headerLen += copy(f.headerBuf[f.headerLen:goAwayBytes], b)
+		f.headerLen += copy(f.headerBuf[f.headerLen:goAwayFixedFieldBytes], b)
 	}
 	if f.payloadBytesLeft == 0 {
 		f.finishFrame()
@@ -104,7 +104,7 @@ func (f *frameParser) parsePayload(b []byte) {
 }
 
 func (f *frameParser) finishFrame() {
-	if f.frameType == frameGoAway && f.headerLen == goAwayBytes {
+	if f.frameType == frameGoAway && f.headerLen == goAwayFixedFieldBytes {
 		f.sink.onGoAway(binary.BigEndian.Uint32(f.headerBuf[4:]))
 	}
 	f.headerLen = 0

@@ -152,7 +152,7 @@ func (s *testServer) sendPartialMessage(c *guardtest.Client, announced, sent int
 	// A message above 64 KiB exceeds the initial HTTP/2 flow-control window, so wait until the
 	// server enlarges the window.
 	if announced > 1<<16 {
-		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.WindowUpdates[id] >= int64(announced) }))
+		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.WindowIncrementByStream[id] >= int64(announced) }))
 	}
 	s.must(c.Send(id, make([]byte, sent), false))
 	testkit.Eventually(s.t, "the server has read the bytes", func() bool {
@@ -186,7 +186,7 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	s.must(s.callEcho(1 << 20))
 	s.must(cs[1].Await(s.ctx, isClosed))
 	s.must(cs[2].Ping())
-	s.must(cs[2].Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
+	s.must(cs[2].Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 	if n := s.counters.Uploads.Load(); n != 2 {
 		t.Errorf("%d connections closed, want 2", n)
 	}
@@ -286,7 +286,7 @@ func TestConnectionLimits(t *testing.T) {
 			}
 			answers := func(c *guardtest.Client) {
 				s.must(c.Ping())
-				s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
+				s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 			}
 			var taken []*guardtest.Client
 			for _, from := range tc.hosts {
@@ -315,7 +315,7 @@ func TestConnectionRateLimitPerHost(t *testing.T) {
 	for range limits.ConnectionsPerHostMax {
 		c := s.dial()
 		s.must(c.Ping())
-		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
+		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 		s.must(c.Close())
 	}
 	s.must(s.dial().Await(s.ctx, isClosed))
@@ -323,7 +323,7 @@ func TestConnectionRateLimitPerHost(t *testing.T) {
 	s.must(err)
 	defer other.Close()
 	s.must(other.Ping())
-	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
+	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 }
 
 func TestStreamResetLimitBlocksHost(t *testing.T) {
@@ -340,10 +340,10 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 	first, second := s.dial(), s.dial()
 	reset(first, 6)
 	s.must(first.Ping())
-	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
+	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 	reset(second, 4)
 	s.must(second.Ping())
-	s.must(second.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
+	s.must(second.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 	reset(second, 1)
 	s.must(second.Await(s.ctx, isClosed))
 	if n := s.counters.Resets.Load(); n != 1 {
@@ -352,18 +352,18 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 	// The host has exceeded its limit on canceled calls. Its first connection must stay open, but
 	// new connections must be refused.
 	s.must(first.Ping())
-	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 2 }))
+	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 2 }))
 	s.must(s.dial().Await(s.ctx, isClosed))
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
 	reset(other, 10)
 	s.must(other.Ping())
-	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
+	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 	// The stream is already closed, so resetting it again must not count toward the host's limit.
 	s.must(other.Reset(1))
 	s.must(other.Ping())
-	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 2 }))
+	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 2 }))
 }
 
 func TestTokenBucketRefillsAndGoesNegative(t *testing.T) {
@@ -497,7 +497,7 @@ func TestZeroLimitsRejectEverything(t *testing.T) {
 	}
 }
 
-func TestCountersListEveryKindOnce(t *testing.T) {
+func TestCountersHaveUniqueLabels(t *testing.T) {
 	c := new(Counters)
 	c.Calls.Add(3)
 	seen := map[string]uint64{}

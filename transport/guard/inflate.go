@@ -122,7 +122,7 @@ func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 		return b, nil
 	}
 	if a.conn == nil {
-		return inflate(b, fallbackDecompressedBytesMax, a.reserveMemory)
+		return inflate(b, unknownHostInflateBytesMax, a.reserveMemory)
 	}
 	l := a.conn.listener
 	out, err := inflate(b, l.limits.MessageBytesMax, a.reserveMemory)

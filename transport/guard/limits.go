@@ -37,11 +37,11 @@ type Limits struct {
 
 // Fixed limits that apply to every Listener.
 const (
-	// protoElementBaseAllowance is the number of elements (nested messages and repeated strings)
+	// protoElementsAlwaysAllowed is the number of elements (nested messages and repeated strings)
 	// that even the smallest protobuf message may have. Larger messages may have more.
-	protoElementBaseAllowance = 8192
-	protoElementsMax          = 1 << 18 // no message may have more elements than this
-	// Beyond protoElementBaseAllowance, a message is allowed one more element for each
+	protoElementsAlwaysAllowed = 8192
+	protoElementsMax           = 1 << 18 // no message may have more elements than this
+	// Beyond protoElementsAlwaysAllowed, a message is allowed one more element for each
 	// bytesPerExtraProtoElement bytes of its encoded size.
 	bytesPerExtraProtoElement = 8
 	// Estimated memory that each buffered DATA frame uses on top of its payload.
@@ -60,15 +60,15 @@ const (
 	// much lower header limit of their own, but apply it only after reading all of the headers.
 	headerBlockBytesMax   = 64 << 10
 	inflateBufferBytesMin = 512 // minimum initial size of a decompression buffer, in bytes
-	// fallbackDecompressedBytesMax limits the decompressed size of a message whose sending host is
+	// unknownHostInflateBytesMax limits the decompressed size of a message whose sending host is
 	// unknown, because its service was not registered through WrapServiceRegistrar.
-	fallbackDecompressedBytesMax = 64 << 10
-	gzipCompressionRatioMax      = 1032 // maximum compression ratio of gzip
-	// hostConnsToFreeSlotsRatioMax keeps one host from taking all connections. A host's connection
+	unknownHostInflateBytesMax = 64 << 10
+	gzipCompressionRatioMax    = 1032 // maximum compression ratio of gzip
+	// hostConnsPerFreeSlotMax keeps one host from taking all connections. A host's connection
 	// count may be at most this multiple of the number of connections that the Listener can still
 	// accept.
-	hostConnsToFreeSlotsRatioMax = 3
-	goAwayTimeout                = time.Second
+	hostConnsPerFreeSlotMax = 3
+	goAwayTimeout           = time.Second
 	// Minimum time between warnings about refused connections.
-	warnInterval = time.Minute
+	refusalWarningInterval = time.Minute
 )

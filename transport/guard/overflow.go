@@ -56,7 +56,7 @@ const (
 func (l *Listener) countFreeConnSlots(s connSlotKind, h *hostState) int {
 	switch s {
 	case slotRegular:
-		return min(l.limits.ConnectionsPerHostMax, hostConnsToFreeSlotsRatioMax*(l.limits.ConnectionsMax-l.connCountBySlotKind[s])) - h.connCountBySlotKind[s]
+		return min(l.limits.ConnectionsPerHostMax, hostConnsPerFreeSlotMax*(l.limits.ConnectionsMax-l.connCountBySlotKind[s])) - h.connCountBySlotKind[s]
 	case slotOverflowForNodes:
 		return l.overflow.ExtraConnsForNodes - l.connCountBySlotKind[s] - h.connCountBySlotKind[s]
 	default:
@@ -153,7 +153,7 @@ func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 }
 
 // logRefusedConnection logs a warning about a connection that exceeded the regular connection
-// limits, at most once per warnInterval.
+// limits, at most once per refusalWarningInterval.
 func (l *Listener) logRefusedConnection(c *conn) {
 	l.mu.Lock()
 	l.refusedConnsSinceWarning++
@@ -164,7 +164,7 @@ func (l *Listener) logRefusedConnection(c *conn) {
 			why = "the connecting host recently canceled too many gRPC calls or violated the protocol too often"
 		}
 	}
-	due := now.Sub(l.lastWarningAt) >= warnInterval
+	due := now.Sub(l.lastWarningAt) >= refusalWarningInterval
 	if due {
 		l.refusedConnsSinceWarning, l.lastWarningAt = 0, now
 	}

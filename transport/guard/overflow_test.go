@@ -59,7 +59,7 @@ func (s *testServer) callForStatus(c *guardtest.Client, path string) (outcome st
 	_ = c.Send(id, nil, true)
 	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		if outcome = seen.StreamOutcomes[id]; outcome == "" && seen.Closed {
-			outcome = "closed " + seen.GoAway
+			outcome = "closed " + seen.GoAwayReason
 		}
 		return outcome != ""
 	}))
@@ -109,7 +109,7 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 	}
 	operator := s.mustDial("127.0.0.3")
 	s.must(idle.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
-		return seen.Closed && strings.HasSuffix(seen.GoAway, "no room for more")
+		return seen.Closed && strings.HasSuffix(seen.GoAwayReason, "no room for more")
 	}))
 	if outcome := s.callForStatus(operator, operatorMethod); outcome != "0 " {
 		t.Errorf("the operator's call: %q", outcome)
@@ -133,8 +133,8 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 		s.must(c.Close())
 	}
 	testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
-	// It is safe to read the log buffer now. The listener warns at most once per warnInterval, so
-	// it finished writing long before it counted the last connection.
+	// It is safe to read the log buffer now. The listener warns at most once per
+	// refusalWarningInterval, so it finished writing long before it counted the last connection.
 	s.Listener.mu.Lock()
 	defer s.Listener.mu.Unlock()
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {

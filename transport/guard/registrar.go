@@ -11,12 +11,12 @@ import (
 // registered through it. The wrapper passes each message's sending host to Codec. It also counts an
 // undecodable message as a protocol violation by that host, because rejecting one costs the server
 // more than sending it costs the client.
-func WrapServiceRegistrar(s grpc.ServiceRegistrar) grpc.ServiceRegistrar { return registrar{s} }
+func WrapServiceRegistrar(s grpc.ServiceRegistrar) grpc.ServiceRegistrar { return guardedRegistrar{s} }
 
-type registrar struct{ grpc.ServiceRegistrar }
+type guardedRegistrar struct{ grpc.ServiceRegistrar }
 
 // RegisterService implements grpc.ServiceRegistrar.
-func (r registrar) RegisterService(d *grpc.ServiceDesc, impl any) {
+func (r guardedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 	wrapped := *d
 	wrapped.Methods, wrapped.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
 	for i, m := range d.Methods {
@@ -29,7 +29,7 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 	for i, s := range d.Streams {
 		wrapped.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
 			u := &guardedStream{stream, messageReceiveState{conn: connOf(stream.Context())}}
-			defer u.recv.releaseMemory()
+			defer u.receiveState.releaseMemory()
 			return s.Handler(srv, u)
 		}
 	}
@@ -38,10 +38,10 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 
 type guardedStream struct {
 	grpc.ServerStream
-	recv messageReceiveState
+	receiveState messageReceiveState
 }
 
 // RecvMsg implements grpc.ServerStream.
 func (u *guardedStream) RecvMsg(m any) error {
-	return u.recv.finishReceive(u.ServerStream.RecvMsg(u.recv.prepareReceive(m)))
+	return u.receiveState.finishReceive(u.ServerStream.RecvMsg(u.receiveState.prepareReceive(m)))
 }

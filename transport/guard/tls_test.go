@@ -68,7 +68,7 @@ func (s *testServer) configureTLS() {
 	var err error
 	s.certs, err = newTestCerts()
 	s.must(err)
-	if strings.HasSuffix(s.t.Name(), stalledHandshakeTestSuffix) {
+	if strings.HasSuffix(s.t.Name(), stalledSubtestSuffix) {
 		s.handshakeTimeout = 50 * time.Millisecond
 	}
 }
@@ -151,7 +151,7 @@ func TestLimitsApplyWithTLS(t *testing.T) {
 	}
 }
 
-const stalledHandshakeTestSuffix = "_stalls"
+const stalledSubtestSuffix = "_stalls"
 
 func TestHandshakeFailureIsCounted(t *testing.T) {
 	hello := clientHello(t)
@@ -160,11 +160,11 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 		why    string
 		counts uint64
 	}{
-		"garbage": {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
-		"no_TLS":  {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
-		"half_a_hello" + stalledHandshakeTestSuffix: {hello[:len(hello)/2], "i/o timeout", 1},
-		"nothing" + stalledHandshakeTestSuffix:      {nil, "i/o timeout", 1},
-		"an_endless_hello":                          {oversizedClientHello(), "TLS handshake exceeds", 1},
+		"garbage":                             {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
+		"no_TLS":                              {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
+		"half_a_hello" + stalledSubtestSuffix: {hello[:len(hello)/2], "i/o timeout", 1},
+		"nothing" + stalledSubtestSuffix:      {nil, "i/o timeout", 1},
+		"an_endless_hello":                    {oversizedClientHello(), "TLS handshake exceeds", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startEchoServer(t, veryHighLimits())
@@ -172,7 +172,7 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 			s.must(err)
 			defer conn.Close()
 			_, _ = conn.Write(tc.send) // the server may not read all of an oversized handshake
-			if tc.send != nil && !strings.HasSuffix(name, stalledHandshakeTestSuffix) {
+			if tc.send != nil && !strings.HasSuffix(name, stalledSubtestSuffix) {
 				testkit.Eventually(s.t, "the failed handshake is counted", func() bool { return s.counters.Handshakes.Load() > 0 })
 				s.must(conn.Close())
 			} else {

@@ -83,7 +83,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 				_ = c.Ping() // the server may already have closed the connection
 			}
 			s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
-				return seen.Closed && strings.HasPrefix(seen.GoAway, "ENHANCE_YOUR_CALM")
+				return seen.Closed && strings.HasPrefix(seen.GoAwayReason, "ENHANCE_YOUR_CALM")
 			}))
 		},
 		"what is not taken": func(s *testServer, c *guardtest.Client) {

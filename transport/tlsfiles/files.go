@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	fileBytesMax  = 1 << 20
-	warnInterval  = time.Second // minimum time between warnings about failed handshakes
-	retryInterval = time.Second // minimum time between attempts to reload invalid files
-	alpnHTTP2     = "h2"        // gRPC requires HTTP/2
+	fileBytesMax             = 1 << 20
+	handshakeWarningInterval = time.Second // minimum time between warnings about failed handshakes
+	reloadRetryInterval      = time.Second // minimum time between attempts to reload invalid files
+	alpnHTTP2                = "h2"        // gRPC requires HTTP/2
 )
 
 // Paths holds the paths of PEM files. The zero value disables TLS.
@@ -144,7 +144,7 @@ func (f *Files) currentCerts() *loadedCerts {
 	// detects the change.
 	seen := f.cfg.statFiles()
 	changed, now := !slices.EqualFunc(seen[:], f.lastFileMetadata[:], fileMetadata.same), time.Now()
-	if !changed && (f.loadErr == "" || now.Sub(f.lastLoadAttempt) < retryInterval) {
+	if !changed && (f.loadErr == "" || now.Sub(f.lastLoadAttempt) < reloadRetryInterval) {
 		return f.activeCerts
 	}
 	f.lastFileMetadata, f.lastLoadAttempt = seen, now
@@ -186,7 +186,7 @@ func (c *Config) statFiles() (all [3]fileMetadata) {
 func (f *Files) Complain(remoteAddr string, err error) {
 	text, log, now := remoteAddr+err.Error(), f.cfg.Logger.Debug, time.Now()
 	f.mu.Lock()
-	if text != f.lastHandshakeWarning && now.Sub(f.lastHandshakeWarningAt) >= warnInterval {
+	if text != f.lastHandshakeWarning && now.Sub(f.lastHandshakeWarningAt) >= handshakeWarningInterval {
 		f.lastHandshakeWarning, f.lastHandshakeWarningAt, log = text, now, f.cfg.Logger.Warn
 	}
 	f.mu.Unlock()

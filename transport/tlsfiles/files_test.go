@@ -21,16 +21,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// certDir is a test CA that writes its certificates to a temporary directory.
-type certDir struct {
+// testCertAuthority is a test CA that writes its certificates to a temporary directory.
+type testCertAuthority struct {
 	*issue.Authority
 	t   *testing.T
 	dir string
 }
 
-func newCertDir(t *testing.T) *certDir {
+func newTestCertAuthority(t *testing.T) *testCertAuthority {
 	t.Helper()
-	d := &certDir{t: t, dir: t.TempDir()}
+	d := &testCertAuthority{t: t, dir: t.TempDir()}
 	var p issue.Pair
 	var err error
 	d.Authority, p, err = issue.NewAuthority(time.Now().Add(time.Hour))
@@ -38,9 +38,9 @@ func newCertDir(t *testing.T) *certDir {
 	return d
 }
 
-func (d *certDir) filePath(name string) string { return filepath.Join(d.dir, name) }
+func (d *testCertAuthority) filePath(name string) string { return filepath.Join(d.dir, name) }
 
-func (d *certDir) writeKeyPair(name string, p issue.Pair, err error) {
+func (d *testCertAuthority) writeKeyPair(name string, p issue.Pair, err error) {
 	d.t.Helper()
 	if err == nil {
 		err = p.Write(d.filePath(name+".crt"), d.filePath(name+".key"))
@@ -50,17 +50,17 @@ func (d *certDir) writeKeyPair(name string, p issue.Pair, err error) {
 	}
 }
 
-func (d *certDir) issueNode(name string, id uint64, until time.Time) {
+func (d *testCertAuthority) issueNode(name string, id uint64, until time.Time) {
 	d.t.Helper()
 	p, err := d.Node(id, []string{"localhost", "127.0.0.1"}, until)
 	d.writeKeyPair(name, p, err)
 }
 
-func (d *certDir) paths(name string) tlsfiles.Paths {
+func (d *testCertAuthority) paths(name string) tlsfiles.Paths {
 	return tlsfiles.Paths{Cert: d.filePath(name + ".crt"), Key: d.filePath(name + ".key"), CA: d.filePath("ca.crt")}
 }
 
-func (d *certDir) writeFile(name, content string) string {
+func (d *testCertAuthority) writeFile(name, content string) string {
 	d.t.Helper()
 	if err := os.WriteFile(d.filePath(name), []byte(content), 0o600); err != nil {
 		d.t.Fatal(err)
@@ -69,7 +69,7 @@ func (d *certDir) writeFile(name, content string) string {
 }
 
 func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
-	d, other := newCertDir(t), newCertDir(t)
+	d, other := newTestCertAuthority(t), newTestCertAuthority(t)
 	d.issueNode("good", 1, d.Until())
 	d.issueNode("old", 1, time.Now().Add(-time.Hour))
 	other.issueNode("foreign", 1, other.Until())
@@ -117,7 +117,7 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 }
 
 func TestLoadRequiresCAOnlyForMutualTLS(t *testing.T) {
-	d := newCertDir(t)
+	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
 	p := d.paths("n")
 	p.CA = ""
@@ -128,7 +128,7 @@ func TestLoadRequiresCAOnlyForMutualTLS(t *testing.T) {
 }
 
 func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
-	d := newCertDir(t)
+	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
 	d.issueNode("next", 2, d.Until())
 	d.issueNode("third", 3, d.Until())
@@ -193,7 +193,7 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 
 func TestReloadRetriesEverySecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest provides a fake clock
-		d, counters := newCertDir(t), new(tlsfiles.Counters)
+		d, counters := newTestCertAuthority(t), new(tlsfiles.Counters)
 		d.issueNode("n", 1, d.Until())
 		d.issueNode("next", 2, d.Until())
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters})
@@ -227,7 +227,7 @@ func TestReloadRetriesEverySecond(t *testing.T) {
 }
 
 func TestReloadRejectsCertOfOtherNode(t *testing.T) {
-	d := newCertDir(t)
+	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
 	d.issueNode("other", 2, d.Until())
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true})
@@ -247,7 +247,7 @@ func TestReloadRejectsCertOfOtherNode(t *testing.T) {
 	}
 }
 
-func TestCheckNodeMatchesURISANs(t *testing.T) {
+func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 	for uri, bound := range map[string]bool{
 		"multiraftd://node/7": true, "MULTIRAFTD://node/7": true, "spiffe://x/y": false,
 	} {
@@ -279,7 +279,7 @@ func TestCheckNodeMatchesURISANs(t *testing.T) {
 }
 
 func TestForClientValidatesPaths(t *testing.T) {
-	d := newCertDir(t)
+	d := newTestCertAuthority(t)
 	p, err := d.Client("somebody", d.Until())
 	d.writeKeyPair("c", p, err)
 	all := d.paths("c")
@@ -307,7 +307,7 @@ func TestForClientValidatesPaths(t *testing.T) {
 }
 
 func TestHandshakeWarningsAreRateLimited(t *testing.T) {
-	d := newCertDir(t)
+	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
 	log := new(bytes.Buffer)
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "client-tls", Logger: slog.New(slog.NewTextHandler(log, nil))})

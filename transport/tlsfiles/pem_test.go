@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-func (d *certDir) readFile(name string) []byte {
+func (d *testCertAuthority) readFile(name string) []byte {
 	d.t.Helper()
 	b, err := os.ReadFile(d.filePath(name))
 	if err != nil {
@@ -36,7 +36,7 @@ var textEncodings = map[string]func(string) string{
 }
 
 func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
-	d := newCertDir(t)
+	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
 	// Use a chain of two certificates. A parser that mishandles a byte-order mark (BOM) would
 	// silently skip the first certificate, and the test would then find only one.
@@ -55,7 +55,7 @@ func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
 }
 
 func TestLoadExplainsUnusableKey(t *testing.T) {
-	d := newCertDir(t)
+	d := newTestCertAuthority(t)
 	d.issueNode("n", 1, d.Until())
 	block, _ := pem.Decode(d.readFile("n.key"))
 	//lint:ignore SA1019 openssl still writes such keys

@@ -39,7 +39,7 @@ func (c *Config) newCredentials(transport *http.Transport, now func() time.Time)
 		// Reread the file for each request only if it is a regular file. A pipe, such as
 		// /dev/stdin, can be read only once.
 		if info, err := os.Stat(c.CredentialsFile); err == nil && info.Mode().IsRegular() {
-			return credentials.New(&credentialsFileProvider{config: *c, current: keys}), nil
+			return credentials.New(&credentialsFileProvider{config: *c, lastLoadedCredentials: keys}), nil
 		}
 	}
 	return credentials.NewStaticV4(keys.accessKeyID, keys.secretKey, keys.sessionToken), nil
@@ -49,8 +49,8 @@ func (c *Config) newCredentials(transport *http.Transport, now func() time.Time)
 // state when its credentials expire. It implements credentials.Provider; the minio client
 // serializes the calls.
 type credentialsFileProvider struct {
-	config  Config
-	current s3Credentials
+	config                Config
+	lastLoadedCredentials s3Credentials
 }
 
 func (p *credentialsFileProvider) IsExpired() bool { return true }
@@ -59,9 +59,9 @@ func (p *credentialsFileProvider) IsExpired() bool { return true }
 // previous credentials, because another program may be rewriting the file.
 func (p *credentialsFileProvider) Retrieve() (credentials.Value, error) {
 	if keys, err := p.config.loadS3Credentials(); err == nil {
-		p.current = keys
+		p.lastLoadedCredentials = keys
 	}
-	return credentials.Value{AccessKeyID: p.current.accessKeyID, SecretAccessKey: p.current.secretKey, SessionToken: p.current.sessionToken, SignerType: credentials.SignatureV4}, nil
+	return credentials.Value{AccessKeyID: p.lastLoadedCredentials.accessKeyID, SecretAccessKey: p.lastLoadedCredentials.secretKey, SessionToken: p.lastLoadedCredentials.sessionToken, SignerType: credentials.SignatureV4}, nil
 }
 
 func (p *credentialsFileProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {

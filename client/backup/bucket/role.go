@@ -19,8 +19,8 @@ const (
 	// roleRenewalRetryInterval is the wait after a failed renewal before the next attempt, while
 	// the current credentials are still valid.
 	roleRenewalRetryInterval = 30 * time.Second
-	// roleResponseBytesMax limits the body of a response from a credential service.
-	roleResponseBytesMax = 1 << 20
+	// credentialResponseBytesMax limits the body of a response from a credential service.
+	credentialResponseBytesMax = 1 << 20
 )
 
 // roleCredentialService is a service that issues temporary credentials for an IAM role.
@@ -52,11 +52,11 @@ func credentialServiceFromEnv() (roleCredentialService, error) {
 // 80% of their lifetime has passed. It implements credentials.Provider; the minio client serializes
 // the calls.
 type roleCredentialsProvider struct {
-	serviceName string
-	iam         credentials.IAM
-	now         func() time.Time
-	current     credentials.Value
-	retryAt     time.Time // after a failed renewal, the time of the next attempt
+	serviceName          string
+	iam                  credentials.IAM
+	now                  func() time.Time
+	currentCredentials   credentials.Value
+	nextRenewalAttemptAt time.Time // after a failed renewal, the time of the next attempt
 }
 
 // newRoleCredentialsProvider returns a provider for the role that the environment selects. It sends
@@ -79,7 +79,7 @@ func newRoleCredentialsProvider(region string, transport *http.Transport, now fu
 }
 
 func (p *roleCredentialsProvider) IsExpired() bool {
-	return p.iam.IsExpired() && (!p.now().Before(p.retryAt) || !p.now().Before(p.current.Expiration))
+	return p.iam.IsExpired() && (!p.now().Before(p.nextRenewalAttemptAt) || !p.now().Before(p.currentCredentials.Expiration))
 }
 
 // Retrieve requests new credentials. If that fails, it returns the current ones until they expire,
@@ -94,29 +94,29 @@ func (p *roleCredentialsProvider) Retrieve() (credentials.Value, error) {
 	}
 	switch {
 	case err == nil:
-		p.current, p.retryAt = renewed, time.Time{}
-	case p.now().Before(p.current.Expiration):
-		p.retryAt = p.now().Add(roleRenewalRetryInterval)
+		p.currentCredentials, p.nextRenewalAttemptAt = renewed, time.Time{}
+	case p.now().Before(p.currentCredentials.Expiration):
+		p.nextRenewalAttemptAt = p.now().Add(roleRenewalRetryInterval)
 	default:
 		// Use %v instead of %w, so that callers cannot match the cause. They would mistake a
 		// missing token file for a missing backup, and an unreachable credential service for an
 		// unreachable object store.
 		return credentials.Value{}, fmt.Errorf("cannot obtain the credentials of an IAM role from %s: %v", p.serviceName, err)
 	}
-	return p.current, nil
+	return p.currentCredentials, nil
 }
 
 func (p *roleCredentialsProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
 	return p.Retrieve()
 }
 
-// responseSizeLimiter fails the read of a response body that exceeds roleResponseBytesMax.
+// responseSizeLimiter fails the read of a response body that exceeds credentialResponseBytesMax.
 type responseSizeLimiter struct{ next http.RoundTripper }
 
 func (l responseSizeLimiter) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := l.next.RoundTrip(req)
 	if err == nil {
-		resp.Body = http.MaxBytesReader(nil, resp.Body, roleResponseBytesMax)
+		resp.Body = http.MaxBytesReader(nil, resp.Body, credentialResponseBytesMax)
 	}
 	return resp, err
 }
@@ -125,15 +125,15 @@ func (l responseSizeLimiter) RoundTrip(req *http.Request) (*http.Response, error
 // request, because they may have been revoked or have expired early. The next attempt then obtains
 // new ones.
 type credentialRenewingTransport struct {
-	next  http.RoundTripper
-	cache *credentials.Credentials
+	next              http.RoundTripper
+	cachedCredentials *credentials.Credentials
 }
 
 func (r credentialRenewingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := r.next.RoundTrip(req)
 	// S3 reports ExpiredToken with status 400 and an unknown access key with status 403.
 	if err == nil && (resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusForbidden) {
-		r.cache.Expire()
+		r.cachedCredentials.Expire()
 	}
 	return resp, err
 }

@@ -95,7 +95,7 @@ func (m *mockAWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func TestRoleCredentialsAreRenewed(t *testing.T) {
+func TestIAMRoleCredentialsAreRenewed(t *testing.T) {
 	for source, secondToken := range map[string]string{"sts": "token2", "container": "token2", "metadata": "token1"} {
 		t.Run(source, func(t *testing.T) {
 			m := newMockAWS(t, source)
@@ -130,7 +130,7 @@ func TestRoleCredentialsAreRenewed(t *testing.T) {
 	}
 }
 
-func TestRoleIsNotUsedByDefault(t *testing.T) {
+func TestIAMRoleIsNotUsedByDefault(t *testing.T) {
 	m := newMockAWS(t, "sts")
 	if _, err := m.open(Config{}); err == nil || !strings.Contains(err.Error(), "--s3-role") {
 		t.Errorf("without credentials: %v", err)
@@ -144,7 +144,7 @@ func TestRoleIsNotUsedByDefault(t *testing.T) {
 	m.log.wantLines(t, "static ")
 }
 
-func TestRoleHonorsEC2MetadataDisabled(t *testing.T) {
+func TestIAMRoleHonorsEC2MetadataDisabled(t *testing.T) {
 	m := newMockAWS(t, "metadata")
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "True")
 	if _, err := m.open(Config{UseRole: true}); err == nil || !strings.Contains(err.Error(), "AWS_EC2_METADATA_DISABLED") {
@@ -152,7 +152,7 @@ func TestRoleHonorsEC2MetadataDisabled(t *testing.T) {
 	}
 }
 
-func TestRoleUsesProxyOnlyForSTS(t *testing.T) {
+func TestIAMRoleUsesProxyOnlyForSTS(t *testing.T) {
 	for source, want := range map[string]bool{"sts": true, "container": false, "metadata": false} {
 		t.Run(source, func(t *testing.T) {
 			m := newMockAWS(t, source)
@@ -167,7 +167,7 @@ func TestRoleUsesProxyOnlyForSTS(t *testing.T) {
 	}
 }
 
-func TestRoleFailuresNameTheCause(t *testing.T) {
+func TestIAMRoleErrorsNameTheCause(t *testing.T) {
 	m := newMockAWS(t, "container")
 	b, err := m.open(Config{UseRole: true})
 	must(t, err)
@@ -181,7 +181,7 @@ func TestRoleFailuresNameTheCause(t *testing.T) {
 	for want, handler := range map[string]http.HandlerFunc{
 		"no access key": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"Expiration":"2099-01-01T00:00:00Z"}`) },
 		"too large": func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprint(w, strings.Repeat(" ", roleResponseBytesMax+1))
+			fmt.Fprint(w, strings.Repeat(" ", credentialResponseBytesMax+1))
 		},
 		"302": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) },
 	} {

@@ -2,9 +2,9 @@ package buildinfo
 
 import "runtime/debug"
 
-// unversionedBuildPlaceholder is the placeholder that Go embeds as the module version when a build
+// develModuleVersion is the placeholder that Go embeds as the module version when a build
 // has no version control information.
-const unversionedBuildPlaceholder = "(devel)"
+const develModuleVersion = "(devel)"
 
 // Version returns the program's version, from the first of these sources that is set:
 //
@@ -22,7 +22,7 @@ func chooseVersion(linkerVersion, moduleVersion, fallback string) string {
 	switch {
 	case linkerVersion != "":
 		return linkerVersion
-	case moduleVersion != "" && moduleVersion != unversionedBuildPlaceholder:
+	case moduleVersion != "" && moduleVersion != develModuleVersion:
 		return moduleVersion
 	}
 	return fallback

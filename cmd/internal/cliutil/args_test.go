@@ -107,9 +107,9 @@ func TestDirArgumentExpandsTilde(t *testing.T) {
 	}
 }
 
-// FuzzPath checks that a path without a leading ~ is unchanged, and that ~/ expands to the home
-// directory.
-func FuzzPath(f *testing.F) {
+// FuzzExpandHome checks that a path without a leading ~ is unchanged, and that ~/ expands to the
+// home directory.
+func FuzzExpandHome(f *testing.F) {
 	home := f.TempDir()
 	f.Setenv("HOME", home)
 	for _, s := range []string{"~/x", "~", "~~", "~/", "~/..", "~/../x", "a~", "~\x00/x", "~root/x", "~/a//b"} {

@@ -12,10 +12,10 @@ import (
 
 const (
 	suggestionsMax = 3 // maximum number of suggestions in one error
-	// shortWordLenMax is the length up to which a mistyped word gets only suggestions within an
-	// edit distance of 1. Longer words allow a distance of 2, but at that distance almost any two
-	// short words would match.
-	shortWordLenMax = 4
+	// strictMatchWordLenMax is the length up to which a mistyped word gets only suggestions within
+	// an edit distance of 1. Longer words allow a distance of 2, but at that distance almost any
+	// two short words would match.
+	strictMatchWordLenMax = 4
 )
 
 // FormatDidYouMean returns text such as ": did you mean a or b?", to append to an error about an
@@ -28,7 +28,7 @@ func FormatDidYouMean(word string, candidates []string) string {
 // suggest it, if it is an anagram of word, or if word is one of its hyphen-separated parts.
 func similarWords(word string, candidates []string) []string {
 	all := &cobra.Command{SuggestionsMinimumDistance: 2}
-	if len(word) <= shortWordLenMax {
+	if len(word) <= strictMatchWordLenMax {
 		all.SuggestionsMinimumDistance = 1
 	}
 	for _, w := range candidates {

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// batchesPerWindowMin limits the records in one batch to 1/batchesPerWindowMin of a client's
+	// inFlightBatchesMin limits the records in one batch to 1/inFlightBatchesMin of a client's
 	// limit on records in flight (its window).
-	batchesPerWindowMin = 4
+	inFlightBatchesMin = 4
 	// rateLimitSleepMin is the shortest sleep of a rate-limited client. On waking, the client
 	// appends all records that are due.
 	rateLimitSleepMin = time.Millisecond
@@ -146,7 +146,7 @@ func (g *Generator) waitForScheduledTime(ctx context.Context, timer *time.Timer,
 func (g *Generator) choosePartition(now time.Duration, bytes int) {
 	if g.batchRecordsLeft <= 0 || g.batchBytesLeft < bytes || g.linger > 0 && now >= g.lingerDeadline {
 		g.currentPartition = (g.currentPartition + 1) % g.partitionCount
-		g.batchRecordsLeft = max(1, len(g.inFlight.slots)/batchesPerWindowMin)
+		g.batchRecordsLeft = max(1, len(g.inFlight.slots)/inFlightBatchesMin)
 		g.batchBytesLeft, g.lingerDeadline = max(g.batchBytes, bytes), now+g.linger
 	}
 	g.batchRecordsLeft--

@@ -16,13 +16,13 @@ type fakeProducer struct {
 	onAck func(partition, records int, err error)
 	err   error // result reported for every record
 
-	mu                        sync.Mutex
-	stateChanged              sync.Cond
-	partitionOfUnackedRecords []int // partition of each unacknowledged record, in append order
-	inFlightCount             int
-	maxInFlight               int
-	closed                    bool
-	ackLoopDone               sync.WaitGroup
+	mu                      sync.Mutex
+	stateChanged            sync.Cond
+	unackedRecordPartitions []int // partition of each unacknowledged record, in append order
+	inFlightCount           int
+	maxInFlight             int
+	closed                  bool
+	ackLoopDone             sync.WaitGroup
 }
 
 func newFakeProducer(onAck func(partition, records int, err error), err error) *fakeProducer {
@@ -35,7 +35,7 @@ func newFakeProducer(onAck func(partition, records int, err error), err error) *
 func (f *fakeProducer) Append(_ context.Context, partition int, _ uint64, _ []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.partitionOfUnackedRecords = append(f.partitionOfUnackedRecords, partition)
+	f.unackedRecordPartitions = append(f.unackedRecordPartitions, partition)
 	f.inFlightCount++
 	f.maxInFlight = max(f.maxInFlight, f.inFlightCount)
 	f.stateChanged.Signal()
@@ -57,19 +57,19 @@ func (f *fakeProducer) runAckLoop() {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for {
 		f.mu.Lock()
-		for len(f.partitionOfUnackedRecords) == 0 && !f.closed {
+		for len(f.unackedRecordPartitions) == 0 && !f.closed {
 			f.stateChanged.Wait()
 		}
-		if len(f.partitionOfUnackedRecords) == 0 {
+		if len(f.unackedRecordPartitions) == 0 {
 			f.mu.Unlock()
 			return
 		}
 		n, limit := 0, 1+rng.IntN(20)
-		p := f.partitionOfUnackedRecords[0]
-		for n < len(f.partitionOfUnackedRecords) && n < limit && f.partitionOfUnackedRecords[n] == p {
+		p := f.unackedRecordPartitions[0]
+		for n < len(f.unackedRecordPartitions) && n < limit && f.unackedRecordPartitions[n] == p {
 			n++
 		}
-		f.partitionOfUnackedRecords = f.partitionOfUnackedRecords[n:]
+		f.unackedRecordPartitions = f.unackedRecordPartitions[n:]
 		// Decrement before calling onAck, which lets the generator append more records.
 		f.inFlightCount -= n
 		f.mu.Unlock()

@@ -15,10 +15,10 @@ func newRandomBytes(runID uint32, size int) []byte {
 	return noise
 }
 
-// xorWithMask cheaply generates an incompressible record value. It copies randomBytes into value
-// and XORs each 8-byte block with mask, at the cost of a memory copy. Values made with different
-// masks differ in every block, so a batch of them does not compress either.
-func xorWithMask(value, randomBytes []byte, mask uint64) {
+// fillWithMaskedRandomBytes cheaply generates an incompressible record value. It copies randomBytes
+// into value and XORs each 8-byte block with mask, at the cost of a memory copy. Values made with
+// different masks differ in every block, so a batch of them does not compress either.
+func fillWithMaskedRandomBytes(value, randomBytes []byte, mask uint64) {
 	randomBytes = randomBytes[:len(value)]
 	whole := len(value) &^ 7
 	for i := 0; i < whole; i += 8 {
@@ -29,9 +29,9 @@ func xorWithMask(value, randomBytes []byte, mask uint64) {
 	}
 }
 
-// equalsXORWithMask reports whether value equals the output of xorWithMask for randomBytes and
-// mask.
-func equalsXORWithMask(value, randomBytes []byte, mask uint64) bool {
+// matchesMaskedRandomBytes reports whether value equals the output of fillWithMaskedRandomBytes for
+// randomBytes and mask.
+func matchesMaskedRandomBytes(value, randomBytes []byte, mask uint64) bool {
 	randomBytes = randomBytes[:len(value)]
 	whole, differ := len(value)&^7, uint64(0)
 	for i := 0; i < whole; i += 8 {

@@ -31,9 +31,9 @@ type Payload struct {
 	valueBytes int
 	// Each record value is randomBytes XORed with a hash of the client ID and sequence number.
 	randomBytes []byte
-	// logLines holds text values that resemble log lines. A record's sequence number selects its
-	// line. logLines is nil if the values are pseudorandom.
-	logLines [][]byte
+	// fakeLogLines holds text values that resemble log lines. A record's sequence number selects
+	// its line. fakeLogLines is nil if the values are pseudorandom.
+	fakeLogLines [][]byte
 }
 
 // NewPayload returns a Payload whose values are pseudorandom and valueBytes long. The values,
@@ -46,17 +46,17 @@ func NewPayload(runID uint32, valueBytes int) *Payload {
 func (p *Payload) NewValueBuffer() []byte { return make([]byte, p.valueBytes) }
 
 func (p *Payload) logLineFor(sequence uint64) []byte {
-	return p.logLines[sequence%uint64(len(p.logLines))]
+	return p.fakeLogLines[sequence%uint64(len(p.fakeLogLines))]
 }
 
 // FillValue writes the value of the given client's record into value. A value of at least
 // ValueHeaderBytes starts with a header that identifies the record.
 func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	recordID := uint64(client)<<sequenceBits | sequence
-	if p.logLines != nil {
+	if p.fakeLogLines != nil {
 		copy(value, p.logLineFor(sequence))
 	} else {
-		xorWithMask(value, p.randomBytes, invertibleHash64(recordID))
+		fillWithMaskedRandomBytes(value, p.randomBytes, invertibleHash64(recordID))
 	}
 	if len(value) < ValueHeaderBytes {
 		return
@@ -64,7 +64,7 @@ func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	binary.BigEndian.PutUint32(value, p.runID)
 	binary.BigEndian.PutUint64(value[4:], recordID)
 	binary.BigEndian.PutUint32(value[12:], crc32.Checksum(value[:12], castagnoli))
-	if p.logLines == nil {
+	if p.fakeLogLines == nil {
 		makeHeaderIncompressible(value)
 	}
 }
@@ -79,7 +79,7 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 		return 0, 0, false, false
 	}
 	stamp := [ValueHeaderBytes]byte(value)
-	if p.logLines == nil {
+	if p.fakeLogLines == nil {
 		restoreOriginalHeader(stamp[:])
 	}
 	if binary.BigEndian.Uint32(stamp[:]) != p.runID {
@@ -90,10 +90,10 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 	if len(value) != p.valueBytes || binary.BigEndian.Uint32(stamp[12:]) != crc32.Checksum(stamp[:12], castagnoli) {
 		return client, sequence, true, false
 	}
-	if p.logLines != nil {
+	if p.fakeLogLines != nil {
 		return client, sequence, true, bytes.Equal(value[ValueHeaderBytes:], p.logLineFor(sequence)[ValueHeaderBytes:])
 	}
-	return client, sequence, true, equalsXORWithMask(value[ValueHeaderBytes:], p.randomBytes[ValueHeaderBytes:], invertibleHash64(recordID))
+	return client, sequence, true, matchesMaskedRandomBytes(value[ValueHeaderBytes:], p.randomBytes[ValueHeaderBytes:], invertibleHash64(recordID))
 }
 
 // SequenceFromValue returns the sequence number in the header of a pseudorandom (non-text) value. A

@@ -11,16 +11,16 @@ import (
 // receives an acknowledgment. It tracks each partition as well as the whole topic. The wait for the
 // very first acknowledgment is not a stall.
 type stallTracker struct {
-	mu                 sync.Mutex
-	wholeTopicHistory  stallHistory
-	historyByPartition []stallHistory
+	mu                sync.Mutex
+	topicStalls       stallHistory
+	stallsByPartition []stallHistory
 }
 
 // These limits apply to the list of stalls (periods without an acknowledgment) in
 // StallReport.StallsByStartTime: the shortest stall listed, and the most stalls per partition.
 const (
-	reportedStallDurationMin = 20 * time.Millisecond
-	reportedStallsMax        = 1000
+	stallReportThreshold = 20 * time.Millisecond
+	reportedStallsMax    = 1000
 )
 
 // stallHistory tracks the stalls (waits for an acknowledgment) of one partition, or of all
@@ -32,14 +32,14 @@ type stallHistory struct {
 	// previous acknowledgment, or of the first append after an idle period.
 	ackWaitStart                    time.Duration
 	longestStall, longestStallStart time.Duration
-	stallsOverThreshold             []stallInterval
+	stallsToReport                  []stallInterval
 }
 
 // stallInterval is a period in which no record was acknowledged.
 type stallInterval struct{ start, length time.Duration }
 
 func newStallTracker(partitions int) *stallTracker {
-	return &stallTracker{historyByPartition: make([]stallHistory, partitions)}
+	return &stallTracker{stallsByPartition: make([]stallHistory, partitions)}
 }
 
 // startWaitingForAck records that a client has started to wait for an acknowledgment from the
@@ -47,8 +47,8 @@ func newStallTracker(partitions int) *stallTracker {
 func (s *stallTracker) startWaitingForAck(partition int, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.wholeTopicHistory.startWaitingForAck(now)
-	s.historyByPartition[partition].startWaitingForAck(now)
+	s.topicStalls.startWaitingForAck(now)
+	s.stallsByPartition[partition].startWaitingForAck(now)
 }
 
 // recordAck records an acknowledgment. clientIdle means that the client has no more records in
@@ -56,8 +56,8 @@ func (s *stallTracker) startWaitingForAck(partition int, now time.Duration) {
 func (s *stallTracker) recordAck(partition int, now time.Duration, clientIdle bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.wholeTopicHistory.recordAck(now, clientIdle)
-	s.historyByPartition[partition].recordAck(now, clientIdle)
+	s.topicStalls.recordAck(now, clientIdle)
+	s.stallsByPartition[partition].recordAck(now, clientIdle)
 }
 
 func (l *stallHistory) startWaitingForAck(now time.Duration) {
@@ -72,8 +72,8 @@ func (l *stallHistory) recordAck(now time.Duration, clientIdle bool) {
 		if d > l.longestStall {
 			l.longestStall, l.longestStallStart = d, l.ackWaitStart
 		}
-		if d >= reportedStallDurationMin && len(l.stallsOverThreshold) < reportedStallsMax {
-			l.stallsOverThreshold = append(l.stallsOverThreshold, stallInterval{l.ackWaitStart, d})
+		if d >= stallReportThreshold && len(l.stallsToReport) < reportedStallsMax {
+			l.stallsToReport = append(l.stallsToReport, stallInterval{l.ackWaitStart, d})
 		}
 	}
 	l.receivedFirstAck, l.ackWaitStart = true, now
@@ -108,11 +108,11 @@ type PartitionStall struct {
 func (s *stallTracker) report(runStart time.Time) *StallReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	report := &StallReport{LongestOverall: Stall{toMillis(s.wholeTopicHistory.longestStall), runStart.Add(s.wholeTopicHistory.longestStallStart)}}
-	for p := range s.historyByPartition {
-		l := &s.historyByPartition[p]
+	report := &StallReport{LongestOverall: Stall{toMillis(s.topicStalls.longestStall), runStart.Add(s.topicStalls.longestStallStart)}}
+	for p := range s.stallsByPartition {
+		l := &s.stallsByPartition[p]
 		report.LongestByPartition = append(report.LongestByPartition, PartitionStall{p, Stall{toMillis(l.longestStall), runStart.Add(l.longestStallStart)}})
-		for _, one := range l.stallsOverThreshold {
+		for _, one := range l.stallsToReport {
 			report.StallsByStartTime = append(report.StallsByStartTime, PartitionStall{p, Stall{toMillis(one.length), runStart.Add(one.start)}})
 		}
 	}

@@ -6,21 +6,21 @@ import (
 )
 
 const (
-	// logLinesMax is the maximum number of distinct fake log lines that a benchmark run uses as
+	// fakeLogLinesMax is the maximum number of distinct fake log lines that a benchmark run uses as
 	// record values. A 1 MB batch holds fewer lines than this, so no line repeats within a batch.
-	logLinesMax = 1 << 14
-	// logLinesBytesMax limits the total size of the fake log lines that are generated in advance as
-	// record values.
-	logLinesBytesMax = 64 << 20
+	fakeLogLinesMax = 1 << 14
+	// fakeLogTotalBytesMax limits the total size of the fake log lines that are generated in
+	// advance as record values.
+	fakeLogTotalBytesMax = 64 << 20
 )
 
 // NewTextPayload returns a payload whose values resemble the log lines of a service. The lines are
 // compressible: they differ only in the time, host, trace ID, message template and two numbers.
 func NewTextPayload(runID uint32, valueBytes int) *Payload {
 	rng := rand.New(rand.NewPCG(uint64(runID), uint64(valueBytes)))
-	p := &Payload{runID: runID, valueBytes: valueBytes, logLines: make([][]byte, max(2, min(logLinesMax, logLinesBytesMax/max(valueBytes, 1))))}
-	for i := range p.logLines {
-		p.logLines[i] = newLogLine(rng, i, valueBytes)
+	p := &Payload{runID: runID, valueBytes: valueBytes, fakeLogLines: make([][]byte, max(2, min(fakeLogLinesMax, fakeLogTotalBytesMax/max(valueBytes, 1))))}
+	for i := range p.fakeLogLines {
+		p.fakeLogLines[i] = newLogLine(rng, i, valueBytes)
 	}
 	return p
 }

@@ -6,7 +6,7 @@ func TestTextPayloadRoundTrip(t *testing.T) {
 	for _, size := range []int{ValueHeaderBytes, 100, 5000} {
 		p := NewTextPayload(3, size)
 		value := p.NewValueBuffer()
-		for _, sequence := range []uint64{0, 1, logLinesMax, logLinesMax + 1, 1 << 40} {
+		for _, sequence := range []uint64{0, 1, fakeLogLinesMax, fakeLogLinesMax + 1, 1 << 40} {
 			p.FillValue(value, 5, sequence)
 			if client, seq, ours, intact := p.ParseValue(value); client != 5 || seq != sequence || !ours || !intact || len(value) != size {
 				t.Errorf("%d bytes: record %d of client %d, ours: %v, intact: %v", size, seq, client, ours, intact)

@@ -23,7 +23,7 @@ var (
 // up from then on, even if it lags again. Otherwise a burst of writes or an election could make all
 // nodes unready at the same time, and a load balancer would remove them all.
 type CatchUpTracker struct {
-	isComplete atomic.Bool
+	allReplicasCaughtUp atomic.Bool
 
 	mu       sync.Mutex // held while Check queries the cluster
 	caughtUp map[raftcore.GroupID]bool
@@ -37,7 +37,7 @@ type CatchUpTracker struct {
 // Check returns nil if the node has caught up, and otherwise the reason. Only one check queries the
 // cluster at a time, so frequent probes cannot overload it.
 func (u *CatchUpTracker) Check(ctx context.Context, c *ClusterView) error {
-	if u.isComplete.Load() {
+	if u.allReplicasCaughtUp.Load() {
 		return nil
 	}
 	if !u.mu.TryLock() {
@@ -55,18 +55,18 @@ func (u *CatchUpTracker) Check(ctx context.Context, c *ClusterView) error {
 	if s.leaders[raftcore.MetadataGroup] == nil || !s.respondingNodes[c.SelfID] {
 		return errMetadataLeaderUnknown
 	}
-	pending = slices.DeleteFunc(pending, func(g raftcore.GroupID) bool { return !u.mustWaitFor(s, g, c.SelfID) })
+	pending = slices.DeleteFunc(pending, func(g raftcore.GroupID) bool { return !u.isStillCatchingUp(s, g, c.SelfID) })
 	if len(pending) > 0 {
 		return fmt.Errorf("%d of this node's %d replicas have not caught up since it started, for example in Raft group %d", len(pending), len(c.LocalRaftGroups), pending[0])
 	}
-	u.isComplete.Store(true)
+	u.allReplicasCaughtUp.Store(true)
 	u.caughtUp, u.targetIndexes = nil, nil
 	return nil
 }
 
-// mustWaitFor reports whether the local replica of Raft group g still has to catch up. self is the
-// local node's ID.
-func (u *CatchUpTracker) mustWaitFor(s *statusResponses, g raftcore.GroupID, self raftcore.NodeID) bool {
+// isStillCatchingUp reports whether the local replica of Raft group g still has to catch up. self
+// is the local node's ID.
+func (u *CatchUpTracker) isStillCatchingUp(s *statusResponses, g raftcore.GroupID, self raftcore.NodeID) bool {
 	leader, local := s.leaders[g], s.runningReplicas[replicaKey{g, self}]
 	if leader == nil {
 		return slices.Contains(local.GetVoters(), uint64(self)) && s.canElectLeader(g, local.GetVoters())

@@ -22,8 +22,8 @@ const (
 type fixture struct {
 	replicas map[raftcore.NodeID]*multiraftv1.ReplicaStatus
 	// An unresponsive node is running, but does not respond to node 1.
-	down, unresponsive, leaving []raftcore.NodeID
-	onQuery                     func()
+	downNodes, unresponsiveNodes, stoppingNodes []raftcore.NodeID
+	onQuery                                     func()
 }
 
 func newFixture() *fixture {
@@ -41,17 +41,19 @@ func (f *fixture) setVoters(voters ...uint64) {
 	}
 }
 
-func (f *fixture) cluster() *ClusterView {
-	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool { return slices.Contains(f.down, n) })
+func (f *fixture) clusterView() *ClusterView {
+	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool { return slices.Contains(f.downNodes, n) })
 	return &ClusterView{
 		SelfID: 1, LocalRaftGroups: []raftcore.GroupID{raftcore.MetadataGroup, partitionRaftGroup}, LiveNodes: alive,
-		IsNodeGone: func(n raftcore.NodeID) bool { return slices.Contains(f.leaving, n) || slices.Contains(f.down, n) },
+		IsNodeGone: func(n raftcore.NodeID) bool {
+			return slices.Contains(f.stoppingNodes, n) || slices.Contains(f.downNodes, n)
+		},
 		QueryNodeStatus: func(_ context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
 			n := raftcore.NodeID(req.GetNodeId())
 			if n == 1 && f.onQuery != nil {
 				f.onQuery()
 			}
-			if slices.Contains(f.unresponsive, n) {
+			if slices.Contains(f.unresponsiveNodes, n) {
 				return nil, errors.New("timeout")
 			}
 			resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(n)}
@@ -69,16 +71,16 @@ func (f *fixture) cluster() *ClusterView {
 }
 
 type scenario struct {
-	name     string
-	change   func(*fixture)
-	wantWait bool
+	name          string
+	modifyFixture func(*fixture)
+	wantWait      bool
 }
 
 func runScenarios(t *testing.T, check func(*ClusterView) error, scenarios []scenario) {
 	for _, s := range scenarios {
 		f := newFixture()
-		s.change(f)
-		if err := check(f.cluster()); (err != nil) != s.wantWait {
+		s.modifyFixture(f)
+		if err := check(f.clusterView()); (err != nil) != s.wantWait {
 			t.Errorf("%s: got %v, want waiting = %t", s.name, err, s.wantWait)
 		}
 	}
@@ -92,17 +94,17 @@ func TestCatchUpScenarios(t *testing.T) {
 		{"another replica lags", func(f *fixture) { f.replicas[2].Lagging = []uint64{3} }, false},
 		{"failed", func(f *fixture) { f.replicas[1].Failure = "corrupt" }, true},
 		{"election", func(f *fixture) { f.replicas[2].Role = follower }, true},
-		{"peers not reached yet", func(f *fixture) { f.unresponsive = []raftcore.NodeID{2, 3} }, true},
-		{"metadata leader not reached yet", func(f *fixture) { f.down = []raftcore.NodeID{2, 3, 4} }, true},
-		{"quorum is down", func(f *fixture) { f.down = []raftcore.NodeID{2, 3} }, false},
+		{"peers not reached yet", func(f *fixture) { f.unresponsiveNodes = []raftcore.NodeID{2, 3} }, true},
+		{"metadata leader not reached yet", func(f *fixture) { f.downNodes = []raftcore.NodeID{2, 3, 4} }, true},
+		{"quorum is down", func(f *fixture) { f.downNodes = []raftcore.NodeID{2, 3} }, false},
 		{"quorum has failed", func(f *fixture) { f.replicas[2].Failure, f.replicas[3].Failure = "corrupt", "corrupt" }, false},
 		{"only replica has failed", func(f *fixture) {
 			f.setVoters(1)
-			f.down, f.replicas[1].Failure = []raftcore.NodeID{2, 3}, "corrupt"
+			f.downNodes, f.replicas[1].Failure = []raftcore.NodeID{2, 3}, "corrupt"
 		}, false},
 		{"only replica leads", func(f *fixture) {
 			f.setVoters(1)
-			f.down, f.replicas[1].Role = []raftcore.NodeID{2, 3}, leader
+			f.downNodes, f.replicas[1].Role = []raftcore.NodeID{2, 3}, leader
 		}, false},
 		{"deposed leader", func(f *fixture) { f.replicas[1].Role, f.replicas[2].Term, f.replicas[2].LastIndex = leader, 6, 101 }, true},
 		{"learner", func(f *fixture) {
@@ -119,15 +121,15 @@ func TestCatchUpScenarios(t *testing.T) {
 func TestCatchUpCompletesUnderLoad(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[1].Applied = 90
-	if u.Check(t.Context(), f.cluster()) == nil {
+	if u.Check(t.Context(), f.clusterView()) == nil {
 		t.Fatal("the check passed at index 90 of 100")
 	}
 	f.replicas[1].Applied, f.replicas[2].LastIndex = 190, 200
-	if err := u.Check(t.Context(), f.cluster()); err != nil {
+	if err := u.Check(t.Context(), f.clusterView()); err != nil {
 		t.Fatal(err)
 	}
 	f.replicas[2].Lagging, f.onQuery = []uint64{1}, func() { t.Error("a completed check queried the cluster") }
-	if err := u.Check(t.Context(), f.cluster()); err != nil {
+	if err := u.Check(t.Context(), f.clusterView()); err != nil {
 		t.Errorf("later lag failed the check: %v", err)
 	}
 }
@@ -135,11 +137,11 @@ func TestCatchUpCompletesUnderLoad(t *testing.T) {
 func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[2].LastIndex = 150
-	if u.Check(t.Context(), f.cluster()) == nil {
+	if u.Check(t.Context(), f.clusterView()) == nil {
 		t.Fatal("the check passed at index 100 of 150")
 	}
 	f.replicas[3].Role, f.replicas[3].Term = leader, 6
-	if err := u.Check(t.Context(), f.cluster()); err != nil {
+	if err := u.Check(t.Context(), f.clusterView()); err != nil {
 		t.Error(err)
 	}
 }
@@ -147,42 +149,42 @@ func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
 func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	var concurrent error
-	f.onQuery = func() { concurrent = u.Check(t.Context(), f.cluster()) }
-	if err := u.Check(t.Context(), f.cluster()); err != nil || !errors.Is(concurrent, errCheckInProgress) {
+	f.onQuery = func() { concurrent = u.Check(t.Context(), f.clusterView()) }
+	if err := u.Check(t.Context(), f.clusterView()); err != nil || !errors.Is(concurrent, errCheckInProgress) {
 		t.Errorf("first check: %v; concurrent check: %v", err, concurrent)
 	}
 }
 
-func TestStopScenarios(t *testing.T) {
+func TestSafeToStopScenarios(t *testing.T) {
 	runScenarios(t, func(c *ClusterView) error { return new(StopChecker).Check(t.Context(), c) }, []scenario{
 		{"in sync", func(*fixture) {}, false},
-		{"voter is down", func(f *fixture) { f.down = []raftcore.NodeID{3} }, true},
-		{"voter does not respond", func(f *fixture) { f.unresponsive = []raftcore.NodeID{3} }, true},
-		{"voter is stopping", func(f *fixture) { f.leaving = []raftcore.NodeID{3} }, true},
+		{"voter is down", func(f *fixture) { f.downNodes = []raftcore.NodeID{3} }, true},
+		{"voter does not respond", func(f *fixture) { f.unresponsiveNodes = []raftcore.NodeID{3} }, true},
+		{"voter is stopping", func(f *fixture) { f.stoppingNodes = []raftcore.NodeID{3} }, true},
 		{"voter lags", func(f *fixture) { f.replicas[2].Lagging = []uint64{3} }, true},
 		{"voter lags too little for the leader to report it", func(f *fixture) { f.replicas[3].LastIndex = 75 }, true},
 		{"voter has failed", func(f *fixture) { f.replicas[3].Failure = "corrupt" }, true},
-		{"unrelated node is down", func(f *fixture) { f.down = []raftcore.NodeID{4} }, false},
-		{"whole cluster stops", func(f *fixture) { f.down, f.leaving = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, false},
-		{"last other voter stalls", func(f *fixture) { f.down, f.unresponsive = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, true},
+		{"unrelated node is down", func(f *fixture) { f.downNodes = []raftcore.NodeID{4} }, false},
+		{"whole cluster stops", func(f *fixture) { f.downNodes, f.stoppingNodes = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, false},
+		{"last other voter stalls", func(f *fixture) { f.downNodes, f.unresponsiveNodes = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, true},
 		{"one replica", func(f *fixture) { f.setVoters(1) }, false},
 		{"two replicas", func(f *fixture) { f.setVoters(1, 2) }, false},
-		{"local replica has failed", func(f *fixture) { f.down, f.replicas[1].Failure = []raftcore.NodeID{3}, "corrupt" }, false},
-		{"removed replica", func(f *fixture) { f.down, f.replicas[2].Voters = []raftcore.NodeID{3}, []uint64{2, 3, 4} }, false},
+		{"local replica has failed", func(f *fixture) { f.downNodes, f.replicas[1].Failure = []raftcore.NodeID{3}, "corrupt" }, false},
+		{"removed replica", func(f *fixture) { f.downNodes, f.replicas[2].Voters = []raftcore.NodeID{3}, []uint64{2, 3, 4} }, false},
 	})
 }
 
 // A node must be allowed to stop under load, although a follower always trails the leader then.
 // StopChecker therefore counts a follower as in sync once its log has reached the commit index that
 // the previous Check call saw.
-func TestStopCompletesUnderLoad(t *testing.T) {
+func TestStopCheckPassesUnderLoad(t *testing.T) {
 	f, p := newFixture(), new(StopChecker)
 	for _, step := range []struct {
 		commit, followerIndex uint64
 		wantWait              bool
 	}{{100, 90, true}, {200, 95, true}, {300, 150, true}, {400, 390, false}} {
 		f.replicas[2].Commit, f.replicas[2].LastIndex, f.replicas[3].LastIndex = step.commit, step.commit, step.followerIndex
-		if err := p.Check(t.Context(), f.cluster()); (err != nil) != step.wantWait {
+		if err := p.Check(t.Context(), f.clusterView()); (err != nil) != step.wantWait {
 			t.Errorf("%+v: %v", step, err)
 		}
 	}
@@ -194,8 +196,8 @@ func TestStatusQueryBatchesRaftGroups(t *testing.T) {
 		sizes = append(sizes, len(req.GetGroupIds()))
 		return &multiraftv1.NodeStatusResponse{NodeId: 1, Replicas: []*multiraftv1.ReplicaStatus{{GroupId: uint64(len(sizes))}}}, nil
 	}}
-	s := c.queryStatuses(t.Context(), make([]raftcore.GroupID, groupsPerQueryMax+1))
-	if !slices.Equal(sizes, []int{groupsPerQueryMax, 1}) || len(s.runningReplicas) != 2 {
+	s := c.queryStatuses(t.Context(), make([]raftcore.GroupID, raftGroupsPerQueryMax+1))
+	if !slices.Equal(sizes, []int{raftGroupsPerQueryMax, 1}) || len(s.runningReplicas) != 2 {
 		t.Errorf("request sizes %v, %d replicas", sizes, len(s.runningReplicas))
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// groupsPerQueryMax bounds the number of Raft groups in one status request.
-const groupsPerQueryMax = 4096
+// raftGroupsPerQueryMax bounds the number of Raft groups in one status request.
+const raftGroupsPerQueryMax = 4096
 
 // ClusterView is the local node's current view of the cluster.
 type ClusterView struct {
@@ -67,7 +67,7 @@ func (c *ClusterView) queryStatuses(ctx context.Context, groups []raftcore.Group
 // queryNode returns the status of node n, or nil if n does not respond.
 func (c *ClusterView) queryNode(ctx context.Context, n raftcore.NodeID, groups []raftcore.GroupID) *multiraftv1.NodeStatusResponse {
 	all := new(multiraftv1.NodeStatusResponse)
-	for chunk := range slices.Chunk(groups, groupsPerQueryMax) {
+	for chunk := range slices.Chunk(groups, raftGroupsPerQueryMax) {
 		req := &multiraftv1.NodeStatusRequest{NodeId: uint64(n)}
 		for _, g := range chunk {
 			req.GroupIds = append(req.GroupIds, uint64(g))

@@ -15,13 +15,14 @@ var errLocalStatusUnknown = errors.New("cannot read the status of this node's re
 // StopChecker checks whether the local node can stop without costing a Raft group its quorum. Call
 // Check repeatedly on the same StopChecker. The zero value is ready to use.
 type StopChecker struct {
-	// previousCommits holds each Raft group's commit index at the previous call to Check. A voter
-	// counts as caught up only if its log has reached that index. Two simpler tests do not work:
+	// previousCommitIndexes holds each Raft group's commit index at the previous call to Check. A
+	// voter counts as caught up only if its log has reached that index. Two simpler tests do not
+	// work:
 	//
 	//   - The leader's list of lagging followers can omit a follower that needs a snapshot.
 	//   - The current commit index is too strict, because under load some follower always trails
 	//     it.
-	previousCommits map[raftcore.GroupID]uint64
+	previousCommitIndexes map[raftcore.GroupID]uint64
 }
 
 // Check returns an error if the local node should wait before it stops. The node should wait if
@@ -36,11 +37,11 @@ func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
 	commits := make(map[raftcore.GroupID]uint64, len(c.LocalRaftGroups))
 	for _, g := range c.LocalRaftGroups {
 		commits[g] = max(s.leaders[g].GetCommit(), s.runningReplicas[replicaKey{g, c.SelfID}].GetCommit())
-		if c.isNeededForQuorum(s, g, cmp.Or(p.previousCommits[g], commits[g])) {
+		if c.isNeededForQuorum(s, g, cmp.Or(p.previousCommitIndexes[g], commits[g])) {
 			needed = append(needed, g)
 		}
 	}
-	p.previousCommits = commits
+	p.previousCommitIndexes = commits
 	if len(needed) > 0 {
 		return fmt.Errorf("%d Raft groups, for example group %d, need this node for their quorum until another replica is back and has caught up", len(needed), needed[0])
 	}

@@ -43,9 +43,10 @@ const (
 	timeSliceNanos = 1e6
 )
 
-// processStart is the reference time from which workers measure how long they have run. They call
-// time.Since(processStart), which reads only the monotonic clock and is cheaper than time.Now.
-var processStart = time.Now()
+// processStartTime is the reference time from which workers measure how long they have run. They
+// call time.Since(processStartTime), which reads only the monotonic clock and is cheaper than
+// time.Now.
+var processStartTime = time.Now()
 
 // NewPool returns a pool that takes its goroutines from h.
 func NewPool(h *GoroutineCache) *Pool {
@@ -81,11 +82,11 @@ func (c *Pool) startWorker(f func()) {
 // stallCount is the value of c.stallCount when f was dequeued. It lets the worker detect later
 // stalls of the pool.
 func (c *Pool) runWorker(f func(), stallCount uint64) {
-	for began := time.Since(processStart); f != nil; f, stallCount = c.dequeueOrRetireWorker(stallCount) {
+	for began := time.Since(processStartTime); f != nil; f, stallCount = c.dequeueOrRetireWorker(stallCount) {
 		f()
-		if now := time.Since(processStart); now-began > timeSliceNanos {
+		if now := time.Since(processStartTime); now-began > timeSliceNanos {
 			runtime.Gosched()
-			began = time.Since(processStart)
+			began = time.Since(processStartTime)
 		}
 	}
 }

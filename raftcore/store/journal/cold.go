@@ -13,10 +13,10 @@ const (
 	// so that it can detect reads of their data.
 	trackedUncachedRangesMax = 64
 	// These constants set how long the journal stops bypassing the page cache after recently
-	// bypassed data was read. Each byte read sends the next bypassPauseFactor bytes through the
-	// cache, up to bypassPauseBytesMax bytes in total.
-	bypassPauseFactor   = 64
-	bypassPauseBytesMax = 1 << 30
+	// bypassed data was read. Each byte read sends the next bypassPauseBytesPerByteRead bytes
+	// through the cache, up to bypassPauseBytesMax bytes in total.
+	bypassPauseBytesPerByteRead = 64
+	bypassPauseBytesMax         = 1 << 30
 )
 
 // UncachedWriter is a File that can write without going through the page cache.
@@ -30,10 +30,10 @@ type UncachedWriter interface {
 // value. Skipping the page cache is wasteful if the value is read soon afterwards. When the policy
 // sees such reads, it ignores the hint for most of the following writes.
 type pageCacheBypassPolicy struct {
-	mu                     sync.Mutex
-	recentUncachedRanges   [trackedUncachedRangesMax]uncachedRange
-	uncachedRangeCount     int
-	cachedBytesUntilBypass int // bytes to write through the page cache before bypassing it again
+	mu                   sync.Mutex
+	recentUncachedRanges [trackedUncachedRangesMax]uncachedRange
+	uncachedRangeCount   int
+	bypassPauseBytesLeft int // bytes to write through the page cache before bypassing it again
 }
 
 // uncachedRange is the part of one journal frame that is written without the page cache.
@@ -48,8 +48,8 @@ func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.cachedBytesUntilBypass > 0 {
-		b.cachedBytesUntilBypass = max(0, b.cachedBytesUntilBypass-bytes)
+	if b.bypassPauseBytesLeft > 0 {
+		b.bypassPauseBytesLeft = max(0, b.bypassPauseBytesLeft-bytes)
 		return false
 	}
 	b.recentUncachedRanges[b.uncachedRangeCount%trackedUncachedRangesMax] = r
@@ -63,7 +63,7 @@ func (b *pageCacheBypassPolicy) recordRead(s ValueSpan) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if slices.ContainsFunc(b.recentUncachedRanges[:min(b.uncachedRangeCount, trackedUncachedRangesMax)], func(r uncachedRange) bool { return r.from <= s.Position && s.Position < r.to }) {
-		b.cachedBytesUntilBypass = min(b.cachedBytesUntilBypass+bypassPauseFactor*int(s.Length), bypassPauseBytesMax)
+		b.bypassPauseBytesLeft = min(b.bypassPauseBytesLeft+bypassPauseBytesPerByteRead*int(s.Length), bypassPauseBytesMax)
 	}
 }
 

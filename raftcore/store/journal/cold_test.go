@@ -65,7 +65,7 @@ func TestOnlyLargeTrailingValuesBypassCache(t *testing.T) {
 func TestReadAfterWritePausesCacheBypass(t *testing.T) {
 	j, write := openBypassRecordingJournal(t)
 	run := newUncachedValue(cacheBypassBytesMin)
-	_, small := write(newUncachedValue(2*cacheBypassBytesMin/bypassPauseFactor), run)
+	_, small := write(newUncachedValue(2*cacheBypassBytesMin/bypassPauseBytesPerByteRead), run)
 	_, err := j.ReadValueForMaintenance(nil, small)
 	must(t, err)
 	if cold, _ := write(run); cold == nil {

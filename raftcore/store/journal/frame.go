@@ -10,7 +10,7 @@ const (
 	frameHeaderBytes = 4 + 4 + 4 + 4 + 8 + 8
 	valueHeaderBytes = 4 + 4
 	// Special value count that marks a seal, the frame that ends a segment.
-	sealValueCount = 1<<32 - 1
+	segmentEndValueCount = 1<<32 - 1
 )
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
@@ -48,7 +48,7 @@ func appendFrameHeader(dst, ops []byte, values []Value, at, synced Position) []b
 // appendSegmentEndFrame appends the frame that ends a segment.
 func appendSegmentEndFrame(dst []byte, at, synced Position) []byte {
 	dst = appendFrameHeader(dst, nil, nil, at, synced)
-	binary.LittleEndian.PutUint32(dst[12:], sealValueCount)
+	binary.LittleEndian.PutUint32(dst[12:], segmentEndValueCount)
 	binary.LittleEndian.PutUint32(dst[4:], crc32.Checksum(dst[8:], crc32cTable))
 	return dst
 }
@@ -61,7 +61,7 @@ func frameHeaderSize(b []byte, at Position) int {
 		return 0
 	}
 	ops, values := uint64(binary.LittleEndian.Uint32(b[8:])), uint64(binary.LittleEndian.Uint32(b[12:]))
-	if values == sealValueCount {
+	if values == segmentEndValueCount {
 		values = 0
 	}
 	return int(frameHeaderBytes + values*valueHeaderBytes + ops)
@@ -74,7 +74,7 @@ func decodeFrame(b []byte, at Position, spans []ValueSpan) (Frame, bool) {
 	}
 	f := Frame{headerBytes: len(b), syncedPosition: Position(binary.LittleEndian.Uint64(b[24:]))}
 	count := int(binary.LittleEndian.Uint32(b[12:]))
-	if f.endsSegment = count == sealValueCount; f.endsSegment {
+	if f.endsSegment = count == segmentEndValueCount; f.endsSegment {
 		count = 0
 	}
 	f.EndPosition = at + Position(len(b))

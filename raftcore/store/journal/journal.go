@@ -23,10 +23,10 @@ const (
 	framesToPreallocate = 32
 	// frameSizeAverageWindow is roughly the number of recent frames in the moving average of the
 	// frame size.
-	frameSizeAverageWindow = 16
-	smallFrameBytes        = 16 << 10
-	blockBytes             = 4 << 10
-	retainedHeaderBytesMax = 1 << 20
+	frameSizeAverageWindow     = 16
+	smallFrameBytes            = 16 << 10
+	blockBytes                 = 4 << 10
+	reusedHeaderBufferBytesMax = 1 << 20
 )
 
 // Options configure Open.
@@ -49,14 +49,14 @@ type Journal struct {
 	pageCacheBypass pageCacheBypassPolicy
 
 	// Only the goroutine that appends may use the fields in this block.
-	currentSegment      *segment
-	writeOffset         int64    // offset of the next frame in the current segment
-	preallocatedEnd     int64    // the file has been filled with zeros up to this offset
-	avgFrameBytes       int64    // moving average of the frame size
-	endAtLastSyncMarker Position // end of the journal when the last sync marker was written
-	headerBuf           []byte
-	frameBuffers        [][]byte
-	valueSpans          []ValueSpan
+	currentSegment           *segment
+	writeOffset              int64    // offset of the next frame in the current segment
+	preallocatedEnd          int64    // the file has been filled with zeros up to this offset
+	avgFrameBytes            int64    // moving average of the frame size
+	positionAtLastSyncMarker Position // end of the journal when the last sync marker was written
+	headerBuf                []byte
+	frameBuffers             [][]byte
+	valueSpans               []ValueSpan
 
 	endPosition    atomic.Uint64 // Position just after the last appended frame
 	syncedPosition atomic.Uint64 // Position up to which the journal is durable
@@ -90,7 +90,7 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 		j.frameBuffers = append(j.frameBuffers, v.Header, v.Data)
 		end += Position(v.size())
 	}
-	if j.headerBuf = head; cap(head) > retainedHeaderBytesMax {
+	if j.headerBuf = head; cap(head) > reusedHeaderBufferBytesMax {
 		j.headerBuf = nil
 	}
 	j.preallocateZeros(end.Offset())
@@ -133,7 +133,7 @@ var zeroFillBuffer = make([]byte, framesToPreallocate*smallFrameBytes+blockBytes
 // of the next disk block, because a disk loses whole blocks. A marker in the same block as the last
 // frames would be lost together with them.
 func (j *Journal) WriteSyncMarker() error {
-	if j.endAtLastSyncMarker >= j.EndPosition() {
+	if j.positionAtLastSyncMarker >= j.EndPosition() {
 		return j.loadFailure()
 	}
 	if err := j.Sync(); err != nil {
@@ -148,7 +148,7 @@ func (j *Journal) WriteSyncMarker() error {
 	if err != nil {
 		return j.markFailed(fmt.Errorf("write journal segment %s: %w", SegmentFileName(j.currentSegment.id), err))
 	}
-	j.endAtLastSyncMarker, j.preallocatedEnd = end, max(j.preallocatedEnd, at+frameHeaderBytes)
+	j.positionAtLastSyncMarker, j.preallocatedEnd = end, max(j.preallocatedEnd, at+frameHeaderBytes)
 	return nil
 }
 
@@ -221,7 +221,7 @@ func (j *Journal) startSegment(id uint32) error {
 	j.endPosition.Store(uint64(PositionAt(id, 0)))
 	j.syncedPosition.Store(uint64(PositionAt(id, 0)))
 	// No sync marker is needed yet, because the previous segment was sealed and fsynced.
-	j.endAtLastSyncMarker = PositionAt(id, 0)
+	j.positionAtLastSyncMarker = PositionAt(id, 0)
 	return nil
 }
 

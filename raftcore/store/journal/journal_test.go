@@ -33,14 +33,14 @@ func must(t testing.TB, err error) {
 
 // appendedFrame records one frame that a test has appended.
 type appendedFrame struct {
-	ops    string
-	values []string
-	spans  []ValueSpan
-	end    Position
+	encodedOps string
+	values     []string
+	spans      []ValueSpan
+	end        Position
 }
 
 func (c *appendedFrame) equal(o *appendedFrame) bool {
-	return c.ops == o.ops && slices.Equal(c.values, o.values) && slices.Equal(c.spans, o.spans) && c.end == o.end
+	return c.encodedOps == o.encodedOps && slices.Equal(c.values, o.values) && slices.Equal(c.spans, o.spans) && c.end == o.end
 }
 
 func appendTestFrame(t testing.TB, j *Journal, ops string, values ...string) appendedFrame {
@@ -59,7 +59,7 @@ func appendTestFrame(t testing.TB, j *Journal, ops string, values ...string) app
 func openAndReplay(o Options, from Position) (j *Journal, replayed []appendedFrame, err error) {
 	j, err = Open(o, from, func(f *Frame) error {
 		if len(f.EncodedOps) > 0 {
-			replayed = append(replayed, appendedFrame{ops: string(f.EncodedOps), spans: slices.Clone(f.ValueSpans), end: f.EndPosition})
+			replayed = append(replayed, appendedFrame{encodedOps: string(f.EncodedOps), spans: slices.Clone(f.ValueSpans), end: f.EndPosition})
 		}
 		return nil
 	})
@@ -193,7 +193,7 @@ func TestWriteFailureIsPermanent(t *testing.T) {
 		}
 		m.InjectWriteError(nil)
 		// The order of the checks does not matter.
-		for what, err := range map[string]error{"Sync": j.Sync(), "Vouch": j.WriteSyncMarker(), "Close": j.Close()} {
+		for what, err := range map[string]error{"Sync": j.Sync(), "WriteSyncMarker": j.WriteSyncMarker(), "Close": j.Close()} {
 			if !errors.Is(err, broken) {
 				t.Fatalf("a %s fails, and then %s returns %v", first, what, err)
 			}

@@ -111,9 +111,9 @@ type Action struct {
 // NewAction returns an audited action that has an operation and a target, but no further details.
 func NewAction(operation, target string) Action { return Action{Operation: operation, Target: target} }
 
-// With returns a copy of the action with the added detail name=value. It quotes the name or value
-// if necessary, so that a reader of the log cannot mistake it for several details.
-func (a Action) With(name string, value any) Action {
+// WithDetail returns a copy of the action with the added detail name=value. It quotes the name or
+// value if necessary, so that a reader of the log cannot mistake it for several details.
+func (a Action) WithDetail(name string, value any) Action {
 	a.details = append(slices.Clip(a.details), quoteIfNeeded(name)+"="+quoteIfNeeded(fmt.Sprint(value)))
 	return a
 }
@@ -121,7 +121,7 @@ func (a Action) With(name string, value any) Action {
 // WithFlag adds the detail name=true if isSet is true.
 func (a Action) WithFlag(name string, isSet bool) Action {
 	if isSet {
-		return a.With(name, true)
+		return a.WithDetail(name, true)
 	}
 	return a
 }
@@ -130,7 +130,7 @@ func (a Action) WithFlag(name string, isSet bool) Action {
 // TopicTargetByID, such as "topic:orders", which becomes the detail topic=orders.
 func (a Action) WithTopic(topic string) Action {
 	kind, name, _ := strings.Cut(topic, ":")
-	return a.With(kind, name)
+	return a.WithDetail(kind, name)
 }
 
 // WithSetting adds a Kafka config to the action's details. A nil value is logged as "(default)".
@@ -142,11 +142,11 @@ func (a Action) WithSetting(name string, value *string) Action {
 	case len(a.details) > metadata.SettingsMax:
 		return a
 	case value == nil:
-		return a.With(name, "(default)")
+		return a.WithDetail(name, "(default)")
 	case !isTopicSetting:
-		return a.With(name, "(hidden)")
+		return a.WithDetail(name, "(hidden)")
 	}
-	return a.With(name, *value)
+	return a.WithDetail(name, *value)
 }
 
 func quoteIfNeeded(text string) string {
@@ -165,7 +165,7 @@ func JoinWithCommas[T any](items []T) string {
 	return strings.Join(texts, ",")
 }
 
-func (a Action) event(who access.Caller, decision access.Decision, why error) access.Event {
+func (a Action) toAuditEvent(who access.Caller, decision access.Decision, why error) access.Event {
 	return access.Event{Who: who, Act: a.Operation + " " + a.Target, Decision: decision, Why: why,
 		Operation: a.Operation, Target: a.Target, Details: strings.Join(a.details, " ")}
 }

@@ -22,7 +22,7 @@ func newOrigin(lines *[]string) Origin {
 
 // One action of a client request (an Item) must produce one audit log line, however many broker
 // calls are made for it.
-func TestItemLogsOneLineForManyCalls(t *testing.T) {
+func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 	failed := reason.Errorf(reason.NoSuccessor, "no replica has caught up")
 	for want, errs := range map[string][]error{ // order does not matter
 		"done":    {failed, failed, nil},
@@ -38,7 +38,7 @@ func TestItemLogsOneLineForManyCalls(t *testing.T) {
 			call.LogIfSucceeded(nil, err)
 			call.End(err)
 		}
-		request.LogItem(Item{Action: NewAction(TransferLeader, "topic:t/0"), Err: errs[len(errs)-1], Decision: access.Failed})
+		request.LogActionResult(ActionResult{Action: NewAction(TransferLeader, "topic:t/0"), Err: errs[len(errs)-1], Decision: access.Failed})
 		request.End()
 		if !slices.Equal(lines, []string{want + " transfer-leader topic:t/0"}) {
 			t.Errorf("after %v: got %q, want one %s line", errs, lines, want)
@@ -49,18 +49,18 @@ func TestItemLogsOneLineForManyCalls(t *testing.T) {
 func TestAppliedChangeLoggedDespiteError(t *testing.T) {
 	var lines []string
 	o, req := newOrigin(&lines), &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}}
-	err := MarkApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
+	err := MarkChangeApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
 	ctx, request := StartRequest(t.Context(), o.Gate)
 	_, call := StartCall(ctx, o, req)
 	call.LogIfSucceeded(nil, err)
-	request.LogResult(Actions(nil, req), err)
+	request.LogResult(ActionsForRequest(nil, req), err)
 	request.End()
 	if !slices.Equal(lines, []string{"done alter-topic topic:t"}) {
 		t.Errorf("got %q", lines)
 	}
 }
 
-func TestOmittedACLLoggedAsUnchanged(t *testing.T) {
+func TestRedundantACLChangeLoggedAsUnchanged(t *testing.T) {
 	var lines []string
 	rule := func(user string) *multiraftv1.AccessRule {
 		return &multiraftv1.AccessRule{Principal: user, Operation: "alter", Kind: "cluster"}
@@ -77,16 +77,16 @@ func TestRequestLimitsAuditLines(t *testing.T) {
 	var lines []string
 	_, request := StartBatchRequest(t.Context(), newOrigin(&lines).Gate)
 	for range linesPerRequestMax + 1 {
-		request.LogItem(Item{Err: errors.ErrUnsupported, Decision: access.Failed})
+		request.LogActionResult(ActionResult{Err: errors.ErrUnsupported, Decision: access.Failed})
 	}
-	request.LogItem(Item{Decision: access.Done})
+	request.LogActionResult(ActionResult{Decision: access.Done})
 	if len(lines) != linesPerRequestMax+1 || lines[linesPerRequestMax] != "done" {
 		t.Errorf("got %d lines, of which the last is %q", len(lines), lines[len(lines)-1])
 	}
 }
 
-func TestDetailsQuoteAmbiguousText(t *testing.T) {
-	got := NewAction(AlterTopic, ClusterTarget).With("a b", "c=d").With("e", "").With("f", 1).event(access.Caller{}, access.Done, nil).Details
+func TestAuditDetailsQuoteAmbiguousText(t *testing.T) {
+	got := NewAction(AlterTopic, ClusterTarget).WithDetail("a b", "c=d").WithDetail("e", "").WithDetail("f", 1).toAuditEvent(access.Caller{}, access.Done, nil).Details
 	if want := `"a b"="c=d" e="" f=1`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

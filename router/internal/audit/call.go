@@ -51,10 +51,10 @@ type Call struct {
 	// authorization setting.
 	isRoutineNodeRequest bool
 
-	unchanged    bool
-	accessBefore *metadata.Access
-	accessChange *metav1.ChangeAccess
-	lineCount    int
+	changedNothing bool
+	accessBefore   *metadata.Access
+	accessChange   *metav1.ChangeAccess
+	lineCount      int
 }
 
 type callContextKey struct{}
@@ -65,21 +65,21 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 	if !o.Gate.Audits() {
 		return ctx, nil
 	}
-	actions := Actions(o.Meta, req)
+	actions := ActionsForRequest(o.Meta, req)
 	if actions == nil {
 		return ctx, nil
 	}
 	who, isNode := o.caller(ctx)
-	c := &Call{gate: o.Gate, caller: who, actions: actions, isRoutineNodeRequest: isNode && isRoutineRequestType(req)}
+	c := &Call{gate: o.Gate, caller: who, actions: actions, isRoutineNodeRequest: isNode && isRoutineNodeRequestType(req)}
 	c.request, _ = ctx.Value(requestContextKey{}).(*Request)
 	return context.WithValue(ctx, callContextKey{}, c), c
 }
 
-// SetUnchanged records whether the audited Call in ctx should be logged as having changed nothing.
-// A later SetUnchanged overrides an earlier one.
-func SetUnchanged(ctx context.Context, unchanged bool) {
+// SetChangedNothing records whether the audited Call in ctx should be logged as having changed
+// nothing. A later SetChangedNothing overrides an earlier one.
+func SetChangedNothing(ctx context.Context, unchanged bool) {
 	if c, ok := ctx.Value(callContextKey{}).(*Call); ok {
-		c.unchanged = unchanged
+		c.changedNothing = unchanged
 	}
 }
 
@@ -91,36 +91,37 @@ func SetAccessChange(ctx context.Context, before *metadata.Access, change *metav
 	}
 }
 
-// appliedMetadataKey is the key that MarkApplied sets in an error's Metadata, to record that the
-// action took effect despite the error.
-const appliedMetadataKey = "applied"
+// changeAppliedErrorKey is the key that MarkChangeApplied sets in an error's Metadata, to record
+// that the action took effect despite the error.
+const changeAppliedErrorKey = "applied"
 
-// MarkApplied marks err to show that the request made its change and failed only in a later step.
-// The mark travels with the error to the client, and to any nodes that forwarded the request.
-func MarkApplied(err *reason.Error) *reason.Error {
+// MarkChangeApplied marks err to show that the request made its change and failed only in a later
+// step. The mark travels with the error to the client, and to any nodes that forwarded the request.
+func MarkChangeApplied(err *reason.Error) *reason.Error {
 	if err.Metadata == nil {
 		err.Metadata = map[string]string{}
 	}
-	err.Metadata[appliedMetadataKey] = "true"
+	err.Metadata[changeAppliedErrorKey] = "true"
 	return err
 }
 
-// succeeded reports whether an action took effect: err is nil, or was marked with MarkApplied.
-func succeeded(err error) bool {
+// actionTookEffect reports whether an action took effect: err is nil, or was marked with
+// MarkChangeApplied.
+func actionTookEffect(err error) bool {
 	e, ok := errors.AsType[*reason.Error](err)
-	return err == nil || ok && e.Metadata[appliedMetadataKey] != ""
+	return err == nil || ok && e.Metadata[changeAppliedErrorKey] != ""
 }
 
 // LogIfSucceeded logs the call's actions if they succeeded. Only the node that executed the actions
 // may call it.
 func (c *Call) LogIfSucceeded(resp any, err error) {
 	switch {
-	case c == nil || !succeeded(err):
+	case c == nil || !actionTookEffect(err):
 	case c.accessChange != nil:
 		c.logAccessChange()
 	case !c.isRoutineNodeRequest:
 		for a := range c.actions {
-			c.log(withResponse(a, resp), !c.unchanged, "", err)
+			c.log(withResponseDetails(a, resp), !c.changedNothing, "", err)
 		}
 	}
 }
@@ -136,7 +137,7 @@ func (c *Call) End(err error) {
 // log writes the audit log line for a successful action. If changed is true and doneText is not
 // empty, the line uses doneText as its description of the action.
 func (c *Call) log(a Action, changed bool, doneText string, err error) {
-	e := a.event(c.caller, access.Unchanged, err)
+	e := a.toAuditEvent(c.caller, access.Unchanged, err)
 	if changed {
 		e.Decision = access.Done
 		if doneText != "" {
@@ -201,20 +202,20 @@ func (c *Call) logACLChanges() {
 			logged[ACLTarget(r)] = true
 			c.log(NewAction(operation, ACLTarget(r)), existed != existsNow[r], prefix+r.String(), nil)
 		}
-		c.logOmittedACLs(operation, len(rules), logged)
+		c.logUnchangedACLs(operation, len(rules), logged)
 	}
 	apply(RemoveACL, "remove rule: ", c.accessChange.GetLifted())
 	apply(AddACL, "add rule: ", c.accessChange.GetRules())
 }
 
-// logOmittedACLs logs the outcome "unchanged" for each requested ACL that is missing from the
+// logUnchangedACLs logs the outcome "unchanged" for each requested ACL that is missing from the
 // change that the broker applied. loggedCount and loggedTargets describe the ACLs that were already
 // logged.
 //
 // An applied ACL may be spelled differently from the requested one, and so wrongly appear to be
 // missing. To avoid logging it twice, the total number of lines never exceeds the number of
 // requested ACLs.
-func (c *Call) logOmittedACLs(operation string, loggedCount int, loggedTargets map[string]bool) {
+func (c *Call) logUnchangedACLs(operation string, loggedCount int, loggedTargets map[string]bool) {
 	var omitted []Action
 	missing := -loggedCount
 	for a := range c.actions {

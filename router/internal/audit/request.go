@@ -27,15 +27,15 @@ type Request struct {
 	caller access.Caller
 
 	mu               sync.Mutex
-	denials          []*denial
-	denialByResource map[acl.Resource]*denial
+	denials          []*aclDenial
+	denialByResource map[acl.Resource]*aclDenial
 	results          map[actionKey]callResults
 
-	postponedItems []Item
-	lineCount      int
+	postponedResults []ActionResult
+	lineCount        int
 }
 
-type denial struct {
+type aclDenial struct {
 	event  access.Event
 	logged bool
 }
@@ -57,13 +57,13 @@ type requestContextKey struct{}
 // returns the Request and the context in which to serve the request. The caller must call LogResult
 // and then End.
 func StartRequest(ctx context.Context, gate *access.Gate) (context.Context, *Request) {
-	r := &Request{gate: gate, denialByResource: map[acl.Resource]*denial{}, results: map[actionKey]callResults{}}
+	r := &Request{gate: gate, denialByResource: map[acl.Resource]*aclDenial{}, results: map[actionKey]callResults{}}
 	r.caller, _ = access.CallerFromContext(ctx)
 	return access.ContextWithDenialHandler(ctx, r.addDenial), r
 }
 
 // StartBatchRequest is like StartRequest, but for a client request in which each action succeeds or
-// fails separately. The caller must call LogItem for each action and then End.
+// fails separately. The caller must call LogActionResult for each action and then End.
 func StartBatchRequest(ctx context.Context, gate *access.Gate) (context.Context, *Request) {
 	ctx, r := StartRequest(ctx, gate)
 	return context.WithValue(ctx, requestContextKey{}, r), r
@@ -73,7 +73,7 @@ func StartBatchRequest(ctx context.Context, gate *access.Gate) (context.Context,
 // caller start a [Request] to audit it.
 func (o Origin) IsFromClient(ctx context.Context, req any) bool {
 	who, isNode := o.caller(ctx)
-	return !o.Forwarded && !who.PassedOn && !(isNode && isRoutineRequestType(req))
+	return !o.Forwarded && !who.PassedOn && !(isNode && isRoutineNodeRequestType(req))
 }
 
 func (r *Request) addDenial(on acl.Resource, e access.Event) {
@@ -83,7 +83,7 @@ func (r *Request) addDenial(on acl.Resource, e access.Event) {
 		// Format the error's text now. Otherwise it would be formatted again for each denied
 		// action.
 		e.Why = errors.New(e.Why.Error())
-		r.denialByResource[on] = &denial{event: e}
+		r.denialByResource[on] = &aclDenial{event: e}
 		r.denials = append(r.denials, r.denialByResource[on])
 	}
 }
@@ -94,19 +94,19 @@ func (r *Request) addResult(actions iter.Seq[Action], err error) {
 	for a := range actions {
 		key := actionKey{a.Operation, a.Target}
 		got := r.results[key]
-		if succeeded(err) {
+		if actionTookEffect(err) {
 			got.successCount++
-		} else if got.err == nil || decisionFor(got.err) != access.Unknown {
+		} else if got.err == nil || auditOutcomeForError(got.err) != access.Unknown {
 			got.err = err
 		}
 		r.results[key] = got
 	}
 }
 
-// decisionFor returns the audit outcome of an action that ended with a broker error. An error that
-// has no reason.Reason comes from a timeout, a cancellation or a failed connection. The action may
-// then have taken effect, so the outcome is unknown.
-func decisionFor(err error) access.Decision {
+// auditOutcomeForError returns the audit outcome of an action that ended with a broker error. An
+// error that has no reason.Reason comes from a timeout, a cancellation or a failed connection. The
+// action may then have taken effect, so the outcome is unknown.
+func auditOutcomeForError(err error) access.Decision {
 	switch reason.FromError(err) {
 	case reason.NotAllowed, reason.LoginFailed:
 		return access.Refused
@@ -120,7 +120,7 @@ func decisionFor(err error) access.Decision {
 // success, because the node that executed the actions logs those. err must be nil or a
 // reason.Error.
 func (r *Request) LogResult(actions iter.Seq[Action], err error) {
-	if succeeded(err) {
+	if actionTookEffect(err) {
 		return
 	}
 	count := 0
@@ -128,7 +128,7 @@ func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 		if len(r.denials) > 0 {
 			r.logDenial(a, r.denials[0])
 		} else {
-			r.log(a.event(r.caller, decisionFor(err), err))
+			r.log(a.toAuditEvent(r.caller, auditOutcomeForError(err), err))
 		}
 		if count++; count == linesPerRequestMax {
 			return
@@ -136,9 +136,9 @@ func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 	}
 }
 
-// Item is one action within a client request whose actions succeed or fail separately, such as one
-// topic of a Kafka CreateTopics request.
-type Item struct {
+// ActionResult is one action within a client request whose actions succeed or fail separately, such
+// as one topic of a Kafka CreateTopics request.
+type ActionResult struct {
 	Action
 	// Resources lists the ACL resources on which the action needs a permission. The cluster
 	// resource is implied and need not be listed.
@@ -150,9 +150,9 @@ type Item struct {
 	Decision access.Decision
 }
 
-// LogItem logs the outcome of one action of the request. It skips a successful action that the
-// executing node has already logged.
-func (r *Request) LogItem(item Item) {
+// LogActionResult logs the outcome of one action of the request. It skips a successful action that
+// the executing node has already logged.
+func (r *Request) LogActionResult(item ActionResult) {
 	// Postpone a failed item until End if a broker call with the same operation and target has
 	// succeeded. It is not yet known which item made that call:
 	//   - It may be this item. Kafka returns a timeout error for a successful call if the request's
@@ -160,16 +160,16 @@ func (r *Request) LogItem(item Item) {
 	//   - It may be a later item with the same target. Postponing lets that item claim the success
 	//     first.
 	if item.Err != nil && r.results[actionKey{item.Operation, item.Target}].successCount > 0 {
-		r.postponedItems = append(r.postponedItems, item)
+		r.postponedResults = append(r.postponedResults, item)
 		return
 	}
-	r.logItemNow(item)
+	r.logActionResultNow(item)
 }
 
-func (r *Request) logItemNow(item Item) {
+func (r *Request) logActionResultNow(item ActionResult) {
 	key := actionKey{item.Operation, item.Target}
 	got := r.results[key]
-	switch d := r.denialOf(item); {
+	switch d := r.findACLDenial(item); {
 	case got.successCount > 0:
 		got.successCount--
 		r.results[key] = got
@@ -178,14 +178,14 @@ func (r *Request) logItemNow(item Item) {
 	// Log the broker call's error only if the client also receives an error, or if the outcome is
 	// unknown. The client can receive a success although the call failed, as when two clients
 	// auto-create the same topic.
-	case got.err != nil && (item.Err != nil || decisionFor(got.err) == access.Unknown):
-		r.log(item.event(r.caller, decisionFor(got.err), got.err))
+	case got.err != nil && (item.Err != nil || auditOutcomeForError(got.err) == access.Unknown):
+		r.log(item.toAuditEvent(r.caller, auditOutcomeForError(got.err), got.err))
 	default:
-		r.log(item.event(r.caller, item.Decision, item.Err))
+		r.log(item.toAuditEvent(r.caller, item.Decision, item.Err))
 	}
 }
 
-func (r *Request) denialOf(item Item) *denial {
+func (r *Request) findACLDenial(item ActionResult) *aclDenial {
 	if item.Err == nil {
 		return nil
 	}
@@ -199,8 +199,8 @@ func (r *Request) denialOf(item Item) *denial {
 
 // logDenial writes the audit log line for an action that an ACL denied. As for any other ACL
 // denial, the line names the missing permission.
-func (r *Request) logDenial(a Action, d *denial) {
-	e := a.event(r.caller, access.Refused, d.event.Why)
+func (r *Request) logDenial(a Action, d *aclDenial) {
+	e := a.toAuditEvent(r.caller, access.Refused, d.event.Why)
 	e.Act, d.logged = d.event.Act, true
 	r.log(e)
 }
@@ -214,11 +214,11 @@ func (r *Request) log(e access.Event) {
 	r.gate.Note(e)
 }
 
-// End writes the remaining audit log lines. These are for the items that LogItem has postponed, and
-// for the ACL denials that belong to no logged action.
+// End writes the remaining audit log lines. These are for the items that LogActionResult has
+// postponed, and for the ACL denials that belong to no logged action.
 func (r *Request) End() {
-	for _, item := range r.postponedItems {
-		r.logItemNow(item)
+	for _, item := range r.postponedResults {
+		r.logActionResultNow(item)
 	}
 	for _, d := range r.denials {
 		if !d.logged {

@@ -19,11 +19,11 @@ type DeleteRecordsRequest struct {
 	Before    int64
 }
 
-// Actions returns the actions that a request consists of, or nil if the request is not
+// ActionsForRequest returns the actions that a request consists of, or nil if the request is not
 // administrative. meta is used to look up the names of topics.
 //
 // It runs for every unary gRPC call, so it must stay cheap for non-administrative requests.
-func Actions(meta *metadata.State, req any) iter.Seq[Action] {
+func ActionsForRequest(meta *metadata.State, req any) iter.Seq[Action] {
 	switch r := req.(type) {
 	case *multiraftv1.CommitOffsetsRequest:
 		if r.GetMemberId() != "" && r.GetMemberEpoch() >= 0 {
@@ -48,9 +48,9 @@ func Actions(meta *metadata.State, req any) iter.Seq[Action] {
 	case *multiraftv1.SetAuthorizationRequest:
 		if r.AuthenticationRequired != nil {
 			// A request that sets AuthenticationRequired does not change the authorization setting.
-			return singleAction(NewAction(SetAuthentication, ClusterTarget).With("required", r.GetAuthenticationRequired()))
+			return singleAction(NewAction(SetAuthentication, ClusterTarget).WithDetail("required", r.GetAuthenticationRequired()))
 		}
-		return singleAction(NewAction(SetAuthorization, ClusterTarget).With("on", r.GetOn() || r.First != nil))
+		return singleAction(NewAction(SetAuthorization, ClusterTarget).WithDetail("on", r.GetOn() || r.First != nil))
 	case *multiraftv1.BlockAutoCreateRequest:
 		return blockAutoCreateActions(r)
 	}
@@ -73,23 +73,23 @@ func topicAction(meta *metadata.State, req any) Action {
 	case *multiraftv1.AlterTopicRequest:
 		return alterTopicAction(meta, r)
 	case *multiraftv1.AddPartitionsRequest:
-		return NewAction(AddPartitions, requestedTopicTarget(meta, r)).With("partitions", r.GetPartitions())
+		return NewAction(AddPartitions, requestedTopicTarget(meta, r)).WithDetail("partitions", r.GetPartitions())
 	case *multiraftv1.DeleteTopicRequest:
 		return NewAction(DeleteTopic, requestedTopicTarget(meta, r)).WithFlag("now", r.GetNow())
 	case *multiraftv1.UndeleteTopicRequest:
 		if r.GetNewName() != "" {
-			return NewAction(UndeleteTopic, requestedTopicTarget(meta, r)).With("new_name", r.GetNewName())
+			return NewAction(UndeleteTopic, requestedTopicTarget(meta, r)).WithDetail("new_name", r.GetNewName())
 		}
 		return NewAction(UndeleteTopic, requestedTopicTarget(meta, r))
 	case *multiraftv1.KeepDeletedTopicsRequest:
-		return NewAction(SetUndeletePeriod, ClusterTarget).With("keep_ms", r.GetKeepMs())
+		return NewAction(SetUndeletePeriod, ClusterTarget).WithDetail("keep_ms", r.GetKeepMs())
 	case *multiraftv1.UnblockAutoCreateRequest:
 		if r.GetAll() {
 			return NewAction(UnblockAutoCreate, ClusterTarget)
 		}
 		return NewAction(UnblockAutoCreate, TopicTarget(r.GetName()))
 	case *DeleteRecordsRequest:
-		return NewAction(DeleteRecords, PartitionTarget(TopicTargetByID(meta, r.TopicID), r.Partition)).With("before", r.Before)
+		return NewAction(DeleteRecords, PartitionTarget(TopicTargetByID(meta, r.TopicID), r.Partition)).WithDetail("before", r.Before)
 	}
 	return Action{}
 }
@@ -106,24 +106,24 @@ func placementAction(req any) Action {
 		// Audit only a request that starts a move. A request with a target ID just reads the
 		// progress of an earlier move.
 		if r.GetTargetId() == 0 {
-			return NewAction(MovePartition, target).With("nodes", JoinWithCommas(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
+			return NewAction(MovePartition, target).WithDetail("nodes", JoinWithCommas(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
 		}
 	case *multiraftv1.TransferLeaderRequest:
 		if r.GetNodeId() == 0 {
 			return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition()))
 		}
-		return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())).With("node", r.GetNodeId())
+		return NewAction(TransferLeader, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())).WithDetail("node", r.GetNodeId())
 	case *multiraftv1.SetRebalancingRequest:
-		return NewAction(SetRebalancing, ClusterTarget).With("enabled", r.GetEnabled())
+		return NewAction(SetRebalancing, ClusterTarget).WithDetail("enabled", r.GetEnabled())
 	case *multiraftv1.UnpinPartitionsRequest:
 		if r.Partition == nil {
 			return NewAction(UnpinPartitions, TopicTarget(r.GetTopic()))
 		}
 		return NewAction(UnpinPartitions, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition()))
 	case *multiraftv1.RegisterNodeRequest:
-		return NewAction(RegisterNode, nodeTarget(r.GetNodeId())).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
+		return NewAction(RegisterNode, nodeTarget(r.GetNodeId())).WithDetail("client_addr", r.GetClientAddr()).WithDetail("peer_addr", r.GetPeerAddr())
 	case *multiraftv1.JoinNodeRequest:
-		return NewAction(JoinNode, ClusterTarget).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
+		return NewAction(JoinNode, ClusterTarget).WithDetail("client_addr", r.GetClientAddr()).WithDetail("peer_addr", r.GetPeerAddr())
 	case *multiraftv1.DrainNodeRequest:
 		if r.GetCancel() {
 			return NewAction(CancelDrain, nodeTarget(r.GetNodeId()))
@@ -137,24 +137,24 @@ func placementAction(req any) Action {
 	return Action{}
 }
 
-// withResponse adds details from the response of a successful action, such as the ID that a joining
-// node was assigned.
-func withResponse(a Action, resp any) Action {
+// withResponseDetails adds details from the response of a successful action, such as the ID that a
+// joining node was assigned.
+func withResponseDetails(a Action, resp any) Action {
 	switch r := resp.(type) {
 	case *multiraftv1.JoinNodeResponse:
 		a.Target = nodeTarget(r.GetNodeId())
 	case *multiraftv1.FinalizeUpgradeResponse:
-		return a.With("version", r.GetVersion())
+		return a.WithDetail("version", r.GetVersion())
 	case *multiraftv1.TransferLeaderResponse:
 		a.details = nil
-		return a.With("node", r.GetLeader())
+		return a.WithDetail("node", r.GetLeader())
 	}
 	return a
 }
 
-// isRoutineRequestType reports whether nodes send this kind of request on their own in normal
+// isRoutineNodeRequestType reports whether nodes send this kind of request on their own in normal
 // operation, as they do to register themselves.
-func isRoutineRequestType(req any) bool {
+func isRoutineNodeRequestType(req any) bool {
 	switch r := req.(type) {
 	case *multiraftv1.RegisterNodeRequest, *multiraftv1.BlockAutoCreateRequest:
 		return true
@@ -178,18 +178,18 @@ func requestedTopicTarget(meta *metadata.State, r topicRequest) string {
 }
 
 func createTopicAction(r *multiraftv1.CreateTopicRequest) Action {
-	a := NewAction(CreateTopic, TopicTarget(r.GetName())).With("partitions", r.GetPartitions()).With("replicas", r.GetReplicas())
+	a := NewAction(CreateTopic, TopicTarget(r.GetName())).WithDetail("partitions", r.GetPartitions()).WithDetail("replicas", r.GetReplicas())
 	if r.GetAutoCreate() {
 		a.Operation = AutoCreateTopic
 	}
 	if ms := r.GetRetention().GetRetentionMs(); ms != 0 {
-		a = a.With("retention_ms", ms)
+		a = a.WithDetail("retention_ms", ms)
 	}
 	if bytes := r.GetRetention().GetRetentionBytes(); bytes != 0 {
-		a = a.With("retention_bytes", bytes)
+		a = a.WithDetail("retention_bytes", bytes)
 	}
 	if r.Compacting != nil {
-		a = a.With("compacting", r.GetCompacting())
+		a = a.WithDetail("compacting", r.GetCompacting())
 	}
 	return withSettings(a, r.GetSettings())
 }
@@ -197,16 +197,16 @@ func createTopicAction(r *multiraftv1.CreateTopicRequest) Action {
 func alterTopicAction(meta *metadata.State, r *multiraftv1.AlterTopicRequest) Action {
 	a := NewAction(AlterTopic, requestedTopicTarget(meta, r))
 	if r.Replicas != nil {
-		a = a.With("replicas", r.GetReplicas())
+		a = a.WithDetail("replicas", r.GetReplicas())
 	}
 	if r.RetentionMs != nil {
-		a = a.With("retention_ms", r.GetRetentionMs())
+		a = a.WithDetail("retention_ms", r.GetRetentionMs())
 	}
 	if r.RetentionBytes != nil {
-		a = a.With("retention_bytes", r.GetRetentionBytes())
+		a = a.WithDetail("retention_bytes", r.GetRetentionBytes())
 	}
 	if r.Compacting != nil {
-		a = a.With("compacting", r.GetCompacting())
+		a = a.WithDetail("compacting", r.GetCompacting())
 	}
 	return withSettings(a, r.GetSettings())
 }
@@ -244,7 +244,7 @@ func resetOffsetsActions(meta *metadata.State, r *multiraftv1.CommitOffsetsReque
 			if i+1 < len(sorted) && sorted[i+1].GetTopicId() == o.GetTopicId() {
 				continue
 			}
-			if !yield(NewAction(ResetOffsets, ConsumerGroupTarget(r.GetGroup())).WithTopic(TopicTargetByID(meta, o.GetTopicId())).With("offsets", JoinWithCommas(offsets))) {
+			if !yield(NewAction(ResetOffsets, ConsumerGroupTarget(r.GetGroup())).WithTopic(TopicTargetByID(meta, o.GetTopicId())).WithDetail("offsets", JoinWithCommas(offsets))) {
 				return
 			}
 			offsets = nil
@@ -261,9 +261,9 @@ func alterUserAction(r *multiraftv1.AlterUserRequest) Action {
 	}
 	for _, k := range r.GetKeys()[:min(len(r.GetKeys()), scramMechanismCount)] {
 		if len(k.GetStoredKey()) == 0 {
-			a = a.With(k.GetMechanism(), "deleted")
+			a = a.WithDetail(k.GetMechanism(), "deleted")
 		} else {
-			a = a.With(k.GetMechanism(), "set")
+			a = a.WithDetail(k.GetMechanism(), "set")
 		}
 	}
 	return withQuota(a, r.GetQuota(), r.GetPartly())
@@ -278,9 +278,9 @@ const scramMechanismCount = 2
 func withQuota(a Action, q *multiraftv1.UserQuota, isPartial bool) Action {
 	add := func(name string, bytes uint64, usesDefault bool) {
 		if usesDefault {
-			a = a.With(name, "(default)")
+			a = a.WithDetail(name, "(default)")
 		} else if q != nil && (bytes > 0 || !isPartial) {
-			a = a.With(name, bytes)
+			a = a.WithDetail(name, bytes)
 		}
 	}
 	add("append_bytes", q.GetAppendBytes(), q.GetAppendsAsAll())
@@ -313,12 +313,12 @@ func appendACLActions(first []Action, remove, add []*multiraftv1.AccessRule) ite
 // aclAction returns the audit action for adding or removing an ACL. The ACL comes
 // straight from the client's request, so it may be invalid.
 func aclAction(operation string, r *multiraftv1.AccessRule) Action {
-	kind, kindOK := acl.ParseKind(r.GetKind())
+	kind, kindOK := acl.ParseResourceType(r.GetKind())
 	aclOperation, operationOK := acl.ParseOperation(r.GetOperation())
 	a := NewAction(operation, ACLTarget(acl.Rule{Principal: r.GetPrincipal(), Host: cmp.Or(r.GetHost(), acl.AnyHost), Operation: aclOperation, Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}))
 	if !kindOK || !operationOK {
-		return a.With("kind", r.GetKind()).With("operation", r.GetOperation())
+		return a.WithDetail("kind", r.GetKind()).WithDetail("operation", r.GetOperation())
 	}
 	return a
 }

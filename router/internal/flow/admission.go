@@ -16,9 +16,9 @@ import (
 // forwarded append counts on both nodes.
 const (
 	partitionInFlightBytesDefault = 64 << 20
-	partitionAppendsMax           = 65_536
+	partitionInFlightAppendsMax   = 65_536
 	nodeInFlightBytesDefault      = 256 << 20
-	nodeAppendsMax                = 1 << 20
+	nodeInFlightAppendsMax        = 1 << 20
 )
 
 // Admission tracks and limits the appends in flight on a node.
@@ -27,7 +27,7 @@ type Admission struct {
 	nodeInFlightBytesMax, partitionInFlightBytesMax int64
 	backpressureQueue                               diskBackpressureQueue
 	quotaThrottledBytes                             atomic.Int64 // bytes of appends that wait for their user's quota
-	awaitingCoordinatorBytes                        atomic.Int64 // bytes of appends in stageAwaitingCoordinator
+	bytesAwaitingCoordinator                        atomic.Int64 // bytes of appends in stageAwaitingCoordinator
 	dispatcher                                      Dispatcher
 	counters                                        *dispatch.Counters
 }
@@ -55,7 +55,7 @@ func NewAdmission(cfg Config) *Admission {
 	bytesMax := cmp.Or(cfg.NodeInFlightBytesMax, nodeInFlightBytesDefault)
 	return &Admission{
 		nodeInFlightBytesMax: bytesMax, partitionInFlightBytesMax: cmp.Or(cfg.PartitionInFlightBytesMax, partitionInFlightBytesDefault),
-		backpressureQueue: diskBackpressureQueue{dispatcher: cfg.Dispatcher, dispatchWindowDuration: cfg.ElectionTimeout / 4, dispatchWindowBytesMax: bytesMax / dispatchWindowDivisor},
+		backpressureQueue: diskBackpressureQueue{dispatcher: cfg.Dispatcher, dispatchWindowDuration: cfg.ElectionTimeout / 4, dispatchWindowBytesMax: bytesMax / dispatchWindowLimitDivisor},
 		dispatcher:        cfg.Dispatcher, counters: cfg.Counters,
 	}
 }
@@ -186,10 +186,10 @@ const (
 	stageReleased
 )
 
-// coordinatorWaitLimitDivisor divides the node's limit on in-flight bytes, to give the limit for
+// coordinatorWaitBytesDivisor divides the node's limit on in-flight bytes, to give the limit for
 // appends that wait for a transaction coordinator. An unavailable coordinator thus cannot use up
 // the capacity that other appends need.
-const coordinatorWaitLimitDivisor = 4
+const coordinatorWaitBytesDivisor = 4
 
 // ResultReceiver receives the result of a proposal exactly once. Its OnResult method must not
 // block.
@@ -198,7 +198,7 @@ type ResultReceiver interface{ OnResult(actors.ProposeResult) }
 // Admit reserves in-flight capacity for p, or returns an error that names the exceeded limit. The
 // capacity stays reserved until Proposed or Release is called.
 func (p *Proposal) Admit(now time.Time) error {
-	if !p.NodeAdmission.tryAcquire(p.Bytes, p.NodeAdmission.nodeInFlightBytesMax, nodeAppendsMax) {
+	if !p.NodeAdmission.tryAcquire(p.Bytes, p.NodeAdmission.nodeInFlightBytesMax, nodeInFlightAppendsMax) {
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.NodeAdmission.proposals.Load(), p.NodeAdmission.bytes.Load())
 	}
 	p.admittedAt = now
@@ -206,7 +206,7 @@ func (p *Proposal) Admit(now time.Time) error {
 		return nil
 	}
 	l := replicaProposalListOf(p.Replica)
-	if !l.tryAcquire(p.Bytes, p.NodeAdmission.partitionInFlightBytesMax, partitionAppendsMax) {
+	if !l.tryAcquire(p.Bytes, p.NodeAdmission.partitionInFlightBytesMax, partitionInFlightAppendsMax) {
 		p.NodeAdmission.release(p.Bytes)
 		return reason.Errorf(reason.Overloaded, "the partition is overloaded: %d appends totaling %d bytes are in flight; retry later", l.proposals.Load(), l.bytes.Load())
 	}
@@ -215,8 +215,8 @@ func (p *Proposal) Admit(now time.Time) error {
 	return nil
 }
 
-// Proposed implements actors.ProposeReply.
-func (p *Proposal) Proposed(res actors.ProposeResult) {
+// OnProposalResult implements actors.ProposeReply.
+func (p *Proposal) OnProposalResult(res actors.ProposeResult) {
 	p.Msg.Payload = nil // the replica has copied or rejected the payload
 	p.Release()
 	p.deliverResult(res)
@@ -229,14 +229,14 @@ var _ actors.CoordinatorWaitObserver = (*Proposal)(nil)
 // on bytes sent to replicas, so that it does not delay the appends to other partitions.
 func (p *Proposal) BeginCoordinatorWait() error {
 	a := p.NodeAdmission
-	if waiting := a.awaitingCoordinatorBytes.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/coordinatorWaitLimitDivisor) {
-		a.awaitingCoordinatorBytes.Add(-p.Bytes)
+	if waiting := a.bytesAwaitingCoordinator.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/coordinatorWaitBytesDivisor) {
+		a.bytesAwaitingCoordinator.Add(-p.Bytes)
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: appends totaling %d bytes are waiting for their transaction coordinators; retry later", waiting-p.Bytes)
 	}
 	if p.lifecycleStage.CompareAndSwap(stageDispatched, stageAwaitingCoordinator) {
 		a.backpressureQueue.onProposalReleased(p)
 	} else { // the proposal has already been released
-		a.awaitingCoordinatorBytes.Add(-p.Bytes)
+		a.bytesAwaitingCoordinator.Add(-p.Bytes)
 	}
 	return nil
 }
@@ -248,7 +248,7 @@ func (p *Proposal) EndCoordinatorWait() {
 	q := &p.NodeAdmission.backpressureQueue
 	q.dispatchedBytes.Add(p.Bytes)
 	if p.lifecycleStage.CompareAndSwap(stageAwaitingCoordinator, stageDispatched) {
-		p.NodeAdmission.awaitingCoordinatorBytes.Add(-p.Bytes)
+		p.NodeAdmission.bytesAwaitingCoordinator.Add(-p.Bytes)
 	} else { // the proposal has already been released
 		q.onProposalReleased(p)
 	}
@@ -276,7 +276,7 @@ func (p *Proposal) Release() {
 	case stageDispatched:
 		p.NodeAdmission.backpressureQueue.onProposalReleased(p)
 	case stageAwaitingCoordinator:
-		p.NodeAdmission.awaitingCoordinatorBytes.Add(-p.Bytes)
+		p.NodeAdmission.bytesAwaitingCoordinator.Add(-p.Bytes)
 	}
 }
 

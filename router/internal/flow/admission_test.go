@@ -20,21 +20,21 @@ func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 	first, err := admit(h, partitionBytesMax-1)
 	must(t, err)
 	_, err = admit(h, 2)
-	wantReason(t, err, reason.Overloaded)
+	checkErrorReason(t, err, reason.Overloaded)
 	second, err := admit(h, 1)
 	must(t, err)
 	_, err = admit(nil, nodeBytesMax)
-	wantReason(t, err, reason.Overloaded)
+	checkErrorReason(t, err, reason.Overloaded)
 	other, err := admit(&dispatch.Hosted{}, partitionBytesMax)
 	must(t, err)
-	replicaProposalListOf(h).proposals.Store(partitionAppendsMax)
+	replicaProposalListOf(h).proposals.Store(partitionInFlightAppendsMax)
 	_, err = admit(h, 0)
-	wantReason(t, err, reason.Overloaded)
+	checkErrorReason(t, err, reason.Overloaded)
 	replicaProposalListOf(h).proposals.Store(2)
 	// Complete the proposals out of order, to test removal from different list positions.
 	for _, p := range []*Proposal{second, other, first} {
-		p.Proposed(actors.ProposeResult{})
-		p.Proposed(actors.ProposeResult{}) // a second result is ignored
+		p.OnProposalResult(actors.ProposeResult{})
+		p.OnProposalResult(actors.ProposeResult{}) // a second result is ignored
 	}
 	if node.bytes.Load() != 0 || node.proposals.Load() != 0 || replicaProposalListOf(h).bytes.Load() != 0 || replicaProposalListOf(h).listHead != nil {
 		t.Fatalf("left: %d bytes, %d items", node.bytes.Load(), node.proposals.Load())

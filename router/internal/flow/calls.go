@@ -27,19 +27,19 @@ type CallTracker struct {
 	ConcurrentReadsMax int64         // defaults to DefaultConcurrentReadsMax; tests override it
 	DrainTimeout       time.Duration // defaults to defaultDrainTimeout; tests override it
 
-	cancelDrainStarted, cancelDrainEnded context.CancelFunc
-	activeReads                          atomic.Int64
+	signalDrainStarted, signalDrainEnded context.CancelFunc
+	activeReadCount                      atomic.Int64
 
-	mu             sync.Mutex
-	activeCalls    int           // number of calls in progress
-	allCallsExited chan struct{} // closed when the last call exits during a drain
+	mu              sync.Mutex
+	activeCallCount int           // number of calls in progress
+	allCallsExited  chan struct{} // closed when the last call exits during a drain
 }
 
 // NewCallTracker returns a tracker that accepts requests until [CallTracker.Drain] is called.
 func NewCallTracker() *CallTracker {
 	c := &CallTracker{ConcurrentReadsMax: DefaultConcurrentReadsMax, DrainTimeout: defaultDrainTimeout, allCallsExited: make(chan struct{})}
-	c.DrainStartedCtx, c.cancelDrainStarted = context.WithCancel(context.Background())
-	c.DrainEndedCtx, c.cancelDrainEnded = context.WithCancel(context.Background())
+	c.DrainStartedCtx, c.signalDrainStarted = context.WithCancel(context.Background())
+	c.DrainEndedCtx, c.signalDrainEnded = context.WithCancel(context.Background())
 	return c
 }
 
@@ -51,14 +51,14 @@ func (c *CallTracker) BeginCall() error {
 	if c.DrainStartedCtx.Err() != nil {
 		return ErrStopping()
 	}
-	c.activeCalls++
+	c.activeCallCount++
 	return nil
 }
 
 func (c *CallTracker) EndCall() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.activeCalls--; c.activeCalls == 0 && c.DrainStartedCtx.Err() != nil {
+	if c.activeCallCount--; c.activeCallCount == 0 && c.DrainStartedCtx.Err() != nil {
 		close(c.allCallsExited)
 	}
 }
@@ -69,7 +69,7 @@ func (c *CallTracker) BeginReadCall() error {
 	if err := c.BeginCall(); err != nil {
 		return err
 	}
-	if c.activeReads.Add(1) > c.ConcurrentReadsMax {
+	if c.activeReadCount.Add(1) > c.ConcurrentReadsMax {
 		c.EndReadCall()
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d reads are in progress; retry later", c.ConcurrentReadsMax)
 	}
@@ -77,7 +77,7 @@ func (c *CallTracker) BeginReadCall() error {
 }
 
 func (c *CallTracker) EndReadCall() {
-	c.activeReads.Add(-1)
+	c.activeReadCount.Add(-1)
 	c.EndCall()
 }
 
@@ -85,15 +85,15 @@ func (c *CallTracker) EndReadCall() {
 func (c *CallTracker) ActiveCalls() (calls int, reads int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.activeCalls, c.activeReads.Load()
+	return c.activeCallCount, c.activeReadCount.Load()
 }
 
 // Drain rejects new requests and waits until those in progress have exited. It stops waiting after
 // DrainTimeout, or when the replicasFailed channel is closed. It must be called only once.
 func (c *CallTracker) Drain(replicasFailed <-chan struct{}) {
 	c.mu.Lock()
-	c.cancelDrainStarted()
-	if c.activeCalls == 0 {
+	c.signalDrainStarted()
+	if c.activeCallCount == 0 {
 		close(c.allCallsExited)
 	}
 	c.mu.Unlock()
@@ -104,7 +104,7 @@ func (c *CallTracker) Drain(replicasFailed <-chan struct{}) {
 	case <-replicasFailed:
 	case <-timeout.C:
 	}
-	c.cancelDrainEnded()
+	c.signalDrainEnded()
 }
 
 // ErrStopping returns the error for a request that a shutdown rejects or interrupts.

@@ -18,9 +18,9 @@ const (
 	// minimum lets an idle log receive enough appends to measure that rate. An append that is
 	// larger than the window is sent alone.
 	dispatchWindowBytesMin = 8 << 20
-	// dispatchWindowDivisor caps the dispatch window, however fast the disk is. The window is at
-	// most the node's limit on in-flight append bytes, divided by this number.
-	dispatchWindowDivisor = 4
+	// dispatchWindowLimitDivisor caps the dispatch window, however fast the disk is. The window is
+	// at most the node's limit on in-flight append bytes, divided by this number.
+	dispatchWindowLimitDivisor = 4
 	// diskQueueTimeout is the longest that an append waits for the disk. It is shorter than the
 	// clients' request timeout, so that an append is not written after its client has given up and
 	// resent it.
@@ -127,7 +127,7 @@ func (q *diskBackpressureQueue) dispatchQueued() {
 	}
 	for {
 		calls := q.pendingDispatchCalls.Load()
-		for ps := q.dequeueWithinWindow(); len(ps) > 0; ps = q.dequeueWithinWindow() {
+		for ps := q.dequeueProposalsThatFit(); len(ps) > 0; ps = q.dequeueProposalsThatFit() {
 			q.sendToReplicas(ps)
 			q.queuedCount.Add(-int64(len(ps)))
 		}
@@ -137,10 +137,10 @@ func (q *diskBackpressureQueue) dispatchQueued() {
 	}
 }
 
-// dequeueWithinWindow removes and returns the oldest appends that fit in the dispatch window (the
-// limit on bytes sent to replicas and not yet completed). It also removes appends that have already
-// failed, without counting their size.
-func (q *diskBackpressureQueue) dequeueWithinWindow() []*Proposal {
+// dequeueProposalsThatFit removes and returns the oldest appends that fit in the dispatch window
+// (the limit on bytes sent to replicas and not yet completed). It also removes appends that have
+// already failed, without counting their size.
+func (q *diskBackpressureQueue) dequeueProposalsThatFit() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	free, alone := q.freeDispatchWindowBytes(), q.dispatchedBytes.Load() <= 0

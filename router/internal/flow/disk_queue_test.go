@@ -40,7 +40,7 @@ func (l *fakeDispatcher) completeOldest(n int) {
 	for range n {
 		p := l.pendingProposals[0]
 		l.pendingProposals = l.pendingProposals[1:]
-		p.Reply.Proposed(actors.ProposeResult{})
+		p.Reply.OnProposalResult(actors.ProposeResult{})
 	}
 }
 
@@ -53,7 +53,7 @@ func (l *fakeDispatcher) pendingPayloads() string {
 	return strings.Join(all, " ")
 }
 
-func (l *fakeDispatcher) wantPending(payloads string) {
+func (l *fakeDispatcher) checkPendingPayloads(payloads string) {
 	l.t.Helper()
 	if got := l.pendingPayloads(); got != payloads {
 		l.t.Fatalf("with the log: %q, want %q", got, payloads)
@@ -98,7 +98,7 @@ func (q *queueFixture) admitAndSend(h *dispatch.Hosted, bytes int64, names ...st
 	return ps
 }
 
-func (q *queueFixture) wantEmpty() {
+func (q *queueFixture) checkQueueEmpty() {
 	q.fakeDispatcher.t.Helper()
 	if q.proposals.Load() != 0 || q.bytes.Load() != 0 || q.backpressureQueue.dispatchedBytes.Load() != 0 || q.backpressureQueue.queuedCount.Load() != 0 || q.backpressureQueue.queuedProposals != nil {
 		q.fakeDispatcher.t.Fatalf("left: %d appends, %d bytes, %d dispatched, %d waiting", q.proposals.Load(), q.bytes.Load(), q.backpressureQueue.dispatchedBytes.Load(), q.backpressureQueue.queuedCount.Load())
@@ -110,20 +110,20 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 	const third = dispatchWindowBytesMin / 3
 	q.admitAndSend(h, third, "a", "b")
 	q.admitAndSend(h, third, "c", "d")
-	q.fakeDispatcher.wantPending("a b c")
+	q.fakeDispatcher.checkPendingPayloads("a b c")
 	// "e" fits in the dispatch window, but must not overtake the queued "d".
 	q.admitAndSend(h, 1, "e")
-	q.fakeDispatcher.wantPending("a b c")
+	q.fakeDispatcher.checkPendingPayloads("a b c")
 	q.fakeDispatcher.completeOldest(1)
-	q.fakeDispatcher.wantPending("b c d e")
+	q.fakeDispatcher.checkPendingPayloads("b c d e")
 	q.fakeDispatcher.completeOldest(4)
 	q.admitAndSend(h, dispatchWindowBytesMin+1, "large")
 	q.admitAndSend(h, 1, "small")
-	q.fakeDispatcher.wantPending("large")
+	q.fakeDispatcher.checkPendingPayloads("large")
 	q.fakeDispatcher.completeOldest(1)
-	q.fakeDispatcher.wantPending("small")
+	q.fakeDispatcher.checkPendingPayloads("small")
 	q.fakeDispatcher.completeOldest(1)
-	q.wantEmpty()
+	q.checkQueueEmpty()
 }
 
 func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
@@ -132,9 +132,9 @@ func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
 	q.admitAndSend(h, dispatchWindowBytesMin, "a", "b")
 	q.admitAndSend(h, dispatchWindowBytesMin, "c")
 	q.admitAndSend(h, 1, "d")
-	q.fakeDispatcher.wantPending("a b c")
+	q.fakeDispatcher.checkPendingPayloads("a b c")
 	q.fakeDispatcher.completeOldest(1)
-	q.fakeDispatcher.wantPending("b c d")
+	q.fakeDispatcher.checkPendingPayloads("b c d")
 }
 
 func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
@@ -146,9 +146,9 @@ func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 	given[0].deliverResult(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 	given[1].Release()
 	q.fakeDispatcher.completeOldest(1)
-	q.fakeDispatcher.wantPending("d")
+	q.fakeDispatcher.checkPendingPayloads("d")
 	q.fakeDispatcher.completeOldest(1)
-	q.wantEmpty()
+	q.checkQueueEmpty()
 }
 
 func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
@@ -163,12 +163,12 @@ func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 		t.Fatalf("refused early: %v", q.errorsByAppendName)
 	}
 	q.backpressureQueue.rejectExpiredAppends(q.now.Add(diskQueueTimeout - time.Second/2))
-	wantReason(t, q.errorsByAppendName["b"], reason.Overloaded)
-	wantReason(t, q.errorsByAppendName["d"], reason.Overloaded)
+	checkErrorReason(t, q.errorsByAppendName["b"], reason.Overloaded)
+	checkErrorReason(t, q.errorsByAppendName["d"], reason.Overloaded)
 	q.fakeDispatcher.completeOldest(1)
-	q.fakeDispatcher.wantPending("c")
+	q.fakeDispatcher.checkPendingPayloads("c")
 	q.fakeDispatcher.completeOldest(1)
-	q.wantEmpty()
+	q.checkQueueEmpty()
 }
 
 func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
@@ -185,28 +185,28 @@ func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 	if i := slices.IndexFunc(names, func(n string) bool { return !errors.Is(q.errorsByAppendName[n], actors.ErrStopped) }); i >= 0 {
 		t.Fatalf("append %d ended with %v", i, q.errorsByAppendName[names[i]])
 	}
-	q.wantEmpty()
+	q.checkQueueEmpty()
 }
 
 // An append that waits for its transaction coordinator does not delay other partitions' appends.
-func TestDiskQueueSkipsCoordinatorWait(t *testing.T) {
+func TestCoordinatorWaitDoesNotBlockDiskQueue(t *testing.T) {
 	q := newQueueFixture(t)
 	waiting := q.admitAndSend(&dispatch.Hosted{}, dispatchWindowBytesMin, "transactional")[0]
 	q.admitAndSend(&dispatch.Hosted{}, 1, "a")
-	q.fakeDispatcher.wantPending("transactional")
+	q.fakeDispatcher.checkPendingPayloads("transactional")
 	must(t, waiting.BeginCoordinatorWait())
-	q.fakeDispatcher.wantPending("transactional a")
+	q.fakeDispatcher.checkPendingPayloads("transactional a")
 	waiting.EndCoordinatorWait()
 	q.admitAndSend(&dispatch.Hosted{}, 1, "b")
-	q.fakeDispatcher.wantPending("transactional a")
+	q.fakeDispatcher.checkPendingPayloads("transactional a")
 	q.fakeDispatcher.completeOldest(3)
-	q.wantEmpty()
+	q.checkQueueEmpty()
 }
 
-func TestCoordinatorWaitIsLimited(t *testing.T) {
+func TestBytesAwaitingCoordinatorAreLimited(t *testing.T) {
 	q := newQueueFixture(t)
 	send := func() *Proposal { return q.admitAndSend(&dispatch.Hosted{}, dispatchWindowBytesMin, "a")[0] }
-	const fitting = nodeInFlightBytesDefault / coordinatorWaitLimitDivisor / dispatchWindowBytesMin
+	const fitting = nodeInFlightBytesDefault / coordinatorWaitBytesDivisor / dispatchWindowBytesMin
 	var last *Proposal
 	for range fitting {
 		last = send()
@@ -218,7 +218,7 @@ func TestCoordinatorWaitIsLimited(t *testing.T) {
 	last.Release() // release the proposal while it still waits for the coordinator
 	last.EndCoordinatorWait()
 	q.fakeDispatcher.completeOldest(fitting + 1)
-	if q.wantEmpty(); q.awaitingCoordinatorBytes.Load() != 0 {
-		t.Errorf("%d bytes are still counted as waiting", q.awaitingCoordinatorBytes.Load())
+	if q.checkQueueEmpty(); q.bytesAwaitingCoordinator.Load() != 0 {
+		t.Errorf("%d bytes are still counted as waiting", q.bytesAwaitingCoordinator.Load())
 	}
 }

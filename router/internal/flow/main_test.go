@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func wantReason(t *testing.T, err error, want reason.Reason) {
+func checkErrorReason(t *testing.T, err error, want reason.Reason) {
 	t.Helper()
 	if got := reason.FromError(err); err == nil || got != want {
 		t.Fatalf("%q %v, want %s", got.Name(), err, want.Name())

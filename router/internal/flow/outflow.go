@@ -43,7 +43,7 @@ type BufferLimiter struct {
 	usedBytes           int64
 	bytesByHost         map[string]int64
 	sendingReservations map[*BufferReservation]struct{}
-	awaitSpaceCallCount int                       // number of calls blocked in AwaitSpace
+	callsAwaitingSpace  int                       // number of calls blocked in AwaitSpace
 	waitersByHost       map[string]*hostWaitQueue // waiting calls, by client host
 	waitingHosts        []string                  // the hosts that have waiting calls, in round-robin order
 	evictTimer          *time.Timer               // runs evictStalledClients while calls are waiting
@@ -58,10 +58,10 @@ type BufferReservation struct {
 	// After that time, the client may be disconnected.
 	stallTimeout  time.Duration
 	reservedBytes int64
-	// sendingSince is when the current send started or last made progress. It is zero if no
+	// lastSendProgressAt is when the current send started or last made progress. It is zero if no
 	// response is being sent.
-	sendingSince time.Time
-	closed       bool
+	lastSendProgressAt time.Time
+	closed             bool
 	// evicted is true once the limiter has decided to disconnect this client because it has stopped
 	// reading. The disconnect unblocks the call's send.
 	evicted bool
@@ -89,7 +89,7 @@ type BufferUsage struct {
 func (o *BufferLimiter) Usage() BufferUsage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return BufferUsage{ReservedBytes: o.usedBytes, ClientHostCount: len(o.bytesByHost), BlockedSendCount: len(o.sendingReservations), WaitingCallCount: o.awaitSpaceCallCount}
+	return BufferUsage{ReservedBytes: o.usedBytes, ClientHostCount: len(o.bytesByHost), BlockedSendCount: len(o.sendingReservations), WaitingCallCount: o.callsAwaitingSpace}
 }
 
 // HostBytesMax returns how many bytes the clients of one host may reserve in total.
@@ -149,19 +149,20 @@ func (s *BufferReservation) AwaitSpace(ctx context.Context, n int64) error {
 	if s.HasSpace(n) {
 		return nil
 	}
-	defer s.limiter.addAwaitSpaceCalls(-1)
-	if s.limiter.addAwaitSpaceCalls(1) > BufferWaitersMax {
+	defer s.limiter.adjustCallsAwaitingSpace(-1)
+	if s.limiter.adjustCallsAwaitingSpace(1) > BufferWaitersMax {
 		return reason.Errorf(reason.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", BufferWaitersMax)
 	}
 	return s.enqueueAndWait(ctx, n, false)
 }
 
-// addAwaitSpaceCalls adds n to the number of calls blocked in AwaitSpace and returns the new count.
-func (o *BufferLimiter) addAwaitSpaceCalls(n int) (waiting int) {
+// adjustCallsAwaitingSpace adds n to the number of calls blocked in AwaitSpace and returns the new
+// count.
+func (o *BufferLimiter) adjustCallsAwaitingSpace(n int) (waiting int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.awaitSpaceCallCount += n
-	return o.awaitSpaceCallCount
+	o.callsAwaitingSpace += n
+	return o.callsAwaitingSpace
 }
 
 // HasSpace reports whether n more bytes currently fit.
@@ -190,15 +191,15 @@ func (s *BufferReservation) Close() {
 // TrackSend calls send and measures how long it blocks, to detect a client that has stopped
 // reading. send must block until the client has read enough earlier data or has disconnected.
 func (s *BufferReservation) TrackSend(send func() error) error {
-	s.setSendingSince(time.Now())
-	defer s.setSendingSince(time.Time{})
+	s.setLastSendProgress(time.Now())
+	defer s.setLastSendProgress(time.Time{})
 	return send()
 }
 
-func (s *BufferReservation) setSendingSince(since time.Time) {
+func (s *BufferReservation) setLastSendProgress(since time.Time) {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
-	if s.sendingSince = since; since.IsZero() {
+	if s.lastSendProgressAt = since; since.IsZero() {
 		delete(s.limiter.sendingReservations, s)
 		return
 	}

@@ -15,7 +15,7 @@ type bufferWaiter struct {
 	reservation    *BufferReservation
 	requestedBytes int64
 	reservesSpace  bool          // true for Take; false for AwaitSpace, which reserves nothing
-	granted        chan struct{} // closed when space is available
+	spaceGranted   chan struct{} // closed when space is available
 	queueElement   *list.Element // position in its host's queue
 }
 
@@ -45,10 +45,10 @@ func (l *hostWaitQueue) empty() bool {
 // waiters of one host are served in FIFO order, and hosts are served round-robin. Each waiter has
 // its own channel, because waking thousands of waiters on every release would be expensive.
 func (s *BufferReservation) enqueueAndWait(ctx context.Context, n int64, reserve bool) error {
-	w := &bufferWaiter{reservation: s, requestedBytes: n, reservesSpace: reserve, granted: make(chan struct{})}
+	w := &bufferWaiter{reservation: s, requestedBytes: n, reservesSpace: reserve, spaceGranted: make(chan struct{})}
 	s.limiter.enqueue(w)
 	select {
-	case <-w.granted:
+	case <-w.spaceGranted:
 		return nil
 	case <-ctx.Done():
 		if s.limiter.cancelWaiter(w) {
@@ -78,7 +78,7 @@ func (o *BufferLimiter) cancelWaiter(w *bufferWaiter) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	select {
-	case <-w.granted:
+	case <-w.spaceGranted:
 		return false
 	default:
 	}
@@ -132,7 +132,7 @@ func (o *BufferLimiter) grantSpaceToNextWaiter() bool {
 			if w.reservesSpace {
 				w.reservation.adjustReservedBytes(w.requestedBytes)
 			}
-			close(w.granted)
+			close(w.spaceGranted)
 			return true
 		case o.usedBytes+w.requestedBytes > o.bytesMax:
 			// Stop here. If smaller requests could overtake this one, large requests would starve.
@@ -146,14 +146,14 @@ func (o *BufferLimiter) grantSpaceToNextWaiter() bool {
 // evictStalledClients disconnects clients that have stopped reading, to free buffer space for
 // waiting calls.
 func (o *BufferLimiter) evictStalledClients() {
-	for _, victim := range o.selectEvictions(time.Now()) {
+	for _, victim := range o.selectClientsToEvict(time.Now()) {
 		guard.CloseConnection(victim.ctx)
 	}
 }
 
-// selectEvictions returns the stalled clients to disconnect, so that the first waiting call of each
-// host gets its space. It also schedules the next check.
-func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferReservation) {
+// selectClientsToEvict returns the stalled clients to disconnect, so that the first waiting call of
+// each host gets its space. It also schedules the next check.
+func (o *BufferLimiter) selectClientsToEvict(now time.Time) (victims []*BufferReservation) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.waitingHosts) == 0 {
@@ -186,10 +186,10 @@ func (o *BufferLimiter) selectStalledClients(waiting *BufferReservation, n int64
 	nextCheckIn = clientStallTimeout
 	var stalled []*BufferReservation
 	for s := range o.sendingReservations {
-		if at := guard.LastWriteProgress(s.ctx); at.After(s.sendingSince) {
-			s.sendingSince = at
+		if at := guard.LastWriteProgress(s.ctx); at.After(s.lastSendProgressAt) {
+			s.lastSendProgressAt = at
 		}
-		switch left := s.stallTimeout - now.Sub(s.sendingSince); {
+		switch left := s.stallTimeout - now.Sub(s.lastSendProgressAt); {
 		case s.reservedBytes == 0 || hostExcess > 0 && s.clientHost != waiting.clientHost:
 		case s.evicted:
 			need -= s.reservedBytes
@@ -200,7 +200,7 @@ func (o *BufferLimiter) selectStalledClients(waiting *BufferReservation, n int64
 		}
 	}
 	slices.SortFunc(stalled, func(a, b *BufferReservation) int {
-		return cmp.Or(a.sendingSince.Compare(b.sendingSince), cmp.Compare(b.reservedBytes, a.reservedBytes))
+		return cmp.Or(a.lastSendProgressAt.Compare(b.lastSendProgressAt), cmp.Compare(b.reservedBytes, a.reservedBytes))
 	})
 	for _, s := range stalled {
 		if need <= 0 {

@@ -34,7 +34,7 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 		if !s.TryTake(has.bytes) {
 			t.Fatal("the initial reservation failed")
 		}
-		s.setSendingSince(at(has.since))
+		s.setLastSendProgress(at(has.since))
 	}
 	if !newClientReservation(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
 		t.Fatal("64 MiB, and no more")
@@ -79,7 +79,7 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	o, began := NewBufferLimiter(0), time.Now()
 	slow, waiting := newClientReservation(guard.ContextWithConn(t.Context(), server), o, "host"), newClientReservation(t.Context(), o, "host")
 	must(t, slow.Take(t.Context(), hostBufferBytesMax))
-	slow.setSendingSince(began.Add(-time.Hour))
+	slow.setLastSendProgress(began.Add(-time.Hour))
 	part, written := make([]byte, 1<<20), make(chan error, 1)
 	go func() { written <- guard.WriteBuffers(server, net.Buffers{part}) }()
 	_, err = io.CopyN(io.Discard, client, int64(len(part)))
@@ -92,14 +92,14 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	}
 }
 
-func TestBufferHostLimitEvictsOnlyThatHost(t *testing.T) {
+func TestBufferEvictsOnlyFromHostAtLimit(t *testing.T) {
 	o, long := NewBufferLimiter(0), time.Now().Add(time.Hour)
 	other, own := newClientReservation(t.Context(), o, "other"), newClientReservation(t.Context(), o, "host")
 	for _, s := range []*BufferReservation{other, own} {
 		if !s.TryTake(hostBufferBytesMax - 10) {
 			t.Fatal("the initial reservation failed")
 		}
-		s.setSendingSince(time.Now())
+		s.setLastSendProgress(time.Now())
 	}
 	waiting := newClientReservation(t.Context(), o, "host")
 	if waiting.TryTake(11) || !waiting.TryTake(10) || !newClientReservation(t.Context(), o, "third").TryTake(10) {
@@ -225,16 +225,16 @@ func TestFullBufferRejectsExcessCalls(t *testing.T) {
 	if must(t, s.TakeOrReject(10)); s.reservedBytes != 10 {
 		t.Errorf("it holds %d bytes", s.reservedBytes)
 	}
-	wantReason(t, s.TakeOrReject(1), reason.Overloaded)
+	checkErrorReason(t, s.TakeOrReject(1), reason.Overloaded)
 	waited := make(chan error)
 	go func() { waited <- s.AwaitSpace(ctx, 1) }()
-	testkit.Eventually(t, "one waits", func() bool { return o.addAwaitSpaceCalls(0) == 1 })
-	o.addAwaitSpaceCalls(BufferWaitersMax - 1)
-	wantReason(t, newClientReservation(ctx, o, "host").AwaitSpace(ctx, 1), reason.Overloaded)
+	testkit.Eventually(t, "one waits", func() bool { return o.adjustCallsAwaitingSpace(0) == 1 })
+	o.adjustCallsAwaitingSpace(BufferWaitersMax - 1)
+	checkErrorReason(t, newClientReservation(ctx, o, "host").AwaitSpace(ctx, 1), reason.Overloaded)
 	must(t, newClientReservation(ctx, o, "another").AwaitSpace(ctx, 1))
 	full.Close()
 	must(t, <-waited)
-	if n := o.addAwaitSpaceCalls(0); n != BufferWaitersMax-1 {
+	if n := o.adjustCallsAwaitingSpace(0); n != BufferWaitersMax-1 {
 		t.Errorf("%d wait", n)
 	}
 }

@@ -98,13 +98,13 @@ func (l *QuotaQueue) sendDueAppends(now time.Time) {
 		return
 	}
 	if wait := l.throttledProposals[0].remainingQuotaDelay(now); l.nextSendTimer == nil {
-		l.nextSendTimer = time.AfterFunc(wait, l.onTimer)
+		l.nextSendTimer = time.AfterFunc(wait, l.onSendTimer)
 	} else {
 		l.nextSendTimer.Reset(wait)
 	}
 }
 
-func (l *QuotaQueue) onTimer() {
+func (l *QuotaQueue) onSendTimer() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sendDueAppends(time.Now())

@@ -32,7 +32,7 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 			synctest.Wait()
 			l.mu.Lock() // the timer goroutine sends under this lock
 			defer l.mu.Unlock()
-			q.fakeDispatcher.wantPending(want)
+			q.fakeDispatcher.checkPendingPayloads(want)
 		}
 		l.Send(q.admitWithQuotaDelays("ab", 0, 0))
 		after(0, "a b")
@@ -52,7 +52,7 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 			t.Errorf("it has been with the node since %d", since)
 		}
 		q.fakeDispatcher.completeOldest(7)
-		if q.wantEmpty(); held.Load() != 0 || l.queuedCount.Load() != 0 {
+		if q.checkQueueEmpty(); held.Load() != 0 || l.queuedCount.Load() != 0 {
 			t.Errorf("%d bytes are held of %d appends", held.Load(), l.queuedCount.Load())
 		}
 	})

@@ -51,7 +51,7 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
 	var denies, allows FindingList
 	for _, r := range rules.List() {
-		why := metadata.WhyRuleNeverMatches(r)
+		why := metadata.ReasonACLNeverMatches(r)
 		if why == "" {
 			continue
 		}
@@ -89,7 +89,7 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 		return nil
 	}
 	for _, r := range a.Rules().Of(acl.AnyPrincipal) {
-		if !r.Deny && metadata.WhyRuleNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
+		if !r.Deny && metadata.ReasonACLNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
 			return []*multiraftv1.HealthReason{{
 				What: "an ACL for User:* also admits anonymous clients",
 				Why:  fmt.Sprintf("the ACL %q applies to clients without credentials too, so a user who is denied can get access by leaving out the password", r),

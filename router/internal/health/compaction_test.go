@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestHealthNotesUncompactedTopics(t *testing.T) {
+func TestHealthReportsUncompactedTopics(t *testing.T) {
 	topic := func(name, policy string, compacting bool) *metav1.Topic {
-		return &metav1.Topic{Name: name, Config: &metav1.TopicConfig{Compacting: compacting, Settings: []*metav1.TopicSetting{{Name: metadata.CleanupPolicy, Value: &policy}}}}
+		return &metav1.Topic{Name: name, Config: &metav1.TopicConfig{Compacting: compacting, Settings: []*metav1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}}}}
 	}
 	topics := []*metav1.Topic{{Name: "plain"}, topic("deleting", "delete", false), topic("compacted", "compact", true), topic("old", "compact", false), topic("paused", "compact,delete", false)}
 	for _, version := range []raftcore.Version{raftcore.Version7, raftcore.Version8} {

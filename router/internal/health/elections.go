@@ -7,23 +7,23 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// recheckedGroupsMax limits how many leaderless Raft groups the health check queries a second time,
-// in case they were only transferring leadership. The controller runs fewer transfers than this at
-// a time. If more Raft groups are leaderless, transfers cannot be the cause, and none is queried
-// again.
-const recheckedGroupsMax = 64
+// leaderlessRechecksMax limits how many leaderless Raft groups the health check queries a second
+// time, in case they were only transferring leadership. The controller runs fewer transfers than
+// this at a time. If more Raft groups are leaderless, transfers cannot be the cause, and none is
+// queried again.
+const leaderlessRechecksMax = 64
 
-// GroupsToRecheck returns the Raft groups that appear leaderless although a majority of their
-// replicas is running. The caller should query them again, because a leadership transfer can cause
-// this. The new leader may respond to the status query before the transfer, and the old leader
-// after it, so that neither reports being the leader.
-func (c *ClusterView) GroupsToRecheck() (groups []uint64) {
+// LeaderlessGroupsToRecheck returns the Raft groups that appear leaderless although a majority of
+// their replicas is running. The caller should query them again, because a leadership transfer can
+// cause this. The new leader may respond to the status query before the transfer, and the old
+// leader after it, so that neither reports being the leader.
+func (c *ClusterView) LeaderlessGroupsToRecheck() (groups []uint64) {
 	for _, g := range c.raftGroups {
 		if g.leader == 0 && 2*len(g.nodesWithoutRunningReplica) < len(g.assignedNodes) {
 			groups = append(groups, uint64(g.id))
 		}
 	}
-	if len(groups) > recheckedGroupsMax {
+	if len(groups) > leaderlessRechecksMax {
 		return nil
 	}
 	return groups

@@ -25,17 +25,17 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 	in := ClusterViewInput{Meta: metadata.EmptyState(), Nodes: nodes, ReplicaNodes: func(raftcore.GroupID) []raftcore.NodeID { return nodes }}
 
 	in.StatusByNode = responses(0, 1)
-	if got := NewClusterView(in).GroupsToRecheck(); got != nil {
+	if got := NewClusterView(in).LeaderlessGroupsToRecheck(); got != nil {
 		t.Errorf("without a majority, groups to recheck = %v, want none", got)
 	}
 	in.StatusByNode = responses(0, 1, 2, 3)
-	groups := NewClusterView(in).GroupsToRecheck()
+	groups := NewClusterView(in).LeaderlessGroupsToRecheck()
 	if !slices.Equal(groups, []uint64{1}) {
 		t.Fatalf("during a transfer, groups to recheck = %v, want [1]", groups)
 	}
 	in.UpdateReplicaStatuses(groups, responses(2, 1, 2)) // node 3 does not respond to the second query
 	view := NewClusterView(in)
-	if g := view.raftGroups[0]; g.leader != 2 || len(g.nodesWithoutRunningReplica) > 0 || view.GroupsToRecheck() != nil {
+	if g := view.raftGroups[0]; g.leader != 2 || len(g.nodesWithoutRunningReplica) > 0 || view.LeaderlessGroupsToRecheck() != nil {
 		t.Errorf("after the recheck, leader = %d and missing replicas = %v, want 2 and none", g.leader, g.nodesWithoutRunningReplica)
 	}
 }

@@ -59,9 +59,9 @@ func (c *ClusterView) leaderReplicaCount(n *metav1.Node) (count int) {
 	return count
 }
 
-// kafkaNeedsUpgradeNotes returns a note if nodes have Kafka addresses but the cluster version is
+// kafkaUpgradeRequiredNotes returns a note if nodes have Kafka addresses but the cluster version is
 // too low to serve Kafka clients. A note does not make the cluster unhealthy.
-func (c *ClusterView) kafkaNeedsUpgradeNotes() []*multiraftv1.HealthReason {
+func (c *ClusterView) kafkaUpgradeRequiredNotes() []*multiraftv1.HealthReason {
 	var waiting []raftcore.NodeID
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); len(c.statusByNode[id].GetKafkaAddrs()) > 0 {
@@ -83,11 +83,11 @@ func (c *ClusterView) kafkaNeedsUpgradeNotes() []*multiraftv1.HealthReason {
 	}}
 }
 
-// autoCreateBlockNotes returns a health note for each topic name that may not be auto-created. A
-// name is blocked after a Kafka client has tried to create the topic with settings that were
+// blockedAutoCreationNotes returns a health note for each topic name that may not be auto-created.
+// A name is blocked after a Kafka client has tried to create the topic with settings that were
 // rejected. A block does not make the cluster unhealthy, because any client that may create topics
 // can cause one.
-func autoCreateBlockNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.HealthReason {
+func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.HealthReason {
 	var notes FindingList
 	if blocks.Overflowed {
 		notes.Add("auto-creation of all topics is blocked",

@@ -43,17 +43,17 @@ func TestHealthReportsClosedKafkaListener(t *testing.T) {
 	}
 }
 
-func TestHealthNotesKafkaNeedsUpgrade(t *testing.T) {
+func TestHealthReportsKafkaNeedsUpgrade(t *testing.T) {
 	c := ClusterView{meta: metadata.EmptyState(), nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}}}
-	if notes := c.kafkaNeedsUpgradeNotes(); len(notes) > 0 {
+	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
 		t.Errorf("without Kafka addresses, health reports %v", notes)
 	}
 	c.statusByNode[2].KafkaAddrs = []string{"kafka-2:9092"}
-	if notes := c.kafkaNeedsUpgradeNotes(); len(notes) != 1 || !strings.Contains(notes[0].GetWhy(), "[2]") || !strings.Contains(notes[0].GetTry(), "cluster finalize") {
+	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) != 1 || !strings.Contains(notes[0].GetWhy(), "[2]") || !strings.Contains(notes[0].GetTry(), "cluster finalize") {
 		t.Errorf("health notes %v", notes)
 	}
 	c.localClusterVersion = raftcore.Version4
-	if notes := c.kafkaNeedsUpgradeNotes(); len(notes) > 0 {
+	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
 		t.Errorf("once the version is raised health reports %v", notes)
 	}
 }

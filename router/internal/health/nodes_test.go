@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestHealthSuggestsRecoverWithoutMajority(t *testing.T) {
+func TestHealthAdvisesRecoveryIfMajorityIsDown(t *testing.T) {
 	all := []raftcore.NodeID{1, 2, 3, 4, 5}
 	// The test partition is on nodes 3 to 5. Each map key is a number of running nodes, counted
 	// from node 1. Its value is the index of the first problem that suggests disaster recovery, or

@@ -17,16 +17,16 @@ import (
 // any one rack.
 const faultTolerantRacksMin = 3
 
-// rackCheck finds the Raft groups that would stop if one rack failed.
-type rackCheck struct {
+// rackFailureCheck finds the Raft groups that would stop if one rack failed.
+type rackFailureCheck struct {
 	view                   *ClusterView
 	layout                 metadata.RackLayout
 	rebalancingEnabled     bool
 	rebalancingEverEnabled bool // rebalancing has been turned on, even if it is paused now
 }
 
-func newRackCheck(c *ClusterView) rackCheck {
-	return rackCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta), metadata.RebalancingEverEnabled(c.meta)}
+func newRackFailureCheck(c *ClusterView) rackFailureCheck {
+	return rackFailureCheck{c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta), metadata.RebalancingWasConfigured(c.meta)}
 }
 
 // findings returns a problem for each rack whose failure would stop some Raft groups, if a safer
@@ -36,7 +36,7 @@ func newRackCheck(c *ClusterView) rackCheck {
 // A cluster that was upgraded from a release without rebalancing gets notes instead of problems,
 // until an operator turns rebalancing on. Problems make the cluster unhealthy, and would block
 // upgrade scripts that wait for a healthy cluster.
-func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
+func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 	if !slices.ContainsFunc(r.layout.Racks(), func(rack string) bool { return rack != "" }) {
 		return nil, nil
 	}
@@ -45,12 +45,12 @@ func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 	for _, rack := range slices.Sorted(maps.Keys(movable)) {
 		groups := movable[rack]
 		movableList.Add(fmt.Sprintf("%s would stop if rack %s fails; being moved: %d", groups, quote.Printable(rack), groups.movingGroupCount),
-			groups.explanation(), r.repairAdvice())
+			groups.explainLostMajority(), r.rebalancingAdvice())
 	}
 	for _, rack := range slices.Sorted(maps.Keys(pinned)) {
 		groups := pinned[rack]
 		pinnedList.Add(fmt.Sprintf("%s with pinned replicas would stop if rack %s fails", groups, quote.Printable(rack)),
-			groups.explanation()+". An operator chose these nodes, so the replicas are not moved automatically",
+			groups.explainLostMajority()+". An operator chose these nodes, so the replicas are not moved automatically",
 			"move the replicas yourself, or allow automatic moves: "+quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
 	}
 	notes = append(pinnedList.findingsWithOverflowSummary(), r.layoutNotes()...)
@@ -60,14 +60,14 @@ func (r rackCheck) findings() (problems, notes []*multiraftv1.HealthReason) {
 	return movableList.findingsWithOverflowSummary(), notes
 }
 
-func (r rackCheck) supportsRepair() bool {
+func (r rackFailureCheck) supportsRebalancing() bool {
 	return max(r.view.meta.Version(), r.view.localClusterVersion).Has(raftcore.FeatureRebalancing)
 }
 
 // dependentGroupsByRack returns, for each rack, the Raft groups that would lose their majority if
 // the rack failed. It omits Raft groups for which no safer placement exists. Pinned partitions,
 // whose nodes an operator chose, are returned separately.
-func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]rackDependentGroups) {
+func (r rackFailureCheck) dependentGroupsByRack() (movable, pinned map[string]rackDependentGroups) {
 	movable, pinned = map[string]rackDependentGroups{}, map[string]rackDependentGroups{}
 	for i := range r.view.raftGroups {
 		g := &r.view.raftGroups[i]
@@ -76,8 +76,8 @@ func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]rackDepen
 			voters = r.view.metadataVoters()
 			hasTooManyVoters = len(voters) > r.layout.MetadataVotersMax()
 		}
-		rack, critical := r.layout.CriticalRack(voters)
-		if !critical || !hasTooManyVoters && !r.layout.CanRelieveCriticalRack(voters) {
+		rack, critical := r.layout.RackWithMostVoters(voters)
+		if !critical || !hasTooManyVoters && !r.layout.CanImproveRackTolerance(voters) {
 			continue
 		}
 		byRack := movable
@@ -94,11 +94,11 @@ func (r rackCheck) dependentGroupsByRack() (movable, pinned map[string]rackDepen
 	return movable, pinned
 }
 
-// repairAdvice returns what the operator must do next, so that rebalancing spreads the replicas
-// safely over the racks.
-func (r rackCheck) repairAdvice() string {
+// rebalancingAdvice returns what the operator must do next, so that rebalancing spreads the
+// replicas safely over the racks.
+func (r rackFailureCheck) rebalancingAdvice() string {
 	const resume = "mrctl cluster rebalance --resume"
-	if !r.supportsRepair() {
+	if !r.supportsRebalancing() {
 		return fmt.Sprintf("automatic repair requires cluster version %d. Upgrade all nodes, run mrctl cluster finalize, and then run %s", raftcore.FeatureRebalancing.Version(), resume)
 	}
 	if !r.rebalancingEnabled {
@@ -119,7 +119,7 @@ func (r rackCheck) repairAdvice() string {
 // layoutNotes returns health notes if the racks prevent a safe or even placement of replicas: some
 // nodes have no rack, there are fewer than three racks, or one rack has far fewer nodes than
 // another.
-func (r rackCheck) layoutNotes() []*multiraftv1.HealthReason {
+func (r rackFailureCheck) layoutNotes() []*multiraftv1.HealthReason {
 	var notes FindingList
 	racks := r.layout.Racks()
 	switch {
@@ -192,7 +192,7 @@ func (d rackDependentGroups) String() string {
 	return strings.Join(parts, "")
 }
 
-func (d rackDependentGroups) explanation() string {
+func (d rackDependentGroups) explainLostMajority() string {
 	return fmt.Sprintf("the voters outside this rack are not a majority. For example, %s has its voters on nodes %v", d.exampleGroup.displayName, d.exampleVoters)
 }
 

@@ -39,7 +39,7 @@ func (g *raftGroupState) startAutomaticMove(to ...raftcore.NodeID) {
 	g.placement.Moving, g.placement.Open = true, metadata.Target{Voters: membersOn(to), Reason: metav1.MoveReason_MOVE_REASON_RACK}
 }
 
-func joinSummaries(findings []*multiraftv1.HealthReason) string {
+func joinFindingSummaries(findings []*multiraftv1.HealthReason) string {
 	var all []string
 	for _, f := range findings {
 		all = append(all, f.GetWhat())
@@ -70,17 +70,17 @@ func TestRackFindings(t *testing.T) {
 		{"two racks", newViewWithRacks("abab", spread, spread), "", "the nodes are in fewer than three racks"},
 		{"a node without a rack", newViewWithRacks("abca-", spread, twoInA), "", "nodes [5] have no rack"},
 	} {
-		check := newRackCheck(tt.view)
+		check := newRackFailureCheck(tt.view)
 		check.rebalancingEverEnabled = tt.view != upgrading
 		problems, notes := check.findings()
-		if joinSummaries(problems) != tt.problems || joinSummaries(notes) != tt.notes {
-			t.Errorf("%s: problems %q, notes %q", tt.name, joinSummaries(problems), joinSummaries(notes))
+		if joinFindingSummaries(problems) != tt.problems || joinFindingSummaries(notes) != tt.notes {
+			t.Errorf("%s: problems %q, notes %q", tt.name, joinFindingSummaries(problems), joinFindingSummaries(notes))
 		}
 	}
 }
 
 func TestRackRepairAdvice(t *testing.T) {
-	r := newRackCheck(newViewWithRacks("abca", nodeIDs{1, 2, 3}))
+	r := newRackFailureCheck(newViewWithRacks("abca", nodeIDs{1, 2, 3}))
 	for _, step := range []struct {
 		change func()
 		want   string
@@ -90,8 +90,8 @@ func TestRackRepairAdvice(t *testing.T) {
 		{func() { delete(r.view.statusByNode, 3) }, "start the nodes of rack c"},
 		{func() { r.view.localClusterVersion-- }, "automatic repair requires cluster version 8"},
 	} {
-		if step.change(); !strings.HasPrefix(r.repairAdvice(), step.want) {
-			t.Errorf("got %q, want %q", r.repairAdvice(), step.want)
+		if step.change(); !strings.HasPrefix(r.rebalancingAdvice(), step.want) {
+			t.Errorf("got %q, want %q", r.rebalancingAdvice(), step.want)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestRackRepairAdvice(t *testing.T) {
 func TestReasonsNotToStopRack(t *testing.T) {
 	c := newViewWithRacks("abcabc", nodeIDs{1, 2, 3}, nodeIDs{1, 4, 2})
 	for rack, want := range map[string]string{"a": "the partition would lose its quorum without rack a", "b": "", "c": ""} { // order does not matter
-		if got := joinSummaries(c.ReasonsNotToStopRack(rack)); got != want {
+		if got := joinFindingSummaries(c.ReasonsNotToStopRack(rack)); got != want {
 			t.Errorf("rack %s: %q", rack, got)
 		}
 	}
@@ -111,7 +111,7 @@ func TestReasonsNotToStopRack(t *testing.T) {
 
 // During joint consensus, a node may stop only if both the old and the new voters keep a majority.
 // The test partition is moving from nodes 1, 2 and 3 to nodes 1, 2 and 4.
-func TestStopDuringMembershipChange(t *testing.T) {
+func TestSafeToStopDuringMembershipChange(t *testing.T) {
 	for _, tt := range []struct {
 		name             string
 		automatic        bool

@@ -14,13 +14,13 @@ import (
 // HealthReport returns the cluster's health report. authorizationEnabled is true if ACLs are
 // enforced.
 func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.ClusterHealthResponse {
-	reasons, notes := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...), append(c.upgradeProgressNotes(), c.kafkaNeedsUpgradeNotes()...)
+	reasons, notes := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...), append(c.upgradeProgressNotes(), c.kafkaUpgradeRequiredNotes()...)
 	if few := c.underReplicationFindings(); c.canChangeReplicationFactor() {
 		reasons = append(reasons, few...)
 	} else {
 		notes = append(notes, few...)
 	}
-	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){c.metadataVoterFindings, c.kafkaAddressFindings, newRackCheck(c).findings} {
+	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){c.metadataVoterFindings, c.kafkaAddressFindings, newRackFailureCheck(c).findings} {
 		moreReasons, moreNotes := check()
 		reasons, notes = append(reasons, moreReasons...), append(notes, moreNotes...)
 	}
@@ -29,7 +29,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 		notes = append(notes, anonymousAccessNotes(c.meta.Access())...)
 	}
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
-	notes = slices.Concat(notes, c.plaintextListenerNotes(), autoCreateBlockNotes(c.meta.AutoCreateBlocks()),
+	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
 		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)), longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode))
 	return &multiraftv1.ClusterHealthResponse{Healthy: len(reasons) == 0, Reasons: reasons, Notes: notes}
 }

@@ -95,7 +95,7 @@ func TestQuorumReportedLostOnlyWhenCertain(t *testing.T) {
 	}
 }
 
-func TestLostQuorumAdviceHasEndOffset(t *testing.T) {
+func TestLostQuorumExportCommandHasEndOffset(t *testing.T) {
 	for _, c := range []struct {
 		replicas []*multiraftv1.ReplicaStatus
 		want     string

@@ -19,7 +19,7 @@ func (c *ClusterView) ReasonsNotToStopNode(n raftcore.NodeID) []*multiraftv1.Hea
 		}
 		return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s. Then run mrctl node drain %d", c.addrForJoinCommand(n), n)
 	})
-	return shutdownCheck{c, []raftcore.NodeID{n}, "node", fmt.Sprint(n), advice}.reasons()
+	return shutdownCheck{c, []raftcore.NodeID{n}, "node", fmt.Sprint(n), advice}.reasonsNotToStop()
 }
 
 // ReasonsNotToStopRack is like ReasonsNotToStopNode for stopping all nodes of a rack together.
@@ -33,7 +33,7 @@ func (c *ClusterView) ReasonsNotToStopRack(rack string) []*multiraftv1.HealthRea
 	advice := func() string {
 		return "spread the replicas over at least three racks, which requires a replication factor of at least 3. For the repair that is possible now, run mrctl cluster health"
 	}
-	return shutdownCheck{c, nodes, "rack", quote.Printable(rack), advice}.reasons()
+	return shutdownCheck{c, nodes, "rack", quote.Printable(rack), advice}.reasonsNotToStop()
 }
 
 // shutdownCheck finds the Raft groups that might lose their quorum if some nodes stopped together.
@@ -50,7 +50,7 @@ type shutdownCheck struct {
 
 func (s shutdownCheck) stopsNode(n raftcore.NodeID) bool { return slices.Contains(s.nodesToStop, n) }
 
-func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
+func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 	var needs FindingList
 	for i := range s.view.raftGroups {
 		g := &s.view.raftGroups[i]
@@ -68,7 +68,7 @@ func (s shutdownCheck) reasons() []*multiraftv1.HealthReason {
 				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
 					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.targetKind, s.targetName),
 						fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(voters)),
-						s.advice(g, voters))
+						s.safeStopAdvice(g, voters))
 					break
 				}
 			}
@@ -110,9 +110,10 @@ func (s shutdownCheck) isReplicaDown(g *raftGroupState, n raftcore.NodeID) bool 
 	return slices.Contains(g.nodesWithoutRunningReplica, n) || s.view.statusByNode[n] == nil || g.hasFailedReplicaOn(n)
 }
 
-// advice returns what the operator should do before s.nodesToStop can be stopped safely. It prefers
-// restarting the Raft group's other voters to moving replicas, because a restart copies no data.
-func (s shutdownCheck) advice(g *raftGroupState, voters []raftcore.NodeID) string {
+// safeStopAdvice returns what the operator should do before s.nodesToStop can be stopped safely. It
+// prefers restarting the Raft group's other voters to moving replicas, because a restart copies no
+// data.
+func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeID) string {
 	var down, behind []raftcore.NodeID
 	for _, n := range voters {
 		switch {

@@ -29,7 +29,7 @@ func newTestClusterView(nodes uint64, metadataVoters []raftcore.NodeID, down ...
 	return c
 }
 
-func TestStopAdvisesDrainOnlyWithSpareNode(t *testing.T) {
+func TestDrainAdvisedOnlyWithSpareNode(t *testing.T) {
 	three, behind := []raftcore.NodeID{1, 2, 3}, newTestClusterView(4, []raftcore.NodeID{1, 2, 3})
 	behind.raftGroups[1].laggingNodes = []raftcore.NodeID{3}
 	withSpare := newTestClusterView(4, three)

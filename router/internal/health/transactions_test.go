@@ -7,7 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func TestHealthNotesLongTransactions(t *testing.T) {
+func TestHealthReportsLongTransactions(t *testing.T) {
 	const now = 1_000_000
 	partition := func(number int, id string, ageMillis int64) raftGroupState {
 		return mergeReplicaStatuses(raftGroupState{topic: "t", partition: number}, []*multiraftv1.ReplicaStatus{{Role: multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER,

@@ -36,7 +36,7 @@ func divergedNodes(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Re
 		if st.GetFailure() != "" || st.GetApplied() != leader.GetApplied() {
 			continue
 		}
-		hashed := min(st.GetVersion(), leader.GetVersion()) >= uint32(raftcore.FeatureVersionedState.Version())
+		hashed := min(st.GetVersion(), leader.GetVersion()) >= uint32(raftcore.FeatureStoredClusterVersion.Version())
 		if st.GetHash() != leader.GetHash() || hashed && st.GetMachineHash() != leader.GetMachineHash() {
 			nodes = append(nodes, raftcore.NodeID(st.GetNodeId()))
 		}

@@ -52,10 +52,10 @@ type fetchPosition struct {
 	session           *SessionActivity // nil unless the partition is in a fetch session
 }
 
-// syncWithSession advances fetchedAt to the time of the latest request in the position's fetch
-// session. An incremental Fetch covers all partitions of its session, even those that it does not
-// list.
-func (p *fetchPosition) syncWithSession() {
+// refreshTimeFromSession advances fetchedAt to the time of the latest request in the position's
+// fetch session. An incremental Fetch covers all partitions of its session, even those that it does
+// not list.
+func (p *fetchPosition) refreshTimeFromSession() {
 	if p.session == nil {
 		return
 	}
@@ -97,7 +97,7 @@ func (f *fetchTracker) leastRecentPosition() *fetchPosition {
 	oldest := &f.positions[0]
 	for i := range f.positions {
 		pos := &f.positions[i]
-		if pos.syncWithSession(); pos.fetchedAt.Before(oldest.fetchedAt) {
+		if pos.refreshTimeFromSession(); pos.fetchedAt.Before(oldest.fetchedAt) {
 			oldest = pos
 		}
 	}
@@ -111,7 +111,7 @@ func (f *fetchTracker) leaveSession(session *SessionActivity) {
 	defer f.mu.Unlock()
 	for i := range f.positions {
 		if pos := &f.positions[i]; pos.session == session {
-			pos.syncWithSession()
+			pos.refreshTimeFromSession()
 			pos.session = nil
 		}
 	}
@@ -121,7 +121,7 @@ func (f *fetchTracker) leaveSession(session *SessionActivity) {
 // position's fetch session counts as a fetch.
 func (f *fetchTracker) expireStalePositions(now time.Time) {
 	for i := range f.positions {
-		f.positions[i].syncWithSession()
+		f.positions[i].refreshTimeFromSession()
 	}
 	f.positions = slices.DeleteFunc(f.positions, func(pos fetchPosition) bool { return now.Sub(pos.fetchedAt) > fetcherTTL })
 	if len(f.positions) == 0 {

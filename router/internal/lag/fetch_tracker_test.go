@@ -43,7 +43,7 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 
 // Each request in a fetch session counts as a fetch from the session's idle partitions. That stops
 // when a partition leaves the session, for example because the consumer pauses it.
-func TestFetchTrackerFollowsSession(t *testing.T) {
+func TestFetchTrackerCountsSessionRequests(t *testing.T) {
 	var f fetchTracker
 	var session SessionActivity
 	began, consumer := time.Now(), Fetcher{Client: "program", Host: "here"}

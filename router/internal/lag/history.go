@@ -11,18 +11,18 @@ import (
 // intervals, whose default length is defaultMeasurementInterval.
 const (
 	defaultMeasurementInterval = 10 * time.Second
-	// normalLagIntervalsMax is the largest lag that counts as normal, in measurement intervals.
+	// acceptableLagIntervalsMax is the largest lag that counts as normal, in measurement intervals.
 	// Clients usually commit every 5 s, so a few seconds of lag are expected.
-	normalLagIntervalsMax = 1
+	acceptableLagIntervalsMax = 1
 	// stallThresholdIntervals is the number of measurement intervals without a commit or a fetch
 	// after which a member counts as stalled. A member's lag is not diagnosed until it has been
 	// observed this long.
 	stallThresholdIntervals = 6
 	historySamplesMax       = 30
-	// churnReassignmentsMin is the number of times that a partition must pass to a new member
+	// memberChurnThreshold is the number of times that a partition must pass to a new member
 	// before its consumer group counts as unstable. Only the last historySamplesMax measurement
 	// intervals count.
-	churnReassignmentsMin = 3
+	memberChurnThreshold = 3
 )
 
 // lagHistory holds a consumer group's recent lag samples for one partition. The samples are
@@ -55,7 +55,7 @@ func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory
 		n.memberAssignmentTimes = h.memberAssignmentTimes
 	}
 	if member != "" {
-		n.memberAssignmentTimes = append(slices.Clone(n.memberAssignmentTimes[max(0, len(n.memberAssignmentTimes)-churnReassignmentsMin+1):]), at)
+		n.memberAssignmentTimes = append(slices.Clone(n.memberAssignmentTimes[max(0, len(n.memberAssignmentTimes)-memberChurnThreshold+1):]), at)
 	}
 	return n
 }
@@ -64,7 +64,7 @@ func (h *lagHistory) resetForMember(member string, at time.Duration) *lagHistory
 // recently, which suggests that members keep joining and leaving the consumer group.
 func (h *lagHistory) hasMemberChurn(now, interval time.Duration) bool {
 	n := len(h.memberAssignmentTimes)
-	return n == churnReassignmentsMin && now-h.memberAssignmentTimes[0] < historySamplesMax*interval && now-h.memberAssignmentTimes[n-1] < stallThresholdIntervals*interval
+	return n == memberChurnThreshold && now-h.memberAssignmentTimes[0] < historySamplesMax*interval && now-h.memberAssignmentTimes[n-1] < stallThresholdIntervals*interval
 }
 
 func (h *lagHistory) add(p lagSample) {
@@ -93,7 +93,7 @@ type lagDiagnosis struct {
 // sinceLastFetch is negative if that member has not fetched recently.
 func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Duration) lagDiagnosis {
 	stallTime := stallThresholdIntervals * interval
-	if now.timeLag < normalLagIntervalsMax*interval || len(h.samples) == 0 || h.isFirstCommit(now) || now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
+	if now.timeLag < acceptableLagIntervalsMax*interval || len(h.samples) == 0 || h.isFirstCommit(now) || now.sinceTrackerStart-h.samples[0].sinceTrackerStart < stallTime {
 		return lagDiagnosis{}
 	}
 	sinceCommit, longestGap := h.commitIntervals(now)
@@ -105,7 +105,7 @@ func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Durat
 		return lagDiagnosis{cause: multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING}
 	case sinceCommit >= window:
 		return lagDiagnosis{cause: multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING}
-	case h.minLag(now, window) < normalLagIntervalsMax*interval:
+	case h.minLag(now, window) < acceptableLagIntervalsMax*interval:
 		// The lag has recently been normal, so the consumer catches up whenever it commits.
 		return lagDiagnosis{}
 	}

@@ -89,10 +89,10 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
 	// Assume that the consumer group uses read_committed. The exception is a position past the last
 	// stable offset, which only read_uncommitted can reach.
-	committedOnly, invisible := from <= st.LastStable, &consumerActivityOf(h).invisibleOffsets
+	committedOnly, invisible := from <= st.LastStable, &consumerActivityOf(h).skippableOffsets
 	next, end := from, st.HighWatermark
 	if committedOnly {
-		next, end = min(invisible.skip(from), st.LastStable), st.LastStable
+		next, end = min(invisible.advancePastRange(from), st.LastStable), st.LastStable
 	}
 	if a.End, a.Next = new(int64(end)), int64(next); next == end {
 		return nil
@@ -101,7 +101,7 @@ func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.
 	if p == nil {
 		return err
 	}
-	next, err = p.firstVisibleOffset(next, end, committedOnly, &m.searchBytesLeft)
+	next, err = p.firstConsumableOffset(next, end, committedOnly, &m.searchBytesLeft)
 	if a.Next = int64(next); committedOnly {
 		invisible.add(from, next)
 	}
@@ -125,7 +125,7 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 		}
 	}
 	generation, err := store.CurrentKeyGeneration(m.storeView, g)
-	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrTombstone) {
+	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrReplicaDeleted) {
 		return nil, nil
 	}
 	if err != nil {

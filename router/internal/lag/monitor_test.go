@@ -28,7 +28,7 @@ func (fakeTwoReplicaCluster) ReplicaNodes(*dispatch.Table, raftcore.GroupID) []r
 
 // The monitor must query the followers if the leader has seen no recent fetch from a consumer. The
 // consumer may have been redirected to a follower.
-func TestMonitorQueriesFollowersOfIdleLeader(t *testing.T) {
+func TestMonitorQueriesFollowersIfNoRecentFetch(t *testing.T) {
 	mon := NewMonitor(NewTracker(0), fakeTwoReplicaCluster{}, fakeTwoReplicaCluster{}, nil)
 	for sinceLastFetch, want := range map[time.Duration]int{-1: 1, time.Second: 0, defaultMeasurementInterval: 1} { // order does not matter
 		m := &Measurement{query: &multiraftv1.LagQuestion{MemberId: "m"}, LeaderResponse: &multiraftv1.LagAnswer{End: new(int64(1))}, SinceLastFetch: sinceLastFetch}

@@ -125,7 +125,7 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 			fmt.Sprintf("make the consumer (%s) commit offsets after processing, with enable.auto.commit or an explicit commit. If it is already set up to commit, check its log for a record that fails repeatedly", consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:
 		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
-			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", churnReassignmentsMin)),
+			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", memberChurnThreshold)),
 			fmt.Sprintf("check the logs of the consumer (%s) and its host for crashes or out-of-memory kills. Also check for slow processing: a consumer that takes too long on a record is removed from its group", consumer))
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		why := "records arrive faster than the consumer reads them, so it will not catch up"

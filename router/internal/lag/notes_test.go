@@ -126,7 +126,7 @@ func TestSlowMemberIsNotReportedAsStalled(t *testing.T) {
 	}
 }
 
-func TestNonMemberCommitCountsAsConsumer(t *testing.T) {
+func TestRecentCommitImpliesActiveConsumer(t *testing.T) {
 	now := time.Now()
 	for name, test := range map[string]struct {
 		state          multiraftv1.ConsumerGroupState

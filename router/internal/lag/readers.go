@@ -15,7 +15,7 @@ type replicaConsumerActivity struct {
 	fetches       fetchTracker
 	tracedAppends tracedAppends
 
-	invisibleOffsets invisibleOffsetRange
+	skippableOffsets skippableOffsetRange
 }
 
 func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
@@ -28,7 +28,7 @@ func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
 
 // RecordFetch records that a consumer fetches from a replica, starting at the given offset. tracer
 // and session may be nil. Later requests in the fetch session count as fetches at the same offset,
-// until LeaveSession is called.
+// until LeaveFetchSession is called.
 func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, fetcher Fetcher, session *SessionActivity, from raftcore.Offset) {
 	r, now := consumerActivityOf(h), time.Now()
 	if f := r.fetches.recordFetch(fetcher, session, from, now); tracer != nil {
@@ -36,8 +36,8 @@ func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, fetcher Fetcher, sess
 	}
 }
 
-// LeaveSession records that a fetch session no longer fetches from a replica.
-func LeaveSession(h *dispatch.Hosted, session *SessionActivity) {
+// LeaveFetchSession records that a fetch session no longer fetches from a replica.
+func LeaveFetchSession(h *dispatch.Hosted, session *SessionActivity) {
 	consumerActivityOf(h).fetches.leaveSession(session)
 }
 

@@ -13,9 +13,9 @@ import (
 const (
 	tracedAppendsMax = 64               // limit per replica; the oldest traced append is dropped first
 	tracedAppendTTL  = 10 * time.Minute // how long to wait for a fetch and an offset commit
-	// consumerSpansMax limits the trace spans that consumers add to one traced append. The limit
-	// applies separately to "fetch" spans and to "consume" (offset commit) spans.
-	consumerSpansMax = 16
+	// consumerSpansPerAppendMax limits the trace spans that consumers add to one traced append. The
+	// limit applies separately to "fetch" spans and to "consume" (offset commit) spans.
+	consumerSpansPerAppendMax = 16
 )
 
 // tracedAppends holds a replica's recent appends that were sampled for tracing. Their traces get a
@@ -33,7 +33,7 @@ type tracedAppend struct {
 	firstOffset, endOffsetExclusive raftcore.Offset
 	storedAt                        time.Time
 	fetches                         []tracedFetch
-	committedByGroups               []string // consumer groups that have committed the records
+	groupsThatCommitted             []string // consumer groups that have committed the records
 }
 
 // tracedFetch records that a consumer has fetched the records of a traced append.
@@ -83,7 +83,7 @@ func (ta *tracedAppend) emitFetchSpan(t actors.Tracer, fetcher Fetcher, now time
 			return
 		}
 	}
-	if len(ta.fetches) == consumerSpansMax {
+	if len(ta.fetches) == consumerSpansPerAppendMax {
 		return
 	}
 	span := t.Start(trace.SpanFetch, ta.span).As(trace.Consumer).Set(fetcher.spanAttrs()...)
@@ -125,15 +125,15 @@ func (ts *tracedAppends) recordCommit(t actors.Tracer, q *multiraftv1.LagQuestio
 // The parent span is the fetch span of the member that is assigned the partition. If that member
 // has none, the parent is the append's first fetch span.
 func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuestion) {
-	for _, g := range ta.committedByGroups {
+	for _, g := range ta.groupsThatCommitted {
 		if g == q.GetConsumerGroup() {
 			return
 		}
 	}
-	if len(ta.committedByGroups) == consumerSpansMax {
+	if len(ta.groupsThatCommitted) == consumerSpansPerAppendMax {
 		return
 	}
-	ta.committedByGroups = append(ta.committedByGroups, q.GetConsumerGroup())
+	ta.groupsThatCommitted = append(ta.groupsThatCommitted, q.GetConsumerGroup())
 	from := ta.fetches[0]
 	for _, a := range ta.fetches {
 		if a.fetcher.Member == q.GetMemberId() || a.fetcher.Member == "" && a.fetcher.Client == q.GetClientId() && a.fetcher.Host == q.GetHost() {

@@ -20,19 +20,20 @@ const (
 	searchBytesPerCallMax = 32 << 20
 )
 
-// invisibleOffsetRange caches a range of offsets that holds only transaction markers and aborted
+// skippableOffsetRange caches a range of offsets that holds only transaction markers and aborted
 // records, which consumers never receive. Such a range never changes.
 //
 // Lag queries skip the cached range without reading it, so measuring an idle consumer group needs
 // no read. A query that reaches its read limit within the range also makes progress, because the
 // next measurement continues where it stopped.
-type invisibleOffsetRange struct {
+type skippableOffsetRange struct {
 	mu       sync.Mutex
 	from, to raftcore.Offset
 }
 
-// skip returns the end of the cached range if offset o is inside the range. Otherwise it returns o.
-func (r *invisibleOffsetRange) skip(o raftcore.Offset) raftcore.Offset {
+// advancePastRange returns the end of the cached range if offset o is inside the range. Otherwise
+// it returns o.
+func (r *skippableOffsetRange) advancePastRange(o raftcore.Offset) raftcore.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.from <= o && o < r.to {
@@ -43,7 +44,7 @@ func (r *invisibleOffsetRange) skip(o raftcore.Offset) raftcore.Offset {
 
 // add merges the range [from, to) into the cached range. If there is a gap between the two ranges,
 // it keeps only the range with the higher offsets.
-func (r *invisibleOffsetRange) add(from, to raftcore.Offset) {
+func (r *skippableOffsetRange) add(from, to raftcore.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -63,13 +64,13 @@ type storedPartition struct {
 	entries   partition.RaftEntrySource
 }
 
-// firstVisibleOffset returns the offset of the first record in [from, end) that a consumer would
+// firstConsumableOffset returns the offset of the first record in [from, end) that a consumer would
 // receive, or end if there is none. It subtracts the size of the Raft entries that it reads from
 // bytesLeft.
 //
 // The search stops early after searchReadsPerQueryMax reads, or when bytesLeft is used up. It then
 // returns the offset that it has reached.
-func (p *storedPartition) firstVisibleOffset(from, end raftcore.Offset, committedOnly bool, bytesLeft *int) (raftcore.Offset, error) {
+func (p *storedPartition) firstConsumableOffset(from, end raftcore.Offset, committedOnly bool, bytesLeft *int) (raftcore.Offset, error) {
 	if has, err := partition.HasTransactions(p.view, p.keyPrefix); !has || err != nil {
 		return from, err
 	}
@@ -79,7 +80,7 @@ func (p *storedPartition) firstVisibleOffset(from, end raftcore.Offset, committe
 		return at, data, err
 	}
 	for reads := 0; from < end && reads < searchReadsPerQueryMax && (reads == 0 || *bytesLeft > 0); reads++ {
-		c, err := partition.Read(p.view, p.keyPrefix, countedEntries, from, partition.ReadOptions{MaxBytes: 1, IndexRowsPerScan: 2, CommittedOnly: committedOnly})
+		c, err := partition.Read(p.view, p.keyPrefix, countedEntries, from, partition.ReadOptions{MaxBytes: 1, IndexRowsPerScan: 2, ReadCommitted: committedOnly})
 		var outOfRange *partition.OutOfRangeError
 		switch {
 		case errors.As(err, &outOfRange):

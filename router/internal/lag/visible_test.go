@@ -6,8 +6,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestInvisibleRangeKeepsLatestRange(t *testing.T) {
-	var r invisibleOffsetRange
+func TestSkippableRangeKeepsHighestOffsets(t *testing.T) {
+	var r skippableOffsetRange
 	for _, step := range []struct{ from, to, skipFrom, want raftcore.Offset }{
 		{10, 20, 10, 20},
 		{20, 30, 10, 30}, // an adjacent range extends the cached one
@@ -17,8 +17,8 @@ func TestInvisibleRangeKeepsLatestRange(t *testing.T) {
 		{31, 35, 30, 30}, // a later range replaces the cached one; offset 30 is between them
 		{31, 32, 31, 35},
 	} {
-		if r.add(step.from, step.to); r.skip(step.skipFrom) != step.want {
-			t.Errorf("%+v: got offset %d", step, r.skip(step.skipFrom))
+		if r.add(step.from, step.to); r.advancePastRange(step.skipFrom) != step.want {
+			t.Errorf("%+v: got offset %d", step, r.advancePastRange(step.skipFrom))
 		}
 	}
 }

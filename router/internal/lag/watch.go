@@ -60,7 +60,7 @@ func (w *Tracker) useCachedAppendTime(st *Measurement) {
 // diagnoseLagCause sets the likely cause of the lag in st.Position.
 func (w *Tracker) diagnoseLagCause(st *Measurement) {
 	p, now := st.Position, time.Since(w.createdAt)
-	if p.GetLagMs() < (normalLagIntervalsMax * w.measurementInterval).Milliseconds() {
+	if p.GetLagMs() < (acceptableLagIntervalsMax * w.measurementInterval).Milliseconds() {
 		return
 	}
 	w.mu.Lock()
@@ -121,7 +121,7 @@ func (w *Tracker) propagateSlowConsumerCause(all []*Measurement) {
 	}
 	for _, st := range all {
 		busy := slow[member{st.key.group, st.Position.GetMemberId()}]
-		if busy == nil || st.Position.GetLagMs() < (normalLagIntervalsMax*w.measurementInterval).Milliseconds() {
+		if busy == nil || st.Position.GetLagMs() < (acceptableLagIntervalsMax*w.measurementInterval).Milliseconds() {
 			continue
 		}
 		if c := st.Position.GetCause(); c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {

@@ -20,17 +20,17 @@ const (
 // Key identifies a cached read. It holds everything that determines the result of a read, except
 // the offset and the byte limit.
 type Key struct {
-	Group   raftcore.GroupID
-	Version actors.StoreVersion
+	RaftGroup    raftcore.GroupID
+	StoreVersion actors.StoreVersion
 	// These fields copy the read options of the same names in partition.ReadOptions.
 	CommittedOnly, WithMarkers, WithAppendTimes bool
 }
 
 // Cache holds the latest reads at the ends of a node's partitions. The zero value is an empty cache.
 // It is safe for concurrent use.
-type Cache struct{ slots [slotCount]slot }
+type Cache struct{ slots [slotCount]cacheSlot }
 
-type slot struct {
+type cacheSlot struct {
 	mu           sync.Mutex
 	key          Key
 	cachedResult *cachedRead // nil until key has been read twice; a single read is not cached
@@ -46,7 +46,7 @@ type cachedRead struct {
 // Get returns the result of a read from the given offset, if it is cached and has at most bytesMax
 // bytes. The caller owns the batches.
 func (c *Cache) Get(key Key, from raftcore.Offset, bytesMax int) (partition.Chunk, bool) {
-	s := &c.slots[key.Group%slotCount]
+	s := &c.slots[key.RaftGroup%slotCount]
 	s.mu.Lock()
 	read, matches := s.cachedResult, s.key == key
 	s.mu.Unlock()
@@ -73,7 +73,7 @@ func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
 	if chunk.Next != end || len(chunk.Batches) == 0 || totalBytes(chunk.Batches) > slotBytesMax {
 		return
 	}
-	s := &c.slots[key.Group%slotCount]
+	s := &c.slots[key.RaftGroup%slotCount]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.key != key {

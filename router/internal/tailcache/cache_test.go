@@ -34,7 +34,7 @@ func putTwice(c *Cache, key Key, from raftcore.Offset, chunk partition.Chunk) {
 }
 
 func TestCacheHitEqualsReadFromStore(t *testing.T) {
-	c, key := new(Cache), Key{Group: 7}
+	c, key := new(Cache), Key{RaftGroup: 7}
 	c.Put(key, 12, readToEnd(t, 12, 1))
 	if _, ok := c.Get(key, 12, slotBytesMax); ok {
 		t.Error("the first read was cached")
@@ -59,9 +59,9 @@ func TestCacheHitEqualsReadFromStore(t *testing.T) {
 }
 
 func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
-	c, key, chunk := new(Cache), Key{Group: 7}, readToEnd(t, 10, 1)
+	c, key, chunk := new(Cache), Key{RaftGroup: 7}, readToEnd(t, 10, 1)
 	putTwice(c, key, 10, chunk)
-	for _, other := range []Key{{Group: 7 + slotCount}, {Group: 7, CommittedOnly: true}, {Group: 7, WithMarkers: true}, {Group: 7, WithAppendTimes: true}} {
+	for _, other := range []Key{{RaftGroup: 7 + slotCount}, {RaftGroup: 7, CommittedOnly: true}, {RaftGroup: 7, WithMarkers: true}, {RaftGroup: 7, WithAppendTimes: true}} {
 		if _, ok := c.Get(other, 10, slotBytesMax); ok {
 			t.Errorf("hit for %+v", other)
 		}
@@ -71,7 +71,7 @@ func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
 	if !atLimit || overLimit {
 		t.Errorf("hit at the byte limit %v, and over it %v", atLimit, overLimit)
 	}
-	sameSlot := Key{Group: 7 + slotCount}
+	sameSlot := Key{RaftGroup: 7 + slotCount}
 	c.Put(sameSlot, 10, chunk)
 	if _, ok := c.Get(sameSlot, 10, slotBytesMax); ok {
 		t.Error("a group received the records of the slot's previous group")

@@ -16,9 +16,9 @@ const (
 )
 
 const (
-	// idHeader is the record header that holds a record's unique number. The value cannot hold it,
-	// because a tombstone has none.
-	idHeader = "n"
+	// recordIDHeaderKey is the record header that holds a record's unique number. The value cannot
+	// hold it, because a tombstone has none.
+	recordIDHeaderKey = "n"
 	// valueBytesMax is so small that a batch fits into one Raft entry, even with the lowest entry
 	// size limit that a simulation uses.
 	valueBytesMax = 32
@@ -34,28 +34,28 @@ func (g Generator) oneOf(values ...int64) int64 { return values[g.Rand.IntN(len(
 // Settings returns random settings. Each duration is zero, a few seconds or an hour.
 func (g Generator) Settings() Settings {
 	s := g.FastCompactionSettings()
-	s.Policy = []string{Compact, Compact, Compact, CompactAndDelete, CompactAndDelete, Delete}[g.Rand.IntN(6)]
+	s.CleanupPolicy = []string{Compact, Compact, Compact, CompactAndDelete, CompactAndDelete, Delete}[g.Rand.IntN(6)]
 	s.RetentionMillis, s.RetentionBytes = g.oneOf(0, 0, 500+g.Rand.Int64N(8000), hourMillis), g.oneOf(0, 0, 500+g.Rand.Int64N(8000))
 	switch g.Rand.IntN(8) {
 	case 0:
-		s.MinLagMillis, s.MaxLagMillis = hourMillis, hourMillis
+		s.MinCompactionLagMillis, s.MaxCompactionLagMillis = hourMillis, hourMillis
 	case 1:
 		s.DeleteRetentionMillis = hourMillis
 	case 2, 3:
-		s.MaxLagMillis = hourMillis
+		s.MaxCompactionLagMillis = hourMillis
 	}
 	return s
 }
 
 // FastCompactionSettings returns random settings with the compact policy and time limits of a few
 // seconds. An idle partition with these settings is fully compacted before the simulation ends (see
-// CompactsEverything).
+// AllowsFullCompaction).
 func (g Generator) FastCompactionSettings() Settings {
 	s := Settings{
-		Policy: Compact, DeleteRetentionMillis: g.oneOf(0, g.Rand.Int64N(500), g.Rand.Int64N(4000)), MinLagMillis: g.oneOf(0, 0, g.Rand.Int64N(3000)),
+		CleanupPolicy: Compact, DeleteRetentionMillis: g.oneOf(0, g.Rand.Int64N(500), g.Rand.Int64N(4000)), MinCompactionLagMillis: g.oneOf(0, 0, g.Rand.Int64N(3000)),
 		SegmentMillis: 1 + g.Rand.Int64N(3000), SegmentBytes: g.oneOf(100+g.Rand.Int64N(2000), largeSegmentBytes), DirtyPercentMin: g.oneOf(0, 10, 50, 90),
 	}
-	s.MaxLagMillis = s.MinLagMillis + 1 + g.Rand.Int64N(3000)
+	s.MaxCompactionLagMillis = s.MinCompactionLagMillis + 1 + g.Rand.Int64N(3000)
 	return s
 }
 
@@ -84,7 +84,7 @@ func (g Generator) SparseBatch(ids []uint64) ([]byte, error) {
 }
 
 func (g Generator) record(id uint64) recordbatch.Record {
-	r := recordbatch.Record{Headers: []recordbatch.Header{{Key: idHeader, Value: binary.BigEndian.AppendUint64(nil, id)}}, TimestampMillis: g.Rand.Int64N(timestampMax)}
+	r := recordbatch.Record{Headers: []recordbatch.Header{{Key: recordIDHeaderKey, Value: binary.BigEndian.AppendUint64(nil, id)}}, TimestampMillis: g.Rand.Int64N(timestampMax)}
 	switch n := g.Rand.IntN(100); {
 	case n < 2: // no key
 	case n < 6:

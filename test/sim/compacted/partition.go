@@ -30,13 +30,13 @@ type modelRecord struct {
 
 // Partition is the model of one partition. It keeps every record that was ever accepted.
 type Partition struct {
-	topic              *Topic
-	records            []*modelRecord // by offset
-	latestByKey        map[string]*modelRecord
-	state              partition.Summary
-	latestEntryMillis  int64
-	compactionCommands [][]byte
-	decodedBatches     batchCache
+	topic                 *Topic
+	records               []*modelRecord // by offset
+	latestByKey           map[string]*modelRecord
+	state                 partition.Summary
+	latestEntryTimeMillis int64
+	compactionCommands    [][]byte
+	decodedBatches        batchCache
 
 	// kv holds the writes of the simulator's reference state machine, and entries holds the Raft
 	// log. Together they let the model read the partition with the product's own code.
@@ -73,8 +73,8 @@ type AppliedEntry struct {
 	Writes   *store.Batch
 }
 
-// RemovalLimits holds the limits that decide which records a Raft entry may remove.
-type RemovalLimits struct {
+// RecordRemovalLimits holds the limits that decide which records a Raft entry may remove.
+type RecordRemovalLimits struct {
 	// LeaderTimeMillisMax is an upper bound for the current time on any leader's clock. The model
 	// uses it to decide whether a record is old enough to be removed.
 	LeaderTimeMillisMax int64
@@ -91,8 +91,8 @@ type CompactionCounts struct {
 }
 
 // Apply adds the next entry of the partition's log to the model, and checks the entry's effect.
-func (p *Partition) Apply(a *AppliedEntry, b RemovalLimits) (effects CompactionCounts, err error) {
-	p.latestEntryMillis, p.entries[a.Position.Index] = max(p.latestEntryMillis, a.Entry.Time), raftEntry{a.Position, a.Data}
+func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects CompactionCounts, err error) {
+	p.latestEntryTimeMillis, p.entries[a.Position.Index] = max(p.latestEntryTimeMillis, a.Entry.Time), raftEntry{a.Position, a.Data}
 	if err := p.kv.Commit(a.Writes, true); err != nil {
 		return effects, err
 	}
@@ -102,7 +102,7 @@ func (p *Partition) Apply(a *AppliedEntry, b RemovalLimits) (effects CompactionC
 	for i, payload := range a.Entry.Payloads {
 		switch verdict := a.Outcomes[i].Verdict; {
 		case partition.IsReplacement(payload):
-			err = p.addCommand(payload, a, verdict)
+			err = p.addCompactionCommand(payload, a, verdict)
 			if verdict == raftcore.Refused {
 				effects.StaleCommands++
 			}
@@ -126,13 +126,13 @@ func (p *Partition) Apply(a *AppliedEntry, b RemovalLimits) (effects CompactionC
 	return effects, p.checkCompactionCommand(ReplicaView{View: v, entries: p.readEntry}, &before, b, &effects)
 }
 
-// addCommand checks how the state machine responded to a compaction command, and records the
-// command if it was accepted. The rules are:
+// addCompactionCommand checks how the state machine responded to a compaction command, and records
+// the command if it was accepted. The rules are:
 //   - A command that was already applied must not be accepted again.
 //   - Any command may be refused as stale.
 //   - No command may be reported as invalid, except a repeated command that the simulator has put
 //     into one Raft entry with other payloads.
-func (p *Partition) addCommand(payload []byte, a *AppliedEntry, verdict raftcore.Verdict) error {
+func (p *Partition) addCompactionCommand(payload []byte, a *AppliedEntry, verdict raftcore.Verdict) error {
 	isRepeat := slices.ContainsFunc(p.compactionCommands, func(c []byte) bool { return bytes.Equal(c, payload) })
 	switch {
 	case isRepeat && verdict == raftcore.Accepted:
@@ -145,8 +145,8 @@ func (p *Partition) addCommand(payload []byte, a *AppliedEntry, verdict raftcore
 	return nil
 }
 
-// AppliedCommands returns the compaction commands that were accepted, oldest first.
-func (p *Partition) AppliedCommands() [][]byte { return p.compactionCommands }
+// AppliedCompactionCommands returns the compaction commands that were accepted, oldest first.
+func (p *Partition) AppliedCompactionCommands() [][]byte { return p.compactionCommands }
 
 // appendBatch adds the records of a batch that was accepted at offset base.
 func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.Offset) error {
@@ -157,7 +157,8 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 	want := p.state.HighWatermark
 	if info.LeaderEpoch > 0 {
 		// The batch must be stored at the base offset in its header, which may leave a gap. The
-		// sender requests this by setting a nonzero leader epoch (see partition.MarkToKeepOffsets).
+		// sender requests this by setting a nonzero leader epoch (see
+		// partition.MarkToKeepOriginalOffsets).
 		want = max(want, raftcore.Offset(info.BaseOffset))
 	}
 	if base != want || info.LeaderEpoch > 0 && int64(base) != info.BaseOffset {
@@ -167,7 +168,7 @@ func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.O
 	recordbatch.SetBase(batch, int64(base), int32(a.Position.Term))
 	records, err := p.decodedBatches.decode(batch)
 	for i := range records {
-		r := &modelRecord{record: records[i], appendTimeMillis: p.latestEntryMillis}
+		r := &modelRecord{record: records[i], appendTimeMillis: p.latestEntryTimeMillis}
 		if r.Key != nil {
 			if previous := p.latestByKey[string(r.Key)]; previous != nil {
 				previous.nextWithSameKey = r
@@ -211,8 +212,8 @@ func (p *Partition) retainedRecords() (records []*modelRecord) {
 // Summary returns the partition's state as of the last Raft entry that the model has applied.
 func (p *Partition) Summary() partition.Summary { return p.state }
 
-// LatestEntryMillis returns the largest timestamp of any entry.
-func (p *Partition) LatestEntryMillis() int64 { return p.latestEntryMillis }
+// LatestEntryTimeMillis returns the largest timestamp of any entry.
+func (p *Partition) LatestEntryTimeMillis() int64 { return p.latestEntryTimeMillis }
 
 // RecordIDs returns the offset and the ID of every record that was ever accepted, in order.
 func (p *Partition) RecordIDs() iter.Seq2[raftcore.Offset, uint64] {

@@ -16,7 +16,7 @@ import (
 //
 // It does not check how many bytes a size limit leaves, because compaction may shrink the partition
 // after the leader has computed the truncation.
-func (p *Partition) checkLogStart(before raftcore.Offset, b RemovalLimits) error {
+func (p *Partition) checkLogStart(before raftcore.Offset, b RecordRemovalLimits) error {
 	if p.state.LogStart <= max(before, b.RequestedDeleteOffset) {
 		return nil
 	}
@@ -26,20 +26,20 @@ func (p *Partition) checkLogStart(before raftcore.Offset, b RemovalLimits) error
 			newestMillis = r.appendTimeMillis
 		}
 	}
-	if !p.topic.anySettingsVersion(func(v settingsVersion) bool {
-		return v.Policy != Compact && (v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LeaderTimeMillisMax)
+	if !p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
+		return v.CleanupPolicy != Compact && (v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LeaderTimeMillisMax)
 	}) {
-		return violationf("the log start moves without a reason", "from offset %d to %d, past a record of time %d at time %d; settings %+v", before, p.state.LogStart, newestMillis, b.LeaderTimeMillisMax, p.topic.versions)
+		return violationf("the log start moves without a reason", "from offset %d to %d, past a record of time %d at time %d; settings %+v", before, p.state.LogStart, newestMillis, b.LeaderTimeMillisMax, p.topic.settingsVersions)
 	}
 	return nil
 }
 
 // checkCompactionCommand checks the state after an accepted compaction command.
-func (p *Partition) checkCompactionCommand(s ReplicaView, before *partition.Summary, b RemovalLimits, effects *CompactionCounts) error {
+func (p *Partition) checkCompactionCommand(s ReplicaView, before *partition.Summary, b RecordRemovalLimits, effects *CompactionCounts) error {
 	now := &p.state
 	switch {
-	case !p.topic.anySettingsVersion(func(v settingsVersion) bool { return v.isCompacting }):
-		return violationf("a topic is compacted although compaction is off", "settings %+v", p.topic.versions)
+	case !p.topic.anySettingsVersionMatches(func(v settingsVersion) bool { return v.isCompacting }):
+		return violationf("a topic is compacted although compaction is off", "settings %+v", p.topic.settingsVersions)
 	case now.LogStart != before.LogStart || now.CleanEnd < before.CleanEnd || now.Horizon < before.Horizon || now.PurgedEnd < before.PurgedEnd:
 		return violationf("compaction moves an offset that it must not move", "before %+v, after %+v", *before, *now)
 	}
@@ -60,7 +60,7 @@ func (p *Partition) checkCompactionCommand(s ReplicaView, before *partition.Summ
 			effects.ExpiredTombstones++
 		default:
 			return violationf("compaction removes a record without a reason", "%+v, whose successor is %+v, at time %d; before %+v, after %+v; settings %+v",
-				*r, r.nextWithSameKey, b.LeaderTimeMillisMax, *before, *now, p.topic.versions)
+				*r, r.nextWithSameKey, b.LeaderTimeMillisMax, *before, *now, p.topic.settingsVersions)
 		}
 	}
 	if now.CleanEnd == before.CleanEnd {
@@ -68,7 +68,7 @@ func (p *Partition) checkCompactionCommand(s ReplicaView, before *partition.Summ
 	}
 	effects.CompletedPasses++
 	for _, r := range p.recordsIn(before.CleanEnd, now.CleanEnd) {
-		r.compactedAtMillis = p.latestEntryMillis
+		r.compactedAtMillis = p.latestEntryTimeMillis
 	}
 	retained := p.retainedRecords()
 	return errors.Join(p.checkKeysAreUnique(retained), p.checkOffsetLookups(s, retained))
@@ -110,11 +110,11 @@ func (p *Partition) findMissingRecords(s ReplicaView) (missing []*modelRecord, e
 // packedEnd is the offset up to which compaction had rewritten the log. A newer record below
 // packedEnd has already left the active segment. Only min.compaction.lag.ms then applies to its
 // age, even if segment.ms has been raised since.
-func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b RemovalLimits) bool {
-	return r.nextWithSameKey != nil && r.nextWithSameKey.offset() < p.state.Horizon && p.topic.anySettingsVersion(func(v settingsVersion) bool {
-		age := v.supersedeAgeMillisMin()
+func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b RecordRemovalLimits) bool {
+	return r.nextWithSameKey != nil && r.nextWithSameKey.offset() < p.state.Horizon && p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
+		age := v.compactableAgeMillisMin()
 		if r.nextWithSameKey.offset() < packedEnd {
-			age = v.MinLagMillis
+			age = v.MinCompactionLagMillis
 		}
 		return v.isCompacting && (age == 0 || r.nextWithSameKey.appendTimeMillis+age <= b.LeaderTimeMillisMax)
 	})
@@ -123,8 +123,8 @@ func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b Re
 // isExpiredTombstone reports whether r is a tombstone that compaction may remove, because its
 // delete.retention.ms has passed. The tombstone must also lie in the fully compacted part of the
 // log. In that part, checkKeysAreUnique has verified that no older value of the key remains.
-func (p *Partition) isExpiredTombstone(r *modelRecord, b RemovalLimits) bool {
-	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anySettingsVersion(func(v settingsVersion) bool {
+func (p *Partition) isExpiredTombstone(r *modelRecord, b RecordRemovalLimits) bool {
+	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anySettingsVersionMatches(func(v settingsVersion) bool {
 		return v.isCompacting && r.compactedAtMillis+v.DeleteRetentionMillis <= b.LeaderTimeMillisMax
 	})
 }

@@ -46,7 +46,7 @@ func (s ReplicaView) readWithAppendTimes(cache batchCache, from raftcore.Offset)
 		}
 		for _, r := range records {
 			if r.offset() >= from {
-				served = append(served, modelRecord{record: r, appendTimeMillis: batches[i].AppendMillis})
+				served = append(served, modelRecord{record: r, appendTimeMillis: batches[i].AppendTimeMillis})
 			}
 		}
 	}

@@ -20,11 +20,11 @@ const hourMillis = 3600 * 1000
 
 // Settings holds the settings of a topic that decide which records may be removed.
 type Settings struct {
-	Policy                                            string
-	RetentionMillis, RetentionBytes                   int64 // 0 means no limit
-	DeleteRetentionMillis, MinLagMillis, MaxLagMillis int64
-	SegmentMillis, SegmentBytes                       int64
-	DirtyPercentMin                                   int64
+	CleanupPolicy                                                         string
+	RetentionMillis, RetentionBytes                                       int64 // 0 means no limit
+	DeleteRetentionMillis, MinCompactionLagMillis, MaxCompactionLagMillis int64
+	SegmentMillis, SegmentBytes                                           int64
+	DirtyPercentMin                                                       int64
 }
 
 // SettingsChange is a request to replace all settings of a topic.
@@ -37,33 +37,33 @@ type SettingsChange struct {
 func (s *Settings) kafkaSettings() []*metav1.TopicSetting {
 	number := func(n int64) *string { return new(strconv.FormatInt(n, 10)) }
 	return []*metav1.TopicSetting{
-		{Name: "cleanup.policy", Value: new(s.Policy)},
+		{Name: "cleanup.policy", Value: new(s.CleanupPolicy)},
 		{Name: "delete.retention.ms", Value: number(s.DeleteRetentionMillis)},
-		{Name: "max.compaction.lag.ms", Value: number(s.MaxLagMillis)},
+		{Name: "max.compaction.lag.ms", Value: number(s.MaxCompactionLagMillis)},
 		{Name: "min.cleanable.dirty.ratio", Value: new(strconv.FormatFloat(float64(s.DirtyPercentMin)/100, 'f', 2, 64))},
-		{Name: "min.compaction.lag.ms", Value: number(s.MinLagMillis)},
+		{Name: "min.compaction.lag.ms", Value: number(s.MinCompactionLagMillis)},
 		{Name: "segment.bytes", Value: number(s.SegmentBytes)},
 		{Name: "segment.ms", Value: number(s.SegmentMillis)},
 	}
 }
 
-// CompactsEverything reports whether an idle partition with these settings is fully compacted, and
-// loses its tombstones, before the simulation ends. That requires a short tombstone retention and
-// short compaction lags.
-func (s *Settings) CompactsEverything() bool {
-	return max(s.DeleteRetentionMillis, s.MinLagMillis, s.MaxLagMillis) < hourMillis
+// AllowsFullCompaction reports whether an idle partition with these settings is fully compacted,
+// and loses its tombstones, before the simulation ends. That requires a short tombstone retention
+// and short compaction lags.
+func (s *Settings) AllowsFullCompaction() bool {
+	return max(s.DeleteRetentionMillis, s.MinCompactionLagMillis, s.MaxCompactionLagMillis) < hourMillis
 }
 
-// supersedeAgeMillisMin returns how old a record must be before compaction may remove the earlier
+// compactableAgeMillisMin returns how old a record must be before compaction may remove the earlier
 // records that have the same key.
-func (s *Settings) supersedeAgeMillisMin() int64 {
+func (s *Settings) compactableAgeMillisMin() int64 {
 	if s.SegmentBytes < largeSegmentBytes {
-		return s.MinLagMillis
+		return s.MinCompactionLagMillis
 	}
 	// Compaction skips the newest records, as Kafka skips the active segment. With this large
 	// segment size, a simulated partition never fills a segment. Compaction therefore reaches a
 	// record only when the record is old enough.
-	return max(s.MinLagMillis, min(s.SegmentMillis, s.MaxLagMillis/2))
+	return max(s.MinCompactionLagMillis, min(s.SegmentMillis, s.MaxCompactionLagMillis/2))
 }
 
 // settingsVersion is the state of a topic's settings after one entry of the metadata log.
@@ -76,9 +76,9 @@ type settingsVersion struct {
 // Topic is the model of a topic's settings and partitions.
 type Topic struct {
 	Partitions []*Partition
-	// versions holds every version of the topic settings that a partition leader may be using: the
-	// latest acknowledged version and all later versions. It is never empty.
-	versions []settingsVersion
+	// settingsVersions holds every version of the topic settings that a partition leader may be
+	// using: the latest acknowledged version and all later versions. It is never empty.
+	settingsVersions []settingsVersion
 	// requestedChanges holds the proposed settings changes, keyed by their encoded metadata
 	// command.
 	requestedChanges map[string]SettingsChange
@@ -88,30 +88,31 @@ type Topic struct {
 // create the real topic. If s is nil, the model uses the delete cleanup policy and the TopicConfig
 // is nil.
 func NewTopic(s *Settings, isCompacting bool) (*Topic, *metav1.TopicConfig) {
-	t := &Topic{versions: []settingsVersion{{Settings: Settings{Policy: Delete}}}, requestedChanges: map[string]SettingsChange{}}
+	t := &Topic{settingsVersions: []settingsVersion{{Settings: Settings{CleanupPolicy: Delete}}}, requestedChanges: map[string]SettingsChange{}}
 	if s == nil {
 		return t, nil
 	}
-	t.versions[0] = settingsVersion{Settings: *s, isCompacting: isCompacting}
+	t.settingsVersions[0] = settingsVersion{Settings: *s, isCompacting: isCompacting}
 	return t, &metav1.TopicConfig{RetentionMs: s.RetentionMillis, RetentionBytes: s.RetentionBytes, Settings: s.kafkaSettings(), Compacting: isCompacting}
 }
 
 // LatestSettings returns the latest committed settings, and whether they enable compaction.
 func (t *Topic) LatestSettings() (s Settings, isCompacting bool) {
-	v := &t.versions[len(t.versions)-1]
+	v := &t.settingsVersions[len(t.settingsVersions)-1]
 	return v.Settings, v.isCompacting
 }
 
 // AlterCommand returns the AlterTopic metadata command that applies settings change c. Before it
-// proposes the command, the caller must pass the encoded command to Topic.ExpectChange.
+// proposes the command, the caller must pass the encoded command to Topic.ExpectSettingsChange.
 func (c *SettingsChange) AlterCommand(topicID uint64) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
 		TopicId: topicID, RetentionMs: new(c.RetentionMillis), RetentionBytes: new(c.RetentionBytes), Settings: c.kafkaSettings(), Compacting: c.Compacting,
 	}}}
 }
 
-// ExpectChange registers the encoded command of a change, so that ApplyMetadata recognizes it.
-func (t *Topic) ExpectChange(payload []byte, c SettingsChange) {
+// ExpectSettingsChange registers the encoded command of a change, so that ApplyMetadata recognizes
+// it.
+func (t *Topic) ExpectSettingsChange(payload []byte, c SettingsChange) {
 	t.requestedChanges[string(payload)] = c
 }
 
@@ -126,22 +127,22 @@ func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes 
 		switch {
 		case c.Compacting != nil:
 			isCompacting = *c.Compacting
-		case c.Policy != before.Policy:
-			isCompacting = c.Policy != Delete && e.Version.Has(raftcore.FeatureCompaction)
+		case c.CleanupPolicy != before.CleanupPolicy:
+			isCompacting = c.CleanupPolicy != Delete && e.Version.Has(raftcore.FeatureCompaction)
 		}
-		t.versions = append(t.versions, settingsVersion{c.Settings, isCompacting, index})
+		t.settingsVersions = append(t.settingsVersions, settingsVersion{c.Settings, isCompacting, index})
 	}
 }
 
-// AcknowledgeChange records that the change in the metadata entry at index was acknowledged.
-// Leaders must no longer use the settings of earlier entries.
-func (t *Topic) AcknowledgeChange(index raftcore.Index) {
-	if i := slices.IndexFunc(t.versions, func(v settingsVersion) bool { return v.metadataIndex >= index }); i > 0 {
-		t.versions = t.versions[i:]
+// AcknowledgeSettingsChange records that the change in the metadata entry at index was
+// acknowledged. Leaders must no longer use the settings of earlier entries.
+func (t *Topic) AcknowledgeSettingsChange(index raftcore.Index) {
+	if i := slices.IndexFunc(t.settingsVersions, func(v settingsVersion) bool { return v.metadataIndex >= index }); i > 0 {
+		t.settingsVersions = t.settingsVersions[i:]
 	}
 }
 
-// anySettingsVersion reports whether f is true for any settings that a leader may be using.
-func (t *Topic) anySettingsVersion(f func(settingsVersion) bool) bool {
-	return slices.ContainsFunc(t.versions, f)
+// anySettingsVersionMatches reports whether f is true for any settings that a leader may be using.
+func (t *Topic) anySettingsVersionMatches(f func(settingsVersion) bool) bool {
+	return slices.ContainsFunc(t.settingsVersions, f)
 }

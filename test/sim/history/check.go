@@ -42,7 +42,7 @@ func (lm *appendLogMatcher) checkObservedRecords() *Violation {
 
 func (lm *appendLogMatcher) checkRecordsMatchLog(r OpRef) *Violation {
 	op := &lm.history.ops[r]
-	for i, v := range lm.history.RecordValues(r) {
+	for i, v := range lm.history.ValuesOfOp(r) {
 		o := op.Offset + int64(i)
 		if o >= 0 && o < int64(len(lm.recordValueByOffset)) && lm.recordValueByOffset[o] == v {
 			continue
@@ -63,7 +63,7 @@ func (lm *appendLogMatcher) checkRecordsMatchLog(r OpRef) *Violation {
 
 // describeStoredOffsets lists the offsets at which an append's batch is stored, or returns "".
 func (lm *appendLogMatcher) describeStoredOffsets(r OpRef) string {
-	c := &lm.distinctBatches[lm.logicalAppends[lm.appendIndexByOp[r]].distinctBatchIndex]
+	c := &lm.distinctBatches[lm.appendsWithRetries[lm.appendIndexByOp[r]].distinctBatchIndex]
 	var bases []int64
 	for _, o := range c.storedBatchIndexes {
 		bases = append(bases, lm.storedBatches[o].baseOffset)
@@ -79,13 +79,13 @@ func (lm *appendLogMatcher) checkLogIsWholeBatches() *Violation { return lm.batc
 // checkBatchesMatchAppends checks that every batch in the final log was stored by some append, and
 // that every batch reported as stored is in the log.
 func (lm *appendLogMatcher) checkBatchesMatchAppends() *Violation {
-	for i := range lm.logicalAppends {
-		s := &lm.logicalAppends[i]
+	for i := range lm.appendsWithRetries {
+		s := &lm.appendsWithRetries[i]
 		if s.storedBatchIndex != noIndex || !lm.wasReportedStored(int32(i)) {
 			continue
 		}
 		if offset, acked := lm.ackedOffset(int32(i)); acked {
-			return newViolation(RuleSharedOffset, "offset %d was given to another append of the same records as well as to %s",
+			return newViolation(RuleOffsetAckedTwice, "offset %d was given to another append of the same records as well as to %s",
 				offset, lm.describeAttempts(s))
 		}
 		if len(lm.unobservedOffsets) == 0 {
@@ -97,7 +97,7 @@ func (lm *appendLogMatcher) checkBatchesMatchAppends() *Violation {
 			continue
 		}
 		c := &lm.distinctBatches[o.distinctBatchIndex]
-		appended := lm.describeAttempts(&lm.logicalAppends[c.appendIndexes[0]])
+		appended := lm.describeAttempts(&lm.appendsWithRetries[c.appendIndexes[0]])
 		if !slices.ContainsFunc(c.appendIndexes, lm.mayHaveBeenStored) {
 			return newViolation(RuleFailedAppendStored, "the log has at %d what cannot be stored: %s", o.baseOffset, appended)
 		}
@@ -133,7 +133,7 @@ func (lm *appendLogMatcher) checkEndOffsets() *Violation {
 			return newViolation(RuleInvalidLogStart, "the final log starts at %d: %s", lm.history.logStart, lm.history.Describe(OpRef(i)))
 		case lm.isInsideBatch(end):
 			o := lm.storedBatches[lm.storedBatchByOffset[end]]
-			return newViolation(RuleEndInsideBatch, "the batch at [%d, %d) is one: %s", o.baseOffset, o.endOffset, lm.history.Describe(OpRef(i)))
+			return newViolation(RuleEndOffsetInsideBatch, "the batch at [%d, %d) is one: %s", o.baseOffset, o.endOffset, lm.history.Describe(OpRef(i)))
 		}
 	}
 	return nil
@@ -206,8 +206,8 @@ func (lm *appendLogMatcher) checkBatchSequence(o int32, want Producer, previous 
 		after = lm.history.Describe(previous)
 	}
 	if wrongOrder {
-		return newViolation(RuleProducerOrder, "at %d stands %s, after %s", lm.storedBatches[o].baseOffset, lm.history.Describe(r), after)
+		return newViolation(RuleSequenceOutOfOrder, "at %d stands %s, after %s", lm.storedBatches[o].baseOffset, lm.history.Describe(r), after)
 	}
-	return newViolation(RuleProducerGap, "at %d stands %s, after %s: sequence %d is missing",
+	return newViolation(RuleSequenceGap, "at %d stands %s, after %s: sequence %d is missing",
 		lm.storedBatches[o].baseOffset, lm.history.Describe(r), after, want.Sequence)
 }

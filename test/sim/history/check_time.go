@@ -35,7 +35,7 @@ func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
 			continue
 		}
 		r := ^e
-		if end := min(lm.provenEndOffset(r), int64(len(lm.recordValueByOffset))); end > provenEnd {
+		if end := min(lm.endOffsetImpliedByResponse(r), int64(len(lm.recordValueByOffset))); end > provenEnd {
 			for o := provenEnd; o < end; o++ {
 				provenBy[o] = r
 			}
@@ -56,7 +56,7 @@ func (lm *appendLogMatcher) checkResponseNotStale(r OpRef, provenEnd int64, endP
 		return nil
 	}
 	if end := op.endOffset(); end < provenEnd {
-		return newViolation(RuleStaleEnd, "%s; before its call, the log was known up to %d from %s",
+		return newViolation(RuleStaleEndOffset, "%s; before its call, the log was known up to %d from %s",
 			lm.history.Describe(r), provenEnd, lm.history.Describe(endProof))
 	}
 	if op.Kind == GetOffsets && op.LogStart < logStart {
@@ -74,15 +74,15 @@ func (lm *appendLogMatcher) checkSentBeforeObserved(provenBy []OpRef) *Violation
 		if o.appendIndex == noIndex || r == noIndex || lm.earliestStoreTime(o.appendIndex).Before(lm.history.ops[r].ReturnTime) {
 			continue
 		}
-		rule := RuleEndTooHigh
+		rule := RuleEndOffsetTooHigh
 		switch lm.history.ops[r].Kind {
 		case Append:
-			rule = RuleAppendOrder
+			rule = RuleAppendsReordered
 		case Read:
 			rule = RuleReadBeforeAppend
 		}
 		return newViolation(rule, "[%d, %d) was appended by %s, after it had been shown by %s",
-			o.baseOffset, o.endOffset, lm.describeAttempts(&lm.logicalAppends[o.appendIndex]), lm.history.Describe(r))
+			o.baseOffset, o.endOffset, lm.describeAttempts(&lm.appendsWithRetries[o.appendIndex]), lm.history.Describe(r))
 	}
 	return nil
 }

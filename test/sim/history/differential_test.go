@@ -92,7 +92,7 @@ func dropResponse(h *History, rng *rand.Rand) {
 // isDetectableByPorcupine reports whether err is a violation that Porcupine's model covers too.
 func isDetectableByPorcupine(err error) bool {
 	var v *Violation
-	return errors.As(err, &v) && v.Rule != RuleProducerOrder && v.Rule != RuleProducerGap
+	return errors.As(err, &v) && v.Rule != RuleSequenceOutOfOrder && v.Rule != RuleSequenceGap
 }
 
 func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
@@ -106,7 +106,7 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, answers := range []int{1, 4, 16, 1000} {
-			stats, other := CheckWithPorcupine(h, PorcupineLimits{WindowResponsesMin: answers})
+			stats, other := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: answers})
 			if stats.UndecidedWindows > 0 {
 				t.Fatalf("seed %d: undecided: %+v", seed, stats)
 			}
@@ -167,7 +167,7 @@ func applyNaiveModelStep(h *History, log []uint64, r OpRef) (bool, any) {
 	if r == noIndex {
 		return slices.Equal(log, h.finalLog), log
 	}
-	op, values := &h.ops[r], h.RecordValues(r)
+	op, values := &h.ops[r], h.ValuesOfOp(r)
 	high := int64(len(log))
 	switch op.Kind {
 	case Append:

@@ -56,9 +56,9 @@ type generatedRequest struct {
 }
 
 const (
-	genBatchRecordsMax    = 4
-	genInFlightMax        = 3 // requests in flight per idempotent client
-	genDedupWindowBatches = 2 // recent batches per producer whose offsets the partition keeps
+	genBatchRecordsMax      = 4
+	genInFlightMax          = 3 // requests in flight per idempotent client
+	dedupBatchesPerProducer = 2 // recent batches per producer whose offsets the partition keeps
 )
 
 // generateHistory makes a history of about n operations by the given number of clients, half of
@@ -91,10 +91,10 @@ func (g *historyGenerator) generateOps(n int) *historyGenerator {
 	return g
 }
 
-func (g *historyGenerator) chance(percent int) bool { return g.rng.IntN(100) < percent }
+func (g *historyGenerator) randomBoolPercent(percent int) bool { return g.rng.IntN(100) < percent }
 
 func (g *historyGenerator) simulateRandomEvent() {
-	if g.chance(70) {
+	if g.randomBoolPercent(70) {
 		g.now += g.rng.Int64N(40)
 	}
 	switch c := g.clients[g.rng.IntN(len(g.clients))]; {
@@ -102,13 +102,13 @@ func (g *historyGenerator) simulateRandomEvent() {
 		g.changeLeader()
 	case g.truncatesLog && g.rng.IntN(1000) < 4:
 		g.advanceLogStart()
-	case len(g.timedOutAppends) > 0 && g.chance(5):
+	case len(g.timedOutAppends) > 0 && g.randomBoolPercent(5):
 		i := g.rng.IntN(len(g.timedOutAppends))
 		g.executeRequest(g.timedOutAppends[i])
 		g.timedOutAppends = slices.Delete(g.timedOutAppends, i, i+1)
 		g.eventCounts["late"]++
-	case len(c.inFlight) > 0 && (len(c.inFlight) == c.inFlightMax || g.chance(60)):
-		g.advanceRandomRequest(c)
+	case len(c.inFlight) > 0 && (len(c.inFlight) == c.inFlightMax || g.randomBoolPercent(60)):
+		g.executeOrAnswerRandomRequest(c)
 	default:
 		g.sendRequest(c)
 	}
@@ -122,7 +122,7 @@ func (g *historyGenerator) changeLeader() {
 		for _, r := range slices.Clone(c.inFlight) {
 			switch {
 			case r.kind != Append:
-			case !r.applied && g.chance(30):
+			case !r.applied && g.randomBoolPercent(30):
 				g.h.RecordFailure(r.ref, g.now)
 				g.eventCounts["lost"]++
 				g.finishRequest(c, r, true)
@@ -149,7 +149,7 @@ func (g *historyGenerator) timeOutRequest(c *generatedClient, r *generatedReques
 func (g *historyGenerator) finishRequest(c *generatedClient, r *generatedRequest, maybeUnstored bool) {
 	c.inFlight = slices.DeleteFunc(c.inFlight, func(o *generatedRequest) bool { return o == r })
 	idempotent := c.producer.ID != 0
-	if r.kind == Append && (maybeUnstored && (idempotent || g.chance(50)) || !idempotent && g.chance(5)) {
+	if r.kind == Append && (maybeUnstored && (idempotent || g.randomBoolPercent(50)) || !idempotent && g.randomBoolPercent(5)) {
 		c.batchesToRetry = append(c.batchesToRetry, r.batch)
 		slices.SortStableFunc(c.batchesToRetry, func(a, b generatedBatch) int { return int(a.producer.Sequence - b.producer.Sequence) })
 	}
@@ -168,7 +168,7 @@ func (g *historyGenerator) sendRequest(c *generatedClient) {
 	case len(c.batchesToRetry) > 0:
 		g.eventCounts["retry"]++
 		r.batch, c.batchesToRetry = c.batchesToRetry[0], c.batchesToRetry[1:]
-	case g.chance(60) || len(c.inFlight) > 0:
+	case g.randomBoolPercent(60) || len(c.inFlight) > 0:
 		r.batch = g.newBatch(c)
 	default:
 		r.kind = []OpKind{GetOffsets, GetOffsets, Read, ReadToEnd}[g.rng.IntN(4)]
@@ -199,13 +199,13 @@ func (g *historyGenerator) newBatch(c *generatedClient) generatedBatch {
 	return b
 }
 
-// advanceRandomRequest applies one of a client's requests, or delivers its response.
-func (g *historyGenerator) advanceRandomRequest(c *generatedClient) {
+// executeOrAnswerRandomRequest applies one of a client's requests, or delivers its response.
+func (g *historyGenerator) executeOrAnswerRandomRequest(c *generatedClient) {
 	r := c.inFlight[g.rng.IntN(len(c.inFlight))]
 	switch {
 	case !r.applied:
 		g.executeRequest(r)
-	case r.kind == Append && g.chance(4): // the response is lost
+	case r.kind == Append && g.randomBoolPercent(4): // the response is lost
 		g.timeOutRequest(c, r)
 	default:
 		g.recordResponse(c, r)
@@ -254,7 +254,7 @@ func (g *historyGenerator) executeAppend(r *generatedRequest) {
 		i := slices.IndexFunc(s.batches, func(b storedBatch) bool { return b.sequence == p.Sequence })
 		r.ackedOffset = s.batches[i].offset
 		g.eventCounts["duplicate"]++
-		if i < len(s.batches)-genDedupWindowBatches {
+		if i < len(s.batches)-dedupBatchesPerProducer {
 			r.outcome = Duplicate
 			g.eventCounts["forgotten"]++
 		}

@@ -103,14 +103,14 @@ func (h *History) Len() int { return len(h.ops) }
 // Op returns a copy of an operation.
 func (h *History) Op(r OpRef) Op { return h.ops[r] }
 
-// RecordValues returns the records that an append sent or a read returned. The caller must not
+// ValuesOfOp returns the records that an append sent or a read returned. The caller must not
 // modify them.
-func (h *History) RecordValues(r OpRef) []uint64 {
+func (h *History) ValuesOfOp(r OpRef) []uint64 {
 	return h.allRecordValues[h.ops[r].valuesStart:h.ops[r].valuesEnd:h.ops[r].valuesEnd]
 }
 
 // Describe returns a readable description of an operation and its response.
-func (h *History) Describe(r OpRef) string { return h.ops[r].describe(h.RecordValues(r)) }
+func (h *History) Describe(r OpRef) string { return h.ops[r].describe(h.ValuesOfOp(r)) }
 
 func (h *History) recordCall(at int64, op Op) OpRef {
 	op.CallTime, op.ReturnTime = h.nextEventTime(at), NoResponseTime

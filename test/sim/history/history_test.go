@@ -42,7 +42,7 @@ func TestSimultaneousEventsKeepOrder(t *testing.T) {
 			h.RecordOffsetsResponse(end, 20, 0, 0)
 			h.SetFinalLog(0, []uint64{7})
 			if ackFirst {
-				expectViolation(t, h, RuleStaleEnd)
+				expectViolation(t, h, RuleStaleEndOffset)
 			} else {
 				expectViolation(t, h, "")
 			}
@@ -90,7 +90,7 @@ func TestIdempotentRetryStoresOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestFirstAttemptMayStoreDespiteFailedRetry(t *testing.T) {
+func TestCheckAllowsStoredBatchAfterFailedRetry(t *testing.T) {
 	for _, earlier := range []bool{true, false} {
 		h := new(History)
 		p := Producer{ID: 1}
@@ -107,7 +107,7 @@ func TestFirstAttemptMayStoreDespiteFailedRetry(t *testing.T) {
 	}
 }
 
-func TestPendingAppendStoredOnlyAfterCall(t *testing.T) {
+func TestAppendTakesEffectOnlyAfterItIsSent(t *testing.T) {
 	for _, called := range []bool{true, false} {
 		h := new(History)
 		end := h.RecordOffsetsRequest(0, 1)
@@ -118,7 +118,7 @@ func TestPendingAppendStoredOnlyAfterCall(t *testing.T) {
 		} else {
 			h.RecordOffsetsResponse(end, 6, 0, 1)
 			h.RecordAppend(7, 2, Producer{}, []uint64{1})
-			expectViolation(t, withFinalLog(h, 0, 1), RuleEndTooHigh)
+			expectViolation(t, withFinalLog(h, 0, 1), RuleEndOffsetTooHigh)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestAckedAppendPrecedesLaterAppends(t *testing.T) {
 	h := new(History)
 	h.RecordAck(h.RecordAppend(0, 1, Producer{}, []uint64{1, 2}), 1, 1)
 	h.RecordAck(h.RecordAppend(2, 2, Producer{}, []uint64{3}), 3, 0)
-	expectViolation(t, withFinalLog(h, 0, 3, 1, 2), RuleAppendOrder)
+	expectViolation(t, withFinalLog(h, 0, 3, 1, 2), RuleAppendsReordered)
 }
 
 func TestReadCannotReturnFutureAppend(t *testing.T) {
@@ -137,8 +137,8 @@ func TestReadCannotReturnFutureAppend(t *testing.T) {
 	expectViolation(t, withFinalLog(h, 0, 1, 2), RuleReadBeforeAppend)
 }
 
-func TestEndOffsetCoversEarlierReads(t *testing.T) {
-	for high, rule := range map[int64]string{2: "", 1: RuleStaleEnd} {
+func TestEndOffsetIncludesRecordsAlreadyRead(t *testing.T) {
+	for high, rule := range map[int64]string{2: "", 1: RuleStaleEndOffset} {
 		h := new(History)
 		h.RecordAppend(0, 1, Producer{}, []uint64{1})
 		h.RecordAppend(1, 1, Producer{}, []uint64{2})
@@ -163,7 +163,7 @@ func TestNewEpochRestartsSequence(t *testing.T) {
 	expectViolation(t, withFinalLog(h, 0, 1, 2, 3, 4), "")
 }
 
-func TestCheckIgnoresHolesBelowLogStart(t *testing.T) {
+func TestCheckIgnoresUnseenTruncatedOffsets(t *testing.T) {
 	h := new(History)
 	p := Producer{ID: 3}
 	h.RecordAck(h.RecordAppend(0, 1, p, []uint64{1}), 1, 0)
@@ -196,7 +196,7 @@ func TestCheckDetectsConflictBelowLogStart(t *testing.T) {
 }
 
 func TestOutOfRangeReadChecksEndOffset(t *testing.T) {
-	for high, rule := range map[int64]string{1: "", 0: RuleStaleEnd} {
+	for high, rule := range map[int64]string{1: "", 0: RuleStaleEndOffset} {
 		h := new(History)
 		h.RecordAck(h.RecordAppend(0, 1, Producer{}, []uint64{1}), 1, 0)
 		h.RecordOffsetsResponse(h.RecordReadToEnd(2, 1, 8), 3, 0, high)
@@ -280,7 +280,7 @@ func TestPorcupineStepLimitIsNotViolation(t *testing.T) {
 
 func TestPorcupineCountsSkippedWindows(t *testing.T) {
 	h := generateHistory(3, 4, 600).h
-	whole, err := CheckWithPorcupine(h, PorcupineLimits{WindowResponsesMin: 20})
+	whole, err := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -289,7 +289,7 @@ func TestPorcupineCountsSkippedWindows(t *testing.T) {
 		i++
 	}
 	h.ops[i].HighWatermark = math.MaxInt64
-	stats, err := CheckWithPorcupine(h, PorcupineLimits{WindowResponsesMin: 20})
+	stats, err := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: 20})
 	if err == nil || stats.Windows+stats.SkippedWindows != whole.Windows || stats.SkippedWindows == 0 {
 		t.Errorf("%+v of %+v: %v", stats, whole, err)
 	}

@@ -29,8 +29,8 @@ type appendLogMatcher struct {
 	unobservedOffsets    []int64
 	distinctBatches      []distinctBatch
 	batchPositionByValue map[uint64]recordPositionInBatch
-	logicalAppends       []appendWithRetries
-	appendIndexByOp      []int32 // index into logicalAppends, by the OpRef of an append
+	appendsWithRetries   []appendWithRetries
+	appendIndexByOp      []int32 // index into appendsWithRetries, by the OpRef of an append
 	storedBatches        []storedBatchRange
 	storedBatchByOffset  []int32 // index into storedBatches, by offset; noIndex outside any batch
 
@@ -56,7 +56,7 @@ type appendWithRetries struct {
 type storedBatchRange struct {
 	baseOffset, endOffset int64
 	distinctBatchIndex    int32
-	appendIndex           int32 // index into logicalAppends; noIndex if no append matches
+	appendIndex           int32 // index into appendsWithRetries; noIndex if no append matches
 }
 
 func newAppendLogMatcher(h *History) (*appendLogMatcher, error) {
@@ -77,7 +77,7 @@ func newAppendLogMatcher(h *History) (*appendLogMatcher, error) {
 }
 
 // groupAppendsByContent fills two tables. lm.distinctBatches groups the appends that have the same
-// record values. lm.logicalAppends groups each idempotent append with its retries.
+// record values. lm.appendsWithRetries groups each idempotent append with its retries.
 func (lm *appendLogMatcher) groupAppendsByContent() error {
 	lm.appendIndexByOp = make([]int32, len(lm.history.ops))
 	ofProducer := make(map[Producer]int32)
@@ -93,16 +93,16 @@ func (lm *appendLogMatcher) groupAppendsByContent() error {
 		}
 		s, attempted := ofProducer[op.Producer]
 		if op.Producer.ID == 0 || !attempted {
-			s = int32(len(lm.logicalAppends))
+			s = int32(len(lm.appendsWithRetries))
 			ofProducer[op.Producer] = s
-			lm.logicalAppends = append(lm.logicalAppends, appendWithRetries{distinctBatchIndex: c, storedBatchIndex: noIndex})
+			lm.appendsWithRetries = append(lm.appendsWithRetries, appendWithRetries{distinctBatchIndex: c, storedBatchIndex: noIndex})
 			lm.distinctBatches[c].appendIndexes = append(lm.distinctBatches[c].appendIndexes, s)
 		}
-		if lm.logicalAppends[s].distinctBatchIndex != c {
+		if lm.appendsWithRetries[s].distinctBatchIndex != c {
 			return fmt.Errorf("%w: %s and %s have one sequence and differ", ErrInvalidRecording,
-				lm.history.Describe(lm.logicalAppends[s].attempts[0]), lm.history.Describe(OpRef(i)))
+				lm.history.Describe(lm.appendsWithRetries[s].attempts[0]), lm.history.Describe(OpRef(i)))
 		}
-		lm.logicalAppends[s].attempts = append(lm.logicalAppends[s].attempts, OpRef(i))
+		lm.appendsWithRetries[s].attempts = append(lm.appendsWithRetries[s].attempts, OpRef(i))
 		lm.appendIndexByOp[i] = s
 	}
 	return nil
@@ -111,7 +111,7 @@ func (lm *appendLogMatcher) groupAppendsByContent() error {
 // findOrAddDistinctBatch returns the index in lm.distinctBatches of the values that append r sent,
 // and adds them if they are new. A value must be nonzero and belong to only one batch.
 func (lm *appendLogMatcher) findOrAddDistinctBatch(r OpRef) (int32, error) {
-	values := lm.history.RecordValues(r)
+	values := lm.history.ValuesOfOp(r)
 	if p, known := lm.batchPositionByValue[values[0]]; known && slices.Equal(lm.distinctBatches[p.distinctBatchIndex].recordValues, values) {
 		return p.distinctBatchIndex, nil
 	}
@@ -149,7 +149,7 @@ func (lm *appendLogMatcher) reconstructLogValues() {
 
 func (lm *appendLogMatcher) recoverTruncatedRecordValues(r OpRef) {
 	base := lm.history.ops[r].Offset
-	for i, v := range lm.history.RecordValues(r) {
+	for i, v := range lm.history.ValuesOfOp(r) {
 		o := base + int64(i)
 		if o < 0 || o >= lm.history.logStart {
 			continue
@@ -208,7 +208,7 @@ func (lm *appendLogMatcher) setBatchSplitViolation(v *Violation) {
 // already matched, so the batch must not start there.
 func (lm *appendLogMatcher) checkBatchIsWhole(c int32, base, o, firstUnmatched int64) *Violation {
 	values := lm.distinctBatches[c].recordValues
-	first := lm.logicalAppends[lm.distinctBatches[c].appendIndexes[0]].attempts[0]
+	first := lm.appendsWithRetries[lm.distinctBatches[c].appendIndexes[0]].attempts[0]
 	if base < firstUnmatched {
 		return newViolation(RuleTornBatch, "offset %d holds %d, from the middle of the batch of %s, without what comes before it%s",
 			o, lm.recordValueByOffset[o], lm.history.Describe(first), lm.describeObservingOp(o))
@@ -289,7 +289,7 @@ func (lm *appendLogMatcher) linkAckedAppend(c *distinctBatch, s int32) {
 }
 
 func (lm *appendLogMatcher) linkToStoredBatch(s, o int32) {
-	lm.logicalAppends[s].storedBatchIndex, lm.storedBatches[o].appendIndex = o, s
+	lm.appendsWithRetries[s].storedBatchIndex, lm.storedBatches[o].appendIndex = o, s
 }
 
 // candidateAppendsForBatch returns at most n unacknowledged appends that may have stored batch c,
@@ -314,10 +314,10 @@ func (lm *appendLogMatcher) candidateAppendsForBatch(c *distinctBatch, n int) []
 	return all
 }
 
-// ackedOffset returns the offset in the first acknowledgment that lm.logicalAppends[s] received, on
-// any of its attempts.
+// ackedOffset returns the offset in the first acknowledgment that lm.appendsWithRetries[s]
+// received, on any of its attempts.
 func (lm *appendLogMatcher) ackedOffset(s int32) (offset int64, acked bool) {
-	for _, r := range lm.logicalAppends[s].attempts {
+	for _, r := range lm.appendsWithRetries[s].attempts {
 		if op := &lm.history.ops[r]; op.Outcome == Done {
 			return op.Offset, true
 		}
@@ -330,15 +330,15 @@ func (lm *appendLogMatcher) mayHaveBeenStored(s int32) bool {
 }
 
 func (lm *appendLogMatcher) wasReportedStored(s int32) bool {
-	return slices.ContainsFunc(lm.logicalAppends[s].attempts, func(r OpRef) bool {
+	return slices.ContainsFunc(lm.appendsWithRetries[s].attempts, func(r OpRef) bool {
 		return lm.history.ops[r].Outcome == Done || lm.history.ops[r].Outcome == Duplicate
 	})
 }
 
-// firstPossiblyStoredAttempt returns the first attempt of lm.logicalAppends[s] that did not
+// firstPossiblyStoredAttempt returns the first attempt of lm.appendsWithRetries[s] that did not
 // definitely fail, or noIndex.
 func (lm *appendLogMatcher) firstPossiblyStoredAttempt(s int32) OpRef {
-	for _, r := range lm.logicalAppends[s].attempts {
+	for _, r := range lm.appendsWithRetries[s].attempts {
 		if lm.history.ops[r].Outcome != Failed {
 			return r
 		}
@@ -346,7 +346,7 @@ func (lm *appendLogMatcher) firstPossiblyStoredAttempt(s int32) OpRef {
 	return noIndex
 }
 
-// earliestStoreTime returns the earliest time at which lm.logicalAppends[s] can have been
+// earliestStoreTime returns the earliest time at which lm.appendsWithRetries[s] can have been
 // stored: the call time of its first attempt that did not definitely fail.
 func (lm *appendLogMatcher) earliestStoreTime(s int32) EventTime {
 	if r := lm.firstPossiblyStoredAttempt(s); r != noIndex {
@@ -355,13 +355,13 @@ func (lm *appendLogMatcher) earliestStoreTime(s int32) EventTime {
 	return NoResponseTime
 }
 
-// provenEndOffset returns the lowest end offset that the log can have had when operation r got its
-// response. It returns 0 if the response reveals nothing about the end offset.
-func (lm *appendLogMatcher) provenEndOffset(r OpRef) int64 {
+// endOffsetImpliedByResponse returns the lowest end offset that the log can have had when operation
+// r got its response. It returns 0 if the response reveals nothing about the end offset.
+func (lm *appendLogMatcher) endOffsetImpliedByResponse(r OpRef) int64 {
 	op := &lm.history.ops[r]
 	switch {
 	case op.Outcome == Duplicate:
-		if o := lm.logicalAppends[lm.appendIndexByOp[r]].storedBatchIndex; o != noIndex {
+		if o := lm.appendsWithRetries[lm.appendIndexByOp[r]].storedBatchIndex; o != noIndex {
 			return lm.storedBatches[o].endOffset
 		}
 		return 0

@@ -14,12 +14,12 @@ type stepKind uint8
 const (
 	// stepAppend appends the step's records. The step's offset must equal the log's end offset.
 	stepAppend stepKind = iota
-	// stepCheckExactEnd checks that the log ends exactly at the step's endOffset, and holds the
-	// step's recordValues at the step's offset.
-	stepCheckExactEnd
-	// stepCheckMinEnd checks that the log has reached at least the step's endOffset, and holds the
-	// step's recordValues at the step's offset.
-	stepCheckMinEnd
+	// stepCheckEndOffsetEquals checks that the log ends exactly at the step's endOffset, and holds
+	// the step's recordValues at the step's offset.
+	stepCheckEndOffsetEquals
+	// stepCheckEndOffsetAtLeast checks that the log has reached at least the step's endOffset, and
+	// holds the step's recordValues at the step's offset.
+	stepCheckEndOffsetAtLeast
 )
 
 // modelStep is one operation in the sequential model of a partition that the Porcupine
@@ -32,9 +32,9 @@ type modelStep struct {
 	offset, endOffset    int64
 	recordValues         []uint64 // a value of 0 matches any record
 	callTime, returnTime int64    // results of logicalTime; infiniteTime if there is no response
-	// windowAssignmentOffset decides in which time window this step is checked. The step counts as
+	// offsetForChoosingWindow decides in which time window this step is checked. The step counts as
 	// having taken effect once the log is known to have reached this offset (see windowIndexOf).
-	windowAssignmentOffset int64
+	offsetForChoosingWindow int64
 }
 
 // unreachableEndOffset is an end offset that the log never reaches, so a step with this end always
@@ -52,7 +52,7 @@ type modelStepBuilder struct {
 func (b *modelStepBuilder) buildSteps() []modelStep {
 	lm := b.lm
 	var steps []modelStep
-	for i := range lm.logicalAppends {
+	for i := range lm.appendsWithRetries {
 		steps = b.addStepsForAppend(steps, int32(i))
 	}
 	for i := range lm.history.ops {
@@ -61,30 +61,30 @@ func (b *modelStepBuilder) buildSteps() []modelStep {
 			continue
 		}
 		s := modelStep{
-			kind: stepCheckExactEnd, op: OpRef(i), offset: op.Offset, endOffset: op.endOffset(), recordValues: lm.history.RecordValues(OpRef(i)),
-			callTime: logicalTime(op.CallTime), returnTime: logicalTime(op.ReturnTime), windowAssignmentOffset: op.endOffset(),
+			kind: stepCheckEndOffsetEquals, op: OpRef(i), offset: op.Offset, endOffset: op.endOffset(), recordValues: lm.history.ValuesOfOp(OpRef(i)),
+			callTime: logicalTime(op.CallTime), returnTime: logicalTime(op.ReturnTime), offsetForChoosingWindow: op.endOffset(),
 		}
 		if op.Kind == GetOffsets {
 			s.offset = s.endOffset
 		}
 		if op.Kind == Read {
-			s.kind, s.endOffset, s.windowAssignmentOffset = stepCheckMinEnd, lm.provenEndOffset(OpRef(i)), lm.roundUpToBatchEnd(lm.provenEndOffset(OpRef(i)))
+			s.kind, s.endOffset, s.offsetForChoosingWindow = stepCheckEndOffsetAtLeast, lm.endOffsetImpliedByResponse(OpRef(i)), lm.roundUpToBatchEnd(lm.endOffsetImpliedByResponse(OpRef(i)))
 		}
 		steps = append(steps, s)
 	}
 	for _, o := range lm.unobservedOffsets {
-		steps = append(steps, modelStep{kind: stepAppend, op: noIndex, offset: o, endOffset: o + 1, recordValues: []uint64{0}, callTime: 0, returnTime: infiniteTime, windowAssignmentOffset: o + 1})
+		steps = append(steps, modelStep{kind: stepAppend, op: noIndex, offset: o, endOffset: o + 1, recordValues: []uint64{0}, callTime: 0, returnTime: infiniteTime, offsetForChoosingWindow: o + 1})
 	}
 	return steps
 }
 
-// addStepsForAppend adds the steps that represent append lm.logicalAppends[n] in the Porcupine
+// addStepsForAppend adds the steps that represent append lm.appendsWithRetries[n] in the Porcupine
 // model. One step stores the batch, if it was acknowledged or is in the log. Each attempt that was
 // acknowledged or reported as a duplicate may add a step that checks that the batch was in the log
 // by then.
 func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []modelStep {
 	lm := b.lm
-	s := &lm.logicalAppends[n]
+	s := &lm.appendsWithRetries[n]
 	values := lm.distinctBatches[s.distinctBatchIndex].recordValues
 	offset, acked := lm.ackedOffset(n)
 	if s.storedBatchIndex != noIndex && !acked {
@@ -94,30 +94,30 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 		end := offset + int64(len(values))
 		steps = append(steps, modelStep{
 			kind: stepAppend, op: lm.firstPossiblyStoredAttempt(n), offset: offset, endOffset: end, recordValues: values,
-			callTime: logicalTime(lm.earliestStoreTime(n)), returnTime: b.latestStoreTime(n), windowAssignmentOffset: end,
+			callTime: logicalTime(lm.earliestStoreTime(n)), returnTime: b.latestStoreTime(n), offsetForChoosingWindow: end,
 		})
 	}
 	for _, r := range s.attempts {
 		op := &lm.history.ops[r]
-		observed := modelStep{kind: stepCheckMinEnd, op: r, callTime: logicalTime(op.CallTime), returnTime: logicalTime(op.ReturnTime)}
+		observed := modelStep{kind: stepCheckEndOffsetAtLeast, op: r, callTime: logicalTime(op.CallTime), returnTime: logicalTime(op.ReturnTime)}
 		switch {
 		case op.Outcome == Done && len(s.attempts) > 1:
 			observed.offset, observed.endOffset, observed.recordValues = op.Offset, op.endOffset(), values
 		case op.Outcome == Duplicate && s.storedBatchIndex != noIndex:
-			observed.endOffset = lm.provenEndOffset(r)
+			observed.endOffset = lm.endOffsetImpliedByResponse(r)
 			observed.offset = observed.endOffset
 		case op.Outcome == Duplicate && !acked && len(lm.unobservedOffsets) == 0:
 			observed.endOffset = unreachableEndOffset
 		default:
 			continue
 		}
-		observed.windowAssignmentOffset = observed.endOffset
+		observed.offsetForChoosingWindow = observed.endOffset
 		steps = append(steps, observed)
 	}
 	return steps
 }
 
-// latestStoreTime returns the latest time at which append lm.logicalAppends[n] can have been
+// latestStoreTime returns the latest time at which append lm.appendsWithRetries[n] can have been
 // stored. Normally that is the time of its first successful response. Without such a response, it
 // is the time at which another operation first saw the records.
 //
@@ -125,7 +125,7 @@ func (b *modelStepBuilder) addStepsForAppend(steps []modelStep, n int32) []model
 // The linearizability check then fails on that operation.
 func (b *modelStepBuilder) latestStoreTime(n int32) int64 {
 	lm := b.lm
-	s := &lm.logicalAppends[n]
+	s := &lm.appendsWithRetries[n]
 	at := int64(infiniteTime)
 	for _, r := range s.attempts {
 		if op := &lm.history.ops[r]; op.Outcome == Done || op.Outcome == Duplicate {
@@ -153,7 +153,7 @@ func (b *modelStepBuilder) firstObservedTime(offset int64) int64 {
 			if seq == 0 || e >= 0 {
 				continue
 			}
-			for end := min(lm.provenEndOffset(^e), int64(len(lm.recordValueByOffset))); known < end; known++ {
+			for end := min(lm.endOffsetImpliedByResponse(^e), int64(len(lm.recordValueByOffset))); known < end; known++ {
 				b.observedTimeByOffset[known] = 2 * int64(seq)
 			}
 		}
@@ -171,10 +171,10 @@ func logicalTime(m EventTime) int64 {
 	return 2 * m.Seq
 }
 
-// trimRecordsBelow checks the records of step s that lie below offset `from`, and then removes them
-// from s, so that the linearizability search need not check them. It compares those records with
-// the final log. If they differ, it changes s so that s always fails.
-func (lm *appendLogMatcher) trimRecordsBelow(s *modelStep, from int64) {
+// checkAndTrimRecordsBelow checks the records of step s that lie below offset `from`, and then
+// removes them from s, so that the linearizability search need not check them. It compares those
+// records with the final log. If they differ, it changes s so that s always fails.
+func (lm *appendLogMatcher) checkAndTrimRecordsBelow(s *modelStep, from int64) {
 	switch {
 	case s.kind == stepAppend || s.offset >= from:
 		return
@@ -224,8 +224,8 @@ func (t *logState) apply(s *modelStep) (bool, any) {
 	switch {
 	case s.kind == stepAppend && t.endOffset == s.offset:
 		return true, &logState{previous: t, endOffset: s.endOffset, lastBatchValues: s.recordValues, hash: mixHash(t.hash, s.recordValues[0])}
-	case s.kind == stepCheckExactEnd && t.endOffset == s.endOffset && t.contains(s.offset, s.recordValues),
-		s.kind == stepCheckMinEnd && t.endOffset >= s.endOffset && t.contains(s.offset, s.recordValues):
+	case s.kind == stepCheckEndOffsetEquals && t.endOffset == s.endOffset && t.contains(s.offset, s.recordValues),
+		s.kind == stepCheckEndOffsetAtLeast && t.endOffset >= s.endOffset && t.contains(s.offset, s.recordValues):
 		return true, t
 	}
 	return false, t
@@ -236,8 +236,8 @@ func (t *logState) apply(s *modelStep) (bool, any) {
 func mixHash(hash, v uint64) uint64 { return bits.RotateLeft64((hash^v)*0x9E3779B97F4A7C15, 29) }
 
 // contains reports whether the log holds the given values, starting at offset. It compares only the
-// records appended in the current time window. trimRecordsBelow has already checked the older
-// records.
+// records appended in the current time window. checkAndTrimRecordsBelow has already checked the
+// older records.
 func (t *logState) contains(offset int64, values []uint64) bool {
 	for ; t.previous != nil && t.endOffset > offset; t = t.previous {
 		base := t.endOffset - int64(len(t.lastBatchValues))

@@ -53,7 +53,7 @@ var historyMutations = []struct {
 		op.Offset += int64(m.rng.IntN(2)*2 - 1)
 		return true
 	}},
-	{"two appends are acknowledged at one offset", []string{RuleSharedOffset}, "", func(m *historyMutator) bool {
+	{"two appends are acknowledged at one offset", []string{RuleOffsetAckedTwice}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool { return m.findAckedDuplicateAppend(r) != noIndex })
 		if op == nil {
 			return false
@@ -92,7 +92,7 @@ var historyMutations = []struct {
 	}},
 	{"a plain append is stored twice", []string{RuleStoredTwice}, "", func(m *historyMutator) bool {
 		o := m.pickStoredBatch(func(o *storedBatchRange) bool {
-			return m.firstAttempt(o).Producer.ID == 0 && m.sentOnce(m.lm.logicalAppends[o.appendIndex].attempts[0])
+			return m.firstAttempt(o).Producer.ID == 0 && m.sentOnce(m.lm.appendsWithRetries[o.appendIndex].attempts[0])
 		})
 		if o == nil {
 			return false
@@ -105,7 +105,7 @@ var historyMutations = []struct {
 		if op == nil {
 			return false
 		}
-		m.addToLog(m.RecordValues(r)...)
+		m.addToLog(m.ValuesOfOp(r)...)
 		return true
 	}},
 	{"a part of a batch is stored", []string{RuleTornBatch}, "", func(m *historyMutator) bool {
@@ -115,9 +115,9 @@ var historyMutations = []struct {
 		}
 		cut := 1 + m.rng.IntN(op.valuesEnd-op.valuesStart-1)
 		if m.rng.IntN(2) == 0 {
-			m.addToLog(m.RecordValues(r)[:cut]...)
+			m.addToLog(m.ValuesOfOp(r)[:cut]...)
 		} else {
-			m.addToLog(m.RecordValues(r)[cut:]...)
+			m.addToLog(m.ValuesOfOp(r)[cut:]...)
 		}
 		return true
 	}},
@@ -129,7 +129,7 @@ var historyMutations = []struct {
 		op.Outcome, op.ReturnTime = Duplicate, m.nextEventTime(m.lastEventTime.Time)
 		return true
 	}},
-	{"a producer's batches change places", []string{RuleProducerOrder, RuleProducerGap}, "its model has no sequences", func(m *historyMutator) bool {
+	{"a producer's batches change places", []string{RuleSequenceOutOfOrder, RuleSequenceGap}, "its model has no sequences", func(m *historyMutator) bool {
 		o := m.pickStoredBatch(func(o *storedBatchRange) bool {
 			next := m.nextBatchOfProducer(o)
 			return next != nil && next.endOffset-next.baseOffset == o.endOffset-o.baseOffset
@@ -142,7 +142,7 @@ var historyMutations = []struct {
 		m.setProducer(m.nextBatchOfProducer(o), a)
 		return true
 	}},
-	{"a producer's batch is stored without the one before", []string{RuleProducerGap}, "its model has no sequences", func(m *historyMutator) bool {
+	{"a producer's batch is stored without the one before", []string{RuleSequenceGap}, "its model has no sequences", func(m *historyMutator) bool {
 		o := m.pickStoredBatch(func(o *storedBatchRange) bool {
 			return m.firstAttempt(o).Producer.ID != 0 && m.nextBatchOfProducer(o) == nil
 		})
@@ -154,7 +154,7 @@ var historyMutations = []struct {
 		m.setProducer(o, p)
 		return true
 	}},
-	{"an old epoch's batch is stored after a newer one's", []string{RuleProducerOrder}, "its model has no epochs", func(m *historyMutator) bool {
+	{"an old epoch's batch is stored after a newer one's", []string{RuleSequenceOutOfOrder}, "its model has no epochs", func(m *historyMutator) bool {
 		o := m.pickStoredBatch(func(o *storedBatchRange) bool {
 			return m.nextBatchOfProducer(o) != nil && m.firstAttempt(o).Producer.Sequence == 0
 		})
@@ -167,7 +167,7 @@ var historyMutations = []struct {
 		return true
 	}},
 	{"acknowledged appends stand in the wrong order", realTimeOrderRules, "", swapAckedBatches},
-	{"an end is stale", []string{RuleStaleEnd}, "", func(m *historyMutator) bool {
+	{"an end is stale", []string{RuleStaleEndOffset}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool {
 			return op.Kind == GetOffsets && op.Outcome == Done && m.lastBatchOffsetBefore(op) >= 0
 		})
@@ -178,7 +178,7 @@ var historyMutations = []struct {
 		op.LogStart = min(op.LogStart, op.HighWatermark)
 		return true
 	}},
-	{"a read to the end is stale", []string{RuleStaleEnd}, "", func(m *historyMutator) bool {
+	{"a read to the end is stale", []string{RuleStaleEndOffset}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool {
 			return op.Kind == ReadToEnd && op.Outcome == Done && m.lastBatchOffsetBefore(op) >= op.Offset
 		})
@@ -206,7 +206,7 @@ var historyMutations = []struct {
 		op.HighWatermark = m.logEndOffset() + 1 + m.rng.Int64N(3)
 		return true
 	}},
-	{"an end is within a batch", []string{RuleEndInsideBatch}, "", func(m *historyMutator) bool {
+	{"an end is within a batch", []string{RuleEndOffsetInsideBatch}, "", func(m *historyMutator) bool {
 		_, op := m.pickOp(func(r OpRef, op *Op) bool {
 			return op.Kind == GetOffsets && op.Outcome == Done && op.HighWatermark > 0 && m.lm.isInsideBatch(op.HighWatermark-1)
 		})
@@ -236,7 +236,7 @@ var historyMutations = []struct {
 			return false
 		}
 		op.Offset = m.logEndOffset()
-		m.setValues(op, m.RecordValues(r))
+		m.setValues(op, m.ValuesOfOp(r))
 		return true
 	}},
 	{"a read returns a changed record", []string{RuleChangedRecord}, "", func(m *historyMutator) bool {
@@ -283,8 +283,8 @@ func swapAckedBatches(m *historyMutator) bool {
 		return false
 	}
 	swap := map[uint64]uint64{}
-	for i, v := range m.RecordValues(ra) {
-		swap[v], swap[m.RecordValues(rb)[i]] = m.RecordValues(rb)[i], v
+	for i, v := range m.ValuesOfOp(ra) {
+		swap[v], swap[m.ValuesOfOp(rb)[i]] = m.ValuesOfOp(rb)[i], v
 	}
 	exchange := func(values []uint64) {
 		for i, v := range values {
@@ -296,7 +296,7 @@ func swapAckedBatches(m *historyMutator) bool {
 	exchange(m.finalLog)
 	for i := range m.ops {
 		if m.ops[i].Kind != Append {
-			exchange(m.RecordValues(OpRef(i)))
+			exchange(m.ValuesOfOp(OpRef(i)))
 		}
 	}
 	a.Offset, b.Offset = b.Offset, a.Offset
@@ -306,7 +306,7 @@ func swapAckedBatches(m *historyMutator) bool {
 // neverStored reports whether an append's records were certainly never in the log.
 func (m *historyMutator) neverStored(r OpRef) bool {
 	return m.ops[r].Kind == Append && m.sentOnce(r) && m.ops[r].Outcome != Failed && len(m.lm.unobservedOffsets) == 0 &&
-		m.lm.logicalAppends[m.lm.appendIndexByOp[r]].storedBatchIndex == noIndex
+		m.lm.appendsWithRetries[m.lm.appendIndexByOp[r]].storedBatchIndex == noIndex
 }
 
 // findAckedDuplicateAppend returns a second append of the same records as r, or noIndex. Both
@@ -315,8 +315,8 @@ func (m *historyMutator) findAckedDuplicateAppend(r OpRef) OpRef {
 	if m.ops[r].Kind != Append || m.ops[r].Producer.ID != 0 || m.ops[r].Outcome != Done || m.ops[r].Offset < m.logStart {
 		return noIndex
 	}
-	for _, s := range m.lm.distinctBatches[m.lm.logicalAppends[m.lm.appendIndexByOp[r]].distinctBatchIndex].appendIndexes {
-		other := m.lm.logicalAppends[s].attempts[0]
+	for _, s := range m.lm.distinctBatches[m.lm.appendsWithRetries[m.lm.appendIndexByOp[r]].distinctBatchIndex].appendIndexes {
+		other := m.lm.appendsWithRetries[s].attempts[0]
 		if other != r && m.ops[other].Outcome == Done && m.ops[other].Offset >= m.logStart {
 			return other
 		}
@@ -336,7 +336,7 @@ func (m *historyMutator) nextBatchOfProducer(o *storedBatchRange) *storedBatchRa
 }
 
 func (m *historyMutator) setProducer(o *storedBatchRange, p Producer) {
-	for _, r := range m.lm.logicalAppends[o.appendIndex].attempts {
+	for _, r := range m.lm.appendsWithRetries[o.appendIndex].attempts {
 		m.ops[r].Producer = p
 	}
 }
@@ -344,7 +344,7 @@ func (m *historyMutator) setProducer(o *storedBatchRange, p Producer) {
 // lastBatchOffsetBefore returns the base offset of the last batch that some response had shown to
 // be stored before op was called. It returns -1 if there is no such batch.
 func (m *historyMutator) lastBatchOffsetBefore(op *Op) int64 {
-	known := m.provenEndOffsetBefore(op.CallTime)
+	known := m.endOffsetKnownBefore(op.CallTime)
 	if known == 0 || m.lm.storedBatchByOffset[known-1] == noIndex {
 		return -1
 	}

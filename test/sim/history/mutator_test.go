@@ -60,7 +60,7 @@ func (m *historyMutator) unusedValue() uint64 { return 1<<40 + m.rng.Uint64N(1<<
 
 // sentOnce reports whether no other append has the same records as r.
 func (m *historyMutator) sentOnce(r OpRef) bool {
-	s := &m.lm.logicalAppends[m.lm.appendIndexByOp[r]]
+	s := &m.lm.appendsWithRetries[m.lm.appendIndexByOp[r]]
 	return len(s.attempts) == 1 && len(m.lm.distinctBatches[s.distinctBatchIndex].appendIndexes) == 1
 }
 
@@ -70,13 +70,13 @@ func (m *historyMutator) isAckedAndInLog(r OpRef, op *Op) bool {
 	return op.Kind == Append && op.Outcome == Done && op.Offset >= m.logStart && m.sentOnce(r)
 }
 
-// provenEndOffsetBefore returns the end offset that the log must have reached by the given time,
+// endOffsetKnownBefore returns the end offset that the log must have reached by the given time,
 // according to the responses received until then.
-func (m *historyMutator) provenEndOffsetBefore(at EventTime) int64 {
+func (m *historyMutator) endOffsetKnownBefore(at EventTime) int64 {
 	known := int64(0)
 	for i := range m.ops {
 		if m.ops[i].ReturnTime.Before(at) {
-			known = max(known, m.lm.provenEndOffset(OpRef(i)))
+			known = max(known, m.lm.endOffsetImpliedByResponse(OpRef(i)))
 		}
 	}
 	return known
@@ -89,7 +89,7 @@ func (m *historyMutator) valuesOf(o *storedBatchRange) []uint64 {
 }
 
 func (m *historyMutator) firstAttempt(o *storedBatchRange) *Op {
-	return &m.ops[m.lm.logicalAppends[o.appendIndex].attempts[0]]
+	return &m.ops[m.lm.appendsWithRetries[o.appendIndex].attempts[0]]
 }
 
 func (m *historyMutator) setValues(op *Op, values []uint64) {
@@ -98,7 +98,7 @@ func (m *historyMutator) setValues(op *Op, values []uint64) {
 	op.valuesEnd = len(m.allRecordValues)
 }
 
-var realTimeOrderRules = []string{RuleAppendOrder, RuleEndTooHigh, RuleReadBeforeAppend, RuleStaleEnd}
+var realTimeOrderRules = []string{RuleAppendsReordered, RuleEndOffsetTooHigh, RuleReadBeforeAppend, RuleStaleEndOffset}
 
 const runsPerMutation = 200
 

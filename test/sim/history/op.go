@@ -55,7 +55,7 @@ type Producer struct {
 }
 
 // Op is one client operation. It holds no pointers, so the garbage collector need not scan millions
-// of them. History.RecordValues returns its records.
+// of them. History.ValuesOfOp returns its records.
 type Op struct {
 	Kind                 OpKind
 	Outcome              Outcome

@@ -12,23 +12,23 @@ import (
 
 // Defaults of PorcupineLimits.
 const (
-	defaultWindowResponses = 20
-	defaultSearchStepsMax  = 200_000
-	blockedStepsShownMax   = 6
-	// windowResponsesFactorMax caps the size of a time window that is checked as one unit, as a
-	// multiple of PorcupineLimits.WindowResponsesMin. A window normally ends earlier, at a moment
-	// when no operation is in flight.
-	windowResponsesFactorMax = 2
+	defaultResponsesPerWindow = 20
+	defaultSearchStepsMax     = 200_000
+	printedFailingStepsMax    = 6
+	// windowSizeMultiplierMax caps the size of a time window that is checked as one unit, as a
+	// multiple of PorcupineLimits.ResponsesPerWindowMin. A window normally ends earlier, at a
+	// moment when no operation is in flight.
+	windowSizeMultiplierMax = 2
 )
 
 // PorcupineLimits bounds Porcupine's search. Zero values mean the defaults.
 type PorcupineLimits struct {
-	// WindowResponsesMin is the minimum number of responses per window (default 20). The checker
+	// ResponsesPerWindowMin is the minimum number of responses per window (default 20). The checker
 	// splits the recorded operations into time windows and searches each separately.
 	//
 	// After this many responses, a window ends as soon as no operation is in flight. After twice as
 	// many, it ends regardless. The window size does not affect which violations are found.
-	WindowResponsesMin int
+	ResponsesPerWindowMin int
 	// SearchStepsMax limits how many steps the search may try in one time window (default 200,000).
 	// If the search reaches the limit, it gives up and counts the window as undecided. The limit is
 	// in steps, not seconds, so that runs are repeatable.
@@ -39,8 +39,8 @@ type PorcupineLimits struct {
 }
 
 func (l PorcupineLimits) orDefaults() PorcupineLimits {
-	if l.WindowResponsesMin <= 0 {
-		l.WindowResponsesMin = defaultWindowResponses
+	if l.ResponsesPerWindowMin <= 0 {
+		l.ResponsesPerWindowMin = defaultResponsesPerWindow
 	}
 	if l.SearchStepsMax <= 0 {
 		l.SearchStepsMax = defaultSearchStepsMax
@@ -82,8 +82,8 @@ func CheckWithPorcupine(h *History, limits PorcupineLimits) (PorcupineStats, err
 		return PorcupineStats{}, err
 	}
 	limits = limits.orDefaults()
-	ws := &windowedChecker{lm}
-	windows := ws.buildWindows(limits.WindowResponsesMin)
+	ws := &porcupineWindowChecker{lm}
+	windows := ws.buildWindows(limits.ResponsesPerWindowMin)
 	stats := PorcupineStats{UnobservedRecords: len(lm.unobservedOffsets)}
 	for i := range windows {
 		v := ws.checkWindowLinearizable(&windows[i], limits.SearchStepsMax, &stats)
@@ -107,11 +107,11 @@ type windowBoundary struct {
 
 const infiniteTime = math.MaxInt64
 
-// windowedChecker splits the recorded client operations into time windows, and runs the Porcupine
-// linearizability checker on each window.
-type windowedChecker struct{ lm *appendLogMatcher }
+// porcupineWindowChecker splits the recorded client operations into time windows, and runs the
+// Porcupine linearizability checker on each window.
+type porcupineWindowChecker struct{ lm *appendLogMatcher }
 
-func (ws *windowedChecker) findWindowBoundaries(responses int) []windowBoundary {
+func (ws *porcupineWindowChecker) findWindowBoundaries(responses int) []windowBoundary {
 	lm := ws.lm
 	var cuts []windowBoundary
 	storedEnd, seen, inFlight := int64(0), 0, 0
@@ -123,10 +123,10 @@ func (ws *windowedChecker) findWindowBoundaries(responses int) []windowBoundary 
 				inFlight++
 			}
 		default:
-			storedEnd = max(storedEnd, lm.roundUpToBatchEnd(lm.provenEndOffset(^e)))
+			storedEnd = max(storedEnd, lm.roundUpToBatchEnd(lm.endOffsetImpliedByResponse(^e)))
 			seen++
 			inFlight--
-			if seen >= responses && inFlight == 0 || seen >= windowResponsesFactorMax*responses {
+			if seen >= responses && inFlight == 0 || seen >= windowSizeMultiplierMax*responses {
 				cuts = append(cuts, windowBoundary{logicalTime: 2*int64(seq) + 1, storedEndOffset: storedEnd})
 				seen = 0
 			}
@@ -153,7 +153,7 @@ type historyWindow struct {
 	steps                  []modelStep
 }
 
-func (ws *windowedChecker) buildWindows(responses int) []historyWindow {
+func (ws *porcupineWindowChecker) buildWindows(responses int) []historyWindow {
 	lm := ws.lm
 	cuts := ws.findWindowBoundaries(responses)
 	windows := make([]historyWindow, len(cuts))
@@ -170,10 +170,10 @@ func (ws *windowedChecker) buildWindows(responses int) []historyWindow {
 	for i := range windows {
 		win := &windows[i]
 		win.steps = append(win.steps, modelStep{
-			kind: stepCheckExactEnd, op: noIndex, offset: win.startOffset, endOffset: win.endOffset, recordValues: lm.recordValueByOffset[win.startOffset:win.endOffset], callTime: min(win.endTime, infiniteTime-1), returnTime: infiniteTime,
+			kind: stepCheckEndOffsetEquals, op: noIndex, offset: win.startOffset, endOffset: win.endOffset, recordValues: lm.recordValueByOffset[win.startOffset:win.endOffset], callTime: min(win.endTime, infiniteTime-1), returnTime: infiniteTime,
 		})
 		for j := range win.steps {
-			lm.trimRecordsBelow(&win.steps[j], win.startOffset)
+			lm.checkAndTrimRecordsBelow(&win.steps[j], win.startOffset)
 		}
 	}
 	return windows
@@ -184,20 +184,20 @@ func (ws *windowedChecker) buildWindows(responses int) []historyWindow {
 //
 // A step normally belongs to the window in which it returned. It belongs to an earlier window if it
 // had already taken effect by then: it had been called, and the log was known to have reached
-// s.windowAssignmentOffset.
+// s.offsetForChoosingWindow.
 func windowIndexOf(cuts []windowBoundary, s modelStep) int {
 	first := func(of func(c windowBoundary) bool) int {
 		return min(sort.Search(len(cuts), func(i int) bool { return of(cuts[i]) }), len(cuts)-1)
 	}
 	returned := first(func(c windowBoundary) bool { return s.returnTime < c.logicalTime })
 	called := first(func(c windowBoundary) bool { return s.callTime < c.logicalTime })
-	within := first(func(c windowBoundary) bool { return s.windowAssignmentOffset <= c.storedEndOffset })
+	within := first(func(c windowBoundary) bool { return s.offsetForChoosingWindow <= c.storedEndOffset })
 	return min(returned, max(called, within))
 }
 
 // checkWindowLinearizable runs the Porcupine linearizability checker on the operations of one time
 // window.
-func (ws *windowedChecker) checkWindowLinearizable(win *historyWindow, stepsMax int, stats *PorcupineStats) *Violation {
+func (ws *porcupineWindowChecker) checkWindowLinearizable(win *historyWindow, stepsMax int, stats *PorcupineStats) *Violation {
 	ops := make([]porcupine.Operation, len(win.steps))
 	for i := range win.steps {
 		s := &win.steps[i]
@@ -241,7 +241,7 @@ func maxConcurrency(steps []modelStep) int {
 
 // describeFailure returns a violation that describes the longest valid order of operations that the
 // search found, and the operations that could not come next.
-func (ws *windowedChecker) describeFailure(win *historyWindow, partial [][][]int) *Violation {
+func (ws *porcupineWindowChecker) describeFailure(win *historyWindow, partial [][][]int) *Violation {
 	var longest []int
 	for _, order := range partial[0] {
 		if len(order) > len(longest) {
@@ -268,18 +268,18 @@ func (ws *windowedChecker) describeFailure(win *historyWindow, partial [][][]int
 		if ordered[i] || s.callTime > first {
 			continue
 		}
-		if n++; n <= blockedStepsShownMax {
+		if n++; n <= printedFailingStepsMax {
 			text += "\n\t" + ws.stepText(&s)
 		}
 	}
-	if n > blockedStepsShownMax {
-		text += fmt.Sprintf("\n\tand %d more", n-blockedStepsShownMax)
+	if n > printedFailingStepsMax {
+		text += fmt.Sprintf("\n\tand %d more", n-printedFailingStepsMax)
 	}
 	return newViolation(RuleLinearizability, "of %d operations from offset %d on, %d have an order and bring the log to %d; none of these can be next:%s",
 		len(win.steps)-1, win.startOffset, len(longest), end, text)
 }
 
-func (ws *windowedChecker) stepText(s *modelStep) string {
+func (ws *porcupineWindowChecker) stepText(s *modelStep) string {
 	switch {
 	case s.op != noIndex:
 		return ws.lm.history.Describe(s.op)

@@ -7,27 +7,27 @@ const (
 	RuleLostRecord         = "lost"            // an acknowledged or read record is not in the log
 	RuleWrongOffset        = "elsewhere"       // a batch is not at its acknowledged offset
 	RuleChangedRecord      = "changed"         // two observations of one offset have different values
-	RuleSharedOffset       = "shared-offset"   // two appends were acknowledged at one offset
+	RuleOffsetAckedTwice   = "shared-offset"   // two appends were acknowledged at one offset
 	RulePhantomRecord      = "invented"        // the log holds a record that no client appended
 	RuleTornBatch          = "torn"            // only part of a batch is stored
 	RuleFailedAppendStored = "stored-failed"   // a definitely failed append is in the log
 	RuleStoredTwice        = "stored-twice"    // a batch is stored more often than it was appended
 	RuleFalseDuplicate     = "not-a-duplicate" // a batch reported as a duplicate is not in the log
-	RuleProducerOrder      = "producer-order"  // a producer's batches are out of sequence order
+	RuleSequenceOutOfOrder = "producer-order"  // a producer's batches are out of sequence order
 	// A producer's batch is stored, but its previous batch is not.
-	RuleProducerGap = "producer-gap"
+	RuleSequenceGap = "producer-gap"
 	// Append B was sent after append A was acknowledged, but B is stored before A.
-	RuleAppendOrder = "append-order"
-	// RuleEndTooHigh means that a response returned an end offset that includes records whose
+	RuleAppendsReordered = "append-order"
+	// RuleEndOffsetTooHigh means that a response returned an end offset that includes records whose
 	// append was sent only after that response.
-	RuleEndTooHigh       = "end-too-high"
+	RuleEndOffsetTooHigh = "end-too-high"
 	RuleReadBeforeAppend = "read-past-commit" // a read returned records before their append was sent
-	// RuleStaleEnd means that the end offset went backward. A client received an end offset, and a
-	// request sent after that returned a lower one.
-	RuleStaleEnd        = "stale-end"
-	RuleEndInsideBatch  = "end-in-batch"    // an end offset is inside a batch
-	RuleInvalidLogStart = "log-start"       // a log start decreased, or is above the end
-	RuleLinearizability = "linearizability" // Porcupine found no valid order of the operations
+	// RuleStaleEndOffset means that the end offset went backward. A client received an end offset,
+	// and a request sent after that returned a lower one.
+	RuleStaleEndOffset       = "stale-end"
+	RuleEndOffsetInsideBatch = "end-in-batch"    // an end offset is inside a batch
+	RuleInvalidLogStart      = "log-start"       // a log start decreased, or is above the end
+	RuleLinearizability      = "linearizability" // Porcupine found no valid order of the operations
 )
 
 // Violation describes a consistency rule that the recorded client operations break. Description

@@ -97,7 +97,7 @@ func WriteBuildOverlay(root, dir string, bugs []Bug) (string, error) {
 	for i, file := range slices.Sorted(keysOf(sources)) {
 		text := sources[file]
 		if strings.Contains(text, "planted.On(") {
-			text = addPlantedImport(text)
+			text = addImportOfThisPackage(text)
 		}
 		to := filepath.Join(dir, fmt.Sprintf("%03d.go", i))
 		if err := os.WriteFile(to, []byte(text), 0o600); err != nil {
@@ -139,8 +139,8 @@ func applySourceReplacement(root string, sources map[string]string, name string,
 	return nil
 }
 
-// addPlantedImport adds an import of this package after the package clause.
-func addPlantedImport(text string) string {
+// addImportOfThisPackage adds an import of this package after the package clause.
+func addImportOfThisPackage(text string) string {
 	const line = "\nimport \"github.com/multiraftd/multiraftd/test/sim/planted\"\n"
 	at := strings.Index(text, "\npackage ") + 1
 	end := at + bytes.IndexByte([]byte(text[at:]), '\n') + 1

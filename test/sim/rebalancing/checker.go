@@ -22,44 +22,44 @@ const (
 // Checker checks that the controller's automatic replica moves are safe, and start only when their
 // preconditions hold.
 type Checker struct {
-	cluster         Cluster
-	stableWaitTicks int
+	cluster               Cluster
+	ticksStableBeforeMove int
 
-	controllers map[raftcore.NodeID]*controllerHistory
+	controllers map[raftcore.NodeID]*observedController
 
 	// The following fields are derived from the committed metadata commands.
-	rebalancingEnabled    bool
-	hasRaftGroups         bool // true once any topic or the coordinators have been created
-	pinnedGroups          map[raftcore.GroupID]bool
-	groupsInAutomaticMove map[raftcore.GroupID]bool
+	rebalancingEnabled      bool
+	hasTopicsOrCoordinators bool // true once any topic or the coordinators have been created
+	pinnedGroups            map[raftcore.GroupID]bool
+	groupsInAutomaticMove   map[raftcore.GroupID]bool
 }
 
 // NewChecker returns a Checker. waitTicks is how long a controller must wait after any change to
 // the nodes before it starts an automatic move.
 func NewChecker(cluster Cluster, waitTicks int) *Checker {
 	return &Checker{
-		cluster: cluster, stableWaitTicks: waitTicks, controllers: map[raftcore.NodeID]*controllerHistory{},
+		cluster: cluster, ticksStableBeforeMove: waitTicks, controllers: map[raftcore.NodeID]*observedController{},
 		pinnedGroups: map[raftcore.GroupID]bool{}, groupsInAutomaticMove: map[raftcore.GroupID]bool{},
 	}
 }
 
-// View is the cluster state that the controller on the metadata leader sees at one tick.
-type View struct {
+// ControllerView is the cluster state that the controller on the metadata leader sees at one tick.
+type ControllerView struct {
 	Tick     int // number of ticks since the node started
 	Term     uint64
 	Metadata *metadata.State
-	// SilentTicks returns the number of ticks since this node last received a message from the
-	// given node.
-	SilentTicks func(raftcore.NodeID) int
-	// JustResumed is true if the node's process has just resumed from a pause. Its controller may
-	// then still act on the view of an earlier tick.
-	JustResumed bool
+	// TicksSinceLastMessage returns the number of ticks since this node last received a message
+	// from the given node.
+	TicksSinceLastMessage func(raftcore.NodeID) int
+	// ResumedFromPause is true if the node's process has just resumed from a pause. Its controller
+	// may then still act on the view of an earlier tick.
+	ResumedFromPause bool
 }
 
-// controllerHistory holds what the Checker knows about one node's controller: its latest view of
+// observedController holds what the Checker knows about one node's controller: its latest view of
 // the cluster, and the tick at which it last saw a node's state change.
-type controllerHistory struct {
-	View
+type observedController struct {
+	ControllerView
 	nodes              []nodeState
 	nodesChangedAtTick int
 }
@@ -74,11 +74,11 @@ type nodeState struct {
 
 // ObserveTick records how the cluster looks, at one tick, to a node that leads the metadata Raft
 // group.
-func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
+func (c *Checker) ObserveTick(leader raftcore.NodeID, v ControllerView) {
 	h := c.controllers[leader]
 	if h == nil || h.Term != v.Term {
-		h = &controllerHistory{View: View{Tick: v.Tick - 1}}
-		if c.controllers[leader] = h; v.JustResumed {
+		h = &observedController{ControllerView: ControllerView{Tick: v.Tick - 1}}
+		if c.controllers[leader] = h; v.ResumedFromPause {
 			// After a process pause, the node handles several queued ticks together. Its leadership
 			// may have begun at any of them, so assume the earliest time.
 			h.Tick = 0
@@ -86,13 +86,13 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
 	}
 	var nodes []nodeState
 	for _, n := range v.Metadata.Nodes() {
-		isDraining, down := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, v.SilentTicks(raftcore.NodeID(n.GetNodeId())) >= downAfterTicks
+		isDraining, down := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, v.TicksSinceLastMessage(raftcore.NodeID(n.GetNodeId())) >= downAfterTicks
 		nodes = append(nodes, nodeState{n.GetNodeId(), n.GetStartNumber(), n.GetRack(), isDraining, down})
 	}
 	if !slices.Equal(nodes, h.nodes) {
 		h.nodes, h.nodesChangedAtTick = nodes, h.Tick+1
 	}
-	h.View = v
+	h.ControllerView = v
 }
 
 // CheckProposal checks a replica set that a node's controller has just proposed. It reports whether
@@ -100,7 +100,7 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v View) {
 func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (automatic bool) {
 	automatic = t.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED
 	h := c.controllers[leader]
-	if h == nil || h.JustResumed {
+	if h == nil || h.ResumedFromPause {
 		return automatic
 	}
 	var next []raftcore.NodeID
@@ -113,7 +113,7 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 	}
 	if automatic {
 		g, _ := h.Metadata.Group(id)
-		if g.Moving || len(next) != len(g.Current) || len(subtract(next, g.DesiredNodes())) != 1 {
+		if g.Moving || len(next) != len(g.Current) || len(nodesNotIn(next, g.DesiredNodes())) != 1 {
 			c.cluster.Failf("an automatic move does not replace exactly one replica", "group %d: from %v to %v; already moving: %v", id, g.DesiredNodes(), next, g.Moving)
 		}
 		c.checkMove(h, id, g.DesiredNodes(), next)
@@ -126,14 +126,14 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 //
 // The proposal carries no reason, so checkMetadataVoters infers one. An odd number of healthy
 // voters needs no repair. A change that removes one of them must therefore come from rebalancing.
-func (c *Checker) checkMetadataVoters(h *controllerHistory, next []raftcore.NodeID) (automatic bool) {
+func (c *Checker) checkMetadataVoters(h *observedController, next []raftcore.NodeID) (automatic bool) {
 	target, recorded := h.Metadata.Target(raftcore.MetadataGroup)
 	l, current := newRackLayout(h.Metadata), target.Nodes()
 	if !recorded || len(current)%2 == 0 || !l.allActive(current) || slices.ContainsFunc(current, h.isUnreachable) {
 		return false
 	}
-	if len(subtract(current, next)) > 0 {
-		c.cluster.Count(MetadataVotersMoved, "the metadata voters are to change from %v to %v", current, next)
+	if len(nodesNotIn(current, next)) > 0 {
+		c.cluster.CountEvent(MetadataVotersMoved, "the metadata voters are to change from %v to %v", current, next)
 		c.checkMove(h, raftcore.MetadataGroup, current, next)
 		return true
 	}
@@ -143,24 +143,24 @@ func (c *Checker) checkMetadataVoters(h *controllerHistory, next []raftcore.Node
 	return false
 }
 
-func (h *controllerHistory) isUnreachable(n raftcore.NodeID) bool {
-	return h.SilentTicks(n) >= unreachableAfterTicks
+func (h *observedController) isUnreachable(n raftcore.NodeID) bool {
+	return h.TicksSinceLastMessage(n) >= unreachableAfterTicks
 }
 
 // checkMove checks the conditions that every automatic move must meet.
-func (c *Checker) checkMove(h *controllerHistory, g raftcore.GroupID, current, next []raftcore.NodeID) {
+func (c *Checker) checkMove(h *observedController, g raftcore.GroupID, current, next []raftcore.NodeID) {
 	fail := func(invariant, format string, args ...any) {
 		c.cluster.Failf(invariant, "group %d, from %v to %v: "+format, append([]any{g, current, next}, args...)...)
 	}
 	if !metadata.RebalancingEnabled(h.Metadata) {
 		fail("an automatic move starts while rebalancing is off", "term %d", h.Term)
 	}
-	if stableTicks := h.Tick - h.nodesChangedAtTick; stableTicks < c.stableWaitTicks {
-		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks", stableTicks, c.stableWaitTicks)
+	if stableTicks := h.Tick - h.nodesChangedAtTick; stableTicks < c.ticksStableBeforeMove {
+		fail("an automatic move starts too early", "the nodes have been stable for %d of %d ticks", stableTicks, c.ticksStableBeforeMove)
 	}
 	for _, n := range h.nodes {
 		if id := raftcore.NodeID(n.id); h.isUnreachable(id) && (!n.down || slices.Contains(next, id)) {
-			fail("an automatic move starts while a node is unreachable", "node %d has been silent for %d ticks", id, h.SilentTicks(id))
+			fail("an automatic move starts while a node is unreachable", "node %d has been silent for %d ticks", id, h.TicksSinceLastMessage(id))
 		}
 	}
 	l := newRackLayout(h.Metadata)

@@ -16,8 +16,8 @@ type Cluster interface {
 	// Propose sends a command to the metadata leader. The command may be lost.
 	Propose(*metav1.Command)
 	InjectsFaults() bool
-	// Count counts an event and, unless format is empty, logs it.
-	Count(e Event, format string, args ...any)
+	// CountEvent counts an event and, unless format is empty, logs it.
+	CountEvent(e Event, format string, args ...any)
 	// Failf reports a broken invariant.
 	Failf(invariant, format string, args ...any)
 }
@@ -38,8 +38,8 @@ const (
 	RebalancingPaused
 	PartitionUnpinned
 	RackLost
-	RackLostUntilReplaced
-	RackRelabeled
+	RackDownUntilReplicasMoved
+	NodeChangedRack
 	RackLossSurvived
 	EventKindCount
 )

@@ -24,7 +24,7 @@ func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *me
 			c.cluster.Failf("a metadata command cannot be decoded", "%v", err)
 		}
 		if outcomes[i].Verdict == raftcore.Accepted {
-			c.applyAccepted(command, e.Version, meta)
+			c.applyAcceptedCommand(command, e.Version, meta)
 			continue
 		}
 		var inProgress *metadata.MoveInProgressError
@@ -35,14 +35,14 @@ func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *me
 	}
 }
 
-func (c *Checker) applyAccepted(command *metav1.Command, version raftcore.Version, meta *metadata.State) {
+func (c *Checker) applyAcceptedCommand(command *metav1.Command, version raftcore.Version, meta *metadata.State) {
 	switch command := command.GetCommand().(type) {
 	case *metav1.Command_CreateTopic, *metav1.Command_CreateCoordinators:
-		c.hasRaftGroups = true
+		c.hasTopicsOrCoordinators = true
 	case *metav1.Command_RaiseVersion:
 		// Raising the cluster version also turns rebalancing on, but only if the cluster has no
 		// topics or coordinators yet.
-		c.rebalancingEnabled = c.rebalancingEnabled || !c.hasRaftGroups
+		c.rebalancingEnabled = c.rebalancingEnabled || !c.hasTopicsOrCoordinators
 	case *metav1.Command_SetTarget:
 		if version.Has(raftcore.FeatureRebalancing) {
 			c.applyMove(command.SetTarget)
@@ -53,11 +53,11 @@ func (c *Checker) applyAccepted(command *metav1.Command, version raftcore.Versio
 		delete(c.groupsInAutomaticMove, raftcore.GroupID(command.ReplaceReplica.GetGroupId()))
 	case *metav1.Command_SetRebalancing:
 		if c.rebalancingEnabled = command.SetRebalancing.GetEnabled(); !c.rebalancingEnabled {
-			c.cluster.Count(RebalancingPaused, "rebalancing is paused")
+			c.cluster.CountEvent(RebalancingPaused, "rebalancing is paused")
 		}
 	case *metav1.Command_UnpinPartitions:
 		unpin := command.UnpinPartitions
-		c.cluster.Count(PartitionUnpinned, "partitions of topic %d are unpinned", unpin.GetTopicId())
+		c.cluster.CountEvent(PartitionUnpinned, "partitions of topic %d are unpinned", unpin.GetTopicId())
 		topic, _ := meta.Topic(unpin.GetTopicId())
 		for i, p := range topic.GetPartitions() {
 			if unpin.Partition == nil || unpin.GetPartition() == uint32(i) {
@@ -80,11 +80,11 @@ func (c *Checker) applyMove(t *metav1.SetTarget) {
 	case automatic && !c.rebalancingEnabled:
 		c.cluster.Failf("an automatic move starts while rebalancing is off", "group %d, to %v", g, t.GetVoters())
 	case automatic:
-		if c.cluster.Count(event, "group %d moves to nodes %v: %v", g, t.GetVoters(), t.GetReason()); c.cluster.InjectsFaults() {
-			c.cluster.Count(MoveDuringFaults, "")
+		if c.cluster.CountEvent(event, "group %d moves to nodes %v: %v", g, t.GetVoters(), t.GetReason()); c.cluster.InjectsFaults() {
+			c.cluster.CountEvent(MoveDuringFaults, "")
 		}
 	case t.GetOrdered() && c.groupsInAutomaticMove[g]:
-		c.cluster.Count(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v", g, t.GetVoters())
+		c.cluster.CountEvent(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v", g, t.GetVoters())
 	}
 	c.pinnedGroups[g] = t.GetOrdered()
 	if delete(c.groupsInAutomaticMove, g); automatic {
@@ -95,22 +95,22 @@ func (c *Checker) applyMove(t *metav1.SetTarget) {
 // RunningMoveCount returns the number of automatic moves that have started and not ended.
 func (c *Checker) RunningMoveCount() int { return len(c.groupsInAutomaticMove) }
 
-// ProposalHandler is a slog.Handler that calls itself, as a function, with each metadata command
+// ProposalLogHandler is a slog.Handler that calls itself, as a function, with each metadata command
 // that a controller logs as proposed. The controller logs a command at the moment when it decides
 // on it, so the simulator can observe decisions without a test hook in production code.
-type ProposalHandler func(*metav1.Command)
+type ProposalLogHandler func(*metav1.Command)
 
 // Enabled implements slog.Handler.
-func (h ProposalHandler) Enabled(_ context.Context, l slog.Level) bool { return l == slog.LevelInfo }
+func (h ProposalLogHandler) Enabled(_ context.Context, l slog.Level) bool { return l == slog.LevelInfo }
 
 // WithAttrs implements slog.Handler.
-func (h ProposalHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
+func (h ProposalLogHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
 
 // WithGroup implements slog.Handler.
-func (h ProposalHandler) WithGroup(string) slog.Handler { return h }
+func (h ProposalLogHandler) WithGroup(string) slog.Handler { return h }
 
 // Handle implements slog.Handler.
-func (h ProposalHandler) Handle(_ context.Context, r slog.Record) error {
+func (h ProposalLogHandler) Handle(_ context.Context, r slog.Record) error {
 	if !strings.HasPrefix(r.Message, "controller is proposing") {
 		return nil
 	}

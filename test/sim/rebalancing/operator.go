@@ -53,10 +53,10 @@ func (o Operator) SetRebalancing(enabled bool) {
 	o.Cluster.Propose(&metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: &metav1.SetRebalancing{Enabled: enabled}}})
 }
 
-// MaybeInterfere sometimes reacts to a proposed automatic replica move, as an operator might. It
-// either pauses rebalancing, or reassigns the same Raft group to random nodes. The reassignment is
-// an ordinary one, without the flag that forces it to replace a move in progress.
-func (o Operator) MaybeInterfere(automatic *metav1.SetTarget) {
+// MaybeInterfereWithMove sometimes reacts to a proposed automatic replica move, as an operator
+// might. It either pauses rebalancing, or reassigns the same Raft group to random nodes. The
+// reassignment is an ordinary one, without the flag that forces it to replace a move in progress.
+func (o Operator) MaybeInterfereWithMove(automatic *metav1.SetTarget) {
 	if raftcore.GroupID(automatic.GetGroupId()) == raftcore.MetadataGroup || o.Rand.IntN(5) > 0 {
 		return
 	}

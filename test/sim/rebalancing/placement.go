@@ -63,11 +63,11 @@ func (l rackLayout) canPickRackSafeVoters(count int, chosen, candidates []raftco
 }
 
 func (l rackLayout) allActive(nodes []raftcore.NodeID) bool {
-	return len(subtract(nodes, l.activeNodes)) == 0
+	return len(nodesNotIn(nodes, l.activeNodes)) == 0
 }
 
-// subtract returns the nodes of a that are not in b.
-func subtract(a, b []raftcore.NodeID) []raftcore.NodeID {
+// nodesNotIn returns the nodes of a that are not in b.
+func nodesNotIn(a, b []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(a), func(n raftcore.NodeID) bool { return slices.Contains(b, n) })
 }
 
@@ -84,7 +84,7 @@ type candidateMove struct {
 func (l rackLayout) candidateMoves(nodes []raftcore.NodeID) (moves []candidateMove) {
 	_, pairsBefore := l.measureRackSpread(nodes)
 	for i, from := range nodes {
-		for _, to := range subtract(l.activeNodes, nodes) {
+		for _, to := range nodesNotIn(l.activeNodes, nodes) {
 			after := slices.Clone(nodes)
 			after[i] = to
 			if _, pairs := l.measureRackSpread(after); pairs <= pairsBefore {
@@ -112,10 +112,10 @@ type DiskUsage struct {
 // They differ from the documented thresholds by a margin, because the controller's measurements can
 // be slightly out of date.
 const (
-	diskMoveSourceUsageMin  = 0.72
-	diskMoveUsageGapMin     = 0.22
-	countMoveTargetUsageMax = 0.58
-	rackMoveTargetUsageMax  = 0.88
+	sourceUsageForDiskMoveMin  = 0.72
+	usageGapForDiskMoveMin     = 0.22
+	targetUsageForCountMoveMax = 0.58
+	targetUsageForRackMoveMax  = 0.88
 )
 
 // usageFractions returns three fractions of the disk size: the space used on the move's source
@@ -142,11 +142,11 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (desc
 	for _, g := range movable {
 		for _, m := range l.candidateMoves(g.DesiredNodes()) {
 			switch from, to, replica := disks.usageFractions(g.ID, m); {
-			case m.reducesRackDependence && to+replica <= rackMoveTargetUsageMax:
+			case m.reducesRackDependence && to+replica <= targetUsageForRackMoveMax:
 				description = "it depends on one rack"
-			case replicaCounts[m.from]-replicaCounts[m.to] >= 2 && to+replica <= countMoveTargetUsageMax:
+			case replicaCounts[m.from]-replicaCounts[m.to] >= 2 && to+replica <= targetUsageForCountMoveMax:
 				description = fmt.Sprintf("the replica counts are %v", replicaCounts)
-			case replica > 0 && from >= diskMoveSourceUsageMin && from-to >= max(diskMoveUsageGapMin, 3*replica):
+			case replica > 0 && from >= sourceUsageForDiskMoveMin && from-to >= max(usageGapForDiskMoveMin, 3*replica):
 				description = fmt.Sprintf("the disks are %.2f and %.2f full", from, to)
 			default:
 				continue

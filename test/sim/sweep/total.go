@@ -40,10 +40,10 @@ type ResultTotals struct {
 	porcupineWindows   uint64
 	logTruncationCount uint64
 	quiesceCount       uint64 // times that a replica quiesced
-	// traceDigest combines the hashes of all seeds' event traces. It does not depend on the order
-	// in which the seeds finish.
-	traceDigest   uint64
-	failedResults []Result
+	// combinedTraceHash combines the hashes of all seeds' event traces. It does not depend on the
+	// order in which the seeds finish.
+	combinedTraceHash uint64
+	failedResults     []Result
 }
 
 // NewResultTotals returns an empty ResultTotals for the seeds and fault kinds of o.
@@ -63,7 +63,7 @@ func (t *ResultTotals) Add(r Result) {
 	t.porcupineWindows += uint64(r.PorcupineWindows)
 	t.logTruncationCount += r.LogTruncations
 	t.quiesceCount += r.QuiesceCount
-	t.traceDigest += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed), r.TraceHash))
+	t.combinedTraceHash += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed), r.TraceHash))
 	if r.Violation != "" {
 		t.failedResults = append(t.failedResults, r)
 	}
@@ -81,7 +81,7 @@ func (t *ResultTotals) Print(out io.Writer, took time.Duration) {
 		faults += n
 	}
 	fmt.Fprintf(out, "%d seeds from %d in %v (%.1f per s), %.2f simulated hours, %d records acknowledged, %d faults fired; traces %016x\n",
-		t.seedCount, t.firstSeed, took.Round(time.Millisecond), float64(t.seedCount)/took.Seconds(), t.simulatedTime.Hours(), t.ackedRecords, faults, t.traceDigest)
+		t.seedCount, t.firstSeed, took.Round(time.Millisecond), float64(t.seedCount)/took.Seconds(), t.simulatedTime.Hours(), t.ackedRecords, faults, t.combinedTraceHash)
 }
 
 // Err returns an error if a seed failed or if no record was acknowledged.

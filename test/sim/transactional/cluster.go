@@ -19,7 +19,7 @@ type Cluster interface {
 	InjectsFaults() bool
 	// AnyNodeWasPaused reports whether any node was ever paused.
 	AnyNodeWasPaused() bool
-	Count(Event)
+	CountEvent(Event)
 	Logf(format string, args ...any)
 	// Failf reports a broken invariant.
 	Failf(invariant, format string, args ...any)

@@ -38,9 +38,11 @@ type request struct {
 	group raftcore.GroupID
 }
 
-func (n *network) chance(perMille int) bool { return n.rnd.IntN(1000) < perMille }
+func (n *network) randomBoolPerMille(perMille int) bool { return n.rnd.IntN(1000) < perMille }
 
-func (n *network) shouldInjectFault() bool { return n.InjectsFaults() && n.chance(n.faultsPerMille) }
+func (n *network) shouldInjectFault() bool {
+	return n.InjectsFaults() && n.randomBoolPerMille(n.faultsPerMille)
+}
 
 func (n *network) randomDuration(d time.Duration) time.Duration {
 	return 1 + time.Duration(n.rnd.Int64N(int64(d)))
@@ -59,9 +61,9 @@ func (n *network) oldestPendingRequest() *request {
 // connection is a simulated client connection. It delivers requests in order, even after the client
 // has abandoned it.
 type connection struct {
-	node        Node
-	id          uint64
-	lastArrival time.Duration
+	node                   Node
+	id                     uint64
+	lastRequestArrivalTime time.Duration
 }
 
 // client is a simulated client process. It has one connection for each Raft group that it uses.
@@ -98,9 +100,9 @@ func (c *client) connect(g raftcore.GroupID) *connection {
 // each time the simulated network delivers the request.
 type messageBuilder[T any] func(conn transaction.Connection, reply func(T, error)) any
 
-// call sends one request to the leader of Raft group g. It calls done once, unless the client has
-// exited.
-func call[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done func(T, error)) {
+// callGroupLeader sends one request to the leader of Raft group g. It calls done once, unless the
+// client has exited.
+func callGroupLeader[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done func(T, error)) {
 	conn, isDone := c.connect(g), false
 	finish := func(value T, err error) {
 		if isDone || c.hasExited {
@@ -123,8 +125,8 @@ func call[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done fu
 		delay = connectionResetDelayMax + c.randomDuration(lateRequestDelayMax)
 		giveUpAfter(c.randomDuration(connectionResetDelayMax))
 	}
-	conn.lastArrival = max(conn.lastArrival, c.Now()+delay)
-	deliver(c, g, conn, conn.lastArrival-c.Now(), build, func(value T, err error) {
+	conn.lastRequestArrivalTime = max(conn.lastRequestArrivalTime, c.Now()+delay)
+	deliverRequest(c, g, conn, conn.lastRequestArrivalTime-c.Now(), build, func(value T, err error) {
 		if c.shouldInjectFault() { // the response is lost
 			giveUpAfter(c.randomDuration(connectionResetDelayMax))
 			return
@@ -132,11 +134,11 @@ func call[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done fu
 		c.After(c.randomDuration(networkDelayMax), func() { finish(value, err) })
 	})
 	if c.usesTransactionsV2 && c.shouldInjectFault() {
-		deliver(c, g, conn, conn.lastArrival-c.Now()+c.randomDuration(lateRequestDelayMax), build, func(T, error) {})
+		deliverRequest(c, g, conn, conn.lastRequestArrivalTime-c.Now()+c.randomDuration(lateRequestDelayMax), build, func(T, error) {})
 	}
 }
 
-func deliver[T any](c *client, g raftcore.GroupID, conn *connection, delay time.Duration, build messageBuilder[T], reply func(T, error)) {
+func deliverRequest[T any](c *client, g raftcore.GroupID, conn *connection, delay time.Duration, build messageBuilder[T], reply func(T, error)) {
 	r := &request{conn.node, g}
 	c.pendingRequests = append(c.pendingRequests, r)
 	c.After(delay, func() {
@@ -157,8 +159,8 @@ func deliver[T any](c *client, g raftcore.GroupID, conn *connection, delay time.
 				c.Failf("a request is answered twice", "group %d: %v", g, err)
 				return
 			}
-			if c.pendingRequests = slices.Delete(c.pendingRequests, i, i+1); errors.Is(err, transaction.ErrRepeatRequest) {
-				c.Count(OldConnectionRejected)
+			if c.pendingRequests = slices.Delete(c.pendingRequests, i, i+1); errors.Is(err, transaction.ErrPossiblyDelayedRequest) {
+				c.CountEvent(OldConnectionRejected)
 			}
 			reply(value, err)
 		}))
@@ -168,7 +170,7 @@ func deliver[T any](c *client, g raftcore.GroupID, conn *connection, delay time.
 // callWithRetries retries a request until it succeeds or fails with an error that a retry cannot
 // fix.
 func callWithRetries[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done func(T, error)) {
-	call(c, g, build, func(value T, err error) {
+	callGroupLeader(c, g, build, func(value T, err error) {
 		if err == nil || isProducerRejected(err) || isMemberRejected(err) {
 			done(value, err)
 			return

@@ -17,27 +17,27 @@ import (
 
 // Model holds what is known about every transaction and record.
 type Model struct {
-	cluster           Cluster
-	partitions        []*Partition
-	records           []*record // by ID
-	transactionByName map[string]*clientTransaction
-	viewByID          map[string]*coordinatorView
+	cluster               Cluster
+	partitions            []*Partition
+	records               []*record // by ID
+	transactionByName     map[string]*clientTransaction
+	viewByTransactionalID map[string]*coordinatorView
 }
 
 // NewModel returns a model without partitions.
 func NewModel(c Cluster) *Model {
-	return &Model{cluster: c, transactionByName: map[string]*clientTransaction{}, viewByID: map[string]*coordinatorView{}}
+	return &Model{cluster: c, transactionByName: map[string]*clientTransaction{}, viewByTransactionalID: map[string]*coordinatorView{}}
 }
 
-// result is how a transaction has ended, or "" if that is not known.
-type result string
+// transactionResult is how a transaction has ended, or "" if that is not known.
+type transactionResult string
 
 const (
-	committed result = "committed"
-	aborted   result = "aborted"
+	committed transactionResult = "committed"
+	aborted   transactionResult = "aborted"
 )
 
-func resultOf(r coordinatorv1.TransactionResult) result {
+func resultOf(r coordinatorv1.TransactionResult) transactionResult {
 	if r == transaction.Committed {
 		return committed
 	}
@@ -47,26 +47,26 @@ func resultOf(r coordinatorv1.TransactionResult) result {
 // clientTransaction is one transaction from the point of view of its producer.
 type clientTransaction struct {
 	name                             string
-	member                           *membership
+	member                           *consumerGroupMember
 	firstInputOffset, endInputOffset int64
 	outputs                          []*record // one output record for each input record
-	// initCountAtBegin is the number of InitProducerId commands that the coordinator had accepted
-	// for the transactional ID when the transaction began.
-	initCountAtBegin  int
-	beganAfterFaults  bool
-	isWriting         bool // the producer is still waiting for acknowledgments of its writes
-	isCommitRequested bool
+	// producerInitsBeforeBegin is the number of InitProducerId commands that the coordinator had
+	// accepted for the transactional ID when the transaction began.
+	producerInitsBeforeBegin int
+	beganAfterFaults         bool
+	isWriting                bool // the producer is still waiting for acknowledgments of its writes
+	isCommitRequested        bool
 
-	result result
+	result transactionResult
 	// resultEvidence describes what first showed that the transaction had committed or aborted,
 	// such as a response or a marker.
 	resultEvidence string
 }
 
-func (m *Model) newTransaction(in *instance, inputs int64) *clientTransaction {
+func (m *Model) newTransaction(in *appInstance, inputs int64) *clientTransaction {
 	t := &clientTransaction{
 		name: fmt.Sprint("t", len(m.transactionByName)), member: in.member, firstInputOffset: in.nextInputOffset, endInputOffset: in.nextInputOffset + inputs,
-		initCountAtBegin: m.coordinatorView(in.transactionalID).initProducerCount, beganAfterFaults: !m.cluster.InjectsFaults(), isWriting: true,
+		producerInitsBeforeBegin: m.coordinatorView(in.transactionalID).initProducerCount, beganAfterFaults: !m.cluster.InjectsFaults(), isWriting: true,
 	}
 	m.transactionByName[t.name], in.pipeline.transactions = t, append(in.pipeline.transactions, t)
 	return t
@@ -74,7 +74,7 @@ func (m *Model) newTransaction(in *instance, inputs int64) *clientTransaction {
 
 // recordResult records that transaction t has committed or aborted, and checks that this agrees
 // with earlier observations. evidence names the source, such as a response or a marker.
-func (m *Model) recordResult(t *clientTransaction, r result, evidence string) {
+func (m *Model) recordResult(t *clientTransaction, r transactionResult, evidence string) {
 	switch {
 	case r == committed && !t.isCommitRequested:
 		m.cluster.Failf("a transaction commits without its producer's request", "%s is committed according to %s", t.name, evidence)
@@ -118,7 +118,7 @@ func (r *record) isCommitted() bool { return r.transaction == nil || r.transacti
 
 // committedInputOffset returns the input offset up to which the pipeline's transactions are known
 // to be committed.
-func (p *pipeline) committedInputOffset() (end int64) {
+func (p *transactionalPipeline) committedInputOffset() (end int64) {
 	for _, t := range p.transactions {
 		if t.result == committed {
 			end = max(end, t.endInputOffset)
@@ -130,7 +130,7 @@ func (p *pipeline) committedInputOffset() (end int64) {
 // checkExactlyOnce checks the exactly-once guarantee for the consume-transform-produce application
 // p. finalOffset is its last committed input offset. Each input record below that offset must have
 // one committed output record, and no later input record may have any.
-func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
+func (m *Model) checkExactlyOnce(p *transactionalPipeline, finalOffset int64) {
 	all := slices.DeleteFunc(slices.Clone(p.transactions), func(t *clientTransaction) bool { return t.result != committed })
 	slices.SortStableFunc(all, func(a, b *clientTransaction) int { return cmp.Compare(a.firstInputOffset, b.firstInputOffset) })
 	next := int64(0)
@@ -138,7 +138,7 @@ func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
 		// Input records before t may seem to have no output. That is allowed if the model may have
 		// missed the commit of their transaction. It misses a commit if the transaction wrote only
 		// to a topic that was deleted before the commit marker arrived.
-		if t.firstInputOffset < next || t.firstInputOffset > next && !p.mayHaveCommittedUnseen(next) {
+		if t.firstInputOffset < next || t.firstInputOffset > next && !p.mayHaveUnobservedCommit(next) {
 			m.cluster.Failf("an input does not have exactly one output", "%s: %s starts at input %d, but the transactions before it end at %d", p.name, t.name, t.firstInputOffset, next)
 		}
 		if slices.ContainsFunc(t.outputs, func(r *record) bool { return r.offset < 0 }) {
@@ -151,10 +151,10 @@ func (m *Model) checkExactlyOnce(p *pipeline, finalOffset int64) {
 	}
 }
 
-// mayHaveCommittedUnseen reports whether a transaction that starts at input offset firstInput may
+// mayHaveUnobservedCommit reports whether a transaction that starts at input offset firstInput may
 // have committed without the model noticing. That is possible if its producer requested the commit
 // and all its output partitions are deleted, so that no marker shows the result.
-func (p *pipeline) mayHaveCommittedUnseen(firstInput int64) bool {
+func (p *transactionalPipeline) mayHaveUnobservedCommit(firstInput int64) bool {
 	return slices.ContainsFunc(p.transactions, func(t *clientTransaction) bool {
 		return t.firstInputOffset == firstInput && t.isCommitRequested && t.result == "" && !slices.ContainsFunc(t.outputs, func(r *record) bool { return !r.partition.IsDeleted })
 	})
@@ -164,8 +164,8 @@ func (p *pipeline) mayHaveCommittedUnseen(firstInput int64) bool {
 // transaction coordinator.
 type coordinatorView struct {
 	producer          transaction.Producer
-	initProducerCount int      // number of accepted InitProducerId commands
-	decisions         []result // result of each ended transaction, oldest first
+	initProducerCount int                 // number of accepted InitProducerId commands
+	decisions         []transactionResult // result of each ended transaction, oldest first
 	timeout           time.Duration
 	operatorMayAbort  bool
 
@@ -174,17 +174,17 @@ type coordinatorView struct {
 }
 
 func (m *Model) coordinatorView(id string) *coordinatorView {
-	if m.viewByID[id] == nil {
-		m.viewByID[id] = &coordinatorView{producer: transaction.NoProducer}
+	if m.viewByTransactionalID[id] == nil {
+		m.viewByTransactionalID[id] = &coordinatorView{producer: transaction.NoProducer}
 	}
-	return m.viewByID[id]
+	return m.viewByTransactionalID[id]
 }
 
-// checkRejection checks that a producer gets a fatal error, such as being fenced, only after the
-// coordinator has replaced its producer ID or epoch.
-func (m *Model) checkRejection(in *instance, err error) {
+// checkRejectionJustified checks that a producer gets a fatal error, such as being fenced, only
+// after the coordinator has replaced its producer ID or epoch.
+func (m *Model) checkRejectionJustified(in *appInstance, err error) {
 	if isProducerRejected(err) && m.coordinatorView(in.transactionalID).producer == in.producer {
-		m.cluster.Failf("the current producer is rejected", "%v, at the step %q: %v", in, in.step, err)
+		m.cluster.Failf("the current producer is rejected", "%v, at the step %q: %v", in, in.currentStepName, err)
 	}
 }
 
@@ -199,10 +199,10 @@ func (m *Model) ApplyCoordinatorEntry(term uint64, e *raftcore.Entry, outcomes [
 		if outcomes[i].Verdict != raftcore.Accepted {
 			continue
 		}
-		if r, ok := outcomes[i].Value.(transaction.Result); ok {
+		if r, ok := outcomes[i].Value.(transaction.CommandResult); ok {
 			m.applyTransactionCommand(term, c.GetTransaction(), r)
 		}
-		m.checkEndMatchesDecision(c.GetParticipant())
+		m.checkEndMatchesCoordinatorDecision(c.GetParticipant())
 		for _, o := range c.GetTransactionalCommit().GetCommit().GetOffsets() {
 			if t := m.transactionByName[o.GetMetadata()]; t.member.isReplaced {
 				m.cluster.Failf("a replaced consumer commits an offset", "%s of %s", t.name, t.member.memberID)
@@ -211,7 +211,7 @@ func (m *Model) ApplyCoordinatorEntry(term uint64, e *raftcore.Entry, outcomes [
 	}
 }
 
-func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.TransactionCommand, r transaction.Result) {
+func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.TransactionCommand, r transaction.CommandResult) {
 	v, now := m.coordinatorView(c.GetId()), m.cluster.Now()
 	switch {
 	case c.GetInit() != nil:
@@ -221,7 +221,7 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 	case c.GetAdd() != nil && v.openedInTerm == 0:
 		v.openedInTerm, v.openedAt = term, now
 	case c.GetForceAbort() != nil:
-		m.cluster.Count(ForciblyAborted)
+		m.cluster.CountEvent(ForciblyAborted)
 		// Fail if the coordinator aborts the transaction well before its timeout. The margin of one
 		// third allows for a leader with a fast clock. An early abort is legitimate in three cases:
 		//   - The leader has changed. A new leader only estimates the elapsed time.
@@ -231,21 +231,21 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 			m.cluster.Failf("a transaction times out early", "%s: after %v of %v", c.GetId(), age, v.timeout)
 		}
 	}
-	if v.producer = r.Producer; r.Ended == transaction.NotEnded {
+	if v.producer = r.Producer; r.EndedTxnResult == transaction.NotEnded {
 		return
 	}
-	m.cluster.Logf("the coordinator ends transaction %d of %s: %v", len(v.decisions)+1, c.GetId(), r.Ended)
-	if v.decisions, v.openedInTerm = append(v.decisions, resultOf(r.Ended)), 0; r.Ended == transaction.Committed {
-		m.cluster.Count(Committed)
+	m.cluster.Logf("the coordinator ends transaction %d of %s: %v", len(v.decisions)+1, c.GetId(), r.EndedTxnResult)
+	if v.decisions, v.openedInTerm = append(v.decisions, resultOf(r.EndedTxnResult)), 0; r.EndedTxnResult == transaction.Committed {
+		m.cluster.CountEvent(Committed)
 	} else {
-		m.cluster.Count(Aborted)
+		m.cluster.CountEvent(Aborted)
 	}
 }
 
-// checkEndMatchesDecision checks that a partition or consumer group commits or aborts a transaction
-// only after the transaction coordinator has committed the same decision to its own log. It does
-// nothing unless command c ends a transaction.
-func (m *Model) checkEndMatchesDecision(c *coordinatorv1.ParticipantCommand) {
+// checkEndMatchesCoordinatorDecision checks that a partition or consumer group commits or aborts a
+// transaction only after the transaction coordinator has committed the same decision to its own
+// log. It does nothing unless command c ends a transaction.
+func (m *Model) checkEndMatchesCoordinatorDecision(c *coordinatorv1.ParticipantCommand) {
 	if c.GetResult() == transaction.NotEnded {
 		return
 	}

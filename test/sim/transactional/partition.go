@@ -80,7 +80,7 @@ func (p *Partition) applyCommand(encoded []byte, isMarker bool) error {
 	// itself (as "orphaned"). It does so even if the transaction has committed elsewhere.
 	showsResult := !p.IsDeleted || !c.GetOrphaned()
 	if showsResult {
-		p.model.checkEndMatchesDecision(c)
+		p.model.checkEndMatchesCoordinatorDecision(c)
 	}
 	if !isMarker {
 		return nil
@@ -142,10 +142,10 @@ func (p *Partition) CheckOffsets(logStart, lastStable, highWatermark, deleteBefo
 // given offset and options. The caller must first pass the chunk's offsets to CheckOffsets.
 func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, chunk *partition.Chunk) error {
 	end := chunk.HighWatermark
-	if opts.CommittedOnly {
+	if opts.ReadCommitted {
 		end = max(from, chunk.LastStable)
 	}
-	if chunk.Next > end || chunk.Next <= from && from < end || opts.WithMarkers && chunk.Next > from && len(chunk.Batches) == 0 {
+	if chunk.Next > end || chunk.Next <= from && from < end || opts.WithTransactionMarkers && chunk.Next > from && len(chunk.Batches) == 0 {
 		p.failf("a read ends at the wrong offset", "%+v: %d batches from %d to %d, and the readable records end at %d", opts, len(chunk.Batches), from, chunk.Next, end)
 		return nil
 	}
@@ -155,7 +155,7 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 		if err != nil {
 			return err
 		}
-		if info.Control && !opts.WithMarkers {
+		if info.Control && !opts.WithTransactionMarkers {
 			p.failf("a read returns a marker", "offset %d", info.BaseOffset)
 		}
 		for i := range records {
@@ -166,14 +166,14 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 			case offset < next || offset >= chunk.Next || r == nil || r != p.log[offset]:
 				p.failf("a read returns the wrong record", "offset %d of a read from %d to %d: %+v", offset, from, chunk.Next, records[i])
 				return nil
-			case opts.CommittedOnly && !r.isCommitted():
+			case opts.ReadCommitted && !r.isCommitted():
 				p.failf("an aborted record is read", "offset %d, of %s", offset, r.transaction.name)
 			}
-			p.checkOmittedRecords(next, offset, opts.CommittedOnly, chunk)
+			p.checkOmittedRecords(next, offset, opts.ReadCommitted, chunk)
 			next = offset + 1
 		}
 	}
-	p.checkOmittedRecords(next, chunk.Next, opts.CommittedOnly, chunk)
+	p.checkOmittedRecords(next, chunk.Next, opts.ReadCommitted, chunk)
 	return nil
 }
 
@@ -189,9 +189,9 @@ func (p *Partition) checkOmittedRecords(from, to raftcore.Offset, committedOnly 
 		supersedes := func(later *record) bool { return later != nil && later.key == r.key && later.isCommitted() }
 		switch {
 		case !r.isCommitted() && (committedOnly || mayBeCompacted):
-			p.model.cluster.Count(AbortedRecordOmitted)
+			p.model.cluster.CountEvent(AbortedRecordOmitted)
 		case mayBeCompacted && slices.ContainsFunc(p.log[r.offset+1:chunk.LastStable], supersedes):
-			p.model.cluster.Count(RecordCompacted)
+			p.model.cluster.CountEvent(RecordCompacted)
 		default:
 			p.failf("a read omits a record", "offset %d with the key %c; last stable offset %d, %+v", r.offset, r.key, chunk.LastStable, chunk.Compaction)
 		}

@@ -22,12 +22,12 @@ const (
 	writeAttemptsMax        = 10
 )
 
-func (in *instance) beginTransaction() {
+func (in *appInstance) beginTransaction() {
 	if in.exitIfUnneeded() {
 		return
 	}
 	t := in.model.newTransaction(in, 1+in.rnd.Int64N(inputsPerTransactionMax))
-	in.setStep("begin " + t.name)
+	in.setCurrentStepName("begin " + t.name)
 	recordsByGroup := map[raftcore.GroupID][]*record{}
 	var groups []raftcore.GroupID
 	for range t.endInputOffset - t.firstInputOffset {
@@ -43,7 +43,7 @@ func (in *instance) beginTransaction() {
 // addParticipants registers the given Raft groups with the transaction coordinator, like
 // AddPartitionsToTxn, and then calls next. With transaction protocol version 2, it sends no
 // request, because the transaction's first write to a Raft group registers that Raft group.
-func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
+func (in *appInstance) addParticipants(groups []raftcore.GroupID, next func()) {
 	if in.usesTransactionsV2 {
 		next()
 		return
@@ -63,9 +63,9 @@ func (in *instance) addParticipants(groups []raftcore.GroupID, next func()) {
 // callWithLimitedRetries is like callWithRetries, but stops after the given number of attempts.
 // Without the limit, a request to a deleted topic would repeat forever. The function also checks
 // that the producer is rejected only if its ID or epoch has been replaced.
-func callWithLimitedRetries(in *instance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
-	call(in.client, g, build, func(_ struct{}, err error) {
-		if in.model.checkRejection(in, err); err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
+func callWithLimitedRetries(in *appInstance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
+	callGroupLeader(in.client, g, build, func(_ struct{}, err error) {
+		if in.model.checkRejectionJustified(in, err); err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
 			done(err)
 			return
 		}
@@ -73,13 +73,13 @@ func callWithLimitedRetries(in *instance, g raftcore.GroupID, attempts int, buil
 	})
 }
 
-func (in *instance) writer() transaction.Writer {
+func (in *appInstance) writerIdentity() transaction.Writer {
 	return transaction.Writer{ID: in.transactionalID, Producer: in.producer, AddsParticipant: in.usesTransactionsV2}
 }
 
 // writeOutputs writes the records of transaction t to all their partitions concurrently. Sometimes
 // it aborts t before the writes are acknowledged.
-func (in *instance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID, recordsByGroup map[raftcore.GroupID][]*record) {
+func (in *appInstance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID, recordsByGroup map[raftcore.GroupID][]*record) {
 	left := len(groups)
 	for _, g := range groups {
 		var payloads [][]byte
@@ -94,21 +94,21 @@ func (in *instance) writeOutputs(t *clientTransaction, groups []raftcore.GroupID
 			}
 		})
 	}
-	if in.InjectsFaults() && in.chance(100) {
+	if in.InjectsFaults() && in.randomBoolPerMille(100) {
 		in.After(in.randomDuration(50*time.Millisecond), func() { in.abandonWrites(t) })
 	}
 }
 
 // abandonWrites aborts a transaction that has unacknowledged writes. Those writes may still arrive,
 // so the producer gets a new epoch, which fences them.
-func (in *instance) abandonWrites(t *clientTransaction) {
+func (in *appInstance) abandonWrites(t *clientTransaction) {
 	if t.isWriting && !in.hasExited {
 		t.isWriting = false
 		in.abortWithNewEpoch(t)
 	}
 }
 
-func (in *instance) abortWithNewEpoch(t *clientTransaction) {
+func (in *appInstance) abortWithNewEpoch(t *clientTransaction) {
 	if in.usesTransactionsV2 {
 		in.endTransaction(t, aborted)
 		return
@@ -118,11 +118,11 @@ func (in *instance) abortWithNewEpoch(t *clientTransaction) {
 
 // writeBatches sends all batches for one partition without waiting between them, and retries the
 // batches that fail.
-func (in *instance) writeBatches(t *clientTransaction, g raftcore.GroupID, payloads [][]byte, attempts int, done func()) {
+func (in *appInstance) writeBatches(t *clientTransaction, g raftcore.GroupID, payloads [][]byte, attempts int, done func()) {
 	if !t.isWriting {
 		return
 	}
-	verdicts, errs, left, writer := make([]raftcore.Verdict, len(payloads)), make([]error, len(payloads)), len(payloads), in.writer()
+	verdicts, errs, left, writer := make([]raftcore.Verdict, len(payloads)), make([]error, len(payloads)), len(payloads), in.writerIdentity()
 	onAllResponses := func() {
 		stored := 0
 		for stored < len(payloads) && errs[stored] == nil && (verdicts[stored] == raftcore.Accepted || verdicts[stored] == raftcore.Duplicate) {
@@ -134,14 +134,14 @@ func (in *instance) writeBatches(t *clientTransaction, g raftcore.GroupID, paylo
 		case errs[stored] == nil:
 			in.Failf("a transactional batch is refused although it is in sequence", "%v, %s, group %d: %v", in, t.name, g, verdicts[stored])
 		case isProducerRejected(errs[stored]) || attempts == 1:
-			in.model.checkRejection(in, errs[stored])
+			in.model.checkRejectionJustified(in, errs[stored])
 			in.abandonWrites(t)
 		default:
 			in.afterBackoff(func() { in.writeBatches(t, g, payloads[stored:], attempts-1, done) })
 		}
 	}
 	for i, payload := range payloads {
-		call(in.client, g, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
+		callGroupLeader(in.client, g, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
 			return &actors.Propose{Payload: payload, Transaction: new(writer), Reply: proposeReply(reply)}
 		}, func(v raftcore.Verdict, err error) {
 			verdicts[i], errs[i] = v, err
@@ -152,14 +152,14 @@ func (in *instance) writeBatches(t *clientTransaction, g raftcore.GroupID, paylo
 	}
 }
 
-func (in *instance) commitOffset(t *clientTransaction) {
-	in.setStep("commit the offset of " + t.name)
-	g, writer, m := in.CoordinatorOf(in.pipeline.name), in.writer(), in.member
+func (in *appInstance) commitOffset(t *clientTransaction) {
+	in.setCurrentStepName("commit the offset of " + t.name)
+	g, writer, m := in.CoordinatorOf(in.pipeline.name), in.writerIdentity(), in.member
 	in.addParticipants([]raftcore.GroupID{g}, func() {
-		if in.pipeline.fencesByMembership {
+		if in.pipeline.usesConsumerGroupFencing {
 			// Sometimes start a replacement instance now, so that its JoinGroup request races with
 			// this offset commit.
-			in.maybeReplace(150)
+			in.maybeStartReplacement(150)
 		}
 		callWithLimitedRetries(in, g, writeAttemptsMax, func(conn transaction.Connection, reply func(struct{}, error)) any {
 			return &actors.TransactionalOffsetCommit{Writer: writer, Connection: conn, Request: &coordinator.OffsetCommitRequest{
@@ -174,7 +174,7 @@ func (in *instance) commitOffset(t *clientTransaction) {
 				in.exitAsFenced()
 			case err != nil:
 				in.abortWithNewEpoch(t)
-			case in.InjectsFaults() && in.chance(250):
+			case in.InjectsFaults() && in.randomBoolPerMille(250):
 				in.runStepWithFaults(func() { in.endTransaction(t, aborted) })
 			default:
 				in.runStepWithFaults(func() { in.endTransaction(t, committed) })
@@ -185,10 +185,10 @@ func (in *instance) commitOffset(t *clientTransaction) {
 
 // endTransaction commits or aborts t. It retries the request until it succeeds or fails with an
 // error that a retry cannot fix.
-func (in *instance) endTransaction(t *clientTransaction, wanted result) {
-	in.setStep("end " + t.name + " as " + string(wanted))
+func (in *appInstance) endTransaction(t *clientTransaction, wanted transactionResult) {
+	in.setCurrentStepName("end " + t.name + " as " + string(wanted))
 	t.isCommitRequested = wanted == committed
-	r := transaction.EndRequest{ID: in.transactionalID, Producer: in.producer, Commit: wanted == committed, RaiseEpoch: in.usesTransactionsV2, AwaitParticipants: in.chance(200)}
+	r := transaction.EndRequest{ID: in.transactionalID, Producer: in.producer, Commit: wanted == committed, RaiseEpoch: in.usesTransactionsV2, AwaitParticipants: in.randomBoolPerMille(200)}
 	deliveries := 0
 	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
 		deliveries++
@@ -202,8 +202,8 @@ func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 			// coordinator may have forgotten that commit. It forgets when a producer calls
 			// InitProducerId. In transaction protocol version 1, it also forgets when a delayed
 			// request opens a new transaction.
-			mayBeForgotten := in.model.coordinatorView(in.transactionalID).initProducerCount > t.initCountAtBegin || !in.usesTransactionsV2 && errors.Is(err, transaction.ErrFenced)
-			if in.model.checkRejection(in, err); deliveries == 1 || !mayBeForgotten {
+			mayBeForgotten := in.model.coordinatorView(in.transactionalID).initProducerCount > t.producerInitsBeforeBegin || !in.usesTransactionsV2 && errors.Is(err, transaction.ErrFenced)
+			if in.model.checkRejectionJustified(in, err); deliveries == 1 || !mayBeForgotten {
 				in.model.recordResult(t, aborted, "the response "+err.Error())
 			}
 			in.initProducer()
@@ -216,7 +216,7 @@ func (in *instance) endTransaction(t *clientTransaction, wanted result) {
 		if in.nextInputOffset = t.firstInputOffset; wanted == committed {
 			in.nextInputOffset, in.pipeline.isFinished = t.endInputOffset, in.pipeline.isFinished || t.beganAfterFaults
 		}
-		if in.chance(700) {
+		if in.randomBoolPerMille(700) {
 			in.beginTransaction()
 			return
 		}

@@ -17,9 +17,9 @@ import (
 const (
 	inputTopicID    = 1 << 60 // larger than any real topic ID
 	firstProducerID = 1 << 41 // larger than any ID that the metadata group allocates
-	// instanceID is the group.instance.id of all consumers, so that each new consumer fences its
-	// predecessor.
-	instanceID = "instance"
+	// groupInstanceID is the group.instance.id of all consumers, so that each new consumer fences
+	// its predecessor.
+	groupInstanceID = "instance"
 )
 
 // Workload runs the transactional applications (pipelines), a non-transactional producer, and
@@ -27,29 +27,29 @@ const (
 type Workload struct {
 	*network
 	model          *Model
-	pipelines      []*pipeline
+	pipelines      []*transactionalPipeline
 	lastProducerID int64
 	lastMemberID   int
 }
 
-// pipeline is a simulated consume-transform-produce application. It reads one input partition, and
-// has its own consumer group.
-type pipeline struct {
+// transactionalPipeline is a simulated consume-transform-produce application. It reads one input
+// partition, and has its own consumer group.
+type transactionalPipeline struct {
 	name string // the consumer group, and the prefix of the transactional IDs
-	// fencesByMembership gives each instance of the application its own transactional ID. Zombie
-	// instances are then fenced only by consumer group membership (KIP-447). If it is false, all
-	// instances share one transactional ID and do not join the consumer group.
-	fencesByMembership bool
-	operatorMayAbort   bool // a simulated operator force-aborts the transactions
-	instances          []*instance
-	memberships        []*membership
-	transactions       []*clientTransaction
+	// usesConsumerGroupFencing gives each instance of the application its own transactional ID.
+	// Zombie instances are then fenced only by consumer group membership (KIP-447). If it is false,
+	// all instances share one transactional ID and do not join the consumer group.
+	usesConsumerGroupFencing bool
+	operatorMayAbort         bool // a simulated operator force-aborts the transactions
+	instances                []*appInstance
+	consumerGroupMembers     []*consumerGroupMember
+	transactions             []*clientTransaction
 	// isFinished is true once the application has committed a transaction that began after fault
 	// injection stopped.
 	isFinished bool
 }
 
-func (p *pipeline) newestInstance() *instance { return p.instances[len(p.instances)-1] }
+func (p *transactionalPipeline) newestInstance() *appInstance { return p.instances[len(p.instances)-1] }
 
 // StartWorkload starts transactional clients that write to the model's partitions. After the faults
 // end, each client application (a pipeline) commits one more transaction and stops.
@@ -57,10 +57,10 @@ func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
 	n := &network{Cluster: m.cluster, rnd: rnd, faultsPerMille: 5 + rnd.IntN(50), lastConnectionIDByNode: map[Node]uint64{}}
 	w := &Workload{network: n, model: m, lastProducerID: firstProducerID}
 	for i := range 2 + rnd.IntN(3) {
-		p := &pipeline{name: fmt.Sprint("pipeline-", i), fencesByMembership: rnd.IntN(3) == 0, operatorMayAbort: rnd.IntN(5) == 0}
+		p := &transactionalPipeline{name: fmt.Sprint("pipeline-", i), usesConsumerGroupFencing: rnd.IntN(3) == 0, operatorMayAbort: rnd.IntN(5) == 0}
 		w.pipelines = append(w.pipelines, p)
 		if w.startInstance(p); p.operatorMayAbort {
-			w.abortLoop(w.newClient(true), p)
+			w.operatorAbortLoop(w.newClient(true), p)
 		}
 	}
 	w.nonTransactionalProduceLoop(w.newClient(false))
@@ -72,14 +72,14 @@ func (w *Workload) newProducerID() *int64 {
 	return new(w.lastProducerID)
 }
 
-// abortLoop acts as an operator who force-aborts the open transaction of pipeline p at random
-// intervals, until the faults stop.
-func (w *Workload) abortLoop(c *client, p *pipeline) {
+// operatorAbortLoop acts as an operator who force-aborts the open transaction of pipeline p at
+// random intervals, until the faults stop.
+func (w *Workload) operatorAbortLoop(c *client, p *transactionalPipeline) {
 	w.After(w.randomDuration(4*time.Second), func() {
 		if id := p.newestInstance().transactionalID; w.InjectsFaults() {
-			call(c, w.CoordinatorOf(id), func(_ transaction.Connection, reply func(struct{}, error)) any {
+			callGroupLeader(c, w.CoordinatorOf(id), func(_ transaction.Connection, reply func(struct{}, error)) any {
 				return &actors.TransactionRequest{Request: &transaction.AbortRequest{ID: id, Producer: transaction.NoProducer, Reply: errorOnlyReply(reply)}}
-			}, func(struct{}, error) { w.abortLoop(c, p) })
+			}, func(struct{}, error) { w.operatorAbortLoop(c, p) })
 		}
 	})
 }
@@ -93,7 +93,7 @@ func (w *Workload) nonTransactionalProduceLoop(c *client) {
 		}
 		p := w.randomPartition()
 		payload := w.encodeBatch(recordbatch.None, []*record{w.model.newRecord(nil, p, w.randomKey())})
-		call(c, p.group, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
+		callGroupLeader(c, p.group, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
 			return &actors.Propose{Payload: payload, Reply: proposeReply(reply)}
 		}, func(raftcore.Verdict, error) { w.nonTransactionalProduceLoop(c) })
 	})
@@ -127,17 +127,17 @@ func (w *Workload) encodeBatch(p recordbatch.Producer, records []*record) []byte
 // it, or an error.
 type proposeReply func(raftcore.Verdict, error)
 
-// Proposed implements actors.ProposeReply.
-func (f proposeReply) Proposed(res actors.ProposeResult) {
+// OnProposalResult implements actors.ProposeReply.
+func (f proposeReply) OnProposalResult(res actors.ProposeResult) {
 	if rejection, ok := res.Outcome.Value.(error); ok && res.Err == nil {
 		res.Err = rejection
 	}
 	f(res.Outcome.Verdict, res.Err)
 }
 
-// fetchOffset fetches and checks the committed offset of the pipeline's consumer group. It retries
-// while an open transaction has a pending offset commit.
-func (w *Workload) fetchOffset(c *client, p *pipeline, done func(offset int64)) {
+// fetchCommittedOffset fetches and checks the committed offset of the pipeline's consumer group. It
+// retries while an open transaction has a pending offset commit.
+func (w *Workload) fetchCommittedOffset(c *client, p *transactionalPipeline, done func(offset int64)) {
 	atLeast := p.committedInputOffset()
 	callWithRetries(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]*coordinatorv1.Committed, error)) any {
 		return &actors.ConsumerGroupRequest{Request: &coordinator.OffsetFetchRequest{Group: p.name, RequireStable: true, Reply: reply}}
@@ -158,8 +158,8 @@ func (w *Workload) fetchOffset(c *client, p *pipeline, done func(offset int64)) 
 // "" if all have finished.
 func (w *Workload) DescribeRunningClient() string {
 	for _, p := range w.pipelines {
-		if i := slices.IndexFunc(p.instances, func(in *instance) bool { return !in.hasExited }); i >= 0 {
-			return fmt.Sprintf("%v is still at the step %q", p.instances[i], p.instances[i].step)
+		if i := slices.IndexFunc(p.instances, func(in *appInstance) bool { return !in.hasExited }); i >= 0 {
+			return fmt.Sprintf("%v is still at the step %q", p.instances[i], p.instances[i].currentStepName)
 		}
 		if !p.isFinished {
 			return p.name + " has not committed since the faults ended"
@@ -176,20 +176,20 @@ func (w *Workload) DescribeUnansweredRequest() string {
 	return ""
 }
 
-// CheckOutputsAndLeave starts two asynchronous steps for each client application. The first checks
-// that each consumed input record has exactly one output record. The second removes the
+// CheckOutputsAndLeaveGroups starts two asynchronous steps for each client application. The first
+// checks that each consumed input record has exactly one output record. The second removes the
 // application's consumer from its consumer group.
 //
 // All transactions must have ended before the call. The returned function reports whether both
 // steps have finished for all applications.
-func (w *Workload) CheckOutputsAndLeave() (isDone func() bool) {
+func (w *Workload) CheckOutputsAndLeaveGroups() (isDone func() bool) {
 	left := len(w.pipelines)
 	for _, p := range w.pipelines {
 		c := w.newClient(false)
-		w.fetchOffset(c, p, func(offset int64) {
+		w.fetchCommittedOffset(c, p, func(offset int64) {
 			w.model.checkExactlyOnce(p, offset)
 			callWithRetries(c, w.CoordinatorOf(p.name), func(_ transaction.Connection, reply func([]error, error)) any {
-				return &actors.ConsumerGroupRequest{Request: &coordinator.LeaveRequest{Group: p.name, Members: []coordinator.MemberIdentity{{InstanceID: instanceID}}, Reply: reply}}
+				return &actors.ConsumerGroupRequest{Request: &coordinator.LeaveRequest{Group: p.name, Members: []coordinator.MemberIdentity{{InstanceID: groupInstanceID}}, Reply: reply}}
 			}, func([]error, error) { left-- }) // ignore errors: the member may never have joined
 		})
 	}

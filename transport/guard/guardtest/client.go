@@ -37,11 +37,11 @@ type ReceivedFrames struct {
 	// StreamOutcomes records how each stream ended, by stream ID. For a reset stream, the value is
 	// "RST" and the error code. Otherwise it is the gRPC status code, a space and the status
 	// message, such as "0 " for success.
-	StreamOutcomes map[uint32]string
-	GoAway         string           // error code and debug data of the GOAWAY frame
-	DataBytes      int64            // total payload bytes of DATA frames
-	WindowUpdates  map[uint32]int64 // sum of window updates by stream ID; 0 is the connection
-	PingAcks       int              // number of PING acknowledgments
+	StreamOutcomes          map[uint32]string
+	GoAwayReason            string           // error code and debug data of the GOAWAY frame
+	DataBytes               int64            // total payload bytes of DATA frames
+	WindowIncrementByStream map[uint32]int64 // sum of window updates by stream ID; 0 is the connection
+	PingAckCount            int              // number of PING acknowledgments
 	// Settings holds the values from the server's SETTINGS frames.
 	Settings map[http2.SettingID]uint32
 	Closed   bool // true once the connection has ended
@@ -68,7 +68,7 @@ func Dial(ctx context.Context, from, to string, settings ...http2.Setting) (*Cli
 // closed, ReceivedFrames.Closed becomes true.
 func NewClient(conn net.Conn, settings ...http2.Setting) *Client {
 	c := &Client{Conn: conn, nextStreamID: 1, readerDone: make(chan struct{}), receivedChanged: make(chan struct{}), framer: http2.NewFramer(conn, conn),
-		received: ReceivedFrames{StreamOutcomes: map[uint32]string{}, WindowUpdates: map[uint32]int64{}, Settings: map[http2.SettingID]uint32{}}}
+		received: ReceivedFrames{StreamOutcomes: map[uint32]string{}, WindowIncrementByStream: map[uint32]int64{}, Settings: map[http2.SettingID]uint32{}}}
 	c.headerEncoder = hpack.NewEncoder(&c.headerBlock)
 	c.framer.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // default HPACK table size
 	c.framer.SetReuseFrames()
@@ -106,18 +106,18 @@ func (c *Client) readFramesLoop() {
 			}
 		case *http2.PingFrame:
 			if f.IsAck() {
-				c.updateReceived(func(s *ReceivedFrames) { s.PingAcks++ })
+				c.updateReceived(func(s *ReceivedFrames) { s.PingAckCount++ })
 				continue
 			}
 			_ = c.withWriteLock(func() error { return c.framer.WritePing(true, f.Data) })
 		case *http2.WindowUpdateFrame:
-			c.updateReceived(func(s *ReceivedFrames) { s.WindowUpdates[f.StreamID] += int64(f.Increment) })
+			c.updateReceived(func(s *ReceivedFrames) { s.WindowIncrementByStream[f.StreamID] += int64(f.Increment) })
 		case *http2.DataFrame:
 			c.updateReceived(func(s *ReceivedFrames) { s.DataBytes += int64(len(f.Data())) })
 		case *http2.RSTStreamFrame:
 			c.updateReceived(func(s *ReceivedFrames) { s.recordStreamOutcome(f.StreamID, "RST "+f.ErrCode.String()) })
 		case *http2.GoAwayFrame:
-			c.updateReceived(func(s *ReceivedFrames) { s.GoAway = f.ErrCode.String() + " " + string(f.DebugData()) })
+			c.updateReceived(func(s *ReceivedFrames) { s.GoAwayReason = f.ErrCode.String() + " " + string(f.DebugData()) })
 		case *http2.MetaHeadersFrame:
 			c.recordTrailers(f)
 		}
@@ -163,7 +163,7 @@ func (c *Client) withWriteLock(f func() error) error {
 func (c *Client) Await(ctx context.Context, cond func(*ReceivedFrames) bool) error {
 	for {
 		c.mu.Lock()
-		ok, changed, seen := cond(&c.received), c.receivedChanged, fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v", len(c.received.StreamOutcomes), c.received.GoAway, c.received.Closed)
+		ok, changed, seen := cond(&c.received), c.receivedChanged, fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v", len(c.received.StreamOutcomes), c.received.GoAwayReason, c.received.Closed)
 		c.mu.Unlock()
 		if ok {
 			return nil

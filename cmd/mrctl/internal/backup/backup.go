@@ -19,7 +19,7 @@ import (
 // backupOptions holds the flags of "mrctl backup".
 type backupOptions struct {
 	*cli.Options
-	libraryOptions          backup.Options
+	clientBackupOptions     backup.Options
 	s3                      s3Flags
 	intervalFlag            string
 	restorePointsToKeepFlag string
@@ -59,18 +59,18 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&b.intervalFlag, "every", "", "run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
 	f.StringVar(&b.restorePointsToKeepFlag, "keep", "", "keep the last `N` backups as restore points; \"all\" keeps every backup")
-	f.StringArrayVar(&b.libraryOptions.Topics, "topic", nil, "back up only this `topic`; can be repeated (default: all topics)")
-	f.BoolVar(&b.libraryOptions.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
-	f.BoolVar(&b.libraryOptions.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
-	f.BoolVar(&b.libraryOptions.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
+	f.StringArrayVar(&b.clientBackupOptions.Topics, "topic", nil, "back up only this `topic`; can be repeated (default: all topics)")
+	f.BoolVar(&b.clientBackupOptions.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
+	f.BoolVar(&b.clientBackupOptions.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
+	f.BoolVar(&b.clientBackupOptions.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
 	b.s3.bind(cmd.PersistentFlags())
-	cmd.AddCommand(newVerifyCommand(o, &b.s3), newShowCommand(o, &b.s3), newTestRestoreCommand(o, &b.s3))
+	cmd.AddCommand(newVerifyCommand(o, &b.s3), newShowCommand(o, &b.s3), newTrialRestoreCommand(o, &b.s3))
 	return cmd
 }
 
 func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	var err error
-	if b.libraryOptions.Keep, err = parseRestorePointsToKeep(b.restorePointsToKeepFlag); err != nil {
+	if b.clientBackupOptions.Keep, err = parseRestorePointsToKeep(b.restorePointsToKeepFlag); err != nil {
 		return cli.UsageError(fmt.Errorf("invalid --keep %q: %w", b.restorePointsToKeepFlag, err))
 	}
 	place, err := b.s3.openLocation(location)
@@ -88,8 +88,8 @@ func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	if err != nil {
 		return cli.UsageError(fmt.Errorf("invalid --every %q: %w", b.intervalFlag, err))
 	}
-	if b.libraryOptions.Keep == 0 {
-		b.libraryOptions.Keep = backup.KeepAll
+	if b.clientBackupOptions.Keep == 0 {
+		b.clientBackupOptions.Keep = backup.KeepAll
 	}
 	if err := b.Validate(); err != nil {
 		return err

@@ -42,19 +42,19 @@ const (
 // its --base-port flag. Clients connect to the first port.
 var devClusterPortOffsets = []int{1, 11, 21}
 
-// testRestoreOptions holds the flags of "mrctl backup rehearse", which restores a backup into
+// trialRestoreOptions holds the flags of "mrctl backup rehearse", which restores a backup into
 // a temporary cluster and compares the result with the backup.
-type testRestoreOptions struct {
+type trialRestoreOptions struct {
 	*cli.Options
-	s3             *s3Flags
-	multiraftdPath string
-	workDir        string
-	untilTimeFlag  string
-	topics         []string
+	s3              *s3Flags
+	multiraftdPath  string
+	workDir         string
+	restoreTimeFlag string
+	topics          []string
 }
 
-// testRestoreResult is the output of "mrctl backup rehearse".
-type testRestoreResult struct {
+// trialRestoreResult is the output of "mrctl backup rehearse".
+type trialRestoreResult struct {
 	BackupLocation     string                 `json:"dir"`
 	MatchesBackup      bool                   `json:"same"`
 	Topics             []restoredTopicSummary `json:"topics"`
@@ -70,8 +70,8 @@ type restoredTopicSummary struct {
 	Bytes      int64  `json:"bytes"`
 }
 
-func newTestRestoreCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
-	r := &testRestoreOptions{Options: o, s3: s3}
+func newTrialRestoreCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
+	r := &trialRestoreOptions{Options: o, s3: s3}
 	cmd := &cobra.Command{
 		Use:   "rehearse " + locationUsagePlaceholder + " [--until TIME]",
 		Short: "Test a backup by restoring it into a temporary local cluster",
@@ -90,21 +90,21 @@ to the system's temporary directory unless you set --work-dir.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.untilTimeFlag, "until", "", "test a point-in-time restore of the records stored before this `TIME`")
+	f.StringVar(&r.restoreTimeFlag, "until", "", "test a point-in-time restore of the records stored before this `TIME`")
 	f.StringArrayVar(&r.topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.multiraftdPath, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
 	f.StringVar(&r.workDir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
 	return cmd
 }
 
-func (r *testRestoreOptions) run(cmd *cobra.Command, location string) (err error) {
+func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err error) {
 	if err := r.Validate(); err != nil {
 		return err
 	}
 	// Restore with compaction off, so that no record is removed before the restored topics are
 	// compared with the backup.
 	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, NoCompaction: true, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
-	if o.Until, err = parseUntilFlag(cmd, r.untilTimeFlag); err != nil {
+	if o.Until, err = parseUntilFlag(cmd, r.restoreTimeFlag); err != nil {
 		return err
 	}
 	if o.Place, err = r.s3.openLocation(location); err != nil {
@@ -158,12 +158,12 @@ func findMultiraftd() (string, error) {
 // restoreAndCompare restores the backup into the temporary cluster and verifies the restored
 // records. To verify them, it runs backup.Restore a second time. Restore compares the records that
 // a topic already holds with the backup.
-func (r *testRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*testRestoreResult, error) {
+func (r *trialRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*trialRestoreResult, error) {
 	c, err := client.Open(client.Config{Addrs: []string{cluster.addr}, UnreachableTimeout: r.Timeout})
 	if err != nil {
 		return nil, err
 	}
-	res := &testRestoreResult{Topics: []restoredTopicSummary{}}
+	res := &trialRestoreResult{Topics: []restoredTopicSummary{}}
 	once := func() (restored []backup.Restored, took float64, err error) {
 		o.Progress = &backup.Progress{}
 		done := showProgress(stderr, o.Progress)
@@ -182,15 +182,15 @@ func (r *testRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.W
 		restored, res.CompareSeconds, err = once()
 	}
 	if err == nil {
-		err = res.verifyAlreadyRestored(restored)
+		err = res.checkRepeatRestoreWasNoOp(restored)
 	}
 	return res, errors.Join(err, c.Close())
 }
 
-// verifyAlreadyRestored checks the result of repeating a restore. The repeated restore must have
-// found every record already present, and must not have skipped any consumer group. The method also
-// stores the per-topic totals in r.
-func (r *testRestoreResult) verifyAlreadyRestored(restored []backup.Restored) error {
+// checkRepeatRestoreWasNoOp checks the result of repeating a restore. The repeated restore must
+// have found every record already present, and must not have skipped any consumer group. The method
+// also stores the per-topic totals in r.
+func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
@@ -207,7 +207,7 @@ func (r *testRestoreResult) verifyAlreadyRestored(restored []backup.Restored) er
 	return nil
 }
 
-func (r *testRestoreOptions) printResult(cmd *cobra.Command, res *testRestoreResult) error {
+func (r *trialRestoreOptions) printResult(cmd *cobra.Command, res *trialRestoreResult) error {
 	var records, size int64
 	for _, t := range res.Topics {
 		records, size = records+t.Records, size+t.Bytes

@@ -143,7 +143,7 @@ func (b *backupOptions) runBackup(ctx context.Context, cmd *cobra.Command, desti
 		shown = cmd.ErrOrStderr()
 	}
 	done := showProgress(shown, &progress)
-	o := b.libraryOptions
+	o := b.clientBackupOptions
 	o.Place, o.Timeout, o.Progress = destination, b.Timeout, &progress
 	res, err := backup.Backup(ctx, c, o)
 	done()

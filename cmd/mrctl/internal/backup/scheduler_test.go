@@ -67,7 +67,7 @@ func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waitsMax 
 	ctx, cancel := context.WithCancel(t.Context())
 	cmd.SetContext(ctx)
 	o := &cli.Options{NodeAddrs: strings.Join(c.Addrs(), ","), Timeout: 2 * time.Second, OutputFormat: "text"}
-	n.backupScheduler = backupScheduler{backupOptions: &backupOptions{Options: o, intervalFlag: "1h", libraryOptions: backup.Options{Keep: 4}}, cmd: cmd, interval: time.Hour, location: dir, destination: backup.Folder(dir),
+	n.backupScheduler = backupScheduler{backupOptions: &backupOptions{Options: o, intervalFlag: "1h", clientBackupOptions: backup.Options{Keep: 4}}, cmd: cmd, interval: time.Hour, location: dir, destination: backup.Folder(dir),
 		now: func() time.Time { return n.fakeNow },
 		waitUntil: func(_ context.Context, until time.Time) {
 			if len(n.waitDurations) == waitsMax {
@@ -105,7 +105,7 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 	}
 }
 
-func TestSchedulerRetriesExceptFirstBackup(t *testing.T) {
+func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
 	c.CreateTopic("a", 1)
 	leaderless := true

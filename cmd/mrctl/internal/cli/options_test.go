@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// FuzzAddrs checks that OpenClient accepts --addr only if every address has the form host:port, and
-// returns a usage error otherwise.
-func FuzzAddrs(f *testing.F) {
+// FuzzAddrFlag checks that OpenClient accepts --addr only if every address has the form host:port,
+// and returns a usage error otherwise.
+func FuzzAddrFlag(f *testing.F) {
 	for _, s := range []string{defaultAddrs, "", ",", "a:1,", " a:1 , b:2 ", "[::1]:1", "a", "a:", "a:1;b:2"} {
 		f.Add(s)
 	}

@@ -67,10 +67,10 @@ type lostOffsetRange struct {
 	DisasterRecoveryID      string `json:"recovery"`
 	FirstPossiblyLostOffset int64  `json:"sure_offset"`
 	EndOffsetAfterRecovery  int64  `json:"end_offset"`
-	// KnownAckedEndOffset is the end of the records that are known to be lost: before the recovery,
+	// KnownLossEndOffset is the end of the records that are known to be lost: before the recovery,
 	// the cluster had acknowledged all records below this offset. It is 0 if no records are known
 	// to be lost.
-	KnownAckedEndOffset int64 `json:"proven_offset"`
+	KnownLossEndOffset int64 `json:"proven_offset"`
 }
 
 func newLostOffsetRanges(lost []*multiraftv1.LostRange) []lostOffsetRange {
@@ -93,8 +93,8 @@ func formatRecoveryID(number uint64) string {
 
 func (l *lostOffsetRange) writeText(w io.Writer) {
 	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.DisasterRecoveryID, l.FirstPossiblyLostOffset, l.EndOffsetAfterRecovery)
-	if l.KnownAckedEndOffset > l.EndOffsetAfterRecovery {
-		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.KnownAckedEndOffset-1)
+	if l.KnownLossEndOffset > l.EndOffsetAfterRecovery {
+		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.KnownLossEndOffset-1)
 	}
 	fmt.Fprintln(w)
 }

@@ -63,10 +63,10 @@ type partitionMoveResult struct {
 	Voters    []uint64 `json:"voters"`
 	Learners  []uint64 `json:"learners"`
 	Pinned    bool     `json:"pinned"`
-	// CriticalRack, if set, names a rack whose failure would cost the partition its quorum after
-	// the move. It is set only if a different choice of nodes would spread the replicas better
-	// across racks.
-	CriticalRack string `json:"critical_rack,omitempty"`
+	// QuorumCriticalRack, if set, names a rack whose failure would cost the partition its quorum
+	// after the move. It is set only if a different choice of nodes would spread the replicas
+	// better across racks.
+	QuorumCriticalRack string `json:"critical_rack,omitempty"`
 }
 
 func newPartitionMoveResult(topic string, partition uint32, r *multiraftv1.MovePartitionResponse) partitionMoveResult {
@@ -153,8 +153,8 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, partition uint
 }
 
 func printMoveResult(o *cli.Options, cmd *cobra.Command, m partitionMoveResult, status string) error {
-	if m.CriticalRack != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: warning: on these nodes, the partition stops if rack %s fails\n", m.Topic, m.Partition, quote.Printable(m.CriticalRack))
+	if m.QuorumCriticalRack != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: warning: on these nodes, the partition stops if rack %s fails\n", m.Topic, m.Partition, quote.Printable(m.QuorumCriticalRack))
 	}
 	if m.Pinned {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the partition is pinned, so rebalancing skips it; to unpin it, run: %s\n", m.Topic, m.Partition,

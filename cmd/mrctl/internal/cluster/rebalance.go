@@ -67,15 +67,15 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 }
 
 type rebalanceStatus struct {
-	Enabled         bool              `json:"enabled"`
-	HasPlan         bool              `json:"has_plan"`
-	WaitMs          int64             `json:"wait_ms"`
-	WaitingForNodes []uint64          `json:"waiting_for_nodes"`
-	Running         automaticMoves    `json:"running"`
-	Planned         automaticMoves    `json:"planned"`
-	Completed       moveTotals        `json:"completed"`
-	Pinned          []pinnedPartition `json:"pinned"`
-	PinnedCount     uint32            `json:"pinned_count"`
+	Enabled               bool              `json:"enabled"`
+	HasPlan               bool              `json:"has_plan"`
+	MillisUntilMovesStart int64             `json:"wait_ms"`
+	WaitingForNodes       []uint64          `json:"waiting_for_nodes"`
+	RunningMoves          automaticMoves    `json:"running"`
+	PlannedMoves          automaticMoves    `json:"planned"`
+	CompletedMoves        moveTotals        `json:"completed"`
+	PinnedPartitions      []pinnedPartition `json:"pinned"`
+	PinnedPartitionCount  uint32            `json:"pinned_count"`
 }
 
 type moveTotals struct {
@@ -93,12 +93,12 @@ type automaticMoves struct {
 }
 
 type automaticMove struct {
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	From      uint64 `json:"from"`
-	To        uint64 `json:"to"`
-	Bytes     uint64 `json:"bytes"`
-	Reason    string `json:"reason"`
+	Topic        string `json:"topic"`
+	Partition    uint32 `json:"partition"`
+	SourceNodeID uint64 `json:"from"`
+	TargetNodeID uint64 `json:"to"`
+	Bytes        uint64 `json:"bytes"`
+	Reason       string `json:"reason"`
 }
 
 type pinnedPartition struct {
@@ -107,11 +107,11 @@ type pinnedPartition struct {
 }
 
 func newRebalanceStatus(r *multiraftv1.DescribeRebalancingResponse) *rebalanceStatus {
-	s := &rebalanceStatus{Enabled: r.GetEnabled(), HasPlan: r.GetHasPlan(), WaitMs: r.GetWaitMs(), WaitingForNodes: output.EmptyIfNil(r.GetWaitingForNodes()),
-		Running: newAutomaticMoves(r.GetRunning()), Planned: newAutomaticMoves(r.GetPlanned()), Completed: newAutomaticMoves(r.GetCompleted()).moveTotals,
-		Pinned: []pinnedPartition{}, PinnedCount: r.GetPinnedCount()}
+	s := &rebalanceStatus{Enabled: r.GetEnabled(), HasPlan: r.GetHasPlan(), MillisUntilMovesStart: r.GetWaitMs(), WaitingForNodes: output.EmptyIfNil(r.GetWaitingForNodes()),
+		RunningMoves: newAutomaticMoves(r.GetRunning()), PlannedMoves: newAutomaticMoves(r.GetPlanned()), CompletedMoves: newAutomaticMoves(r.GetCompleted()).moveTotals,
+		PinnedPartitions: []pinnedPartition{}, PinnedPartitionCount: r.GetPinnedCount()}
 	for _, p := range r.GetPinned() {
-		s.Pinned = append(s.Pinned, pinnedPartition{p.GetTopic(), p.GetPartition()})
+		s.PinnedPartitions = append(s.PinnedPartitions, pinnedPartition{p.GetTopic(), p.GetPartition()})
 	}
 	return s
 }
@@ -130,16 +130,16 @@ func (s *rebalanceStatus) describeState() string {
 	switch {
 	case !s.HasPlan:
 		return "no plan yet, because the metadata leader is new or unreachable"
-	case s.Planned.Count == 0 && s.Running.Count == 0:
+	case s.PlannedMoves.Count == 0 && s.RunningMoves.Count == 0:
 		return "nothing to move"
-	case s.Planned.Count == 0:
+	case s.PlannedMoves.Count == 0:
 		return "moving replicas"
 	case !s.Enabled:
 		return "paused; to start the planned moves, run mrctl cluster rebalance --resume"
 	case len(s.WaitingForNodes) > 0:
 		return fmt.Sprintf("waiting for nodes %v, which are unreachable or stopping", s.WaitingForNodes)
-	case s.WaitMs > 0:
-		wait := (time.Duration(s.WaitMs)*time.Millisecond + time.Second - 1).Truncate(time.Second)
+	case s.MillisUntilMovesStart > 0:
+		wait := (time.Duration(s.MillisUntilMovesStart)*time.Millisecond + time.Second - 1).Truncate(time.Second)
 		return fmt.Sprintf("moves start in %v, unless a node joins, restarts or goes down", wait)
 	}
 	return "moving replicas"
@@ -152,29 +152,29 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 	}
 	fmt.Fprintf(w, "Rebalancing:\t%s\nState:\t%s\n", onOrOff, s.describeState())
 	if s.HasPlan {
-		fmt.Fprintf(w, "Completed moves:\t%v\nRunning moves:\t%v\nPlanned moves:\t%v\n", s.Completed, s.Running.moveTotals, s.Planned.moveTotals)
+		fmt.Fprintf(w, "Completed moves:\t%v\nRunning moves:\t%v\nPlanned moves:\t%v\n", s.CompletedMoves, s.RunningMoves.moveTotals, s.PlannedMoves.moveTotals)
 	}
-	if s.PinnedCount > 0 {
+	if s.PinnedPartitionCount > 0 {
 		var names []string
-		for _, p := range s.Pinned[:min(len(s.Pinned), rebalanceTextRowsMax)] {
+		for _, p := range s.PinnedPartitions[:min(len(s.PinnedPartitions), rebalanceTextRowsMax)] {
 			names = append(names, fmt.Sprintf("%s/%d", p.Topic, p.Partition))
 		}
-		if more := int(s.PinnedCount) - len(names); more > 0 {
+		if more := int(s.PinnedPartitionCount) - len(names); more > 0 {
 			names = append(names, fmt.Sprintf("and %d more", more))
 		}
 		fmt.Fprintf(w, "Pinned partitions:\t%s\n", strings.Join(names, " "))
 	}
-	if s.Running.Count+s.Planned.Count > 0 {
+	if s.RunningMoves.Count+s.PlannedMoves.Count > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tFROM\tTO\tSIZE\tREASON\tSTATE")
-		s.Running.writeRows(w, "running")
-		s.Planned.writeRows(w, "planned")
+		s.RunningMoves.writeRows(w, "running")
+		s.PlannedMoves.writeRows(w, "planned")
 	}
 }
 
 func (a automaticMoves) writeRows(w io.Writer, state string) {
 	listed := a.Moves[:min(len(a.Moves), rebalanceTextRowsMax)]
 	for _, m := range listed {
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%s\n", m.Topic, m.Partition, m.From, m.To, formatMegabytes(m.Bytes), m.Reason, state)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%s\n", m.Topic, m.Partition, m.SourceNodeID, m.TargetNodeID, formatMegabytes(m.Bytes), m.Reason, state)
 	}
 	if more := int(a.Count) - len(listed); more > 0 {
 		fmt.Fprintf(w, "and %d more %s\n", more, state)

@@ -31,9 +31,9 @@ func TestRebalanceDescribesEachState(t *testing.T) {
 	}{
 		{func() {}, "no plan yet"},
 		{func() { s.HasPlan = true }, "nothing to move"},
-		{func() { s.Planned.Count = 1 }, "paused"},
+		{func() { s.PlannedMoves.Count = 1 }, "paused"},
 		{func() { s.Enabled = true }, "moving replicas"},
-		{func() { s.WaitMs = 89_100 }, "moves start in 1m30s"},
+		{func() { s.MillisUntilMovesStart = 89_100 }, "moves start in 1m30s"},
 		{func() { s.WaitingForNodes = []uint64{2} }, "waiting for nodes [2]"},
 	} {
 		if step.change(); !strings.HasPrefix(s.describeState(), step.want) {

@@ -21,7 +21,7 @@ type resetOptions struct {
 	*cli.Options
 	consumerGroup, topic string
 	partition            int64
-	resetToFlag          string
+	targetPositionFlag   string
 	target               flagvalue.ResetTarget
 	dryRun               bool
 }
@@ -56,7 +56,7 @@ offsets, including those whose records were removed.`,
 				return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 			}
 			var err error
-			if r.target, err = flagvalue.ParseResetTarget(r.resetToFlag); err != nil {
+			if r.target, err = flagvalue.ParseResetTarget(r.targetPositionFlag); err != nil {
 				return cli.UsageError(err)
 			}
 			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.resetOffsets(ctx, cmd, c) })
@@ -65,7 +65,7 @@ offsets, including those whose records were removed.`,
 	f := cmd.Flags()
 	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
-	f.StringVar(&r.resetToFlag, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, +N or -N to move by N records, @TIME, or a duration such as 15m for 15 minutes ago (required)")
+	f.StringVar(&r.targetPositionFlag, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, +N or -N to move by N records, @TIME, or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
 	cliutil.RequireFlags(cmd, "topic", "to")
 	return cmd

@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// FuzzPositions checks the parsing of "mrctl read --from" and "--to". A value must either parse to
-// the expected position or fail with an error that names the flag.
-func FuzzPositions(f *testing.F) {
+// FuzzParsePosition checks the parsing of "mrctl read --from" and "--to". A value must either parse
+// to the expected position or fail with an error that names the flag.
+func FuzzParsePosition(f *testing.F) {
 	for _, s := range []string{
 		"start", "end", "0", "7", "-1", "+5", "007", "9223372036854775807", "9223372036854775808", "@2026-01-31T12:00:00Z", "@2026-01-31T12:00:00.5+02:00",
 		"@9999-12-31T23:59:59Z", "@0000-01-01T00:00:00Z", "@", "@2026-01-31", "", "START", "earliest", "Latest", "0x1", "1e3",

@@ -17,7 +17,7 @@ type Stdout struct {
 	OnPipeClosed func()
 
 	pipeReaderClosed bool     // a write failed with EPIPE
-	stdoutPipe       *os.File // set by EnablePipeDrainDetection if stdout is a pipe
+	stdoutPipe       *os.File // set by EnableEmptyPipeDetection if stdout is a pipe
 }
 
 func (o *Stdout) Write(p []byte) (int, error) {
@@ -32,19 +32,19 @@ func (o *Stdout) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// EnablePipeDrainDetection prepares stdout so that WaitForPipeDrain can detect when the next
+// EnableEmptyPipeDetection prepares stdout so that WaitUntilOutputIsRead can detect when the next
 // process in the pipeline has read all output. It has an effect only on Linux, and only if stdout
 // is a pipe.
-func (o *Stdout) EnablePipeDrainDetection(ctx context.Context) {
+func (o *Stdout) EnableEmptyPipeDetection(ctx context.Context) {
 	if f, ok := o.Writer.(*os.File); ok && shrinkPipeToOnePage(ctx, f) {
 		o.stdoutPipe = f
 	}
 }
 
-// WaitForPipeDrain waits until the next process in the pipeline has read all output so far. It
+// WaitUntilOutputIsRead waits until the next process in the pipeline has read all output so far. It
 // returns false if that process exits or ctx ends first. Output to a file or terminal counts as
 // read as soon as it is written.
-func (o *Stdout) WaitForPipeDrain(ctx context.Context) bool {
+func (o *Stdout) WaitUntilOutputIsRead(ctx context.Context) bool {
 	return !o.pipeReaderClosed && (o.stdoutPipe == nil || waitPipeEmpty(ctx, o.stdoutPipe))
 }
 

@@ -24,9 +24,9 @@ import (
 
 const (
 	appendLinger = 5 * time.Millisecond
-	// receiptFlushInterval is how often "mrctl append --receipt" flushes its buffered output while
-	// acknowledgments keep arriving.
-	receiptFlushInterval = 10 * time.Millisecond
+	// ackOutputFlushInterval is how often "mrctl append --receipt" flushes its buffered output
+	// while acknowledgments keep arriving.
+	ackOutputFlushInterval = 10 * time.Millisecond
 )
 
 type appendOptions struct {
@@ -40,15 +40,16 @@ type appendOptions struct {
 	batchBytes       int
 	compressionName  string
 	compression      client.Compression
-	printReceipts    bool
+	printAcks        bool
 	tracingEnabled   bool
 	otlpEndpoint     string
 	keyFlagGiven     bool
-	// emptyIsTombstone turns a record with a key and an empty value into a tombstone (null value).
-	emptyIsTombstone bool
-	// firstKeylessLine is the line number of the first input line that has no key, or 0 if there is
-	// none.
-	firstKeylessLine atomic.Int64
+	// emptyValueIsTombstone turns a record with a key and an empty value into a tombstone (null
+	// value).
+	emptyValueIsTombstone bool
+	// firstKeylessLineNumber is the line number of the first input line that has no key, or 0 if
+	// there is none.
+	firstKeylessLineNumber atomic.Int64
 }
 
 const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
@@ -97,12 +98,12 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.IntVar(&a.partition, "partition", client.AnyPartition, "send all records to this partition instead of choosing one by key")
 	f.StringVar(&a.key, "key", "", "use this key for every record")
 	f.StringVar(&a.keySeparator, "key-separator", "", "split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. A line without the separator has no key")
-	f.BoolVar(&a.emptyIsTombstone, "tombstone", false, "store an empty value as null, which deletes the record's key from a compacted topic; requires --key or --key-separator")
+	f.BoolVar(&a.emptyValueIsTombstone, "tombstone", false, "store an empty value as null, which deletes the record's key from a compacted topic; requires --key or --key-separator")
 	f.StringVar(&a.inputFormat, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
 	f.Float64Var(&a.recordsPerSecond, "rate", 0, "produce at most this many records per second; 0 means no limit")
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
 	f.StringVar(&a.compressionName, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
-	f.BoolVar(&a.printReceipts, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
+	f.BoolVar(&a.printAcks, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
 	f.BoolVar(&a.tracingEnabled, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracedBatchesMax))
 	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
 	cliutil.SetUnexpectedArgHint(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
@@ -118,7 +119,7 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--partition must not be negative"))
 	case a.keyFlagGiven && f.Changed("key-separator"):
 		return cli.UsageError(errors.New("--key and --key-separator cannot be used together"))
-	case a.emptyIsTombstone && !a.keyFlagGiven && !f.Changed("key-separator"):
+	case a.emptyValueIsTombstone && !a.keyFlagGiven && !f.Changed("key-separator"):
 		return cli.UsageError(errors.New("--tombstone requires --key or --key-separator"))
 	case f.Changed("input") && a.inputFormat != inputFormatBytes && a.inputFormat != inputFormatText:
 		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.inputFormat))
@@ -155,7 +156,7 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	}
 	ctx, fail := context.WithCancelCause(cmd.Context())
 	defer fail(nil)
-	t := &ackTracker{options: a, stderr: cmd.ErrOrStderr(), receiptWriter: bufio.NewWriter(cmd.OutOrStdout()), cancelAppend: fail, startedAt: time.Now(), lastFlushAt: time.Now()}
+	t := &ackTracker{options: a, stderr: cmd.ErrOrStderr(), ackOutputWriter: bufio.NewWriter(cmd.OutOrStdout()), cancelAppend: fail, startedAt: time.Now(), lastFlushAt: time.Now()}
 	err = a.addMissingKeyHint(cmd.Context(), c, a.produce(ctx, c, cmd.InOrStdin(), t))
 	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
@@ -169,7 +170,7 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 // addMissingKeyHint extends err with advice on how to set a key, if a compacted topic has rejected
 // an input line that has no key.
 func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client, err error) error {
-	line := a.firstKeylessLine.Load()
+	line := a.firstKeylessLineNumber.Load()
 	if line == 0 || !errors.Is(err, client.InvalidBatch) {
 		return err
 	}
@@ -198,7 +199,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	}
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	if a.printReceipts {
+	if a.printAcks {
 		// With --receipt, stop appending when stdout is closed. mrctl notices the closed stdout
 		// only when it prints the next acknowledgment, and may have read all of stdin by then.
 		a.Stdout.OnPipeClosed = func() { stop(errStdoutClosed) }
@@ -206,7 +207,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	report := t.printProgress
 	if isTerminal(stdin) {
 		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
-		report = t.flushReceipts // print no progress lines while the user is typing
+		report = t.flushAckOutput // print no progress lines while the user is typing
 	}
 	stopProgress := cli.RunPeriodically(cli.ProgressInterval, report)
 	eofReader := NewEOFTrackingReader(stdin)
@@ -218,7 +219,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	stopProgress()
 	// Return only the first non-nil error in this list. A failed batch also makes appendStdin or
 	// Close fail, so the later errors add nothing.
-	for _, err := range []error{t.flushAndReturnError(), err, closed} {
+	for _, err := range []error{t.finishAndGetError(), err, closed} {
 		if err != nil {
 			return err
 		}
@@ -293,8 +294,8 @@ func (a *appendOptions) appendLines(ctx context.Context, p *client.Producer, in 
 			return appendInterruptedError(ctx)
 		}
 		record := a.recordFromLine(line)
-		if record.Key == nil && a.firstKeylessLine.Load() == 0 {
-			a.firstKeylessLine.Store(int64(in.lineNumber))
+		if record.Key == nil && a.firstKeylessLineNumber.Load() == 0 {
+			a.firstKeylessLineNumber.Store(int64(in.lineNumber))
 		}
 		if _, err := p.Append(ctx, a.partition, record); err != nil {
 			if ctx.Err() != nil {
@@ -314,7 +315,7 @@ func (a *appendOptions) recordFromLine(line []byte) client.Record {
 			r.Key, r.Value = key, value
 		}
 	}
-	if a.emptyIsTombstone && r.Key != nil && len(r.Value) == 0 {
+	if a.emptyValueIsTombstone && r.Key != nil && len(r.Value) == 0 {
 		r.Value = nil
 	}
 	return r
@@ -324,11 +325,11 @@ func (a *appendOptions) recordFromLine(line []byte) client.Record {
 // records, prints the --receipt output and keeps the error to report. The producer calls handleAck
 // from one goroutine.
 type ackTracker struct {
-	options       *appendOptions
-	stderr        io.Writer
-	receiptWriter *bufio.Writer
-	cancelAppend  context.CancelCauseFunc
-	startedAt     time.Time
+	options         *appendOptions
+	stderr          io.Writer
+	ackOutputWriter *bufio.Writer
+	cancelAppend    context.CancelCauseFunc
+	startedAt       time.Time
 
 	mu               sync.Mutex
 	ackedRecordCount int
@@ -345,7 +346,7 @@ func (t *ackTracker) handleAck(ack client.Ack) {
 	err := ack.Err
 	if err == nil {
 		t.ackedRecordCount += ack.Records
-		if t.options.printReceipts {
+		if t.options.printAcks {
 			err = t.printReceipt(ack.Receipt)
 		}
 	}
@@ -371,15 +372,15 @@ func (t *ackTracker) printReceipt(r client.Receipt) error {
 		if err != nil {
 			return err
 		}
-		if _, err := t.receiptWriter.Write(append(line, '\n')); err != nil {
+		if _, err := t.ackOutputWriter.Write(append(line, '\n')); err != nil {
 			return err
 		}
-	} else if _, err := fmt.Fprintf(t.receiptWriter, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced); err != nil {
+	} else if _, err := fmt.Fprintf(t.ackOutputWriter, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced); err != nil {
 		return err
 	}
-	if now := time.Now(); now.Sub(t.lastFlushAt) >= receiptFlushInterval {
+	if now := time.Now(); now.Sub(t.lastFlushAt) >= ackOutputFlushInterval {
 		t.lastFlushAt = now
-		return t.receiptWriter.Flush()
+		return t.ackOutputWriter.Flush()
 	}
 	return nil
 }
@@ -401,28 +402,28 @@ func (t *ackTracker) ackedRecords() int {
 	return t.ackedRecordCount
 }
 
-// flushAndReturnError flushes the remaining --receipt output and returns the error to report, if
+// finishAndGetError flushes the remaining --receipt output and returns the error to report, if
 // any.
-func (t *ackTracker) flushAndReturnError() error {
+func (t *ackTracker) finishAndGetError() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.options.printReceipts {
-		if err := t.receiptWriter.Flush(); t.err == nil {
+	if t.options.printAcks {
+		if err := t.ackOutputWriter.Flush(); t.err == nil {
 			t.err = err
 		}
 	}
 	return t.err
 }
 
-// flushReceipts writes the buffered output of "mrctl append --receipt" (one line per acknowledged
+// flushAckOutput writes the buffered output of "mrctl append --receipt" (one line per acknowledged
 // batch) to stdout.
-func (t *ackTracker) flushReceipts() {
+func (t *ackTracker) flushAckOutput() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.options.printReceipts {
+	if !t.options.printAcks {
 		return
 	}
-	if err := t.receiptWriter.Flush(); err != nil && t.err == nil {
+	if err := t.ackOutputWriter.Flush(); err != nil && t.err == nil {
 		t.err = err
 		t.cancelAppend(err)
 	}
@@ -430,7 +431,7 @@ func (t *ackTracker) flushReceipts() {
 
 // printProgress flushes the buffered receipts and prints a progress line to stderr.
 func (t *ackTracker) printProgress() {
-	t.flushReceipts()
+	t.flushAckOutput()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.ackedRecordCount, float64(t.ackedRecordCount)/time.Since(t.startedAt).Seconds())

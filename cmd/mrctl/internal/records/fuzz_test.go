@@ -14,10 +14,10 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// FuzzLines checks that lineReader splits input only at newlines, however the input is divided into
-// reads. A line above the size limit must be an error. Joining a record's key, the separator and
-// its value must give back the line.
-func FuzzLines(f *testing.F) {
+// FuzzLineReader checks that lineReader splits input only at newlines, however the input is divided
+// into reads. A line above the size limit must be an error. Joining a record's key, the separator
+// and its value must give back the line.
+func FuzzLineReader(f *testing.F) {
 	f.Add([]byte("a\nb\r\n\n\x00\xff\nlast"), uint16(100), "\r", byte(1))
 	f.Add([]byte("key:value\n:\nno\n"), uint16(9), ":", byte(255))
 	f.Add([]byte("\n"), uint16(0), "", byte(3))
@@ -78,9 +78,9 @@ func checkKeyValueSplit(t *testing.T, line []byte, separator string) {
 	}
 }
 
-// FuzzPrint checks the formats of --print. A list of fields must print one line of tab-separated
-// values, and JSON must preserve every byte.
-func FuzzPrint(f *testing.F) {
+// FuzzPrintRecord checks the formats of --print. A list of fields must print one line of
+// tab-separated values, and JSON must preserve every byte.
+func FuzzPrintRecord(f *testing.F) {
 	f.Add("value", []byte("v"), []byte("k"), "h", []byte("x"), int64(7))
 	f.Add("offset,key,value", []byte{0xff, '\n'}, []byte("a\"\\\u2028"), "\xff", []byte{}, int64(-1))
 	f.Add("json", []byte{}, []byte("ü\x00"), "", []byte{0xed, 0xa0, 0x80}, int64(1)<<62)

@@ -14,15 +14,15 @@ const rateLimitBurstWindow = 2 * time.Millisecond
 // a leader election, it resumes at the normal rate. It does not send a burst to make up for the
 // lost time.
 type rateLimiter struct {
-	interval     time.Duration // time between two records; 0 means no limit
-	nextRecordAt time.Time     // when the next record is due
+	interval        time.Duration // time between two records; 0 means no limit
+	nextRecordDueAt time.Time     // when the next record is due
 }
 
 func newRateLimiter(perSecond float64) *rateLimiter {
 	if perSecond <= 0 {
 		return &rateLimiter{}
 	}
-	return &rateLimiter{interval: time.Duration(float64(time.Second) / perSecond), nextRecordAt: time.Now()}
+	return &rateLimiter{interval: time.Duration(float64(time.Second) / perSecond), nextRecordDueAt: time.Now()}
 }
 
 func (p *rateLimiter) wait(ctx context.Context) error {
@@ -30,7 +30,7 @@ func (p *rateLimiter) wait(ctx context.Context) error {
 		return nil
 	}
 	now := time.Now()
-	if ahead := p.nextRecordAt.Sub(now); ahead > rateLimitBurstWindow {
+	if ahead := p.nextRecordDueAt.Sub(now); ahead > rateLimitBurstWindow {
 		t := time.NewTimer(ahead)
 		defer t.Stop()
 		select {
@@ -39,8 +39,8 @@ func (p *rateLimiter) wait(ctx context.Context) error {
 			return ctx.Err()
 		}
 	} else if -ahead > time.Second {
-		p.nextRecordAt = now
+		p.nextRecordDueAt = now
 	}
-	p.nextRecordAt = p.nextRecordAt.Add(p.interval)
+	p.nextRecordDueAt = p.nextRecordDueAt.Add(p.interval)
 	return nil
 }

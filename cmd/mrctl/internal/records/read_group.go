@@ -44,7 +44,7 @@ func (r *readOptions) readAsConsumerGroupMember(ctx context.Context, c *client.C
 		return err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
-	r.Stdout.EnablePipeDrainDetection(ctx)
+	r.Stdout.EnableEmptyPipeDetection(ctx)
 	for n := int64(0); r.maxRecords == 0 || n < r.maxRecords; n++ {
 		rec, err := k.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -56,7 +56,7 @@ func (r *readOptions) readAsConsumerGroupMember(ctx context.Context, c *client.C
 		if err := errors.Join(r.writeRecord(out, rec.Partition, &rec.Record), out.Flush()); err != nil {
 			return err
 		}
-		if !r.Stdout.WaitForPipeDrain(ctx) {
+		if !r.Stdout.WaitUntilOutputIsRead(ctx) {
 			return ctx.Err()
 		}
 	}

@@ -30,36 +30,36 @@ var (
 // utf8DecodingReader converts its input to UTF-8 and strips the byte-order mark. The mark selects
 // the encoding; input without one must be UTF-8.
 type utf8DecodingReader struct {
-	in      *bufio.Reader
-	decoded io.Reader // nil until the first Read has detected the encoding
+	rawInput     *bufio.Reader
+	decodedInput io.Reader // nil until the first Read has detected the encoding
 	// inputIsUTF16 is true if the input is UTF-16. The UTF-16 decoder replaces invalid sequences
 	// with U+FFFD, so validateAndTrimLine must reject that character.
 	inputIsUTF16 bool
 }
 
 func (r *utf8DecodingReader) Read(p []byte) (int, error) {
-	if r.decoded == nil {
-		r.decoded = r.detectEncoding()
+	if r.decodedInput == nil {
+		r.decodedInput = r.detectEncoding()
 	}
-	return r.decoded.Read(p)
+	return r.decodedInput.Read(p)
 }
 
 // detectEncoding returns a reader that decodes the input. It waits for more than one byte only if
 // the first byte could start a byte-order mark, so that interactive input is not delayed.
 func (r *utf8DecodingReader) detectEncoding() io.Reader {
-	first, _ := r.in.Peek(1) // the next Read reports any error
+	first, _ := r.rawInput.Peek(1) // the next Read reports any error
 	if len(first) == 0 || !bytes.Contains([]byte{bomUTF8[0], bomUTF16LE[0], bomUTF16BE[0]}, first) {
-		return r.in
+		return r.rawInput
 	}
-	mark, _ := r.in.Peek(len(bomUTF8))
+	mark, _ := r.rawInput.Peek(len(bomUTF8))
 	switch {
 	case bytes.Equal(mark, bomUTF8):
-		_, _ = r.in.Discard(len(mark)) // cannot fail: Peek has buffered these bytes
+		_, _ = r.rawInput.Discard(len(mark)) // cannot fail: Peek has buffered these bytes
 	case bytes.HasPrefix(mark, bomUTF16LE), bytes.HasPrefix(mark, bomUTF16BE):
 		r.inputIsUTF16 = true
-		return unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(r.in)
+		return unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(r.rawInput)
 	}
-	return r.in
+	return r.rawInput
 }
 
 // errNotText reports input that is not valid for --input text.
@@ -88,7 +88,7 @@ func newStdinRecordReader(stdin io.Reader, lineBytesMax int, inputFormat, separa
 	s := &stdinRecordReader{keySeparator: separator, stderr: stderr}
 	switch inputFormat {
 	case inputFormatText:
-		s.textDecoder = &utf8DecodingReader{in: bufio.NewReader(stdin)}
+		s.textDecoder = &utf8DecodingReader{rawInput: bufio.NewReader(stdin)}
 		stdin = s.textDecoder
 	case "":
 		s.encodingChecker = &encodingChecker{stderr: stderr}

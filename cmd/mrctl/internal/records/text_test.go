@@ -45,7 +45,7 @@ func FuzzUTF8DecodingReader(f *testing.F) {
 	f.Add([]byte("\xfe\xff\x00a\x00\n"), byte(7))
 	f.Add([]byte("\xef"), byte(0))
 	f.Fuzz(func(t *testing.T, input []byte, chunk byte) {
-		r := &utf8DecodingReader{in: bufio.NewReader(&chunkedReader{input, 1 + int(chunk)})}
+		r := &utf8DecodingReader{rawInput: bufio.NewReader(&chunkedReader{input, 1 + int(chunk)})}
 		got, err := io.ReadAll(r)
 		if err != nil {
 			t.Fatal(err)

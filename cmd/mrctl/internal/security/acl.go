@@ -191,8 +191,8 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 				if resp.GetAdded() == 0 {
 					status = "there already"
 				}
-				warnAboutPrincipal(ctx, o, c, rule)
-				warnAboutSuspiciousName(o, rule)
+				warnIfPrincipalSuspicious(ctx, o, c, rule)
+				warnIfResourceNameSuspicious(o, rule)
 				return aclChangeResult{ChangedCount: resp.GetAdded()}.print(o, cmd, status, formatACL(rule))
 			})
 		},
@@ -201,20 +201,20 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 	return cmd
 }
 
-// warnAboutSuspiciousName prints a warning if a new ACL for a consumer group or a transactional ID
-// has a suspicious resource name. The name is suspicious if it has a "*" that does not act as a
-// wildcard, or a control character such as a CR from a Windows line ending.
-func warnAboutSuspiciousName(o *cli.Options, rule *multiraftv1.AccessRule) {
+// warnIfResourceNameSuspicious prints a warning if a new ACL for a consumer group or a
+// transactional ID has a suspicious resource name. The name is suspicious if it has a "*" that does
+// not act as a wildcard, or a control character such as a CR from a Windows line ending.
+func warnIfResourceNameSuspicious(o *cli.Options, rule *multiraftv1.AccessRule) {
 	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
 	if name := rule.GetName(); resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
 		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to %s with exactly the characters %q; a * is a wildcard only at the end of a name\n", resources, name)
 	}
 }
 
-// warnAboutPrincipal prints a warning if the principal of a new ACL is probably not what the
+// warnIfPrincipalSuspicious prints a warning if the principal of a new ACL is probably not what the
 // operator meant. That is the case if User:* would admit anonymous clients, or if the named user
 // does not exist.
-func warnAboutPrincipal(ctx context.Context, o *cli.Options, c *client.Client, rule *multiraftv1.AccessRule) {
+func warnIfPrincipalSuspicious(ctx context.Context, o *cli.Options, c *client.Client, rule *multiraftv1.AccessRule) {
 	// The ACL has been added, so a failure here must not fail the command.
 	users, err := c.ListUsers(ctx)
 	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
@@ -244,8 +244,8 @@ func (v aclChangeResult) print(o *cli.Options, cmd *cobra.Command, status string
 
 // aclRemoveFlags holds the flags of "mrctl acl remove".
 type aclRemoveFlags struct {
-	clientIP                 string
-	allow, deny, literalName bool
+	clientIP                        string
+	allow, deny, matchNameLiterally bool
 }
 
 // selectACLs returns the allow ACL, the deny ACL, or both, that the arguments and flags describe.
@@ -264,7 +264,7 @@ func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRu
 		if err != nil {
 			return nil, err
 		}
-		if rule.Deny = deny; f.literalName && rule.GetPrefixed() {
+		if rule.Deny = deny; f.matchNameLiterally && rule.GetPrefixed() {
 			rule.Name, rule.Prefixed = rule.GetName()+"*", false
 		}
 		rules = append(rules, rule)
@@ -315,7 +315,7 @@ deny before PRINCIPAL as "mrctl acl list" does.
 	cmd.Flags().StringVar(&flags.clientIP, "from", "", "remove the ACL that applies only to clients at this `IP` address or CIDR range")
 	cmd.Flags().BoolVar(&flags.allow, "allow", false, "remove only the allow ACL")
 	cmd.Flags().BoolVar(&flags.deny, "deny", false, "remove only the deny ACL")
-	cmd.Flags().BoolVar(&flags.literalName, "literal", false, "treat a trailing * as part of the resource name, as in a LITERAL ACL from a Kafka tool")
+	cmd.Flags().BoolVar(&flags.matchNameLiterally, "literal", false, "treat a trailing * as part of the resource name, as in a LITERAL ACL from a Kafka tool")
 	return cmd
 }
 

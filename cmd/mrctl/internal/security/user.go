@@ -86,7 +86,7 @@ password.`,
 	cmd.Flags().StringArrayVar(patterns["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
 	cmd.Flags().BoolVar(&password.usesCertificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
 	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the password or ACLs if the user already exists")
-	password.bind(cmd)
+	password.defineFlags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
 	// With --generate, a script saves stdout as the password. With --if-not-exists and an existing
@@ -163,7 +163,7 @@ you change the password.`,
 			})
 		},
 	}
-	source.bind(cmd)
+	source.defineFlags(cmd)
 	return cmd
 }
 

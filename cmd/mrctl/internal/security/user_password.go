@@ -29,17 +29,17 @@ type passwordSource struct {
 	newPasswordFile  string
 	generatePassword bool
 	usesCertificate  bool // the user logs in with a certificate and gets no password
-	// ambiguousPasswordFile is the value of --password-file if that flag comes after the
+	// subcommandPasswordFile is the value of --password-file if that flag comes after the
 	// subcommand, as in "user create NAME --password-file FILE". In that position the flag can be
 	// an older spelling of --new-password-file.
-	ambiguousPasswordFile string
+	subcommandPasswordFile string
 }
 
-func (p *passwordSource) bind(cmd *cobra.Command) {
+func (p *passwordSource) defineFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&p.newPasswordFile, newPasswordFileFlagName, "", "`file` that contains the user's new password")
 	f.BoolVar(&p.generatePassword, "generate", false, "generate a random password and print it once")
-	f.StringVar(&p.ambiguousPasswordFile, PasswordFileFlagName, "", "`file` that contains the password for --user. If it follows the command name and no other flag sets the new password, it is an older spelling of --new-password-file")
+	f.StringVar(&p.subcommandPasswordFile, PasswordFileFlagName, "", "`file` that contains the password for --user. If it follows the command name and no other flag sets the new password, it is an older spelling of --new-password-file")
 	cmd.MarkFlagsMutuallyExclusive(newPasswordFileFlagName, "generate")
 }
 
@@ -47,7 +47,7 @@ func (p *passwordSource) bind(cmd *cobra.Command) {
 // that user gets no password. generated is true if the password is random, in which case the caller
 // must print it.
 func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password string, generated bool, err error) {
-	mayBeLoginFile, err := p.resolveAmbiguousPasswordFile(cmd)
+	mayBeLoginFile, err := p.interpretPasswordFileFlag(cmd)
 	if err != nil || p.usesCertificate {
 		return "", false, cli.UsageError(err)
 	}
@@ -67,27 +67,27 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 	return password, generated, err
 }
 
-// resolveAmbiguousPasswordFile decides what a --password-file flag after the subcommand means. The
+// interpretPasswordFileFlag decides what a --password-file flag after the subcommand means. The
 // file can hold either the caller's login password or the user's new password. mayBeLoginFile is
 // true if the function had to guess: it took the file as the new password, and there is no other
 // --password-file for logging in.
-func (p *passwordSource) resolveAmbiguousPasswordFile(cmd *cobra.Command) (mayBeLoginFile bool, err error) {
+func (p *passwordSource) interpretPasswordFileFlag(cmd *cobra.Command) (mayBeLoginFile bool, err error) {
 	hasLoginFile := cmd.Root().PersistentFlags().Changed(PasswordFileFlagName)
 	hasNewPassword := p.newPasswordFile != "" || p.generatePassword || p.usesCertificate
 	switch {
 	case p.newPasswordFile == "" && cmd.Flags().Changed(newPasswordFileFlagName):
 		return false, errors.New("--new-password-file needs a file name")
-	case p.ambiguousPasswordFile == "":
+	case p.subcommandPasswordFile == "":
 		return false, nil
 	case hasNewPassword && hasLoginFile:
 		return false, errors.New("--password-file is given both before and after the command name; pass it once, with your login password")
 	case hasNewPassword:
-		p.options.Login.PasswordFile = p.ambiguousPasswordFile
+		p.options.Login.PasswordFile = p.subcommandPasswordFile
 		return false, nil
 	case !hasLoginFile && isFlagAfterSubcommand(cmd, "user"):
 		return false, errAmbiguousPasswordFile
 	}
-	p.newPasswordFile = p.ambiguousPasswordFile
+	p.newPasswordFile = p.subcommandPasswordFile
 	return !hasLoginFile, nil
 }
 

@@ -22,7 +22,7 @@ type alterResult struct {
 	// ReplicationFactor and Partitions are omitted from the JSON output unless the command changed
 	// them.
 	ReplicationFactor uint32 `json:"replicas,omitempty"`
-	Partitions        uint32 `json:"partitions,omitempty"`
+	PartitionCount    uint32 `json:"partitions,omitempty"`
 	// Settings and CompactionEnabled are omitted unless the command changed a setting or
 	// compaction.
 	Settings          topicSettings `json:"settings,omitempty"`
@@ -34,8 +34,8 @@ func (t *alterResult) writeText(w io.Writer) {
 	if t.ReplicationFactor > 0 {
 		head, line = head+"\tREPLICAS", fmt.Sprintf("%s\t%d", line, t.ReplicationFactor)
 	}
-	if t.Partitions > 0 {
-		head, line = head+"\tPARTITIONS", fmt.Sprintf("%s\t%d", line, t.Partitions)
+	if t.PartitionCount > 0 {
+		head, line = head+"\tPARTITIONS", fmt.Sprintf("%s\t%d", line, t.PartitionCount)
 	}
 	fmt.Fprintf(w, "%s\n%s\n", head, line)
 	if t.CompactionEnabled != nil && len(t.Settings) > 0 {
@@ -49,7 +49,7 @@ type alterOptions struct {
 	topic             string
 	change            client.TopicChange
 	replicationFactor uint32 // new replication factor; 0 means unchanged
-	partitions        uint32 // new partition count; 0 means unchanged
+	partitionCount    uint32 // new partition count; 0 means unchanged
 	noWait            bool
 }
 
@@ -97,7 +97,7 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 			switch resize, extend := cmd.Flags().Changed("replicas"), cmd.Flags().Changed("partitions"); {
 			case resize && a.replicationFactor == 0:
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
-			case extend && a.partitions == 0:
+			case extend && a.partitionCount == 0:
 				return cli.UsageError(errors.New("--partitions must be at least 1"))
 			case !resize && !extend && !a.changesRetention() && !a.changesSettings():
 				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --config, --reset-config, --compaction, --partitions or --replicas"))
@@ -106,9 +106,9 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 			return alterTopic(o, cmd, &a)
 		},
 	}
-	flags.bind(cmd)
+	flags.defineFlags(cmd)
 	cli.BindReplicasFlag(cmd, &a.replicationFactor, "new number of replicas of each partition")
-	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new total number of partitions; the partition count can only increase")
+	cmd.Flags().Uint32Var(&a.partitionCount, "partitions", 0, "new total number of partitions; the partition count can only increase")
 	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replication factor change to finish; rerun the command without this flag to watch the progress")
 	return cmd
 }
@@ -116,14 +116,14 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 // topicChangeFlags holds the flags of "mrctl topic alter" that make up a client.TopicChange.
 type topicChangeFlags struct {
 	retention  retentionFlags
-	settings   settingsFlags
+	settings   topicSettingsFlags
 	compaction string
 }
 
-func (f *topicChangeFlags) bind(cmd *cobra.Command) {
-	f.retention.bind(cmd)
-	f.settings.bind(cmd)
-	cmd.Flags().StringArrayVar(&f.settings.resets, "reset-config", nil, "reset the Kafka topic setting `NAME` to its default; can be repeated")
+func (f *topicChangeFlags) defineFlags(cmd *cobra.Command) {
+	f.retention.defineFlags(cmd)
+	f.settings.defineFlags(cmd)
+	cmd.Flags().StringArrayVar(&f.settings.settingsToReset, "reset-config", nil, "reset the Kafka topic setting `NAME` to its default; can be repeated")
 	cmd.Flags().StringVar(&f.compaction, "compaction", "", "turn log compaction `on|off` without changing cleanup.policy, which must include compact")
 }
 
@@ -144,7 +144,7 @@ func (f *topicChangeFlags) parse(cmd *cobra.Command) (change client.TopicChange,
 		}
 		change.Compacting = new(f.compaction == "on")
 	}
-	change.ResetSettings = f.settings.resets
+	change.ResetSettings = f.settings.settingsToReset
 	change.Settings, err = f.settings.parse(cmd)
 	return change, err
 }
@@ -160,9 +160,9 @@ func (a *alterOptions) changesSettings() bool {
 // those two changes gets its own request. In a combined request, an older node would silently
 // ignore the field that it does not know.
 func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
-	v := alterResult{Name: a.topic, ReplicationFactor: a.replicationFactor, Partitions: a.partitions}
+	v := alterResult{Name: a.topic, ReplicationFactor: a.replicationFactor, PartitionCount: a.partitionCount}
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
-		if a.partitions > 0 || a.replicationFactor > 0 {
+		if a.partitionCount > 0 || a.replicationFactor > 0 {
 			if err := a.alterPartitionsAndReplicas(ctx, c, &v); err != nil {
 				return err
 			}
@@ -204,8 +204,8 @@ func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.
 // alterPartitionsAndReplicas changes the partition count and the replication factor. It stores the
 // topic's ID and current retention in v.
 func (a *alterOptions) alterPartitionsAndReplicas(ctx context.Context, c *client.Client, v *alterResult) (err error) {
-	if a.partitions > 0 {
-		if v.ID, _, err = c.AddPartitions(ctx, a.topic, a.partitions); err != nil {
+	if a.partitionCount > 0 {
+		if v.ID, _, err = c.AddPartitions(ctx, a.topic, a.partitionCount); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ func newCreateCommand(o *cli.Options) *cobra.Command {
 	var partitions, replicas uint32
 	var ifNotExists bool
 	var retention retentionFlags
-	var configs settingsFlags
+	var configs topicSettingsFlags
 	cmd := &cobra.Command{
 		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]... [--if-not-exists]",
 		Short: "Create a topic",
@@ -73,8 +73,8 @@ of each key, and rejects records without a key.`,
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.PartitionCount, "number of partitions")
 	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.ReplicationFactor))
 	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed without changing the topic if it already exists")
-	retention.bind(cmd)
-	configs.bind(cmd)
+	retention.defineFlags(cmd)
+	configs.defineFlags(cmd)
 	return cmd
 }
 

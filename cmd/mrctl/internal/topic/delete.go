@@ -159,7 +159,7 @@ func undeleteTopic(o *cli.Options, cmd *cobra.Command, u client.Undelete) error 
 type DeletedTopicSummary struct {
 	Name              string `json:"name"`
 	ID                uint64 `json:"id"`
-	Partitions        uint32 `json:"partitions"`
+	PartitionCount    uint32 `json:"partitions"`
 	ReplicationFactor uint32 `json:"replicas"`
 	// DeletedAt is the deletion time. The cluster assigns this time only once the nodes' clocks
 	// agree, and the field is omitted until then.
@@ -187,7 +187,7 @@ func listDeletedTopics(o *cli.Options, cmd *cobra.Command) error {
 func writeDeletedTopicsTable(w io.Writer, lines []DeletedTopicSummary, list *multiraftv1.ListDeletedTopicsResponse) {
 	fmt.Fprintln(w, "NAME\tID\tPARTITIONS\tREPLICAS\tDELETED\tENDS\tBYTES")
 	for _, l := range lines {
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.Partitions, l.ReplicationFactor, output.DashIfEmpty(l.DeletedAt), output.DashIfEmpty(l.UndeleteDeadline), l.RecordBytes)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.PartitionCount, l.ReplicationFactor, output.DashIfEmpty(l.DeletedAt), output.DashIfEmpty(l.UndeleteDeadline), l.RecordBytes)
 	}
 	if list.GetKeepMs() == 0 {
 		fmt.Fprintln(w, "\nThis cluster deletes topics permanently. To keep deleted topics for a day, run: mrctl cluster keep-deleted 24h")

@@ -16,19 +16,19 @@ import (
 // retentionFlagBySetting maps the Kafka settings for retention to the flags that set the same limits.
 var retentionFlagBySetting = map[string]string{"retention.ms": "retention", "retention.bytes": "retention-bytes"}
 
-// settingsFlags holds the values of --config and --reset-config.
-type settingsFlags struct{ assignments, resets []string }
+// topicSettingsFlags holds the values of --config and --reset-config.
+type topicSettingsFlags struct{ assignments, settingsToReset []string }
 
-// bind defines the --config flag. The flag is a StringArray, which does not split at commas,
+// defineFlags defines the --config flag. The flag is a StringArray, which does not split at commas,
 // because a value such as "compact,delete" contains one.
-func (f *settingsFlags) bind(cmd *cobra.Command) {
+func (f *topicSettingsFlags) defineFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.assignments, "config", nil, "set a Kafka topic setting, given as `NAME=VALUE`, such as cleanup.policy=compact; can be repeated")
 }
 
 // parse returns the topic settings that the --config flags assign. The cluster, not mrctl,
 // validates the settings' names and values.
-func (f *settingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
-	settings, names := topicSettings{}, slices.Clone(f.resets)
+func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
+	settings, names := topicSettings{}, slices.Clone(f.settingsToReset)
 	for _, assignment := range f.assignments {
 		name, value, ok := strings.Cut(assignment, "=")
 		if !ok || name == "" {

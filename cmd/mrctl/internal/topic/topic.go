@@ -36,7 +36,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 type Summary struct {
 	Name              string `json:"name"`
 	ID                uint64 `json:"id"`
-	Partitions        uint32 `json:"partitions"`
+	PartitionCount    uint32 `json:"partitions"`
 	ReplicationFactor uint32 `json:"replicas"`
 
 	RetentionMs    int64 `json:"retention_ms"`    // 0 means unlimited
@@ -77,7 +77,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.Partitions, l.ReplicationFactor, flagvalue.FormatRetentionTime(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
+						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.PartitionCount, l.ReplicationFactor, flagvalue.FormatRetentionTime(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
 					}
 				})
 			})

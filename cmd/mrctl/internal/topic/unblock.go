@@ -16,9 +16,9 @@ import (
 
 const blocklistOverflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; to allow auto-creation again, run: mrctl topic unblock --all"
 
-// BlockedTopicNames is the output of "mrctl topic list --blocked": the topic names that Kafka
+// AutoCreateBlocklist is the output of "mrctl topic list --blocked": the topic names that Kafka
 // clients may not auto-create.
-type BlockedTopicNames struct {
+type AutoCreateBlocklist struct {
 	Entries []blockedTopicName `json:"blocks"`
 	// Overflowed is true if a name had to be blocked while the list of blocked names was full. To
 	// be safe, the cluster then auto-creates no topics at all.
@@ -36,7 +36,7 @@ func listBlockedTopicNames(o *cli.Options, cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		v := BlockedTopicNames{Entries: []blockedTopicName{}, Overflowed: list.GetOverflowed()}
+		v := AutoCreateBlocklist{Entries: []blockedTopicName{}, Overflowed: list.GetOverflowed()}
 		for _, b := range list.GetBlocks() {
 			v.Entries = append(v.Entries, blockedTopicName{b.GetName(), b.GetReason()})
 		}

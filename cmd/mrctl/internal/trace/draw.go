@@ -44,13 +44,13 @@ type timeline struct {
 	barWidth             int
 	beginNanos, endNanos int64
 	childrenBySpanID     map[string][]int
-	spanDrawn            []bool
+	isSpanDrawn          []bool
 	textColumnsByRow     [][4]string // columns: indented span name, process, duration, notes
 	durationBars         []string
 }
 
 func newTimeline(t *SpanTree, columns int) *timeline {
-	d := &timeline{tree: t, barWidth: columns, childrenBySpanID: map[string][]int{}, spanDrawn: make([]bool, len(t.Spans))}
+	d := &timeline{tree: t, barWidth: columns, childrenBySpanID: map[string][]int{}, isSpanDrawn: make([]bool, len(t.Spans))}
 	known := map[string]bool{}
 	for _, s := range t.Spans {
 		known[s.ID] = true
@@ -79,10 +79,10 @@ func newTimeline(t *SpanTree, columns int) *timeline {
 // addSpan adds the rows for span i and its descendants. prefix indents the span's own row.
 // childPrefix indents the rows of its descendants.
 func (d *timeline) addSpan(i int, prefix, childPrefix string, depth int) {
-	if d.spanDrawn[i] {
+	if d.isSpanDrawn[i] {
 		return
 	}
-	d.spanDrawn[i] = true
+	d.isSpanDrawn[i] = true
 	s := &d.tree.Spans[i]
 	d.textColumnsByRow = append(d.textColumnsByRow, [4]string{prefix + s.Name, s.ProcessName, formatDuration(s.DurationNanos), d.formatSpanAnnotations(s)})
 	d.durationBars = append(d.durationBars, d.drawBar(s))

@@ -28,7 +28,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	return cmd
 }
 
-type summary struct {
+type transactionSummary struct {
 	ID                string `json:"transactional_id"`
 	State             string `json:"state"`
 	ProducerID        int64  `json:"producer_id"`
@@ -38,8 +38,8 @@ type summary struct {
 	CoordinatorNodeID uint64 `json:"coordinator"`
 }
 
-func newSummary(t *multiraftv1.TransactionSummary) summary {
-	s := summary{ID: t.GetTransactionalId(), State: t.GetState(), ProducerID: t.GetProducerId(), ProducerEpoch: t.GetProducerEpoch(),
+func newTransactionSummary(t *multiraftv1.TransactionSummary) transactionSummary {
+	s := transactionSummary{ID: t.GetTransactionalId(), State: t.GetState(), ProducerID: t.GetProducerId(), ProducerEpoch: t.GetProducerEpoch(),
 		TimeoutMillis: t.GetTimeoutMs(), CoordinatorNodeID: t.GetCoordinator()}
 	if t != nil {
 		s.StartMillis = t.StartMs
@@ -47,14 +47,16 @@ func newSummary(t *multiraftv1.TransactionSummary) summary {
 	return s
 }
 
-func (s summary) age() string {
+func (s transactionSummary) formatAge() string {
 	if s.StartMillis == nil {
 		return "-"
 	}
 	return max(0, time.Since(time.UnixMilli(*s.StartMillis))).Truncate(time.Second).String()
 }
 
-func (s summary) timeout() time.Duration { return time.Duration(s.TimeoutMillis) * time.Millisecond }
+func (s transactionSummary) timeout() time.Duration {
+	return time.Duration(s.TimeoutMillis) * time.Millisecond
+}
 
 func newListCommand(o *cli.Options) *cobra.Command {
 	var prefix string
@@ -74,9 +76,9 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 				if err != nil {
 					return err
 				}
-				lines := []summary{}
+				lines := []transactionSummary{}
 				for _, t := range resp.GetTransactions() {
-					lines = append(lines, newSummary(t))
+					lines = append(lines, newTransactionSummary(t))
 				}
 				if len(lines) == 0 {
 					o.WarnIfAnonymous(ctx, c)
@@ -87,7 +89,7 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "TRANSACTIONAL-ID\tSTATE\tAGE\tTIMEOUT\tPRODUCER-ID\tCOORDINATOR")
 					for _, s := range lines {
-						fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%d\t%d\n", quote.Printable(s.ID), s.State, s.age(), s.timeout(), s.ProducerID, s.CoordinatorNodeID)
+						fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%d\t%d\n", quote.Printable(s.ID), s.State, s.formatAge(), s.timeout(), s.ProducerID, s.CoordinatorNodeID)
 					}
 				})
 			})
@@ -98,8 +100,8 @@ and PrepareAbort, the result is decided, but some partitions have not stored it.
 	return cmd
 }
 
-type description struct {
-	summary
+type transactionDescription struct {
+	transactionSummary
 	Topics []topicPartitions `json:"topics"`
 	// HasConsumerOffsets is true if the transaction also commits offsets of a consumer group.
 	HasConsumerOffsets bool `json:"has_offsets"`
@@ -122,7 +124,7 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				d := description{newSummary(resp.GetTransaction()), []topicPartitions{}, resp.GetHasOffsets()}
+				d := transactionDescription{newTransactionSummary(resp.GetTransaction()), []topicPartitions{}, resp.GetHasOffsets()}
 				for _, t := range resp.GetTopics() {
 					d.Topics = append(d.Topics, topicPartitions{t.GetName(), t.GetPartitions()})
 				}
@@ -132,9 +134,9 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 	}
 }
 
-func (d description) writeText(w io.Writer) {
+func (d transactionDescription) writeText(w io.Writer) {
 	fmt.Fprintf(w, "TRANSACTIONAL-ID\t%s\nSTATE\t%s\nAGE\t%s\nTIMEOUT\t%v\nPRODUCER-ID\t%d\nPRODUCER-EPOCH\t%d\nCOORDINATOR\t%d\nCOMMITS-OFFSETS\t%t\n",
-		quote.Printable(d.ID), d.State, d.age(), d.timeout(), d.ProducerID, d.ProducerEpoch, d.CoordinatorNodeID, d.HasConsumerOffsets)
+		quote.Printable(d.ID), d.State, d.formatAge(), d.timeout(), d.ProducerID, d.ProducerEpoch, d.CoordinatorNodeID, d.HasConsumerOffsets)
 	if len(d.Topics) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITIONS")
 	}

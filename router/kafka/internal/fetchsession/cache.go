@@ -20,7 +20,7 @@ const (
 	// its memory. If active sessions could be evicted, their clients would keep evicting each other.
 	idleTimeBeforeEviction = 2 * time.Minute
 	idleTimeMax            = 10 * time.Minute // a session that is unused for this long is closed
-	perHostShareDivisor    = 2                // the sessions of one host may use half of the cache
+	hostMemoryLimitDivisor = 2                // the sessions of one host may use half of the cache
 )
 
 // Owner identifies the client of a session. No other client can use or close the session.
@@ -90,7 +90,7 @@ func (c *Cache) replaceSession(r Request, s *Session, now time.Time) {
 	defer c.mu.Unlock()
 	switch old := c.sessions[r.ID]; {
 	case old == nil || old.owner != r.Owner:
-	case old.idleElement != nil:
+	case old.idleListElement != nil:
 		c.close(old)
 	default: // A request still holds the old session, so Release closes it later.
 		delete(c.sessions, old.id)
@@ -113,13 +113,13 @@ func (c *Cache) resumeSession(r Request) (*Session, error) {
 	switch {
 	case s == nil || s.owner != r.Owner:
 		return nil, ErrNotFound
-	case s.nextEpoch != r.Epoch || s.idleElement == nil:
+	case s.nextEpoch != r.Epoch || s.idleListElement == nil:
 		return nil, ErrInvalidEpoch
 	case s.usesTopicIDs != r.UsesTopicIDs:
 		return nil, ErrTopicIDMismatch
 	}
-	c.idleSessions.Remove(s.idleElement)
-	s.idleElement, s.nextEpoch = nil, s.nextEpoch%math.MaxInt32+1
+	c.idleSessions.Remove(s.idleListElement)
+	s.idleListElement, s.nextEpoch = nil, s.nextEpoch%math.MaxInt32+1
 	return s, nil
 }
 
@@ -131,11 +131,11 @@ func (c *Cache) Release(s *Session, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sessions[s.id] == s {
-		s.idleElement, s.releasedAt = c.idleSessions.PushBack(s), now
+		s.idleListElement, s.releasedAt = c.idleSessions.PushBack(s), now
 	} else if s.id != 0 {
 		c.close(s)
 	}
-	for c.closeOldestIfIdleFor(idleTimeMax, now) {
+	for c.evictOldestIdleSession(idleTimeMax, now) {
 	}
 }
 
@@ -143,8 +143,8 @@ func (c *Cache) Release(s *Session, now time.Time) {
 // whether it succeeded. It evicts idle sessions if necessary. The caller must hold c.mu.
 func (c *Cache) reserveMemory(s *Session, now time.Time) bool {
 	growth, host := max(0, s.estimatedBytes-s.reservedBytes), s.owner.Host
-	for c.usedBytes+growth > c.bytesMax || c.bytesByHost[host]+growth > c.bytesMax/perHostShareDivisor {
-		if !c.closeOldestIfIdleFor(idleTimeBeforeEviction, now) {
+	for c.usedBytes+growth > c.bytesMax || c.bytesByHost[host]+growth > c.bytesMax/hostMemoryLimitDivisor {
+		if !c.evictOldestIdleSession(idleTimeBeforeEviction, now) {
 			return false
 		}
 	}
@@ -160,9 +160,9 @@ func (c *Cache) addReservedBytes(s *Session, bytes int) {
 	}
 }
 
-// closeOldestIfIdleFor closes the least recently used session if it has been unused for at least d,
-// and reports whether it did. The caller must hold c.mu.
-func (c *Cache) closeOldestIfIdleFor(d time.Duration, now time.Time) bool {
+// evictOldestIdleSession closes the least recently used session if it has been unused for at least
+// d, and reports whether it did. The caller must hold c.mu.
+func (c *Cache) evictOldestIdleSession(d time.Duration, now time.Time) bool {
 	oldest := c.idleSessions.Front()
 	if oldest == nil || now.Sub(oldest.Value.(*Session).releasedAt) < d {
 		return false
@@ -177,8 +177,8 @@ func (c *Cache) close(s *Session) {
 	if c.sessions[s.id] == s {
 		delete(c.sessions, s.id)
 	}
-	if s.idleElement != nil {
-		c.idleSessions.Remove(s.idleElement)
+	if s.idleListElement != nil {
+		c.idleSessions.Remove(s.idleListElement)
 	}
 	c.addReservedBytes(s, -s.reservedBytes)
 	s.stopWatches()

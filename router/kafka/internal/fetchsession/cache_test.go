@@ -12,7 +12,7 @@ import (
 
 var (
 	must      = testkit.Must
-	ada       = Owner{"User:ada", "host"}
+	testOwner = Owner{"User:ada", "host"}
 	testTopic = TopicKey{ID: [16]byte{1}}
 	startTime = time.Unix(1_700_000_000, 0)
 )
@@ -21,7 +21,7 @@ var (
 // session.
 func putPartitions(count int) func(*Session) {
 	return func(s *Session) {
-		s.Put(testTopic, count, func(i int) (int32, Position) { return int32(i), Position{} })
+		s.PutPartitions(testTopic, count, func(i int) (int32, FetchPosition) { return int32(i), FetchPosition{} })
 	}
 }
 
@@ -57,24 +57,24 @@ func requireEmpty(t *testing.T, c *Cache) {
 
 func TestCacheValidatesRequests(t *testing.T) {
 	c := NewCache(1 << 20)
-	id := createSession(t, c, ada, 1, startTime)
+	id := createSession(t, c, testOwner, 1, startTime)
 	for i, step := range []struct {
 		request Request
 		want    error
 	}{
-		{Request{Owner: ada, ID: id + 1, Epoch: 1}, ErrNotFound},
-		{Request{Owner: Owner{"User:bob", ada.Host}, ID: id, Epoch: 1}, ErrNotFound},
-		{Request{Owner: Owner{ada.Principal, "other"}, ID: id, Epoch: 1}, ErrNotFound},
+		{Request{Owner: testOwner, ID: id + 1, Epoch: 1}, ErrNotFound},
+		{Request{Owner: Owner{"User:bob", testOwner.Host}, ID: id, Epoch: 1}, ErrNotFound},
+		{Request{Owner: Owner{testOwner.Principal, "other"}, ID: id, Epoch: 1}, ErrNotFound},
 		// Another user cannot close the session.
-		{Request{Owner: Owner{"User:bob", ada.Host}, ID: id, Epoch: epochNoSession}, nil},
-		{Request{Owner: ada, ID: id, Epoch: 2}, ErrInvalidEpoch},
-		{Request{Owner: ada, ID: id, Epoch: -2}, ErrInvalidEpoch},
-		{Request{Owner: ada, ID: id, Epoch: 1, UsesTopicIDs: true}, ErrTopicIDMismatch},
-		{Request{Owner: ada, ID: id, Epoch: 1}, nil},
-		{Request{Owner: ada, ID: id, Epoch: 1}, ErrInvalidEpoch},
-		{Request{Owner: ada, ID: id, Epoch: 2}, nil},
-		{Request{Owner: ada, ID: id, Epoch: epochNoSession}, nil},
-		{Request{Owner: ada, ID: id, Epoch: 3}, ErrNotFound},
+		{Request{Owner: Owner{"User:bob", testOwner.Host}, ID: id, Epoch: epochNoSession}, nil},
+		{Request{Owner: testOwner, ID: id, Epoch: 2}, ErrInvalidEpoch},
+		{Request{Owner: testOwner, ID: id, Epoch: -2}, ErrInvalidEpoch},
+		{Request{Owner: testOwner, ID: id, Epoch: 1, UsesTopicIDs: true}, ErrTopicIDMismatch},
+		{Request{Owner: testOwner, ID: id, Epoch: 1}, nil},
+		{Request{Owner: testOwner, ID: id, Epoch: 1}, ErrInvalidEpoch},
+		{Request{Owner: testOwner, ID: id, Epoch: 2}, nil},
+		{Request{Owner: testOwner, ID: id, Epoch: epochNoSession}, nil},
+		{Request{Owner: testOwner, ID: id, Epoch: 3}, ErrNotFound},
 	} {
 		if err := sendRequest(c, step.request, startTime, putPartitions(0)); !errors.Is(err, step.want) {
 			t.Errorf("step %d: %v, want %v", i, err, step.want)
@@ -85,24 +85,24 @@ func TestCacheValidatesRequests(t *testing.T) {
 
 func TestCacheEpochWrapsToOne(t *testing.T) {
 	c := NewCache(1 << 20)
-	id := createSession(t, c, ada, 1, startTime)
+	id := createSession(t, c, testOwner, 1, startTime)
 	c.sessions[id].nextEpoch = math.MaxInt32
 	for _, epoch := range []int32{math.MaxInt32, 1} {
-		must(t, sendRequest(c, Request{Owner: ada, ID: id, Epoch: epoch}, startTime, putPartitions(0)))
+		must(t, sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: epoch}, startTime, putPartitions(0)))
 	}
 }
 
 // A session must reject a second request while another request holds it. If the session is closed
 // during a request, its memory must stay reserved until that request ends.
-func TestCacheSessionServesOneRequest(t *testing.T) {
+func TestCacheRejectsConcurrentSessionUse(t *testing.T) {
 	c := NewCache(1 << 20)
-	id := createSession(t, c, ada, 1, startTime)
-	s, err := c.Acquire(Request{Owner: ada, ID: id, Epoch: 1}, startTime, putPartitions(0))
+	id := createSession(t, c, testOwner, 1, startTime)
+	s, err := c.Acquire(Request{Owner: testOwner, ID: id, Epoch: 1}, startTime, putPartitions(0))
 	must(t, err)
-	if err := sendRequest(c, Request{Owner: ada, ID: id, Epoch: 2}, startTime, putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
+	if err := sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: 2}, startTime, putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
 		t.Errorf("a concurrent request: %v", err)
 	}
-	must(t, sendRequest(c, Request{Owner: ada, ID: id, Epoch: epochNoSession}, startTime, putPartitions(0)))
+	must(t, sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: epochNoSession}, startTime, putPartitions(0)))
 	if c.usedBytes != sessionBytes(1) {
 		t.Errorf("%d bytes are reserved", c.usedBytes)
 	}
@@ -113,8 +113,8 @@ func TestCacheSessionServesOneRequest(t *testing.T) {
 func TestCacheLimitsMemory(t *testing.T) {
 	c := NewCache(2 * sessionBytes(10))
 	second, third := Owner{Host: "second"}, Owner{Host: "third"}
-	first := createSession(t, c, ada, 10, startTime)
-	if first == 0 || createSession(t, c, ada, 1, startTime) != 0 {
+	first := createSession(t, c, testOwner, 10, startTime)
+	if first == 0 || createSession(t, c, testOwner, 1, startTime) != 0 {
 		t.Fatal("one host must get exactly half of the cache")
 	}
 	later := startTime.Add(idleTimeBeforeEviction)
@@ -134,9 +134,9 @@ func TestCacheLimitsMemory(t *testing.T) {
 
 func TestCacheClosesSessionWithoutPartitions(t *testing.T) {
 	c := NewCache(1 << 20)
-	s, err := c.Acquire(Request{Owner: ada, ID: createSession(t, c, ada, 2, startTime), Epoch: 1}, startTime, func(s *Session) { s.Forget(testTopic, []int32{0, 1, 1, 7}) })
+	s, err := c.Acquire(Request{Owner: testOwner, ID: createSession(t, c, testOwner, 2, startTime), Epoch: 1}, startTime, func(s *Session) { s.RemovePartitions(testTopic, []int32{0, 1, 1, 7}) })
 	must(t, err)
-	if s.ID() != 0 || len(s.TakePending()) != 0 || s.estimatedBytes != bytesPerSession {
+	if s.ID() != 0 || len(s.TakePartitionsToRead()) != 0 || s.estimatedBytes != bytesPerSession {
 		t.Errorf("session %d has %d bytes", s.ID(), s.estimatedBytes)
 	}
 	c.Release(s, startTime)
@@ -152,7 +152,7 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 		c := NewCache(1 << 20)
 		s, err := c.Acquire(Request{}, startTime, putPartitions(count))
 		must(t, err)
-		all := s.TakePending()
+		all := s.TakePartitionsToRead()
 		c.Release(s, startTime)
 		r, want := Request{ID: s.ID()}, []*Partition{all[3], all[7]}
 		allocations = append(allocations, testing.AllocsPerRun(10, func() {
@@ -161,7 +161,7 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 			all[7].ReplicaChanged(true)
 			r.Epoch++
 			must(t, sendRequest(c, r, startTime, func(s *Session) {
-				if len(s.Changed()) != 1 || !slices.Equal(s.TakePending(), want) || len(s.Changed()) != 0 {
+				if len(s.Changed()) != 1 || !slices.Equal(s.TakePartitionsToRead(), want) || len(s.Changed()) != 0 {
 					t.Errorf("%d partitions: the pending partitions are wrong", count)
 				}
 			}))

@@ -7,9 +7,9 @@
 // when the last response left it with records or an error. The other partitions are idle and cost
 // no work. A request without a session uses a temporary Session in the same way.
 //
-// A request calls [Cache.Acquire], reads the partitions from [Session.TakePending] whenever
-// [Session.Changed] fires, calls [Session.RecordOutcome] for each partition that it has read, and
-// then calls [Cache.Release]. Only one request uses a session at a time.
+// A request calls [Cache.Acquire], reads the partitions from [Session.TakePartitionsToRead]
+// whenever [Session.Changed] fires, calls [Session.RecordReadResult] for each partition that it has
+// read, and then calls [Cache.Release]. Only one request uses a session at a time.
 //
 // The package does not read records, check ACLs or encode messages, and starts no goroutine.
 package fetchsession

@@ -34,8 +34,8 @@ type Topic struct {
 	partitionCount int
 }
 
-// Position holds the parameters with which a client fetches one partition.
-type Position struct {
+// FetchPosition holds the parameters with which a client fetches one partition.
+type FetchPosition struct {
 	Offset                               int64
 	BytesMax                             int32
 	CurrentLeaderEpoch, LastFetchedEpoch int32
@@ -45,7 +45,7 @@ type Position struct {
 type Partition struct {
 	Topic *Topic
 	Index int32
-	Position
+	FetchPosition
 	// Watch notifies this Partition when the state of its local replica changes. A Fetch request
 	// must restart the watch, with this Partition as the watcher, each time it reads the partition.
 	// Removing the partition from the session stops the watch.
@@ -60,31 +60,32 @@ type Partition struct {
 	readOrder                                       uint64
 	sentLogStart, sentLastStable, sentHighWatermark int64 // offsets sent in the last response; -1 if none were sent
 	removed                                         bool
-	// pending is set if the next Fetch must read this partition. session.mu guards it.
-	pending bool
+	// needsRead is set if the next Fetch must read this partition. session.mu guards it.
+	needsRead bool
 }
 
-// Compare is the sort function for the order in which a session's partitions are read and returned.
-func Compare(a, b *Partition) int { return cmp.Compare(a.readOrder, b.readOrder) }
+// CompareReadOrder is the sort function for the order in which a session's partitions are read and
+// returned.
+func CompareReadOrder(a, b *Partition) int { return cmp.Compare(a.readOrder, b.readOrder) }
 
 // ReplicaChanged implements actors.Watcher. It marks the partition to be read again. If readers can
 // already see the change (visible), it also wakes a waiting Fetch. It is safe for concurrent use.
 func (p *Partition) ReplicaChanged(visible bool) {
-	p.markPending()
+	p.markNeedsRead()
 	if visible {
 		select {
-		case p.session.changed <- struct{}{}:
+		case p.session.replicaChanged <- struct{}{}:
 		default: // an earlier signal has not been received yet
 		}
 	}
 }
 
-func (p *Partition) markPending() {
+func (p *Partition) markNeedsRead() {
 	s := p.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !p.pending {
-		p.pending, s.pendingPartitions = true, append(s.pendingPartitions, p)
+	if !p.needsRead {
+		p.needsRead, s.partitionsToRead = true, append(s.partitionsToRead, p)
 	}
 }
 
@@ -106,26 +107,26 @@ type Session struct {
 	lastReadOrder  uint64
 	accessState    access.State
 	activity       broker.SessionActivity
-	changed        chan struct{}
+	replicaChanged chan struct{}
 
 	// Cache.mu guards these fields.
 	nextEpoch int32
 	// reservedBytes is the memory that this session counts against the cache's limits. It is the
 	// peak of estimatedBytes. It never decreases, because Go's maps do not free memory when entries
 	// are deleted.
-	reservedBytes int
-	idleElement   *list.Element // the element in Cache.idleSessions; nil while a request holds the session
-	releasedAt    time.Time
+	reservedBytes   int
+	idleListElement *list.Element // the element in Cache.idleSessions; nil while a request holds the session
+	releasedAt      time.Time
 
-	// mu guards pendingPartitions, because replicas add to it from their own goroutines.
-	mu                sync.Mutex
-	pendingPartitions []*Partition
+	// mu guards partitionsToRead, because replicas add to it from their own goroutines.
+	mu               sync.Mutex
+	partitionsToRead []*Partition
 }
 
 func newSession(r Request) *Session {
 	return &Session{
 		owner: r.Owner, usesTopicIDs: r.UsesTopicIDs, estimatedBytes: bytesPerSession,
-		topics: map[TopicKey]*Topic{}, partitions: map[partitionKey]*Partition{}, changed: make(chan struct{}, 1),
+		topics: map[TopicKey]*Topic{}, partitions: map[partitionKey]*Partition{}, replicaChanged: make(chan struct{}, 1),
 	}
 }
 
@@ -147,10 +148,10 @@ func (s *Session) Activity() *broker.SessionActivity {
 	return &s.activity
 }
 
-// Put adds or updates count partitions of a topic. It calls partition(i) to get the index and fetch
-// position of each one. If a request lists a partition twice, the first occurrence determines its
-// place in the read order, and the last occurrence determines its fetch position.
-func (s *Session) Put(key TopicKey, count int, partition func(i int) (index int32, at Position)) {
+// PutPartitions adds or updates count partitions of a topic. It calls partition(i) to get the index
+// and fetch position of each one. If a request lists a partition twice, the first occurrence
+// determines its place in the read order, and the last occurrence determines its fetch position.
+func (s *Session) PutPartitions(key TopicKey, count int, partition func(i int) (index int32, at FetchPosition)) {
 	t := s.topics[key]
 	if t == nil && count > 0 {
 		t = &Topic{TopicKey: key}
@@ -167,8 +168,8 @@ func (s *Session) Put(key TopicKey, count int, partition func(i int) (index int3
 			t.partitionCount++
 			s.estimatedBytes += partitionBytes(t)
 		}
-		p.Position = at
-		p.markPending()
+		p.FetchPosition = at
+		p.markNeedsRead()
 	}
 }
 
@@ -176,8 +177,9 @@ func (s *Session) Put(key TopicKey, count int, partition func(i int) (index int3
 // because a response may repeat the name for each partition.
 func partitionBytes(t *Topic) int { return bytesPerPartition + len(t.Name) }
 
-// Forget removes partitions of a topic. It ignores partitions that are not in the session.
-func (s *Session) Forget(key TopicKey, indexes []int32) {
+// RemovePartitions removes partitions of a topic. It ignores partitions that are not in the
+// session.
+func (s *Session) RemovePartitions(key TopicKey, indexes []int32) {
 	t := s.topics[key]
 	if t == nil {
 		return
@@ -205,51 +207,51 @@ func (s *Session) SetAccessState(state access.State) {
 		return
 	}
 	s.accessState = state
-	for _, p := range s.partitions { // order does not matter: TakePending sorts the partitions
-		p.markPending()
+	for _, p := range s.partitions { // order does not matter: TakePartitionsToRead sorts the partitions
+		p.markNeedsRead()
 	}
 }
 
 // Changed returns a channel that receives a value after a watched replica has changed.
-func (s *Session) Changed() <-chan struct{} { return s.changed }
+func (s *Session) Changed() <-chan struct{} { return s.replicaChanged }
 
-// TakePending returns the partitions that need to be read (the pending partitions), in the order in
-// which to read them. It clears their pending flags.
-func (s *Session) TakePending() []*Partition {
+// TakePartitionsToRead returns the partitions that need to be read (the pending partitions), in the
+// order in which to read them. It clears their pending flags.
+func (s *Session) TakePartitionsToRead() []*Partition {
 	select {
-	case <-s.changed:
+	case <-s.replicaChanged:
 		// Discard any change signal, because the returned partitions already include that change.
 	default:
 	}
 	s.mu.Lock()
-	taken := s.pendingPartitions
-	s.pendingPartitions = nil
+	taken := s.partitionsToRead
+	s.partitionsToRead = nil
 	for _, p := range taken {
-		p.pending = false
+		p.needsRead = false
 	}
 	s.mu.Unlock()
 	taken = slices.DeleteFunc(taken, func(p *Partition) bool { return p.removed })
-	slices.SortFunc(taken, Compare)
+	slices.SortFunc(taken, CompareReadOrder)
 	return taken
 }
 
-// Outcome is the final result of reading one partition for a Fetch request.
-type Outcome struct {
+// ReadResult is the final result of reading one partition for a Fetch request.
+type ReadResult struct {
 	LogStart, LastStable, HighWatermark int64 // -1 after an error
 	HasRecords                          bool
 	Failed                              bool // the partition has an error, a diverging epoch or a redirect
 }
 
-// RecordOutcome updates the session with a partition's result, and reports whether the response
+// RecordReadResult updates the session with a partition's result, and reports whether the response
 // must include the partition.
 //
 // A partition that returned records moves to the end of the read order. If responses are too small
 // for all available records, the partitions are therefore served round-robin.
-func (s *Session) RecordOutcome(p *Partition, o Outcome) (include bool) {
+func (s *Session) RecordReadResult(p *Partition, o ReadResult) (include bool) {
 	include = !s.incremental || o.HasRecords || o.Failed || o.LogStart != p.sentLogStart || o.LastStable != p.sentLastStable || o.HighWatermark != p.sentHighWatermark
 	p.sentLogStart, p.sentLastStable, p.sentHighWatermark = o.LogStart, o.LastStable, o.HighWatermark
 	if o.Failed || p.Offset < o.HighWatermark {
-		p.markPending()
+		p.markNeedsRead()
 	}
 	if o.HasRecords && s.incremental {
 		s.lastReadOrder++

@@ -39,27 +39,27 @@ type Budget struct{ entries atomic.Int64 }
 type Guard struct {
 	Budget *Budget
 
-	entries map[uint64]redirectEntry
-	sweptAt time.Time
+	entries       map[uint64]redirectEntry
+	lastCleanupAt time.Time
 }
 
 type redirectEntry struct {
 	offset int64 // the fetch offset of the latest redirect to a follower
-	// pause is how long redirects were last suspended after a failed redirect. It is 0 if the
-	// consumer has made progress since then.
-	pause time.Duration
-	// at is the time of the latest redirect. While redirects are suspended, it is the time at which
-	// they may resume.
-	at          time.Time
-	destination destination
+	// lastPauseDuration is how long redirects were last suspended after a failed redirect. It is 0
+	// if the consumer has made progress since then.
+	lastPauseDuration time.Duration
+	// redirectOrResumeTime is the time of the latest redirect. While redirects are suspended, it is
+	// the time at which they may resume.
+	redirectOrResumeTime time.Time
+	destination          destination
 }
 
 type destination uint8
 
 const (
-	noDestination destination = iota // redirects are paused until the time in redirectEntry.at
-	follower
-	leader
+	redirectsPaused destination = iota // redirects are paused until the time in redirectEntry.redirectOrResumeTime
+	toFollower
+	toLeader
 )
 
 // AllowRedirectToFollower reports whether the leader may redirect a fetch at the given offset to a
@@ -67,16 +67,16 @@ const (
 func (g *Guard) AllowRedirectToFollower(group uint64, offset int64, now time.Time) bool {
 	e, ok := g.lookUp(group, now)
 	switch {
-	case !ok && !g.reserveEntry(), ok && e.destination == noDestination && now.Before(e.at):
+	case !ok && !g.reserveEntry(), ok && e.destination == redirectsPaused && now.Before(e.redirectOrResumeTime):
 		return false
-	case e.destination == follower && e.offset == offset && now.Sub(e.at) < failedRedirectWindow:
-		pause := min(max(redirectPauseMin, redirectPauseFactor*e.pause), redirectPauseMax)
-		g.entries[group] = redirectEntry{pause: pause, at: now.Add(pause)}
+	case e.destination == toFollower && e.offset == offset && now.Sub(e.redirectOrResumeTime) < failedRedirectWindow:
+		pause := min(max(redirectPauseMin, redirectPauseFactor*e.lastPauseDuration), redirectPauseMax)
+		g.entries[group] = redirectEntry{lastPauseDuration: pause, redirectOrResumeTime: now.Add(pause)}
 		return false
-	case e.destination != noDestination:
-		e.pause = 0
+	case e.destination != redirectsPaused:
+		e.lastPauseDuration = 0
 	}
-	g.entries[group] = redirectEntry{offset: offset, pause: e.pause, at: now, destination: follower}
+	g.entries[group] = redirectEntry{offset: offset, lastPauseDuration: e.lastPauseDuration, redirectOrResumeTime: now, destination: toFollower}
 	return true
 }
 
@@ -84,13 +84,13 @@ func (g *Guard) AllowRedirectToFollower(group uint64, offset int64, now time.Tim
 // to the leader. If it returns true, the caller must send the redirect.
 func (g *Guard) AllowRedirectToLeader(group uint64, now time.Time) bool {
 	e, ok := g.lookUp(group, now)
-	if e.destination == leader && now.Sub(e.at) < leaderRedirectIntervalMin {
+	if e.destination == toLeader && now.Sub(e.redirectOrResumeTime) < leaderRedirectIntervalMin {
 		return false
 	}
 	// Allow the redirect even if the Budget has no space to remember it. Otherwise the consumer
 	// would be stuck on a node that does not serve the partition.
 	if ok || g.reserveEntry() {
-		g.entries[group] = redirectEntry{at: now, destination: leader}
+		g.entries[group] = redirectEntry{redirectOrResumeTime: now, destination: toLeader}
 	}
 	return true
 }
@@ -104,18 +104,18 @@ func (g *Guard) Close() {
 // lookUp returns the latest redirect that g remembers for a partition's Raft group. At most once
 // per failedRedirectWindow, it first deletes all expired entries.
 func (g *Guard) lookUp(group uint64, now time.Time) (redirectEntry, bool) {
-	if now.Sub(g.sweptAt) >= failedRedirectWindow {
+	if now.Sub(g.lastCleanupAt) >= failedRedirectWindow {
 		// Copy the entries, because Go's maps do not shrink.
 		kept := map[uint64]redirectEntry{}
 		maps.DeleteFunc(g.entries, func(_ uint64, e redirectEntry) bool {
-			expired := now.Sub(e.at) >= failedRedirectWindow
+			expired := now.Sub(e.redirectOrResumeTime) >= failedRedirectWindow
 			if expired {
 				g.Budget.entries.Add(-1)
 			}
 			return expired
 		})
 		maps.Copy(kept, g.entries)
-		g.entries, g.sweptAt = kept, now
+		g.entries, g.lastCleanupAt = kept, now
 	}
 	e, ok := g.entries[group]
 	return e, ok

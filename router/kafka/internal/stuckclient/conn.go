@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// SilenceDurationMax is how long a connection may go without a request before the server must
+	// SilentClientTimeout is how long a connection may go without a request before the server must
 	// call ObserveSilence.
-	SilenceDurationMax = 30 * time.Second
+	SilentClientTimeout = 30 * time.Second
 	// reachabilityReportInterval limits how often a connection notifies the Watcher that its client
 	// can reach the advertised address. The limit keeps most requests from taking the Watcher's
 	// lock.
@@ -88,9 +88,9 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 }
 
 // ObserveResponse records a Metadata or FindCoordinator response. It logs a warning if the client
-// seems stuck: for retryTimeMin, responses have named this node as a leader or coordinator, but the
-// client has not connected to the advertised address. A response that names only other nodes does
-// not count, because the client may be connected to those nodes.
+// seems stuck: for retryTimeBeforeWarning, responses have named this node as a leader or
+// coordinator, but the client has not connected to the advertised address. A response that names
+// only other nodes does not count, because the client may be connected to those nodes.
 func (c *Conn) ObserveResponse(resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.MetadataResponse:
@@ -101,27 +101,27 @@ func (c *Conn) ObserveResponse(resp kmsg.Response) {
 			return
 		}
 		if c.nodeLeadsAllPartitions = all; some && c.leaderLookups.add(c.watcher.now()) {
-			c.warn()
+			c.warnClientStuck()
 		}
 	case *kmsg.FindCoordinatorResponse:
 		some, all := coordinatesGroups(c.watcher.nodeID, r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.nodeCoordinatesAllGroups = all; some && c.watcher.recordCoordinatorLookup(c.host, c.watcher.now()) {
-			c.warn()
+			c.warnClientStuck()
 		}
 	}
 }
 
-// ObserveSilence records that the client has sent nothing for SilenceDurationMax. It logs a warning
-// if the client is a Java client and a response named only this node as its leader or coordinator.
-// A Java client looks up a leader or coordinator just before using it, so silence suggests that it
-// cannot reach the advertised address.
+// ObserveSilence records that the client has sent nothing for SilentClientTimeout. It logs a
+// warning if the client is a Java client and a response named only this node as its leader or
+// coordinator. A Java client looks up a leader or coordinator just before using it, so silence
+// suggests that it cannot reach the advertised address.
 func (c *Conn) ObserveSilence() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isJavaClient && (c.nodeCoordinatesAllGroups || c.requestedProducerID && c.nodeLeadsAllPartitions) {
-		c.warn()
+		c.warnClientStuck()
 	}
 }
 
@@ -156,25 +156,26 @@ func coordinatesGroups(nodeID int32, resp *kmsg.FindCoordinatorResponse) (some, 
 	return some, all
 }
 
-// warn logs that the client has not connected to an advertised address. It logs nothing if the
-// client's host has reached that address, or if a recent warning named the host. The caller must
-// hold c.mu.
-func (c *Conn) warn() {
+// warnClientStuck logs that the client has not connected to an advertised address. It logs nothing
+// if the client's host has reached that address, or if a recent warning named the host. The caller
+// must hold c.mu.
+func (c *Conn) warnClientStuck() {
 	if !c.reachabilityReportedAt.IsZero() {
 		return
 	}
 	advertised := c.watcher.advertisedAddrs()
-	if c.usesAdvertisedAddrLocally(advertised) || !c.watcher.claimWarning(c.host, c.watcher.now()) {
+	if c.isLocalClientOnAdvertisedAddr(advertised) || !c.watcher.allowWarning(c.host, c.watcher.now()) {
 		return
 	}
 	c.watcher.logger.Warn("Kafka client fetched metadata but never connected to an advertised address; if the client hangs, set --advertise-kafka on each node to an address that the client can reach",
 		"host", c.host, "client", c.clientID[:min(len(c.clientID), clientIDBytesMax)], "told", advertised)
 }
 
-// usesAdvertisedAddrLocally reports whether the client runs on this machine and has connected to an
-// advertised address. It returns false for all remote clients. Their connections may pass through
-// NAT, such as a container's published port, so the server cannot tell which address they dialed.
-func (c *Conn) usesAdvertisedAddrLocally(advertised []string) bool {
+// isLocalClientOnAdvertisedAddr reports whether the client runs on this machine and has connected
+// to an advertised address. It returns false for all remote clients. Their connections may pass
+// through NAT, such as a container's published port, so the server cannot tell which address they
+// dialed.
+func (c *Conn) isLocalClientOnAdvertisedAddr(advertised []string) bool {
 	local, localIsTCP := c.endpoints.LocalAddr().(*net.TCPAddr)
 	remote, remoteIsTCP := c.endpoints.RemoteAddr().(*net.TCPAddr)
 	if !localIsTCP || !remoteIsTCP || !remote.IP.IsLoopback() && !remote.IP.Equal(local.IP) {

@@ -88,12 +88,12 @@ func (f *fixture) retryLikeProducer(c *Conn) {
 // waitLikeJavaProducer looks up a topic once and then stays silent, as a Java producer does both
 // when it is stuck and when it has nothing to send.
 func waitLikeJavaProducer(f *fixture, leaders ...int32) {
-	c := f.connect("h", javaHandshake, &kmsg.InitProducerIDRequest{})
+	c := f.connect("h", javaApiVersionsRequest, &kmsg.InitProducerIDRequest{})
 	lookUpLeaders(c, true, leaders...)
 	c.ObserveSilence()
 }
 
-var javaHandshake = &kmsg.ApiVersionsRequest{ClientSoftwareName: javaSoftwareName, NodeID: -1}
+var javaApiVersionsRequest = &kmsg.ApiVersionsRequest{ClientSoftwareName: javaSoftwareName, NodeID: -1}
 
 type scenario struct {
 	name string
@@ -121,7 +121,7 @@ func TestWatcherWarnsAboutStuckClients(t *testing.T) {
 		}},
 		{"a silent Java producer", func(f *fixture) { waitLikeJavaProducer(f, thisNode) }},
 		{"a silent Java consumer", func(f *fixture) {
-			c := f.connect("h", javaHandshake)
+			c := f.connect("h", javaApiVersionsRequest)
 			lookUpCoordinator(c, thisNode)
 			c.ObserveSilence()
 		}},
@@ -131,7 +131,7 @@ func TestWatcherWarnsAboutStuckClients(t *testing.T) {
 		}},
 		{"a producer on a host that worked long ago", func(f *fixture) {
 			f.connect("h", &kmsg.FetchRequest{})
-			f.advance(muteDuration)
+			f.advance(warningMuteDuration)
 			f.retryLikeProducer(f.connect("h"))
 		}},
 		{"a local producer behind a forwarded port", func(f *fixture) {
@@ -143,12 +143,12 @@ func TestWatcherWarnsAboutStuckClients(t *testing.T) {
 func TestWatcherIgnoresWorkingClients(t *testing.T) {
 	checkWarnings(t, 0, []scenario{
 		{"an admin client that polls a topic", func(f *fixture) {
-			c := f.connect("h", javaHandshake)
+			c := f.connect("h", javaApiVersionsRequest)
 			f.repeatForAMinute(time.Second, func() { lookUpLeaders(c, false, thisNode) })
 			c.ObserveSilence()
 		}},
 		{"an admin client that has closed its coordinator connection", func(f *fixture) {
-			c := f.connect("h", javaHandshake)
+			c := f.connect("h", javaApiVersionsRequest)
 			f.repeatForAMinute(time.Second, func() {
 				lookUpCoordinator(c, thisNode)
 				f.connect("h", &kmsg.OffsetFetchRequest{})
@@ -162,7 +162,7 @@ func TestWatcherIgnoresWorkingClients(t *testing.T) {
 		}},
 		{"an idle producer next to a busy consumer, as in MirrorMaker", func(f *fixture) {
 			consumer := f.connect("h")
-			for range 2 * muteDuration / time.Minute {
+			for range 2 * warningMuteDuration / time.Minute {
 				consumer.ObserveRequest(&kmsg.FetchRequest{}, "another client ID")
 				f.advance(time.Minute)
 			}
@@ -188,7 +188,7 @@ func TestWatcherIgnoresWorkingClients(t *testing.T) {
 func TestWatcherWarnsHourlyPerHost(t *testing.T) {
 	checkWarnings(t, 3, []scenario{{"two hosts, one of them for over an hour", func(f *fixture) {
 		f.retryLikeProducer(f.connect("other"))
-		for range muteDuration/time.Minute + 1 {
+		for range warningMuteDuration/time.Minute + 1 {
 			f.retryLikeProducer(f.connect("h"))
 		}
 	}}})
@@ -209,7 +209,7 @@ func TestWatcherLimitsTrackedHosts(t *testing.T) {
 	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 0 {
 		t.Error("got a warning about a host that could not be tracked")
 	}
-	f.advance(2 * muteDuration)
+	f.advance(2 * warningMuteDuration)
 	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 1 {
 		t.Errorf("got %d warnings after the hosts expired, want 1", f.warningCount())
 	}
