@@ -51,8 +51,8 @@ type consumerAssignment struct {
 	currentRecordPartition   *assignedPartition
 	offsetAfterCurrentRecord int64 // offset after the record being processed
 
-	// With ConsumerConfig.ToEnd, endOfRecords is closed and isAtEnd is set when there will be no more
-	// records. An aborted transaction resets both.
+	// With ConsumerConfig.ToEnd, endOfRecords is closed and hasNoMoreRecords is set when there will
+	// be no more records. An aborted transaction resets both.
 	endOfRecords     chan struct{}
 	hasNoMoreRecords bool
 

@@ -88,7 +88,7 @@ type readRedirectState struct {
 	// targetReplica is the replica to which the Reader has been redirected, and from which it reads
 	// or is about to read. It is nil if no redirect is in effect.
 	targetReplica        *multiraftv1.NodeAddress
-	redirectedAt         time.Time // when the Reader followed the redirect to target
+	redirectedAt         time.Time // when the Reader followed the redirect to targetReplica
 	consecutiveRedirects int       // number of redirects since the last response with records
 	redirectBackoff      time.Duration
 	backoffUntil         time.Time // the Reader accepts no redirect before this time

@@ -277,7 +277,7 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 	}
 }
 
-// dataDroppingConn discards the data that it receives while muted is set.
+// dataDroppingConn discards the data that it receives while isDropping is set.
 type dataDroppingConn struct {
 	net.Conn
 	isDropping *atomic.Bool

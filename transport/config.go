@@ -71,7 +71,7 @@ type RPCHandler interface {
 //
 //   - BootHistory holds the number of times that the node's process has started, and the random ID
 //     (boot ID) of the latest start only.
-//   - StoreID identifies the node's data directory. It is empty if unknown.
+//   - DataDirID identifies the node's data directory. It is empty if unknown.
 type RegisteredNode struct {
 	BootHistory lineage.Start
 	DataDirID   string

@@ -25,7 +25,7 @@ import (
 type fakeSnapshotSource struct {
 	chunks         [][]byte
 	finalResponse  chan *raftv1.InstallSnapshotResponse // receives the response passed to Ended
-	err            error                                // error passed to Ended; read it only after receiving from ended
+	err            error                                // error passed to Ended; read it only after receiving from finalResponse
 	endedCallCount atomic.Int32
 	chunkErr       error
 	group          uint64

@@ -80,15 +80,15 @@ type pointInTimeResolver struct {
 	// topicsWithoutAppendTimes holds the topics whose batches lack the time when they were stored.
 	topicsWithoutAppendTimes map[string]bool
 	// topicsTooCompactedToRestore holds the selected topics that cannot be restored to the
-	// requested time (cutoff). Compaction may have removed values that were still current at that
-	// time.
+	// requested time (restoreTime). Compaction may have removed values that were still current at
+	// that time.
 	topicsTooCompactedToRestore map[string]bool
 }
 
 // combineRestorePoints builds a manifest of the cluster's state at the time being restored
-// (u.cutoff). It merges the restore points on either side of that time, and keeps only the records
-// that were stored earlier. If no restore point precedes that time, the first manifest argument is
-// nil.
+// (u.restoreTime). It merges the restore points on either side of that time, and keeps only the
+// records that were stored earlier. If no restore point precedes that time, the first manifest
+// argument is nil.
 func (u *pointInTimeResolver) combineRestorePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
 	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.restoreTime, Access: base.Access, Topics: slices.Clone(after.Topics)}

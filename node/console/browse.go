@@ -124,8 +124,8 @@ func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionSt
 //
 // The first page starts at the position that the user entered, and lists records oldest first. If
 // the user entered no position, it lists the newest records first. A request for a later page has a
-// "before" or "after" parameter with a cursor (one offset per partition). browse then reads the
-// records before or after that cursor.
+// "before" or "after" parameter with a cursor (one offset per partition). readRecordPage then reads
+// the records before or after that cursor.
 func (t topicReader) readRecordPage(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()

@@ -50,7 +50,7 @@ type rangeReader func(ctx context.Context, from, to int64, limit int) ([]display
 type recordSource struct {
 	read                               rangeReader
 	backward                           bool
-	unreadStartOffset, unreadEndOffset int64           // the offsets in [low, high) have not been read yet
+	unreadStartOffset, unreadEndOffset int64           // half-open range of offsets not read yet
 	buffered                           []displayRecord // read but not yet returned by takeNextRecord, in reading order
 	// boundaryOffset is the offset at which the next page continues. Reading forward, it is one
 	// past the last record that takeNextRecord returned. Reading backward, it is that record's

@@ -48,7 +48,7 @@ const (
 // returns commands, propose them in order, wait until their results are readable from storage, and
 // then call Advance.
 type Pass struct {
-	// progress is the position of the compaction pass, assuming that the partition accepts all
+	// passProgress is the position of the compaction pass, assuming that the partition accepts all
 	// commands from the latest call to Step. If the partition refuses the i-th command, the pass
 	// resumes from progressBeforeCommand[i].
 	passProgress

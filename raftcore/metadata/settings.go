@@ -98,7 +98,7 @@ func MergeSettings(settings, changes []*metav1.TopicSetting) []*metav1.TopicSett
 }
 
 // ParseRetentionLimit converts the text of Kafka's retention.ms or retention.bytes setting to a
-// value for the SettingRetentionMs or SettingRetentionBytes field:
+// value for the RetentionMs or RetentionBytes field:
 //
 //   - A negative number, which means unlimited in Kafka, becomes 0, which means unlimited in those
 //     fields.
@@ -111,9 +111,9 @@ func ParseRetentionLimit(value string) int64 {
 	return max(1, n)
 }
 
-// copyRetentionToKafkaSettings copies the fields SettingRetentionMs and SettingRetentionBytes of c
-// into the Kafka settings retention.ms and retention.bytes, if c has those settings. A topic stores
-// its retention in both forms, and a command may have changed only the fields.
+// copyRetentionToKafkaSettings copies the fields RetentionMs and RetentionBytes of c into the Kafka
+// settings retention.ms and retention.bytes, if c has those settings. A topic stores its retention
+// in both forms, and a command may have changed only the fields.
 func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.Version) {
 	for i, s := range c.GetSettings() {
 		n := c.GetRetentionMs()
@@ -137,9 +137,9 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 	}
 }
 
-// preserveInactiveRetention copies the fields SettingRetentionMs and SettingRetentionBytes into the
-// matching Kafka settings, if the topic's cleanup policy does not include "delete". It does not
-// overwrite an existing setting.
+// preserveInactiveRetention copies the fields RetentionMs and RetentionBytes into the matching
+// Kafka settings, if the topic's cleanup policy does not include "delete". It does not overwrite an
+// existing setting.
 //
 // Such a topic ignores its retention limits, and the gRPC API then reports them only through the
 // Kafka settings. Without the copy, a backup of the topic would lose the limits.

@@ -15,7 +15,7 @@ import (
 const abortedTransactionFormat = 1
 
 // abortedTransaction is an entry of the partition's index of aborted transactions. The producer's
-// batches at the offsets [first, end) are aborted. The index is ordered by end offset.
+// batches at the offsets [firstOffset, endOffset) are aborted. The index is ordered by end offset.
 type abortedTransaction struct {
 	producerID             int64
 	firstOffset, endOffset raftcore.Offset

@@ -84,7 +84,7 @@ func LoadSummary(v store.View, prefix []byte) (Summary, error) {
 // log, and when it finished.
 type CompletedCompaction struct {
 	CleanedEndOffset raftcore.Offset
-	// CompletedAtMillis is when compaction reached CleanEnd, by the Raft leader's clock.
+	// CompletedAtMillis is when compaction reached CleanedEndOffset, by the Raft leader's clock.
 	CompletedAtMillis int64
 }
 

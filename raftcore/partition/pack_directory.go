@@ -67,8 +67,8 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 }
 
 // TakeEntriesToRetain returns the Raft entries that log truncation must keep, because they hold
-// compacted records. The result's Released field lists the entries that truncation may now delete,
-// and reports each of them only once. The result is valid until the next Apply.
+// compacted records. The result's NoLongerNeeded field lists the entries that truncation may now
+// delete, and reports each of them only once. The result is valid until the next Apply.
 func (m *StateMachine) TakeEntriesToRetain() store.RetainedEntries {
 	entries := m.packs.retainedRaftEntries
 	m.packs.retainedRaftEntries.NoLongerNeeded = nil

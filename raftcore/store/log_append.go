@@ -99,8 +99,9 @@ type RetainedEntries struct {
 }
 
 // PutAppliedStateKeepingEntries is like PutAppliedState, but does not delete the Raft entries that
-// the state machine still needs (entries.Held). It also deletes the entries that were kept earlier
-// and are no longer needed (entries.Released), if the log is already truncated past them.
+// the state machine still needs (entries.StillNeeded). It also deletes the entries that were kept
+// earlier and are no longer needed (entries.NoLongerNeeded), if the log is already truncated past
+// them.
 //
 // Replicas truncate their logs at different times, so these deletions must not be included in
 // State.StateMachineHash.

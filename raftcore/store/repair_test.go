@@ -89,7 +89,7 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	wantCopies("a voter", 0)
 }
 
-// badSectorFS is a journal directory in which reads fail once failing is set.
+// badSectorFS is a journal directory in which reads fail once readsFail is set.
 type badSectorFS struct {
 	journal.FS
 	readsFail *bool

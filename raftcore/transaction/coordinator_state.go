@@ -64,7 +64,7 @@ type CommandResult struct {
 }
 
 // Apply applies one command. term and nowMillis are the term and time of the command's Raft entry.
-// The outcome's Value is a Result or an Error.
+// The outcome's Value is a CommandResult or an Error.
 func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint64, nowMillis int64) raftcore.Outcome {
 	if !IsValidID(c.GetId()) || c.GetSpareProducerId() < 0 || c.GetEpochLimit() < 0 || c.GetEpochLimit() > epochLimitDefault {
 		return raftcore.Outcome{Verdict: raftcore.Invalid}

@@ -51,7 +51,8 @@ type replicaStartupQueue struct {
 	campaigning       []startingReplica
 }
 
-// startingReplica is an entry in the startupQueue: a replica that has not found a leader yet.
+// startingReplica is an entry in the replicaStartupQueue: a replica that has not found a leader
+// yet.
 type startingReplica struct {
 	*Hosted
 	// campaignChangedAtTick is the tick at which the replica last gained or lost its startup slot

@@ -343,8 +343,8 @@ func TestFetchSessionAuthorization(t *testing.T) {
 	testkit.Eventually(t, "the session is allowed again", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:[0,0)" })
 }
 
-// writeBlockingKV is a store that holds back the writes to keys with one prefix until released is
-// closed.
+// writeBlockingKV is a store that holds back the writes to keys with one prefix until
+// writesUnblocked is closed.
 type writeBlockingKV struct {
 	store.KV
 	prefix          atomic.Pointer[[]byte]

@@ -54,7 +54,8 @@ func (d *rebalanceDriver) maybeEnableAutomaticMoves() {
 }
 
 // enableAutomaticMoves allows automatic replica moves. The controller waits for the nodes to be
-// stable before it starts a move. enable sets that wait to a random duration of up to waitMax.
+// stable before it starts a move. enableAutomaticMoves sets that wait to a random duration of up to
+// waitMax.
 func (d *rebalanceDriver) enableAutomaticMoves(waitMax time.Duration) {
 	d.operator = rebalancing.Operator{Cluster: d, Rand: rand.New(rand.NewPCG(d.sim.seed, 71))}
 	d.ticksStableBeforeMove, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}

@@ -20,8 +20,8 @@ func newOrigin(lines *[]string) Origin {
 	}})}
 }
 
-// One action of a client request (an Item) must produce one audit log line, however many broker
-// calls are made for it.
+// One action of a client request (an ActionResult) must produce one audit log line, however many
+// broker calls are made for it.
 func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 	failed := reason.Errorf(reason.NoSuccessor, "no replica has caught up")
 	for want, errs := range map[string][]error{ // order does not matter

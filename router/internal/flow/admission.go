@@ -196,7 +196,7 @@ const coordinatorWaitBytesDivisor = 4
 type ResultReceiver interface{ OnResult(actors.ProposeResult) }
 
 // Admit reserves in-flight capacity for p, or returns an error that names the exceeded limit. The
-// capacity stays reserved until Proposed or Release is called.
+// capacity stays reserved until OnProposalResult or Release is called.
 func (p *Proposal) Admit(now time.Time) error {
 	if !p.NodeAdmission.tryAcquire(p.Bytes, p.NodeAdmission.nodeInFlightBytesMax, nodeInFlightAppendsMax) {
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.NodeAdmission.proposals.Load(), p.NodeAdmission.bytes.Load())

@@ -7,8 +7,8 @@
 // each record that is missing. Because the model then knows which command removed which record, it
 // can check a read from any replica exactly, however far that replica lags.
 //
-// A Table is the state that a client builds by reading a partition to its end. Generator creates
-// the records and the settings.
+// A KeyValueTable is the state that a client builds by reading a partition to its end. Generator
+// creates the records and the settings.
 //
 // The package does not import raftcore/compaction, so that a bug in the cleaner cannot also hide
 // in the model. It schedules nothing and reads no clock.

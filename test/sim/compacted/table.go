@@ -18,8 +18,8 @@ type KeyValueTable struct {
 	offsetByKey map[string]raftcore.Offset
 }
 
-// NewKeyValueTable returns an empty Table for a client that will read the whole partition. Call it
-// just before the client asks the leader for the log start and end offsets.
+// NewKeyValueTable returns an empty KeyValueTable for a client that will read the whole partition.
+// Call it just before the client asks the leader for the log start and end offsets.
 func (p *Partition) NewKeyValueTable() *KeyValueTable {
 	return &KeyValueTable{model: p, compactedUpToAtReadStart: p.state.CleanEnd, offsetByKey: map[string]raftcore.Offset{}}
 }

@@ -3,10 +3,11 @@
 //
 // The Checker has three inputs:
 //
-//   - At each tick of the metadata leader, it receives the same View of the cluster as the
-//     controller.
-//   - It compares each command that the controller proposes with the latest View. A check at apply
-//     time would be inexact, because other commands can commit while the proposal is in flight.
+//   - At each tick of the metadata leader, it receives the same ControllerView of the cluster as
+//     the controller.
+//   - It compares each command that the controller proposes with the latest ControllerView. A check
+//     at apply time would be inexact, because other commands can commit while the proposal is in
+//     flight.
 //   - From the committed commands, it derives whether rebalancing is on, and which partitions an
 //     operator has pinned to their nodes.
 //

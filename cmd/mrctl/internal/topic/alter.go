@@ -19,8 +19,8 @@ type alterResult struct {
 	ID             uint64 `json:"id"`
 	RetentionMs    int64  `json:"retention_ms"`    // 0 means unlimited retention time
 	RetentionBytes int64  `json:"retention_bytes"` // 0 means unlimited retention size
-	// ReplicationFactor and Partitions are omitted from the JSON output unless the command changed
-	// them.
+	// ReplicationFactor and PartitionCount are omitted from the JSON output unless the command
+	// changed them.
 	ReplicationFactor uint32 `json:"replicas,omitempty"`
 	PartitionCount    uint32 `json:"partitions,omitempty"`
 	// Settings and CompactionEnabled are omitted unless the command changed a setting or
