@@ -88,7 +88,7 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		w.pollFreeSpace()
 	}
 	if w.sharedDiskStatus.Level() != actors.DiskSpaceEnough || strings.Count(said.String(), "planted") != 1 {
-		t.Fatalf("got level %v and log %q, want SpaceEnough and the error logged once", w.sharedDiskStatus.Level(), said.String())
+		t.Fatalf("got level %v and log %q, want DiskSpaceEnough and the error logged once", w.sharedDiskStatus.Level(), said.String())
 	}
 }
 

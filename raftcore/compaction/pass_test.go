@@ -86,7 +86,7 @@ func TestCompactionStopsAfterConcurrentCompaction(t *testing.T) {
 	f.compact(compactImmediatelyPolicy)
 	f.withSource(func(s *Source) {
 		if _, err := pass.Step(s, 1); !errors.Is(err, ErrConcurrentCompaction) {
-			t.Fatalf("got %v, want ErrInterrupted", err)
+			t.Fatalf("got %v, want ErrConcurrentCompaction", err)
 		}
 	})
 }

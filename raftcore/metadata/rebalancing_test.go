@@ -62,7 +62,7 @@ func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
 		}
 		w.applyCommand(setRebalancingCmd(false))
 		if got := RebalancingWasConfigured(w.machine.State()); got != c.want {
-			t.Errorf("%s: after a pause, RebalancingEverEnabled is %v, want %v", c.name, got, c.want)
+			t.Errorf("%s: after a pause, RebalancingWasConfigured is %v, want %v", c.name, got, c.want)
 		}
 	}
 }

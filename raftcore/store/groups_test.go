@@ -47,7 +47,7 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 	PutTombstone(b, testGroup, 1)
 	must(t, kv.Commit(b, true))
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrReplicaDeleted) {
-		t.Fatalf("got %v, want ErrTombstone", err)
+		t.Fatalf("got %v, want ErrReplicaDeleted", err)
 	}
 	v := viewOf(t, kv)
 	keys := 0

@@ -67,7 +67,7 @@ func TestJoiningReplicaCanBeDeleted(t *testing.T) {
 	PutTombstone(b, testGroup, 9)
 	must(t, kv.Commit(b, true))
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrReplicaDeleted) {
-		t.Fatalf("got %v, want ErrTombstone", err)
+		t.Fatalf("got %v, want ErrReplicaDeleted", err)
 	}
 }
 
