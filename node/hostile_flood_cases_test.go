@@ -61,8 +61,7 @@ func (x *rawExchangeStream) encodeHeartbeatFrame(n int, group func(i int) uint64
 	var h []byte
 	for i := range n {
 		h = h[:0]
-		// The heartbeat's fields are the Raft group ID, the sender's replica ID, the receiver's
-		// replica ID and the term.
+		// The fields are the Raft group ID, the sending and receiving replicas, and the term.
 		for field, v := range []uint64{group(i), 2, 1, 5} {
 			h = protowire.AppendVarint(protowire.AppendTag(h, protowire.Number(field+1), protowire.VarintType), v)
 		}

@@ -129,8 +129,7 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	// This Wait cannot hang if the test fails early: endAppends is deferred later, so it runs first
-	// and stops the appending goroutine.
+	// Wait cannot hang: the deferred endAppends below runs first and stops the appends.
 	defer wg.Wait()
 	appending, endAppends := context.WithCancel(ctx)
 	defer endAppends()

@@ -123,8 +123,7 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 			if hard := n.nodes[1].durableLog.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("on disk is %v, in force %+v", hard, st)
 			}
-			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit {
-				// The commit index must be written to the log, but needs no fsync.
+			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit { // needs a write, but no fsync
 				t.Errorf("written is %v, in force %+v", hard, st)
 			}
 		})
