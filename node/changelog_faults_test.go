@@ -112,6 +112,13 @@ func testAddReplicaToCompactedTopic(t *testing.T, c *proxiedCluster) {
 		s := c.replicaStatus(added, l.group)
 		return len(s.VoterIDs) == 3 && !s.Joint
 	})
+	// Raft ignores a leadership transfer until the new leader has stored the effect of the last
+	// membership change, which is later than the status shows it. Wait for a later write.
+	l.appendKeyValues("afterChange=1")
+	testkit.Eventually(t, "the new replica has stored the record", func() bool {
+		h, ok := c.Nodes[added].core.Table().Hosted(l.group)
+		return ok && h.Board.StoredBounds().HighWatermark == raftcore.Offset(l.endOffset)
+	})
 	l.moveLeaderTo(added)
 }
 
