@@ -23,17 +23,3 @@ const BaseOffsetMax = offsetMax / 2
 func MarkToKeepOriginalOffsets(batch []byte, baseOffset raftcore.Offset) {
 	recordbatch.SetBase(batch, int64(baseOffset), keepOriginalOffsetsFlag)
 }
-
-func (m *StateMachine) keepsOriginalOffsets(info *recordbatch.Info) bool {
-	return info.LeaderEpoch == keepOriginalOffsetsFlag && m.state.clusterVersion.Has(raftcore.FeatureCompaction)
-}
-
-// hasValidOffsets reports whether the offsets of a proposed batch are acceptable. An ordinary batch
-// must have consecutive offsets. A batch that sets its own offsets (see MarkToKeepOriginalOffsets)
-// may have gaps, but its base offset must be between 0 and BaseOffsetMax.
-func (m *StateMachine) hasValidOffsets(info *recordbatch.Info) bool {
-	if m.keepsOriginalOffsets(info) {
-		return info.BaseOffset >= 0 && info.BaseOffset <= BaseOffsetMax
-	}
-	return !info.HasGaps()
-}

@@ -2,9 +2,7 @@ package partition
 
 import (
 	"encoding/binary"
-	"fmt"
 	"math"
-	"slices"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -44,90 +42,6 @@ type StateMachine struct {
 	// offsetIndexStart is set when a truncation or compaction step is applied. The offset index
 	// rows before this offset are then deleted.
 	offsetIndexStart raftcore.Offset
-}
-
-// Open loads a StateMachine from the state stored under prefix.
-func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
-	m := &StateMachine{keyPrefix: slices.Clone(prefix), limits: l.withDefaults(), partitionStateKey: partitionStateKey(prefix)}
-	var err error
-	if m.state, err = loadPartitionState(v, prefix); err != nil {
-		return nil, err
-	}
-	if err := m.checkFirstIndexRow(v); err != nil {
-		return nil, err
-	}
-	if err := m.checkLastIndexRow(v); err != nil {
-		return nil, err
-	}
-	if err := m.loadPacks(v); err != nil {
-		return nil, err
-	}
-	if err := m.loadTransactions(v); err != nil {
-		return nil, err
-	}
-	return m, m.loadProducerSessions(v)
-}
-
-func (m *StateMachine) checkFirstIndexRow(v store.View) error {
-	if m.state.firstIndexedOffset() == m.state.highWatermark {
-		return nil
-	}
-	first, err := indexRowAt(v, m.keyPrefix, m.state.firstIndexedOffset(), m.state.highWatermark)
-	if err != nil {
-		return err
-	}
-	if first.cumulativeBytesBefore != m.state.bytesBeforeLogStart || first.raftIndex <= m.state.lastDeletableRaftIndex {
-		return corruptErrorf("the offset index does not match the start of the log: the index starts at Raft entry %d (byte %d), but retention has deleted through entry %d (byte %d)",
-			first.raftIndex, first.cumulativeBytesBefore, m.state.lastDeletableRaftIndex, m.state.bytesBeforeLogStart)
-	}
-	return nil
-}
-
-func (m *StateMachine) checkLastIndexRow(v store.View) error {
-	end := m.state.firstIndexedOffset()
-	var undecodable error
-	err := v.Scan(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, -1), true, func(key, value []byte) bool {
-		var last offsetIndexRow
-		last, undecodable = decodeIndexRow(m.keyPrefix, key, value)
-		end = last.endOffset()
-		return false
-	})
-	if err != nil {
-		return fmt.Errorf("partition: read the last entry of the offset index: %w", err)
-	}
-	if undecodable != nil {
-		return undecodable
-	}
-	if end != m.state.highWatermark {
-		return corruptErrorf("the offset index ends at offset %d, but the partition's stored end offset is %d", end, m.state.highWatermark)
-	}
-	return nil
-}
-
-func (m *StateMachine) loadProducerSessions(v store.View) error {
-	m.producerSessions.trimDedupWindows(m.state.dedupWindowTrimCutoff)
-	l := sessionLoader{producerSessionTable: &m.producerSessions}
-	var undecodable error
-	lo, hi := append(slices.Clone(m.keyPrefix), producerSessionKeySpace), append(slices.Clone(m.keyPrefix), producerSessionKeySpace+1)
-	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
-		var s producerSession
-		var window dedupWindow
-		if s, window, undecodable = decodeProducerSession(m.keyPrefix, key, value); undecodable == nil {
-			l.add(s, window)
-		}
-		return undecodable == nil
-	})
-	if err != nil {
-		return fmt.Errorf("partition: read the stored producer state: %w", err)
-	}
-	if undecodable != nil {
-		return undecodable
-	}
-	end, err := l.buildLRUList()
-	if err == nil && end > m.state.highWatermark {
-		err = corruptErrorf("a producer's last stored batch ends at offset %d, which is past the end of the partition at offset %d", end, m.state.highWatermark)
-	}
-	return err
 }
 
 // Bounds returns the first retained offset and the next offset to be assigned.
@@ -217,10 +131,11 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	if len(payload) > BatchBytesMax {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
+	rules := m.state.batchRules()
 	info, err := recordbatch.ParseStoredHeader(payload)
 	// The outcome does not include the reason why a batch is invalid. Reporting that is left to the
 	// node that received the batch from the client.
-	if err != nil || !m.hasValidOffsets(&info) || !m.hasValidAttributes(&info) {
+	if err != nil || !rules.hasValidOffsets(&info) || !rules.hasValidAttributes(&info) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
@@ -236,7 +151,7 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 		}
 		o, session = m.checkProducerSequence(&info)
 	}
-	if o.Verdict == raftcore.Accepted && m.keepsOriginalOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
+	if o.Verdict == raftcore.Accepted && rules.keepsOriginalOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
 		o.Verdict, o.Value = raftcore.Refused, ErrOffsetInUse
 	}
 	if isMarkedForLogAppendTime(&info) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
@@ -252,18 +167,9 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	return o
 }
 
-// hasValidAttributes reports whether a batch with these attributes may be appended. For example, a
-// transaction marker is invalid as a batch, because only a separate command may end a transaction.
-func (m *StateMachine) hasValidAttributes(info *recordbatch.Info) bool {
-	if info.Transactional && (info.Control || m.keepsOriginalOffsets(info) || !m.state.clusterVersion.Has(raftcore.FeatureTransactions)) {
-		return false
-	}
-	return !info.LogAppendTime || m.state.clusterVersion.Has(raftcore.FeatureLogAppendTime)
-}
-
 func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore.Outcome, at slabRef) {
 	s, at := m.producerSessions.find(info.ProducerID)
-	if s == nil && m.canStartSession(info) {
+	if s == nil && m.state.batchRules().canStartSession(info) {
 		return m.checkNewProducer(info), 0
 	}
 	o.Count = uint32(info.Count)
@@ -273,7 +179,7 @@ func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore
 
 func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raftcore.Offset {
 	offset := m.state.highWatermark
-	if m.keepsOriginalOffsets(info) {
+	if m.state.batchRules().keepsOriginalOffsets(info) {
 		offset, m.entryKeepsOriginalOffsets = raftcore.Offset(info.BaseOffset), true
 	}
 	m.state.highWatermark = offset + raftcore.Offset(info.LastOffsetDelta) + 1

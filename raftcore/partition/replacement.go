@@ -118,7 +118,7 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 	if ok && (r.CompactionRevision != c.Revision || r.LogStart != b.logStart) {
 		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrStaleCompactionStep}
 	}
-	if !ok || !m.isValidOffsetIndexStart(&r, at) || !m.isValidReplacementRange(&r) {
+	if !ok || !r.hasValidOffsetIndexStart(b, at) || !m.isValidReplacementRange(&r) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	m.removePacks(r.From, r.To, writes)
@@ -136,10 +136,11 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: r.To}
 }
 
-// isValidOffsetIndexStart reports whether r is consistent with the partition's state. It checks the
-// offsets of r, and the offset at which r makes the offset index start (r.offsetIndexTruncation).
-func (m *StateMachine) isValidOffsetIndexStart(r *Replacement, at raftcore.Index) bool {
-	b, t := &m.state, &r.offsetIndexTruncation
+// hasValidOffsetIndexStart reports whether r is consistent with the partition state b. It checks
+// the offsets of r, and the offset at which r makes the offset index start
+// (r.offsetIndexTruncation).
+func (r *Replacement) hasValidOffsetIndexStart(b *partitionState, at raftcore.Index) bool {
+	t := &r.offsetIndexTruncation
 	switch {
 	case t.To != max(r.To, b.firstIndexedOffset()) || max(t.To, r.Horizon) > b.highWatermark || max(r.CleanEnd, r.PurgedEnd) > t.To,
 		t.Discard >= at || t.Into > int64(t.To) || t.Bytes < b.bytesBeforeLogStart || t.Bytes > b.totalBytesWritten,

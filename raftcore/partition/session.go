@@ -120,9 +120,3 @@ const oldestUnackedBatchFlag = 1
 // The caller must be sure that the producer will not resend an earlier batch. Once this batch is
 // acknowledged, the producer assumes that all earlier batches are stored.
 func MarkAsOldestUnacked(batch []byte) { recordbatch.SetBase(batch, oldestUnackedBatchFlag, 0) }
-
-// canStartSession reports whether a batch may be accepted from a producer that has no session
-// (deduplication state) in this partition.
-func (m *StateMachine) canStartSession(info *recordbatch.Info) bool {
-	return info.BaseSequence == 0 || info.BaseOffset == oldestUnackedBatchFlag && !m.keepsOriginalOffsets(info) && m.state.clusterVersion.Has(raftcore.FeatureNonzeroFirstSequence)
-}
