@@ -89,9 +89,9 @@ func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopic
 		t.compactionEnabled = req.GetCompacting() && s.cluster.supportsCompaction()
 	}
 	if req.Replicas != nil {
-		s.cluster.setReplicationFactor(t, int(req.GetReplicas()))
+		s.cluster.nodes.setReplicationFactor(t, int(req.GetReplicas()))
 	}
-	return &multiraftv1.AlterTopicResponse{TopicId: t.id, Retention: r, Replicas: uint32(s.cluster.replicationFactor(t)), Compacting: t.compactionEnabled}, nil
+	return &multiraftv1.AlterTopicResponse{TopicId: t.id, Retention: r, Replicas: uint32(s.cluster.nodes.replicationFactor(t)), Compacting: t.compactionEnabled}, nil
 }
 
 func (s *adminService) AddPartitions(_ context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
@@ -135,7 +135,7 @@ func (s *adminService) ListTopics(context.Context, *multiraftv1.ListTopicsReques
 	defer s.cluster.mu.Unlock()
 	resp := &multiraftv1.ListTopicsResponse{}
 	for _, t := range s.cluster.topics {
-		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.cluster.replicationFactor(t)),
+		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.cluster.nodes.replicationFactor(t)),
 			Retention: t.retention, Settings: t.topicConfigs, Compacting: t.compactionEnabled})
 	}
 	slices.SortFunc(resp.Topics, func(a, b *multiraftv1.TopicSummary) int { return cmp.Compare(a.GetName(), b.GetName()) })
@@ -177,7 +177,7 @@ func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.Describ
 	resp := &multiraftv1.DescribeGroupResponse{GroupId: 1}
 	for _, n := range s.cluster.nodes {
 		resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{GroupId: 1, NodeId: n.id, ReplicaId: n.id, Term: 2, Leader: 1,
-			Role: multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER, LastIndex: 9, Commit: 9, Applied: 9, Hash: 0xabc, Voters: s.cluster.nodeIDs(),
+			Role: multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER, LastIndex: 9, Commit: 9, Applied: 9, Hash: 0xabc, Voters: s.cluster.nodes.ids(),
 			Quiet: true, Detail: s.fakeReplicaDetail(n.id)})
 		if n.id == 1 {
 			resp.Replicas[len(resp.Replicas)-1].Role = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
@@ -190,7 +190,7 @@ func (s *adminService) DescribeGroup(_ context.Context, req *multiraftv1.Describ
 // the leader: every replica has voted for it, and only node 1 reports replication progress.
 func (s *adminService) fakeReplicaDetail(node uint64) *multiraftv1.ReplicaDetail {
 	d := &multiraftv1.ReplicaDetail{Vote: 1, Entries: []*multiraftv1.EntrySummary{{Index: 9, Term: 2, Kind: "appends", Appends: 3, Bytes: 120, TimeMs: 1_700_000_000_000}}}
-	for _, id := range s.cluster.nodeIDs() {
+	for _, id := range s.cluster.nodes.ids() {
 		m := &multiraftv1.MemberProgress{ReplicaId: id, NodeId: id, Voter: true}
 		if node == 1 {
 			m.State, m.Match, m.Next, m.Active = multiraftv1.MemberState_MEMBER_STATE_REPLICATE, 9, 10, true

@@ -54,7 +54,7 @@ type Call struct {
 // Cluster is an in-memory cluster of nodes that share a set of topics.
 type Cluster struct {
 	mu                       sync.Mutex
-	nodes                    []*node
+	nodes                    nodeList
 	topics                   map[string]*topic
 	chooseFault              func(Call) Fault
 	nonLeadersAcceptAppends  bool
@@ -92,15 +92,6 @@ type topic struct {
 	// compactionEnabled marks the topic as compacted in responses to clients. It has no other
 	// effect on the stored records: a test must call Cluster.Compact to remove any.
 	compactionEnabled bool
-}
-
-type node struct {
-	id            uint64
-	addr          string
-	rack          string        // set by SetRack
-	server        *grpc.Server  // nil while the node is stopped
-	serverStopped chan struct{} // closed when server has closed its listener
-	releasePort   func()        // nil if the port is not reserved
 }
 
 // Start starts a cluster of n nodes with IDs 1 to n.
@@ -170,7 +161,7 @@ func (c *Cluster) StopNode(id uint64) {
 	for _, t := range c.topics {
 		for _, p := range t.partitions {
 			if p.leaderNodeID == id {
-				p.leaderNodeID = c.nextRunningNode(id)
+				p.leaderNodeID = c.nodes.nextRunning(id)
 			}
 		}
 	}
@@ -182,22 +173,6 @@ func (c *Cluster) StopNode(id uint64) {
 	// Wait for Serve to return and close the listener. Stop alone leaves the listener open if Serve
 	// has not started yet.
 	<-served
-}
-
-func (n *node) releaseReservedPort() {
-	if n.releasePort != nil {
-		n.releasePort()
-		n.releasePort = nil
-	}
-}
-
-func (c *Cluster) nextRunningNode(id uint64) uint64 {
-	for i := range c.nodes {
-		if n := c.nodes[(int(id)+i)%len(c.nodes)]; n.server != nil {
-			return n.id
-		}
-	}
-	return 0
 }
 
 // Close stops all nodes.

@@ -206,17 +206,10 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 			continue
 		}
 		resp.Partitions = append(resp.Partitions, &multiraftv1.PartitionInfo{Partition: uint32(i), GroupId: uint64(i + 2),
-			Leader: p.leaderNodeID, Term: 1, Replicas: s.cluster.replicaNodeIDs(p), HighWatermark: p.nextOffset, LogStart: p.logStartOffset})
+			Leader: p.leaderNodeID, Term: 1, Replicas: s.cluster.nodes.replicaNodeIDs(p), HighWatermark: p.nextOffset, LogStart: p.logStartOffset})
 	}
 	for _, n := range s.cluster.nodes {
 		resp.Nodes = append(resp.Nodes, s.cluster.nodeAddress(n))
 	}
 	return resp, nil
-}
-
-func (c *Cluster) nodeIDs() (ids []uint64) {
-	for _, n := range c.nodes {
-		ids = append(ids, n.id)
-	}
-	return ids
 }

@@ -1,7 +1,6 @@
 package clienttest
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -9,16 +8,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
-
-// replicationFactor returns how many replicas each partition of t should have.
-func (c *Cluster) replicationFactor(t *topic) int { return cmp.Or(t.replicationFactor, len(c.nodes)) }
-
-func (c *Cluster) replicaNodeIDs(p *partition) []uint64 {
-	if p.replicaNodeIDs != nil {
-		return p.replicaNodeIDs
-	}
-	return c.nodeIDs()
-}
 
 // SetRack puts a node in a rack. A read that names the rack is then redirected to that node, if the
 // node is running and has a replica of the partition.
@@ -43,19 +32,11 @@ func (c *Cluster) redirectTarget(p *partition, self uint64, rack string) *multir
 		return nil
 	}
 	for _, n := range c.nodes {
-		if n.rack == rack && n.server != nil && slices.Contains(c.replicaNodeIDs(p), n.id) {
+		if n.rack == rack && n.server != nil && slices.Contains(c.nodes.replicaNodeIDs(p), n.id) {
 			return c.nodeAddress(n)
 		}
 	}
 	return nil
-}
-
-// setReplicationFactor immediately changes every partition of t to the given number of replicas.
-func (c *Cluster) setReplicationFactor(t *topic, replicas int) {
-	t.replicationFactor = replicas
-	for _, p := range t.partitions {
-		p.replicaNodeIDs = c.nodeIDs()[:min(replicas, len(c.nodes))]
-	}
 }
 
 // MovePartition reassigns a partition's replicas and completes immediately. Like multiraftd, it
@@ -72,7 +53,7 @@ func (s *adminService) MovePartition(_ context.Context, req *multiraftv1.MovePar
 		p.replicaNodeIDs = req.GetNodes()
 		p.reassignmentCount++
 	}
-	return &multiraftv1.MovePartitionResponse{TargetId: p.reassignmentCount, Done: true, Voters: s.cluster.replicaNodeIDs(p)}, nil
+	return &multiraftv1.MovePartitionResponse{TargetId: p.reassignmentCount, Done: true, Voters: s.cluster.nodes.replicaNodeIDs(p)}, nil
 }
 
 // TransferLeader changes a partition's leader and completes immediately.

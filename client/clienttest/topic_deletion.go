@@ -43,7 +43,7 @@ func (s *adminService) ListDeletedTopics(context.Context, *multiraftv1.ListDelet
 	resp := &multiraftv1.ListDeletedTopicsResponse{KeepMs: s.cluster.undeletePeriodMillis}
 	for i, t := range slices.Backward(s.cluster.deletedTopics) {
 		at := int64(i+1) * 1000
-		resp.Topics = append(resp.Topics, &multiraftv1.DeletedTopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.cluster.replicationFactor(t)),
+		resp.Topics = append(resp.Topics, &multiraftv1.DeletedTopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.cluster.nodes.replicationFactor(t)),
 			DeletedMs: at, EndsMs: at + s.cluster.undeletePeriodMillis, RecordBytes: 5})
 	}
 	slices.SortStableFunc(resp.Topics, func(a, b *multiraftv1.DeletedTopicSummary) int { return cmp.Compare(a.GetName(), b.GetName()) })
