@@ -67,6 +67,19 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 	}
 }
 
+// changeAccessAndWait calls change, which modifies users or ACLs, and waits until this node has
+// applied the result. Otherwise a login right after the change could be rejected.
+func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() error) error {
+	ctx, cancel := WithDefaultTimeout(ctx)
+	defer cancel()
+	before := s.backend.Table().Meta.Access().Revision()
+	err := change()
+	if err == nil {
+		s.callTracker.PollUntil(ctx, func() bool { return s.backend.Table().Meta.Access().Revision() > before })
+	}
+	return err
+}
+
 func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(acl.TransactionalID) }
 
 // runAccessChangeOnLeader runs a request that modifies users or ACLs on the metadata leader. If

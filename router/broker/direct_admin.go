@@ -250,7 +250,7 @@ func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
 
 // ChangeRules adds and removes ACLs in one atomic change.
 func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
-	return d.changeAccessAndWait(ctx, func() error {
+	return d.broker.AccessAdmin.changeAccessAndWait(ctx, func() error {
 		_, err := d.broker.AccessAdmin.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: toAPIAccessRules(add), Remove: toAPIAccessRules(remove)})
 		return err
 	})
@@ -258,23 +258,10 @@ func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error 
 
 // AlterUser changes a user's credentials and quotas.
 func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
-	return d.changeAccessAndWait(ctx, func() error {
+	return d.broker.AccessAdmin.changeAccessAndWait(ctx, func() error {
 		_, err := d.broker.AccessAdmin.AlterUser(ctx, req)
 		return err
 	})
-}
-
-// changeAccessAndWait calls change, which modifies users or ACLs, and waits until this node has
-// applied the result. Otherwise a login right after the change could be rejected.
-func (d *Direct) changeAccessAndWait(ctx context.Context, change func() error) error {
-	ctx, cancel := WithDefaultTimeout(ctx)
-	defer cancel()
-	before := d.Table().Meta.Access().Revision()
-	err := change()
-	if err == nil {
-		d.deps.callTracker.PollUntil(ctx, func() bool { return d.Table().Meta.Access().Revision() > before })
-	}
-	return err
 }
 
 func toAPIAccessRules(rules []acl.Rule) (all []*multiraftv1.AccessRule) {
