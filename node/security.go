@@ -108,9 +108,9 @@ func (s *securitySetup) bootstrapAuthorization(ctx context.Context) {
 	}
 }
 
+// tryBootstrapAuthorization sends one request, with the broker's default timeout. A shorter timeout
+// would not cancel a slow proposal, but would keep its outcome out of the audit log.
 func (s *securitySetup) tryBootstrapAuthorization(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ElectionTimeout)
-	defer cancel()
 	req := &multiraftv1.CreateUserRequest{Name: s.cfg.User}
 	if s.cfg.User != "" {
 		for _, m := range []scram.Mechanism{scram.SHA256, scram.SHA512} {

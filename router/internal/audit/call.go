@@ -50,6 +50,9 @@ type Call struct {
 	// as its registration. Such a request is logged only if it changes users, ACLs or the
 	// authorization setting.
 	isRoutineNodeRequest bool
+	// isOwnBootstrapRequest marks this node's request to enable authorization in a new cluster. No
+	// client waits for it, so no Request logs an unknown outcome.
+	isOwnBootstrapRequest bool
 
 	changedNothing bool
 	accessBefore   *metadata.Access
@@ -71,6 +74,7 @@ func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) 
 	}
 	who, isNode := o.caller(ctx)
 	c := &Call{gate: o.Gate, caller: who, actions: actions, isRoutineNodeRequest: isNode && isRoutineNodeRequestType(req)}
+	c.isOwnBootstrapRequest = isNode && !o.Forwarded && isBootstrapRequest(req)
 	c.request, _ = ctx.Value(requestContextKey{}).(*Request)
 	return context.WithValue(ctx, callContextKey{}, c), c
 }
@@ -127,9 +131,16 @@ func (c *Call) LogIfSucceeded(resp any, err error) {
 }
 
 // End passes the call's result to the Request that audits the enclosing client request, if there is
-// one. The result is passed on even if another node executed the call.
+// one. The result is passed on even if another node executed the call. End also logs an unknown
+// outcome of this node's request to enable authorization in a new cluster.
 func (c *Call) End(err error) {
-	if c != nil && c.request != nil && !c.isRoutineNodeRequest {
+	switch {
+	case c == nil:
+	case c.isOwnBootstrapRequest && !actionTookEffect(err) && auditOutcomeForError(err) == access.Unknown:
+		for a := range c.actions {
+			c.gate.Note(a.toAuditEvent(c.caller, access.Unknown, err))
+		}
+	case c.request != nil && !c.isRoutineNodeRequest:
 		c.request.addResult(c.actions, err)
 	}
 }

@@ -155,13 +155,17 @@ func withResponseDetails(a Action, resp any) Action {
 // isRoutineNodeRequestType reports whether nodes send this kind of request on their own in normal
 // operation, as they do to register themselves.
 func isRoutineNodeRequestType(req any) bool {
-	switch r := req.(type) {
+	switch req.(type) {
 	case *multiraftv1.RegisterNodeRequest, *multiraftv1.BlockAutoCreateRequest:
 		return true
-	case *multiraftv1.SetAuthorizationRequest:
-		return r.First != nil
 	}
-	return false
+	return isBootstrapRequest(req)
+}
+
+// isBootstrapRequest reports whether req enables authorization in a new cluster.
+func isBootstrapRequest(req any) bool {
+	r, ok := req.(*multiraftv1.SetAuthorizationRequest)
+	return ok && r.GetFirst() != nil
 }
 
 // topicRequest is a request that identifies a topic by name or by ID.
