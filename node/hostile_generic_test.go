@@ -19,7 +19,6 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -48,26 +47,6 @@ func newHostileClient(l *inProcessCluster) *hostileClient {
 func (s *hostileClient) stopSecondFollower() {
 	s.stoppedNodeHeader, s.stoppedReplicaID = s.peerIdentityHeader(s.secondFollower), uint64(s.replicaStatus(s.secondFollower, s.partitionRaftGroup).Replica)
 	s.Stop(s.secondFollower)
-}
-
-// partitionTerm returns the Raft term of the test partition, as the follower reports it.
-func (s *hostileClient) partitionTerm() uint64 {
-	return s.replicaStatus(s.follower, s.partitionRaftGroup).Term
-}
-
-// awaitOriginalLeader waits until all replicas agree and s.leader leads the partition, as the test
-// cases assume. If another node leads, it transfers the leadership back.
-func (s *hostileClient) awaitOriginalLeader() (now raftGroupStatuses) {
-	testkit.Eventually(s.t, "the same node leads again", func() bool {
-		now = s.awaitReplicasInSync()
-		if now[s.partitionRaftGroup].Leader == s.leader {
-			return true
-		}
-		_, err := s.client.TransferLeader(s.ctx, "t", 0, uint64(s.leader))
-		s.t.Logf("node %d led; leadership goes back: %v", now[s.partitionRaftGroup].Leader, err)
-		return false
-	})
-	return now
 }
 
 func (s *hostileClient) cachedConn(addr string) *grpc.ClientConn {

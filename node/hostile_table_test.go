@@ -90,9 +90,32 @@ func codeAndReason(err error) (code, reason string) {
 	return st.Code().String(), reason
 }
 
+// caseRunner runs invalid input cases against the cluster of a hostileClient.
+type caseRunner struct{ *hostileClient }
+
+// partitionTerm returns the Raft term of the test partition, as the follower reports it.
+func (s caseRunner) partitionTerm() uint64 {
+	return s.replicaStatus(s.follower, s.partitionRaftGroup).Term
+}
+
+// awaitOriginalLeader waits until all replicas agree and s.leader leads the partition, as the test
+// cases assume. If another node leads, it transfers the leadership back.
+func (s caseRunner) awaitOriginalLeader() (now raftGroupStatuses) {
+	testkit.Eventually(s.t, "the same node leads again", func() bool {
+		now = s.awaitReplicasInSync()
+		if now[s.partitionRaftGroup].Leader == s.leader {
+			return true
+		}
+		_, err := s.client.TransferLeader(s.ctx, "t", 0, uint64(s.leader))
+		s.t.Logf("node %d led; leadership goes back: %v", now[s.partitionRaftGroup].Leader, err)
+		return false
+	})
+	return now
+}
+
 // runCase sends a test case's invalid input. It returns an error if the node does not react as row
 // (the expected rejection from testdata/hostile.md) specifies.
-func (s *hostileClient) runCase(c invalidInputCase, row expectedRejection) error {
+func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 	at, counted, term := c.targetNode(), uint64(0), s.partitionTerm()
 	if row.counterName != "" {
 		counted = s.counterValue(at, row.counterName, row.counterLabel)
@@ -129,7 +152,7 @@ func (s *hostileClient) runCase(c invalidInputCase, row expectedRejection) error
 // runAllCases runs each test case. After each case it checks that a normal append still works. It
 // also checks that no Raft entry was applied, unless the case's input is expected to enter a Raft
 // log.
-func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows map[string]expectedRejection) (refused, unchanged int) {
+func (s caseRunner) runAllCases(t *testing.T, cases []invalidInputCase, rows map[string]expectedRejection) (refused, unchanged int) {
 	for _, c := range cases {
 		row, ok := rows[c.name()]
 		if !ok {
@@ -159,7 +182,7 @@ func (s *hostileClient) runAllCases(t *testing.T, cases []invalidInputCase, rows
 // runCaseRetryingOnElection runs a test case, and returns the Raft group statuses before and after
 // it. If the case fails and the partition's term has changed, the case is run again. A busy disk
 // can cause an election, and the case's messages then assume the wrong leader.
-func (s *hostileClient) runCaseRetryingOnElection(c invalidInputCase, row expectedRejection) (before, after raftGroupStatuses) {
+func (s caseRunner) runCaseRetryingOnElection(c invalidInputCase, row expectedRejection) (before, after raftGroupStatuses) {
 	for {
 		before = s.awaitOriginalLeader()
 		err := s.runCase(c, row)
@@ -238,11 +261,11 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 	total := len(rows)
 	l := startInProcessCluster(t)
 	s := newHostileClient(l)
-	refused, unchanged := s.runAllCases(t, s.allCases(), rows)
+	refused, unchanged := caseRunner{s}.runAllCases(t, s.allCases(), rows)
 	// The remaining cases impersonate a node, which must be stopped first. A running node would
 	// reconnect, and its new stream would replace the forged one.
 	s.stopSecondFollower()
-	more, moreUnchanged := s.runAllCases(t, s.casesImpersonatingStoppedNode(), rows)
+	more, moreUnchanged := caseRunner{s}.runAllCases(t, s.casesImpersonatingStoppedNode(), rows)
 	l.Start(s.secondFollower)
 	for name := range rows {
 		t.Errorf("nothing tests the row %q of testdata/hostile.md", name)

@@ -266,18 +266,18 @@ func (r *rpcErrorFixture) addReadCases() {
 }
 
 // withFullDisk wraps call so that it runs while the disk is nearly full.
-func (r *rpcErrorFixture) withFullDisk(call func() error) func() error {
+func (n *testNode) withFullDisk(call func() error) func() error {
 	return func() error {
-		r.diskSpace.Set(actors.DiskSpaceLow)
-		defer r.diskSpace.Set(actors.DiskSpaceEnough)
+		n.diskSpace.Set(actors.DiskSpaceLow)
+		defer n.diskSpace.Set(actors.DiskSpaceEnough)
 		return call()
 	}
 }
 
-func (r *rpcErrorFixture) withReadLimitReached(call func() error) func() error {
+func (n *testNode) withReadLimitReached(call func() error) func() error {
 	return func() error {
-		r.services.broker.CallTracker.ConcurrentReadsMax = 0
-		defer func() { r.services.broker.CallTracker.ConcurrentReadsMax = flow.DefaultConcurrentReadsMax }()
+		n.services.broker.CallTracker.ConcurrentReadsMax = 0
+		defer func() { n.services.broker.CallTracker.ConcurrentReadsMax = flow.DefaultConcurrentReadsMax }()
 		return call()
 	}
 }

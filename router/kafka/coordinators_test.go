@@ -23,7 +23,7 @@ func (c *cluster) awaitCoordinators() {
 // awaitVoterCount waits until the metadata Raft group and all consumer group coordinators have the
 // given number of voters. It checks the Raft groups with IDs 1 to lastGroupID, except the partition
 // of topic "t".
-func (c *cluster) awaitVoterCount(lastGroupID uint64, voters int) {
+func awaitVoterCount(c *cluster, lastGroupID uint64, voters int) {
 	c.t.Helper()
 	for g := uint64(1); g <= lastGroupID; g++ {
 		testkit.Eventually(c.t, fmt.Sprintf("group %d has %d voters", g, voters), func() error {
@@ -56,7 +56,7 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 	member.Close()
 	c.AddNode()
 	c.AddNode()
-	c.awaitVoterCount(2+16, 3)
+	awaitVoterCount(c, 2+16, 3)
 	h, err := c.goClient.ClusterHealth(c.ctx)
 	must(t, err)
 	for _, r := range h.GetReasons() {

@@ -23,11 +23,11 @@ func TestProduceIsReadableOverBothProtocols(t *testing.T) {
 	for codec, how := range map[string]kgo.CompressionCodec{ // order does not matter
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	} {
-		t.Run(codec, func(t *testing.T) { c.checkProduceAndConsume(t, codec, how) })
+		t.Run(codec, func(t *testing.T) { checkProduceAndConsume(t, c, codec, how) })
 	}
 }
 
-func (c *cluster) checkProduceAndConsume(t *testing.T, topic string, codec kgo.CompressionCodec) {
+func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.CompressionCodec) {
 	c.createTopic(topic, 3)
 	cl := c.kafkaClient(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(codec), kgo.ConsumeTopics(topic))
 	var want []string

@@ -34,7 +34,7 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 		return [2]time.Time{began, time.Now()}
 	}
 	early := fill(5)
-	c.pollAndCommit("nobody")
+	pollAndCommit(c, "nobody")
 	late := fill(1000)
 	// stored maps each consumer group to the time range in which its oldest uncommitted record was
 	// appended. For a consumer group that keeps committing, that record can be among either the
@@ -46,30 +46,30 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 	t.Cleanup(func() { stop(); work.Wait() })
 	for name := range wantLagCauses { // order does not matter
 		if name != "nobody" {
-			work.Go(func() { consumeWithFault(ctx, c.newManualCommitMember(name), name) })
+			work.Go(func() { consumeWithFault(ctx, newManualCommitMember(c, name), name) })
 		}
 	}
 	left := []string{"nobody", "idle", "careless", "slow"}
 	testkit.Eventually(t, "every fault is diagnosed", func() error {
-		left = slices.DeleteFunc(left, func(g string) bool { return c.hasLagCause(g, stored[g]) })
-		if c.hasLagCause("well", stored["well"]); len(left) > 0 {
+		left = slices.DeleteFunc(left, func(g string) bool { return hasLagCause(c, g, stored[g]) })
+		if hasLagCause(c, "well", stored["well"]); len(left) > 0 {
 			return fmt.Errorf("no cause for the groups %q", left)
 		}
 		return nil
 	})
-	c.checkLagMetrics(stored)
+	checkLagMetrics(c, stored)
 }
 
 // pollAndCommit makes a consumer group read the available records and commit their offsets.
-func (c *cluster) pollAndCommit(group string) {
+func pollAndCommit(c *cluster, group string) {
 	c.t.Helper()
-	cl := c.newManualCommitMember(group)
+	cl := newManualCommitMember(c, group)
 	must(c.t, cl.PollFetches(c.ctx).Err())
 	must(c.t, cl.CommitUncommittedOffsets(c.ctx))
 	cl.Close()
 }
 
-func (c *cluster) newManualCommitMember(group string) *kgo.Client {
+func newManualCommitMember(c *cluster, group string) *kgo.Client {
 	c.t.Helper()
 	return c.kafkaClient(kgo.ClientID(group), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
 		kgo.FetchMaxWait(250*time.Millisecond))
@@ -99,7 +99,7 @@ func consumeWithFault(ctx context.Context, cl *kgo.Client, fault string) {
 // hasLagCause reports whether the node has diagnosed the cause of a consumer group's lag. It fails
 // the test if the cause differs from wantLagCauses. It also fails the test if the lag in time does
 // not match appendTimeRange, when the records were appended, to within a second.
-func (c *cluster) hasLagCause(group string, appendTimeRange [2]time.Time) bool {
+func hasLagCause(c *cluster, group string, appendTimeRange [2]time.Time) bool {
 	c.t.Helper()
 	before := time.Now()
 	d, err := c.goClient.DescribeConsumerGroup(c.ctx, group)
@@ -123,7 +123,7 @@ func (c *cluster) hasLagCause(group string, appendTimeRange [2]time.Time) bool {
 	return true
 }
 
-func (c *cluster) checkLagMetrics(appendTimeRanges map[string][2]time.Time) {
+func checkLagMetrics(c *cluster, appendTimeRanges map[string][2]time.Time) {
 	c.t.Helper()
 	const tolerance = 3 * time.Second // the metrics are refreshed once per LagInterval
 	began := time.Now()

@@ -44,12 +44,12 @@ func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 		p, rnd, sizes := reader%readerTestPartitions, rand.New(rand.NewPCG(uint64(reader), 1)), rand.New(rand.NewPCG(uint64(reader), 2))
 		all.Go(func() {
 			for range rounds {
-				c.readWithGoClient(p, 1+rnd.IntN(readerTestRecords), uint32(1+rnd.IntN(200_000)))
+				readWithGoClient(c, p, 1+rnd.IntN(readerTestRecords), uint32(1+rnd.IntN(200_000)))
 			}
 		})
 		all.Go(func() {
 			for range rounds {
-				c.readWithKafkaClient(p, 1+sizes.IntN(readerTestRecords), int32(1+sizes.IntN(200_000)))
+				readWithKafkaClient(c, p, 1+sizes.IntN(readerTestRecords), int32(1+sizes.IntN(200_000)))
 			}
 		})
 	}
@@ -58,7 +58,7 @@ func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 
 // readWithGoClient reads and verifies some records, and then closes the reader, usually in the
 // middle of a response.
-func (c *cluster) readWithGoClient(partition, records int, bytes uint32) {
+func readWithGoClient(c *cluster, partition, records int, bytes uint32) {
 	r, err := c.goClient.NewReader(c.ctx, "t", client.ReadConfig{Partition: uint32(partition), ResponseBytes: bytes})
 	if err != nil {
 		c.t.Error(err)
@@ -77,7 +77,7 @@ func (c *cluster) readWithGoClient(partition, records int, bytes uint32) {
 }
 
 // readWithKafkaClient reads and verifies some records with a Kafka client, and then closes it.
-func (c *cluster) readWithKafkaClient(partition, records int, bytes int32) {
+func readWithKafkaClient(c *cluster, partition, records int, bytes int32) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[1].KafkaAddrs()...), kgo.FetchMaxPartitionBytes(bytes),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {int32(partition): kgo.NewOffset().AtStart()}}))
 	if err != nil {

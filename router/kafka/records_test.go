@@ -270,7 +270,7 @@ func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 	}
 	c.produceWithTimestamps(cl, "t", 1, 2, 3)
 	consume(3)
-	c.stopLeader(cl, "t")
+	stopLeader(c, cl, "t")
 	c.produceWithTimestamps(cl, "t", 4, 5)
 	consume(5)
 	if asked.Load() == 0 {
@@ -279,7 +279,7 @@ func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 }
 
 // stopLeader stops the node that leads the first partition of a topic.
-func (c *cluster) stopLeader(cl *kgo.Client, topic string) {
+func stopLeader(c *cluster, cl *kgo.Client, topic string) {
 	c.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(topic)}}

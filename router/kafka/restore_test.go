@@ -121,7 +121,7 @@ func produceTestRecords(c *cluster) map[string]string {
 }
 
 // deleteTestRecordsBefore deletes the records before an offset in one partition of topic "orders".
-func (c *cluster) deleteTestRecordsBefore(partition int32, before int64) {
+func deleteTestRecordsBefore(c *cluster, partition int32, before int64) {
 	c.t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
@@ -133,7 +133,7 @@ func (c *cluster) deleteTestRecordsBefore(partition int32, before int64) {
 
 // offsetForTimestamp sends ListOffsets for a timestamp to the partition's leader and returns the
 // offset.
-func (c *cluster) offsetForTimestamp(topic string, partition int32, millis int64) int64 {
+func offsetForTimestamp(c *cluster, topic string, partition int32, millis int64) int64 {
 	c.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
 	p := kmsg.NewListOffsetsRequestTopicPartition()
@@ -163,7 +163,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 		// Delete the consumed records, except for the last p records of partition p. Partition 0
 		// becomes empty.
 		starts[p] = next - int64(p)
-		from.deleteTestRecordsBefore(p, starts[p])
+		deleteTestRecordsBefore(from, p, starts[p])
 	}
 	dir := filepath.Join(t.TempDir(), "backup")
 	_, err = backup.Backup(from.ctx, from.goClient, backup.Options{Dir: dir})
@@ -178,7 +178,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 	j.verifyRemainingRecords(to, values, committed)
 	// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
 	for _, millis := range []int64{-2, -1} {
-		if got := to.offsetForTimestamp("orders", 0, millis); got != starts[0] {
+		if got := offsetForTimestamp(to, "orders", 0, millis); got != starts[0] {
 			t.Errorf("ListOffsets returned %d for timestamp %d, want %d", got, millis, starts[0])
 		}
 	}

@@ -39,7 +39,7 @@ func (c *cluster) wantAutoCreateResult(id raftcore.NodeID, name string, want *ke
 	}
 }
 
-func (c *cluster) wantAutoCreateBlockedFor(want ...string) {
+func wantAutoCreateBlockedFor(c *cluster, want ...string) {
 	c.t.Helper()
 	list, err := c.goClient.ListAutoCreateBlocks(c.ctx)
 	must(c.t, err)
@@ -149,7 +149,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	validation.ValidateOnly = true
 	c.wantCreateTopicsResult(1, validation, kerr.InvalidConfig)
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicWithUnknownSetting("exists"), topicToCreate("no-partitions", 0, 1)), kerr.TopicAlreadyExists, kerr.InvalidPartitions)
-	c.wantAutoCreateBlockedFor()
+	wantAutoCreateBlockedFor(c)
 
 	for _, id := range c.IDs() {
 		name := fmt.Sprint("t", id)
@@ -170,7 +170,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	c.Stop(c.IDs()...)
 	c.Start(c.IDs()...)
 	c.awaitCurrentMetadata()
-	c.wantAutoCreateBlockedFor("t1", "t2", "t3")
+	wantAutoCreateBlockedFor(c, "t1", "t2", "t3")
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("t1", 1, 1)), nil)
 	_, err = c.goClient.UnblockAutoCreate(c.ctx, client.Unblock{Name: "t2"})
 	must(t, err)

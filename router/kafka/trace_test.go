@@ -25,7 +25,7 @@ func TestTraceCoversProduceOnAllReplicas(t *testing.T) {
 		id := fmt.Sprintf("%032x", i+1)
 		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(how))
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: make([]byte, 1000), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
-		c.awaitSpans(id, "append receive", "commit", "apply", "log write", "log write", "log write")
+		awaitSpans(c, id, "append receive", "commit", "apply", "log write", "log write", "log write")
 	}
 }
 
@@ -39,13 +39,13 @@ func TestTraceCoversFetchAndCommit(t *testing.T) {
 	billing := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 	must(t, billing.PollFetches(c.ctx).Err())
 	must(t, billing.CommitUncommittedOffsets(c.ctx))
-	c.awaitSpans(id, "append receive", "fetch", "consume")
+	awaitSpans(c, id, "append receive", "fetch", "consume")
 }
 
-func (c *cluster) awaitSpans(trace string, spans ...string) {
+func awaitSpans(c *cluster, trace string, spans ...string) {
 	c.t.Helper()
 	testkit.Eventually(c.t, "trace "+trace+" is complete", func() error {
-		if missing := c.missingSpans(trace, slices.Clone(spans)...); len(missing) > 0 {
+		if missing := missingSpans(c, trace, slices.Clone(spans)...); len(missing) > 0 {
 			return fmt.Errorf("missing spans: %q", missing)
 		}
 		return nil
@@ -53,7 +53,7 @@ func (c *cluster) awaitSpans(trace string, spans ...string) {
 }
 
 // missingSpans returns the given spans that are not in the trace yet.
-func (c *cluster) missingSpans(trace string, spans ...string) []string {
+func missingSpans(c *cluster, trace string, spans ...string) []string {
 	c.t.Helper()
 	answers, err := c.goClient.Trace(c.ctx, trace)
 	must(c.t, err)

@@ -282,7 +282,7 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	c := startCluster(t, 3, withStableLeaders)
 	f := c.createFetchTestTopic(t, "t", 1)
 	c.awaitCoordinators()
-	c.awaitVoterCount(2+16, 3)
+	awaitVoterCount(c, 2+16, 3)
 	awaitCoordinator := func(stopped int32) (node int32) {
 		testkit.Eventually(t, "a coordinator serves requests", func() bool {
 			found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: f.name})().(*kmsg.FindCoordinatorResponse)

@@ -38,7 +38,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 	for _, p := range before.GetPartitions() {
 		// The test expects the undelete to restart the replicas, so wait until they have stopped. A
 		// node that applied the delete and the undelete together would keep its replica running.
-		c.awaitReplicasStopped(p.GetGroupId())
+		awaitReplicasStopped(c, p.GetGroupId())
 	}
 	back, err := c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})
 	must(t, err)
@@ -56,7 +56,7 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 }
 
 // awaitReplicasStopped waits until all replicas of the given Raft group have stopped.
-func (c *cluster) awaitReplicasStopped(group uint64) {
+func awaitReplicasStopped(c *cluster, group uint64) {
 	c.t.Helper()
 	for id, n := range c.Nodes {
 		testkit.Eventually(c.t, fmt.Sprintf("node %d has stopped its replica of group %d", id, group), func() bool {

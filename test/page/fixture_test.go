@@ -208,8 +208,8 @@ func (r *fixture) medianLatency(url string) time.Duration {
 }
 
 // inParallel calls f for each i in [0, n) from 100 goroutines.
-func (r *fixture) inParallel(n int, f func(i int) error) {
-	r.Helper()
+func inParallel(t testing.TB, n int, f func(i int) error) {
+	t.Helper()
 	next, errs := make(chan int), make(chan error, n)
 	var workers sync.WaitGroup
 	for range 100 {
@@ -227,7 +227,7 @@ func (r *fixture) inParallel(n int, f func(i int) error) {
 	close(next)
 	workers.Wait()
 	close(errs)
-	must(r, <-errs)
+	must(t, <-errs)
 }
 
 func (r *fixture) createTopic(name string, partitions, replicas uint32) uint64 {

@@ -126,11 +126,11 @@ func (r *fixture) checkPageWithManyTopics() {
 		topics = 300
 	}
 	ids := make([]uint64, topics)
-	r.inParallel(len(ids), func(i int) (err error) {
+	inParallel(r, len(ids), func(i int) (err error) {
 		ids[i], _, err = r.client.CreateTopic(r.ctx, fmt.Sprintf("tenant-%05d", i), 1, 3)
 		return err
 	})
-	r.inParallel(topics/5, func(i int) error { return r.commitOffset(fmt.Sprintf("consumer-%04d", i), ids[i], 0) })
+	inParallel(r, topics/5, func(i int) error { return r.commitOffset(fmt.Sprintf("consumer-%04d", i), ids[i], 0) })
 	unseen := r.residentBytes(1)
 	r.openPage(r.url(1, "/?q=tenant&sort=size&page=7"))
 	r.waitForText("151–175 of " + strings.TrimPrefix(fmt.Sprintf("%d,%03d", topics/1000, topics%1000), "0,"))
