@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"go/types"
+	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -15,11 +17,12 @@ func findStructureViolations(t *sourceTree) []string {
 	var found violationList
 	for _, name := range t.topLevelNames {
 		if !slices.Contains(allowedRootEntries, name) {
-			found.add(name, "has no place at the top level: move it into a room, or add it to topLevel with a reason")
+			found.add(name, "is not allowed at the top level: move it into a directory, or add it to allowedRootEntries with a reason")
 		}
 	}
 	for _, files := range t.packages() {
 		found.checkPackage(files)
+		found.checkPackageSize(files)
 	}
 	for _, f := range t.files {
 		found.checkLineLimits(t.fset, f)
@@ -40,7 +43,7 @@ func (fs *violationList) add(where, format string, args ...any) {
 func (fs *violationList) checkPackage(files []sourceFile) {
 	dir := files[0].dir
 	if slices.Contains(bannedPackageNames, path.Base(dir)) {
-		fs.add(dir, "the name says nothing: name the package after what it does")
+		fs.add(dir, "the name is too generic: name the package after what it does")
 	}
 	if !slices.ContainsFunc(files, func(f sourceFile) bool { return !f.generated }) {
 		return
@@ -49,6 +52,38 @@ func (fs *violationList) checkPackage(files []sourceFile) {
 	if doc < 0 || files[doc].syntaxTree.Doc == nil {
 		fs.add(dir, "has no doc.go with a package comment")
 	}
+}
+
+// checkPackageSize limits the number of files in a package and the number of methods of each type.
+func (fs *violationList) checkPackageSize(files []sourceFile) {
+	dir, fileCount, methodCounts := files[0].dir, 0, map[string]int{}
+	for _, f := range files {
+		if f.generated {
+			continue
+		}
+		if !f.isTest {
+			fileCount++
+		}
+		for _, d := range f.syntaxTree.Decls {
+			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil {
+				methodCounts[dir+"."+receiverTypeName(fn)]++
+			}
+		}
+	}
+	if fileCount > packageFilesMax {
+		fs.add(dir, "%d source files; at most %d", fileCount, packageFilesMax)
+	}
+	for _, name := range slices.Sorted(maps.Keys(methodCounts)) {
+		if n := methodCounts[name]; n > typeMethodsMax && !slices.Contains(typesWithLargePublicAPI, name) {
+			fs.add(name, "%d methods; at most %d", n, typeMethodsMax)
+		}
+	}
+}
+
+// receiverTypeName returns the name of a method's receiver type, without "*" and type parameters.
+func receiverTypeName(method *ast.FuncDecl) string {
+	name, _, _ := strings.Cut(types.ExprString(method.Recv.List[0].Type), "[")
+	return strings.TrimPrefix(name, "*")
 }
 
 func (fs *violationList) checkLineLimits(fset *token.FileSet, f sourceFile) {
@@ -73,7 +108,7 @@ func (fs *violationList) checkLineLimits(fset *token.FileSet, f sourceFile) {
 func (fs *violationList) checkImports(f sourceFile) {
 	at := slices.IndexFunc(importRules, func(r importRule) bool { return matchesAny(f.dir, splitWords(r.packagePattern)) })
 	if at < 0 {
-		fs.add(f.path, "package without a room: add it to importRules")
+		fs.add(f.path, "the package has no import rule: add it to importRules")
 		return
 	}
 	allowed := slices.Concat(splitWords(importRules[at].allowedImports), []string{f.dir}, importsAllowedEverywhere)

@@ -11,7 +11,13 @@ const modulePath = "github.com/multiraftd/multiraftd"
 const (
 	functionLinesMax = 70
 	fileLinesMax     = 500
+	packageFilesMax  = 40 // not counting tests
+	typeMethodsMax   = 40
 )
+
+// typesWithLargePublicAPI lists the types that may exceed typeMethodsMax. They cannot be split,
+// because programs written against a release call their methods.
+var typesWithLargePublicAPI = []string{"client.Client"}
 
 // allowedRootEntries lists the names allowed in the project's root directory. docs/design.md
 // describes them.

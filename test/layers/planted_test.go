@@ -57,13 +57,13 @@ func C(store.KV) {}
 func TestStructureRulesReportEachViolation(t *testing.T) {
 	ours := func(p string) string { return "import _ \"" + modulePath + "/" + p + "\"" }
 	for _, c := range []struct{ name, at, body, want string }{
-		{"a room imports one above it", "raftcore/a.go", ours("actors"), "raftcore/a.go: imports actors;"},
+		{"a package imports a higher layer", "raftcore/a.go", ours("actors"), "raftcore/a.go: imports actors;"},
 		{"proto imports ours", "proto/x/a.go", ours("raftcore"), "imports raftcore;"},
 		{"transport knows Raft's core", "transport/a.go", ours("raftcore"), "imports raftcore;"},
 		{"the services import transport", "router/api/a.go", ours("transport"), "imports transport;"},
 		{"the client knows the store", "client/a.go", ours("raftcore/store"), "imports raftcore/store;"},
 		{"a machine imports the other", "raftcore/partition/a.go", ours("raftcore/metadata"), "imports raftcore/metadata;"},
-		{"a test goes around its room", "transport/a_test.go", ours("actors"), "imports actors;"},
+		{"a test imports a higher layer", "transport/a_test.go", ours("actors"), "imports actors;"},
 		{"the command line starts nodes", "cmd/mrctl/a.go", ours("node"), "imports node;"},
 		{"actors speak gRPC", "actors/a.go", `import _ "google.golang.org/grpc/codes"`, "imports google.golang.org/grpc/codes, which belongs"},
 		{"actors open files", "actors/a.go", `import _ "os"`, "imports os:"},
@@ -74,21 +74,22 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 		{"a goroutine in a closure in an actor", "actors/a.go", "func f() { func() { go f() }() }", "go statement"},
 		{"a goroutine in the log", "raftcore/store/log.go", "func f() { go f() }", "go statement"},
 		{"a file read in the log", "raftcore/store/log.go", `import _ "os"`, "imports os:"},
-		{"chance in the core", "raftcore/a.go", `import _ "math/rand/v2"`, "imports math/rand/v2"},
+		{"randomness in the core", "raftcore/a.go", `import _ "math/rand/v2"`, "imports math/rand/v2"},
 		{"a lock in the core", "raftcore/a.go", `import _ "sync"`, "imports sync:"},
 		{"a logger in a machine", "raftcore/metadata/a.go", `import _ "log/slog"`, "imports log/slog"},
 		{"actors in the transport", "transport/a.go", `import _ "github.com/asynkron/protoactor-go/actor"`, "must not depend on the actor library"},
 		{"Raft in the Router", "router/dispatch/a.go", `import _ "go.etcd.io/raft/v3"`, "only raftcore runs Raft"},
 		{"Pebble outside its files", "raftcore/store/log.go", `import _ "github.com/cockroachdb/pebble/v2"`, "which belongs in"},
-		{"a name that says nothing", "raftcore/util/a.go", "", "raftcore/util: the name says nothing"},
-		{"a package without a room", "storage/a.go", "", "package without a room"},
-		{"an unknown top-level directory", "storage/a.go", "", "storage: has no place at the top level"},
+		{"a generic package name", "raftcore/util/a.go", "", "raftcore/util: the name is too generic"},
+		{"a package without an import rule", "storage/a.go", "", "the package has no import rule"},
+		{"an unknown top-level directory", "storage/a.go", "", "storage: is not allowed at the top level"},
 		{"a sleep in a test", "client/a_test.go", "import \"time\"\nfunc f() { time.Sleep(1) }", "uses time.Sleep: wait for"},
 		{"an undocumented function", "client/a.go", "func F() {}", "client/a.go:2: F has no doc comment"},
 		{"an undocumented type", "client/a.go", "type T int", "T has no doc comment"},
 		{"an undocumented constant", "client/a.go", "const (\n\tA = 1 // documented\n\tB = 2\n)", "client/a.go:4: B has no doc comment"},
 		{"a long function", "client/a.go", "func f() {" + strings.Repeat("\n", functionLinesMax) + "}", "f has 71 lines"},
 		{"a long file", "client/a.go", strings.Repeat("\n", fileLinesMax), "501 lines"},
+		{"a type with too many methods", "client/a.go", "func (t[K]) m() {}\n" + strings.Repeat("func (*t[K]) m() {}\n", typeMethodsMax), "client.t: 41 methods"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			name := c.at[:strings.LastIndex(c.at, "/")]
@@ -98,6 +99,27 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 				t.Errorf("want %q, found %q", c.want, found)
 			}
 		})
+	}
+}
+
+func TestPackageFileLimit(t *testing.T) {
+	files := fstest.MapFS{
+		"client/doc.go":    {Data: []byte("// Package client.\npackage client\n")},
+		"client/a_test.go": {Data: []byte("package client\n")},
+	}
+	for count := 2; count <= packageFilesMax+1; count++ {
+		files[fmt.Sprintf("client/%d.go", count)] = &fstest.MapFile{Data: []byte("package client\n")}
+		tree, err := loadTree(files)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var want []string
+		if count > packageFilesMax {
+			want = []string{"client: 41 source files; at most 40"}
+		}
+		if found := findStructureViolations(tree); !slices.Equal(found, want) {
+			t.Errorf("with %d files: found %q, want %q", count, found, want)
+		}
 	}
 }
 
