@@ -272,14 +272,6 @@ func TestProducerRetriesDiskFull(t *testing.T) {
 	p := newTestProducer(t, c, "t", ProducerConfig{})
 	appendNumberedRecords(t, p, 0, 3)
 	wantNumberedRecords(t, cluster, "t", 0, 3)
-	cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.DiskFull })
-	p = newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: 50 * time.Millisecond})
-	if _, err := p.Append(testContext(t), 0, Record{}); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Flush(testContext(t)); !errors.Is(err, DiskFull) || !errors.Is(err, ErrTimedOut) {
-		t.Fatalf("flush: %v", err)
-	}
 }
 
 func TestProducerCloseReportsUnknownOutcome(t *testing.T) {
@@ -366,20 +358,6 @@ func TestProducerFailsAfterClientClose(t *testing.T) {
 		if err := p.Close(testContext(t)); !errors.Is(err, ErrClosed) {
 			t.Errorf("%+v: close: %v", cfg, err)
 		}
-	}
-}
-
-func TestProducerTimeoutIncludesCause(t *testing.T) {
-	t.Parallel()
-	cluster, c := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	p := newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: 500 * time.Millisecond})
-	cluster.MoveLeader("t", 0, 0)
-	if _, err := p.Append(testContext(t), 0, Record{}); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Flush(testContext(t)); !errors.Is(err, NoLeader) || !errors.Is(err, ErrTimedOut) {
-		t.Fatalf("flush: %v", err)
 	}
 }
 

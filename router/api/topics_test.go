@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -67,21 +68,31 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 
 func TestCreateTopicWithRetention(t *testing.T) {
 	t.Parallel()
-	n := newSingleNode(t)
-	ctx := testkit.Context(t)
-	_, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: []byte("sixteen bytes id"),
-		Retention: &multiraftv1.Retention{RetentionMs: 1000, RetentionBytes: 50}})
-	must(t, err)
-	list, err := n.adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
-	must(t, err)
-	if r := list.GetTopics()[0].GetRetention(); r.GetRetentionMs() != 1000 || r.GetRetentionBytes() != 50 {
-		t.Fatalf("%v", r)
+	for _, tc := range []struct {
+		name         string
+		retention    *multiraftv1.Retention
+		wantLogStart raftcore.Offset
+	}{
+		{"size limit keeps the last batch", &multiraftv1.Retention{RetentionMs: time.Hour.Milliseconds(), RetentionBytes: 50}, 1},
+		{"age limit deletes the last batch too", &multiraftv1.Retention{RetentionMs: 1000, RetentionBytes: 50}, 2},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			n := newSingleNode(t)
+			ctx := testkit.Context(t)
+			_, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: []byte("sixteen bytes id"), Retention: tc.retention})
+			must(t, err)
+			list, err := n.adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
+			must(t, err)
+			if got := list.GetTopics()[0].GetRetention(); got.GetRetentionMs() != tc.retention.GetRetentionMs() || got.GetRetentionBytes() != tc.retention.GetRetentionBytes() {
+				t.Fatalf("retention = %v, want %v", got, tc.retention)
+			}
+			topic := list.GetTopics()[0].GetTopicId()
+			n.appendValues(ctx, topic, 0, "v")
+			n.appendValues(ctx, topic, 0, "v")
+			testkit.Eventually(t, "retention has deleted the records", func() bool { return firstPartitionReplica(n).Board.Load().LogStart == tc.wantLogStart })
+		})
 	}
-	topic := list.GetTopics()[0].GetTopicId()
-	n.appendValues(ctx, topic, 0, "v")
-	n.appendValues(ctx, topic, 0, "v")
-	testkit.Eventually(t, "the first record goes for its bytes", func() bool { return firstPartitionReplica(n).Board.Load().LogStart == 1 })
-	testkit.Eventually(t, "the second for its age", func() bool { return firstPartitionReplica(n).Board.Load().LogStart == 2 })
 }
 
 // AlterTopic must wait until the partition leaders have the new settings. A leader with the old,

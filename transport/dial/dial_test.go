@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -150,20 +151,22 @@ func (n *fakeDNSServer) answerQueries(conn net.PacketConn) {
 
 func TestDialSplitsTimeoutAcrossAddresses(t *testing.T) {
 	useFakeDNS(t, [4]byte{127, 0, 0, 1}, [4]byte{127, 0, 0, 2}, [4]byte{127, 0, 0, 3})
-	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Hour)
 	defer cancel()
-	answers, silent := net.Pipe()
-	defer silent.Close()
-	var tried []string
-	conn, err := dialFirstReachable(ctx, "node.test:7071", func(ctx context.Context, _, addr string) (net.Conn, error) {
-		if tried = append(tried, addr); len(tried) == 3 {
-			return answers, ctx.Err()
+	reachable, peer := net.Pipe()
+	defer peer.Close()
+	var timeouts []time.Duration
+	conn, err := dialFirstReachable(ctx, "node.test:7071", func(ctx context.Context, _, _ string) (net.Conn, error) {
+		deadline, _ := ctx.Deadline()
+		if timeouts = append(timeouts, time.Until(deadline).Round(time.Hour)); len(timeouts) == 3 {
+			return reachable, nil
 		}
-		<-ctx.Done()
-		return nil, ctx.Err()
+		return nil, context.DeadlineExceeded
 	})
-	if err != nil || len(tried) != 3 {
-		t.Fatalf("%v after %v", err, tried)
+	must(t, err)
+	// Each attempt gets an equal share of the time left. The attempts here use none of it.
+	if want := []time.Duration{2 * time.Hour, 3 * time.Hour, 6 * time.Hour}; !slices.Equal(timeouts, want) {
+		t.Errorf("timeouts = %v, want %v", timeouts, want)
 	}
 	must(t, conn.Close())
 }
