@@ -256,7 +256,7 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	}
 }
 
-func TestLeaderBalancingRespectsCooldown(t *testing.T) {
+func TestLeaderBalancingAvoidsUnhealthyNodes(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	groups := r.createTopic("t", 12, 3)
 	for _, g := range groups {
@@ -302,20 +302,29 @@ func TestLeaderBalancingRespectsCooldown(t *testing.T) {
 	if len(r.controllerActionLog) != moves {
 		t.Fatalf("leadership is given back to a node whose disk is full: %v", r.controllerActionLog[moves:])
 	}
-	delete(r.nodeReportMutators, 2)
-	// Move all leaders back to node 3. The balancer may move each Raft group's leader at most once
-	// a minute.
-	for _, g := range groups {
-		r.groups[g].leader, r.groups[g].term = 3, r.groups[g].term+1
-	}
-	r.controllerActionLog = nil
-	r.tick(60)
-	for _, g := range groups {
-		if r.countLoggedActions(fmt.Sprintf("transfer %d ", g)) > 0 && slices.Contains(groups[:8], g) {
-			continue
+}
+
+// The balancer may move a Raft group's leader at most once a minute, which is 100 ticks here.
+func TestLeaderBalancingRespectsCooldown(t *testing.T) {
+	r := newTestCluster(t, 0, "", "", "")
+	groups := r.createTopic("t", 12, 3)
+	moveAllLeadersToNode3 := func() {
+		for _, g := range groups {
+			r.groups[g].leader, r.groups[g].term = 3, r.groups[g].term+1
 		}
+	}
+	moveAllLeadersToNode3()
+	r.tick(100)
+	for range 9 {
+		r.tick(10)
+		moveAllLeadersToNode3()
+	}
+	if r.countLoggedActions("transfer") == 0 {
+		t.Fatal("the balancer moved no leader")
+	}
+	for _, g := range groups {
 		if n := r.countLoggedActions(fmt.Sprintf("transfer %d ", g)); n > 1 {
-			t.Fatalf("group %d moved %d times", g, n)
+			t.Errorf("the leader of Raft group %d moved %d times within a minute", g, n)
 		}
 	}
 }
