@@ -19,7 +19,7 @@ const (
 
 // ErrCheckFailed means that a check ran and failed, such as "cluster health" on an unhealthy
 // cluster. The command has already printed the result, so the error only sets the exit code.
-var ErrCheckFailed = errors.New("no")
+var ErrCheckFailed = errors.New("check failed")
 
 // usageError wraps an error caused by an invalid command line.
 type usageError struct{ error }
