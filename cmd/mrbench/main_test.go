@@ -248,9 +248,21 @@ func TestUnreachableClusterExitCode(t *testing.T) {
 	addr := cluster.Addrs()[0]
 	cluster.Close()
 	for _, command := range []string{"append", "read", "mixed"} {
-		var out, errs bytes.Buffer
-		if code := run(t.Context(), []string{command, "--topic", "t", "--addr", addr, "--timeout", "1s"}, &out, &errs); code != exitUnreachable {
-			t.Errorf("%s: exit %d: %s", command, code, errs.String())
+		t.Run(command, func(t *testing.T) {
+			t.Parallel()
+			var out, errs bytes.Buffer
+			if code := run(t.Context(), []string{command, "--topic", "t", "--addr", addr}, &out, &errs); code != exitUnreachable {
+				t.Errorf("exit %d: %s", code, errs.String())
+			}
+		})
+	}
+}
+
+func TestUnreachableTimeoutEndsBeforeRequestTimeout(t *testing.T) {
+	// Map order does not matter.
+	for timeout, want := range map[time.Duration]time.Duration{time.Second: 500 * time.Millisecond, time.Minute: 2 * time.Second} {
+		if got := (&options{requestTimeout: timeout}).unreachableTimeout(); got != want {
+			t.Errorf("with --timeout %v: got %v, want %v", timeout, got, want)
 		}
 	}
 }

@@ -25,8 +25,7 @@ const (
 	defaultRunDuration     = 10 * time.Second // when neither --records nor --duration is given
 	valueBytesMax          = 64 << 20
 	inFlightRecordsFlagMax = 1 << 24
-	// unreachableTimeout is how long the client keeps trying when no node responds.
-	unreachableTimeout = 2 * time.Second
+	unreachableTimeoutMax  = 2 * time.Second
 )
 
 // options holds mrbench's flags. Every subcommand accepts every flag, so that a command line can be
@@ -144,8 +143,14 @@ func (o *options) openClient() (*client.Client, error) {
 	if err != nil {
 		return nil, asUsageError(err)
 	}
-	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.requestTimeout/2)})
+	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password, UnreachableTimeout: o.unreachableTimeout()})
 	return c, asUsageError(err)
+}
+
+// unreachableTimeout returns how long the client keeps trying when no node responds. It is shorter
+// than --timeout, so that the command fails with exitUnreachable and not with a timeout.
+func (o *options) unreachableTimeout() time.Duration {
+	return min(unreachableTimeoutMax, o.requestTimeout/2)
 }
 
 // producerConfig returns the configuration of one producer. The buffer is large enough for all the
