@@ -2,10 +2,12 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log/slog"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,6 +48,34 @@ func TestUnreachableErrorListsAddresses(t *testing.T) {
 	want := "no node is reachable: " + strings.Join(addrs, ", ") + ": connection refused; check that the nodes are running"
 	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "desc =") {
 		t.Errorf("%v, want %q", err, want)
+	}
+}
+
+// lateContext reports an expired deadline once expired is set, but is done only when the embedded
+// context is. A real context is in that state until its timer has fired.
+type lateContext struct {
+	context.Context
+	expired atomic.Bool
+}
+
+func (c *lateContext) Deadline() (time.Time, bool) { return time.Unix(1, 0), c.expired.Load() }
+
+func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
+	t.Parallel()
+	inner, cancel := context.WithCancel(testContext(t))
+	defer cancel()
+	ctx := &lateContext{Context: inner}
+	failAttempt := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+		if ctx.expired.Swap(true) {
+			cancel()
+			return status.Error(codes.DeadlineExceeded, "context deadline exceeded")
+		}
+		time.AfterFunc(500*time.Millisecond, cancel) // much later than the first retry is due
+		return status.Error(codes.Unavailable, "connection refused")
+	}
+	c := openTestClient(t, Config{Addrs: unusedAddrs(t, 1), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAttempt)}})
+	if _, err := c.ListTopics(ctx); !errors.Is(err, ErrUnreachable) {
+		t.Errorf("got %v, want ErrUnreachable", err)
 	}
 }
 

@@ -248,13 +248,18 @@ func (e *Error) retryDelay(failures int) time.Duration {
 	return min(e.RetryAfter<<min(max(failures, 0), 10), max(e.RetryAfter, overloadBackoffMax))
 }
 
+// sleep waits for d, and returns an error if ctx ends before a retry could start.
 func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
-		return nil
+		// If the process was paused, the deadline may have passed although ctx is not done yet. A
+		// retry would fail at once, and its timeout error would hide the cause of the failure.
+		if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+			<-ctx.Done()
+		}
 	case <-ctx.Done():
-		return ctx.Err()
 	}
+	return ctx.Err()
 }

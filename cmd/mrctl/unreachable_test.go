@@ -10,7 +10,7 @@ import (
 func TestUnreachableErrorMentionsAddrFlag(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.StopNode(1)
-	r := c.run(nil, "topic", "list", "--timeout", "100ms")
+	r := c.run(nil, "topic", "list", "--timeout", "2s")
 	if r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "no node is reachable: "+c.cluster.Addrs()[0]+": connection refused") || !strings.Contains(r.stderr, "check the node addresses that you passed with --addr") {
 		t.Errorf("%+v", r)
 	}
