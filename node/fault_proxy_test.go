@@ -2,8 +2,6 @@ package node
 
 import (
 	"bytes"
-	"errors"
-	"io"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -93,10 +91,7 @@ func (w *faultProxy) forward(to, from net.Conn, injectFaults bool) {
 			}
 		}
 		if err != nil {
-			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-				return // the connection was reset, as happens when a node stops
-			}
-			return
+			return // the connection was closed, or reset because a node stopped
 		}
 	}
 }
