@@ -138,8 +138,8 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 	if _, err := direct.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
-	for range 4 {
-		both := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...)})
+	for _, addrs := range [][]string{{wrong, cluster.Addrs()[0]}, {cluster.Addrs()[0], wrong}} {
+		both := openTestClient(t, Config{Addrs: addrs})
 		r, err := both.NewReader(testContext(t), "t", ReadConfig{})
 		if err != nil {
 			t.Fatalf("beside a node: %v", err)
