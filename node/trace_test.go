@@ -153,9 +153,12 @@ func spanAttribute(s sdktrace.ReadOnlySpan, key string) string {
 
 // expectedSpansPerAppend is the expected number of spans, by name, in the trace of one append. It
 // assumes that the client sends the append to the leader of a partition with three replicas.
+//
+// It omits the fsync spans. Writes that share an fsync share its span, which is then in the trace
+// of another append or of an election.
 var expectedSpansPerAppend = map[string]int{
 	trace.SpanClientAppend: 1, trace.SpanAppend: 1, trace.SpanDispatch: 1, trace.SpanPropose: 1, trace.SpanMailbox: 3, trace.SpanReplicate: 2,
-	trace.SpanSend: 2, trace.SpanReceive: 2, trace.SpanWrite: 3, trace.SpanFsync: 3, trace.SpanAnswer: 2, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReply: 1,
+	trace.SpanSend: 2, trace.SpanReceive: 2, trace.SpanWrite: 3, trace.SpanAnswer: 2, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReply: 1,
 }
 
 // allowedParentSpans maps each span name to the names that its parent may have.
@@ -228,6 +231,7 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 	must(t, p.Close(c.ctx))
 	tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], expectedSpansPerAppend)
 	tree.checkAppendTraceStructure(t)
+	c.awaitFsyncLinks()
 	one := func(name string) sdktrace.ReadOnlySpan { return tree.spansNamed(name)[0] }
 	assertSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
 	assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
@@ -262,9 +266,6 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 		once[name] = n
 	}
 	delete(once, trace.SpanReply) // a unary append has no separate reply span
-	// Concurrent appends that are merged into one Raft entry share one fsync span. That span is in
-	// the trace of only one of the appends.
-	delete(once, trace.SpanFsync)
 	for sent, merged := together, false; !merged; sent += together {
 		if c.ctx.Err() != nil {
 			t.Fatal("no two appends were ever merged")
@@ -284,13 +285,18 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 			merged = merged || spanAttribute(tree.spansNamed(trace.SpanPropose)[0], trace.AttrMerged) != "1"
 		}
 	}
-	// Each write span and the span of its fsync must link to each other. Poll for that, because the
-	// nodes may not have exported all spans yet.
-	testkit.Eventually(c.t, "a link from every write to an fsync that links to it", func() bool {
+	c.awaitFsyncLinks()
+}
+
+// awaitFsyncLinks waits until each exported write span and an fsync span of the same node link to
+// each other.
+func (c *tracedCluster) awaitFsyncLinks() {
+	c.t.Helper()
+	testkit.Eventually(c.t, "every write links to an fsync that links back", func() bool {
 		spans := c.exporter.GetSpans().Snapshots()
 		return !slices.ContainsFunc(spans, func(w sdktrace.ReadOnlySpan) bool {
 			return w.Name() == trace.SpanWrite && !slices.ContainsFunc(spans, func(f sdktrace.ReadOnlySpan) bool {
-				return f.Name() == trace.SpanFsync && spanLinksTo(f, w) && spanLinksTo(w, f)
+				return f.Name() == trace.SpanFsync && spanNodeID(f) == spanNodeID(w) && spanLinksTo(f, w) && spanLinksTo(w, f)
 			})
 		})
 	})

@@ -303,9 +303,6 @@ func TestAppendTraceCoversThreeNodes(t *testing.T) {
 	r.appendTracedRecord("orders", "the first finds followers that have not caught up with the leader's first entry")
 	spans := r.waitTrace(r.appendTracedRecord("orders", "hello"), expectedAppendSpanCounts)
 	r.checkAppendTrace(spans)
-	if n := countSpans(spans, "fsync"); n != 3 {
-		t.Errorf("%d fsyncs, want each node's: nothing else is written", n)
-	}
 	t.Logf("the append:\n%s", formatTree(spans))
 	drawn := r.runMrctl("trace", spans[0].TraceID)
 	for _, name := range []string{"append receive", "log write", "fsync", "commit"} {
