@@ -106,6 +106,11 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		defer func() {
 			_, err := r.adminClient.RemoveNode(r.ctx, &multiraftv1.RemoveNodeRequest{NodeId: old.GetNodeId()})
 			must(r.t, err)
+			// The following cases need a cluster without the old node.
+			testkit.Eventually(r.t, "the routing table has the removal", func() bool {
+				_, removed := r.core.Table().Meta.Removed(raftcore.NodeID(old.GetNodeId()))
+				return removed
+			})
 		}()
 		return finalize()
 	})
