@@ -18,6 +18,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/httpapi"
+	"github.com/multiraftd/multiraftd/node/internal/discovery"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/node/internal/workers"
 	"github.com/multiraftd/multiraftd/node/tracing"
@@ -114,6 +115,7 @@ func newNode() *Node {
 	b := &n.sharedNodeState
 	n.registration.sharedNodeState = b
 	n.registration.setup = &n.clusterSetup
+	n.registration.peerFinder = discovery.NewFinder(n.recordedPeerAddrs, n.probeNodeID)
 	n.clusterSetup.sharedNodeState = b
 	n.clusterSetup.registration = &n.registration
 	n.httpHandlers.sharedNodeState = b

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/node/internal/discovery"
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -60,10 +61,10 @@ type registration struct {
 	*sharedNodeState
 	setup *clusterSetup
 
-	// peerAddrChanges holds the address changes that discoverPeerAddrChanges has found, by node ID.
-	peerAddrChanges     map[uint64]peerAddrChange
-	lastAddrDiscoveryAt time.Time
-	readyOnce           sync.Once
+	peerFinder         *discovery.Finder
+	lastLeaderSearchAt time.Time
+	lastAddrPruneAt    time.Time
+	readyOnce          sync.Once
 }
 
 // readinessProbeError returns the result of /readyz. Unlike Node.Ready, it also waits for the OAuth
@@ -143,7 +144,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 			seen = meta
 			r.updateTransportPeers()
 		}
-		r.expirePeerAddrChanges()
+		r.refreshPeerAddrs(ctx)
 		catchUp.reportStageChanges(r.core.Table())
 		if r.hasMetadataLeader() {
 			leaderSeenAt = time.Now()
@@ -168,8 +169,22 @@ func (r *registration) registrationLoop(ctx context.Context) {
 const timeoutsWithoutLeaderMax = 10
 
 func (r *registration) hasMetadataLeader() bool {
+	live, _ := r.metadataLeaderContact()
+	return live
+}
+
+// metadataLeaderContact reports whether this node receives messages from a metadata leader, and
+// whether it can also send messages to that leader.
+func (r *registration) metadataLeaderContact() (live, connected bool) {
 	h, ok := r.core.Table().Hosted(raftcore.MetadataGroup)
-	return ok && hasLiveLeader(h.Board.Load(), r.core.Liveness())
+	if !ok {
+		return false, false
+	}
+	st := h.Board.Load()
+	if !hasLiveLeader(st, r.core.Liveness()) {
+		return false, false
+	}
+	return true, st.Leader == r.self.NodeID || r.peerTransport.Connected(uint64(st.Leader))
 }
 
 // hasLiveLeader reports whether a replica has a leader whose node was in contact recently. Checking
@@ -233,43 +248,38 @@ func (r *registration) fatalRegisterError(err error) error {
 	return fmt.Errorf("registering this node with the cluster: %w", err)
 }
 
-// peerAddrChange holds a node's peer address from the cluster metadata, and the new address at
-// which the node was found.
-type peerAddrChange struct{ addrInMetadata, discoveredAddr string }
-
 // discoverPeerAddrChanges probes the --join addresses to find nodes whose peer address has changed.
-// This is needed when most nodes change their addresses at the same time. They cannot elect a
-// leader then, so the stale addresses in the cluster metadata cannot be updated.
-//
-// A --join address may be a load balancer, so a response from it does not prove that a node has
-// moved. The address is used only if the responding node is a known member that no longer responds
-// at its recorded address. The transport verifies the node's identity when it connects.
+// It stops early when this node can reach the metadata leader, which has the current addresses.
 func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
-	recorded, found := r.recordedPeerAddrs(), map[uint64]peerAddrChange{}
 	for _, addr := range r.cfg.Join {
-		id := r.probeNodeID(ctx, addr)
-		from, known := recorded[id]
-		if r.hasMetadataLeader() {
+		if _, connected := r.metadataLeaderContact(); connected {
 			return
 		}
-		if known && from != addr && r.probeNodeID(ctx, from) != id {
-			found[id] = peerAddrChange{from, addr}
-			r.cfg.Logger.Debug("found another node at a new peer address, which is listed in --join", "node", id, "from", from, "to", addr)
+		if id, moved := r.peerFinder.Probe(ctx, addr); moved {
+			r.cfg.Logger.Info("found another node at a new peer address, which is listed in --join", "node", id, "addr", addr)
+			r.updateTransportPeers()
 		}
 	}
-	r.peerAddrChanges, r.lastAddrDiscoveryAt = found, time.Now()
-	r.updateTransportPeers()
 }
 
-// expirePeerAddrChanges discards the new peer addresses that discoverPeerAddrChanges has found,
-// once they are several election timeouts old. By then the nodes whose addresses changed have
-// registered them in the cluster metadata.
-func (r *registration) expirePeerAddrChanges() {
-	if len(r.peerAddrChanges) > 0 && time.Since(r.lastAddrDiscoveryAt) > timeoutsWithoutLeaderMax*r.cfg.ElectionTimeout {
-		r.peerAddrChanges = nil
+// refreshPeerAddrs searches for the metadata leader if this node receives its messages but cannot
+// connect to it. A leader that has moved can send its new address only after this node has
+// responded. refreshPeerAddrs also discards the discovered addresses that are no longer needed.
+func (r *registration) refreshPeerAddrs(ctx context.Context) {
+	if live, connected := r.metadataLeaderContact(); live && !connected && time.Since(r.lastLeaderSearchAt) > r.cfg.ElectionTimeout {
+		r.discoverPeerAddrChanges(ctx)
+		r.lastLeaderSearchAt = time.Now()
+	}
+	if time.Since(r.lastAddrPruneAt) > timeoutsBetweenAddrPrunes*r.cfg.ElectionTimeout {
+		r.peerFinder.Prune(ctx)
+		r.lastAddrPruneAt = time.Now()
 		r.updateTransportPeers()
 	}
 }
+
+// timeoutsBetweenAddrPrunes is how many election timeouts pass between the checks for discovered
+// addresses that are no longer needed.
+const timeoutsBetweenAddrPrunes = 10
 
 // probeNodeID returns the ID of the cluster member at a peer address, or 0 if there is none.
 func (r *registration) probeNodeID(ctx context.Context, addr string) uint64 {
@@ -283,7 +293,7 @@ func (r *registration) probeNodeID(ctx context.Context, addr string) uint64 {
 }
 
 func (r *registration) registerThroughPeers(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (err error) {
-	peers := r.peerAddrs()
+	peers := r.peerFinder.PeerAddrs()
 	for _, id := range slices.Sorted(maps.Keys(peers)) {
 		if err = r.registerThroughPeer(ctx, peers[id], req); err == nil || !api.IsRetriable(err) {
 			return err
@@ -320,24 +330,11 @@ func (r *registration) registerThroughPeer(ctx context.Context, addr string, req
 	})
 }
 
-// updateTransportPeers passes the peer addresses to the transport. The addresses come from the
-// cluster metadata. For a node that is not listed there yet, the address stored at bootstrap or
-// join is used.
-func (r *registration) updateTransportPeers() { r.peerTransport.SetPeers(r.peerAddrs()) }
+// updateTransportPeers passes the current peer addresses to the transport.
+func (r *registration) updateTransportPeers() { r.peerTransport.SetPeers(r.peerFinder.PeerAddrs()) }
 
-// peerAddrs returns the peer addresses of the other nodes. If discoverPeerAddrChanges has found a
-// node at a new address, the new address overrides the one in the cluster metadata. The override
-// ends when the node's address in the metadata changes.
-func (r *registration) peerAddrs() map[uint64]string {
-	peers := r.recordedPeerAddrs()
-	for id, m := range r.peerAddrChanges {
-		if from, ok := peers[id]; ok && from == m.addrInMetadata {
-			peers[id] = m.discoveredAddr
-		}
-	}
-	return peers
-}
-
+// recordedPeerAddrs returns the peer addresses of the other nodes from the cluster metadata. For a
+// node that is not listed there yet, it returns the address stored at bootstrap or join.
 func (r *registration) recordedPeerAddrs() map[uint64]string {
 	peers := map[uint64]string{}
 	meta := r.core.Table().Meta

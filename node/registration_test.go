@@ -111,9 +111,7 @@ func TestRegistrationIgnoresForeignCluster(t *testing.T) {
 
 func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 	t.Parallel()
-	// Use a short election timeout to speed up the test. A node starts to search for its peers' new
-	// addresses only after ten election timeouts without a leader.
-	c := startCluster(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 300 * time.Millisecond })
+	c := startCluster(t, 3)
 	c.Stop(c.IDs()...)
 	join := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
 	for id, cfg := range c.Configs {
@@ -122,6 +120,36 @@ func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 	}
 	// Start fails the test unless the three nodes elect a leader and register their new addresses.
 	c.Start(c.IDs()...)
+}
+
+// Node 1 keeps running at its address while the other two nodes move. They elect a leader, whose
+// messages reach node 1. Node 1 must still search for that leader, because it cannot respond to it.
+func TestRunningNodeFindsLeaderAtNewAddress(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	join := []string{c.Configs[1].PeerAddr, testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
+	c.Stop(1)
+	stationary := c.Configs[1]
+	stationary.Bootstrap, stationary.Join = nil, join
+	c.Configs[1] = stationary
+	c.Start(1)
+
+	moved := []raftcore.NodeID{2, 3}
+	c.Stop(moved...)
+	for _, id := range moved {
+		cfg := c.Configs[id]
+		cfg.Bootstrap, cfg.Join, cfg.PeerAddr = nil, join, join[id-1]
+		c.Configs[id] = cfg
+	}
+	c.Start(moved...)
+	testkit.Eventually(t, "node 1 has the new addresses in its metadata", func() error {
+		for _, id := range moved {
+			if rec, _ := c.Nodes[1].core.Table().Meta.Node(id); rec.GetPeerAddr() != join[id-1] {
+				return fmt.Errorf("node %d has address %s, want %s", id, rec.GetPeerAddr(), join[id-1])
+			}
+		}
+		return nil
+	})
 }
 
 // A node that a disaster recovery has excluded from the cluster must stop and mark its data
