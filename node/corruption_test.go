@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -42,7 +41,7 @@ func newCorruptibleCluster(t *testing.T) *corruptibleCluster {
 			defer r.mu.Unlock()
 			// Use a short election timeout, because a repair takes several election timeouts. Extra
 			// leader changes are harmless, because the producer retries.
-			cfg.ElectionTimeout = 250 * time.Millisecond
+			cfg.ElectionTimeout = testkit.ShortElectionTimeout()
 			r.corruptibleStores[cfg.ID] = rot.Wrap(cfg.KV)
 			cfg.KV = r.corruptibleStores[cfg.ID]
 		}

@@ -53,7 +53,7 @@ type powerLossCluster struct {
 func newPowerLossCluster(t *testing.T) *powerLossCluster {
 	// Use a short election timeout, because every power loss causes an election. This is safe: the
 	// disks are in memory, and the producer retries through leader changes.
-	configs := clusterConfigs(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 200 * time.Millisecond })
+	configs := clusterConfigs(t, 3, func(cfg *Config) { cfg.ElectionTimeout = testkit.ShortElectionTimeout() })
 	c := &powerLossCluster{testCluster: testkit.NewCluster(t, configs, Start), t: t, disks: map[raftcore.NodeID]*vfs.MemFS{}}
 	for id := range configs {
 		c.disks[id] = vfs.NewCrashableMem()

@@ -200,7 +200,7 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 		"with bits flipped":          {flips: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			// The cases run one at a time, because each needs almost 1 GiB with the race detector.
 			a := newProxiedCluster(t, nil)
 			g, records := a.createTopicNeedingSnapshot("t")
 			a.proxy.disconnectsToInject.Store(row.cuts)

@@ -38,6 +38,19 @@ func ReserveAddr(t testing.TB) string {
 	return fmt.Sprintf("127.0.0.1:%d", port)
 }
 
+// ShortElectionTimeout returns an election timeout that speeds up a test with several in-process
+// nodes. With the race detector, it returns the default of one second.
+//
+// A shorter timeout also makes the nodes tick and send heartbeats more often. With the race
+// detector, that keeps half a CPU busy for three idle nodes. On a loaded machine, round trips then
+// take longer than the timeout, and the repeated elections starve all tests in the process.
+func ShortElectionTimeout() time.Duration {
+	if raceDetectorEnabled {
+		return time.Second
+	}
+	return 250 * time.Millisecond
+}
+
 func longTestsEnabled() bool { return os.Getenv("TEST_LONG") == "1" }
 
 // QuickOrLong returns long if long tests are enabled (TEST_LONG=1), and quick otherwise.
