@@ -140,7 +140,7 @@ CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))"
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
 # instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
 # third of their time on that mapping.
-RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -parallel 4 -timeout 30m
+RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 30m
 
 test-long: SEED := $(shell date +%s)
 test-long: deps cc ## run all tests with the race detector and a new seed, after fuzzing and 200 simulations (17 minutes; SEED=N repeats a run)
@@ -148,10 +148,12 @@ test-long: deps cc ## run all tests with the race detector and a new seed, after
 	@test/tools/fuzz 2s fresh
 	@$(MAKE) --no-print-directory sim SEED= ARGS= SEEDS=200 FROM=$(SEED)
 	TEST_LONG=1 TEST_SEED=$(SEED) $(TEST) $(ARGS) $(SEQUENTIAL)
-	TEST_LONG=1 TEST_SEED=$(SEED) $(RACE) $(ARGS) $(CONCURRENT)
+	TEST_LONG=1 TEST_SEED=$(SEED) $(RACE) -parallel 4 $(ARGS) $(CONCURRENT)
 
+# With the race detector, even an idle test cluster uses a sixth of a CPU. With more than four tests
+# at a time, a brief slowdown of a two-CPU machine makes tests time out.
 test-race: cc ## run the quick tests of the concurrent packages with the race detector; needs a C compiler
-	$(RACE) $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
+	$(RACE) -parallel 2 $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
 
 test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (14 minutes; SHORT=1 for half; ARGS='-h')
 	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat javac=default-jdk-headless $(PYTHON)/kafka=python3-kafka \

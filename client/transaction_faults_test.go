@@ -40,7 +40,6 @@ func TestTransactionFaults(t *testing.T) {
 		"old-reader":   testOldReaderFailsAtOpenTransaction,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			f := &transactionFixture{t, testkit.Context(t), cluster, c, name}
 			_, _, err := c.CreateTopic(f.ctx, name, 1, 1)
 			testkit.Must(t, err)

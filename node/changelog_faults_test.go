@@ -81,7 +81,7 @@ func (l *compactedTestTopic) awaitRaftLogTruncation(id raftcore.NodeID) {
 // TestCompactedTopicEndToEnd runs end-to-end scenarios on compacted topics. The subtests share a
 // cluster, and each has its own topic.
 func TestCompactedTopicEndToEnd(t *testing.T) {
-	t.Parallel()
+	// Only the subtests are parallel, so that they start at once and the cluster stops after them.
 	c := newProxiedCluster(t, func(c *proxiedCluster) {
 		c.configureNode = func(cfg *Config) {
 			withStableLeaders(cfg)

@@ -45,7 +45,6 @@ func TestNonKafkaClientsReadTransactions(t *testing.T) {
 		"backup": testBackupOfTransactions, "wait": testBackupAwaitsTransaction, "expired": testBackupAfterMarkerExpired,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			c := &cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}
 			c.createTopic(name, 1)
 			p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}

@@ -163,10 +163,7 @@ func TestTransactor(t *testing.T) {
 			"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "rebalance": testTransactorDelaysRebalance,
 			"trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
 		} {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				run(t, name, test)
-			})
+			t.Run(name, func(t *testing.T) { run(t, name, test) })
 		}
 	})
 	t.Run("failover", func(t *testing.T) { run(t, "failover", testTransactorFailover) })
