@@ -106,11 +106,11 @@ func TestAppendStreamSurvivesItemError(t *testing.T) {
 	want := []string{"0+2", "INVALID_BATCH", "2+1", "INVALID_ARGUMENT", "UNKNOWN_TOPIC", "0+1", "UNKNOWN_PARTITION", "3+1"}
 	for i, w := range want {
 		if got[uint64(i)] != w {
-			t.Errorf("item %d: %q, want %q", i, got[uint64(i)], w)
+			t.Errorf("Append result for item %d = %q, want %q", i, got[uint64(i)], w)
 		}
 	}
 	if !slices.Equal(order, []uint64{0, 1, 2, 3, 7}) {
-		t.Errorf("partition 0 was answered in the order %v", order)
+		t.Errorf("order of Append results for partition 0 = %v, want [0 1 2 3 7]", order)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestAppendStreamBackpressure(t *testing.T) {
 	waiting := st.pendingItemCount + st.unsentResultCount
 	st.mu.Unlock()
 	if waiting >= pendingItemsPerStreamMax+1000 {
-		t.Errorf("%d results wait, more than one message above %d", waiting, pendingItemsPerStreamMax)
+		t.Errorf("stream to a non-reading client holds %d results, want less than one request (1000) above %d", waiting, pendingItemsPerStreamMax)
 	}
 	cancel()
 	handler.Wait()
@@ -162,18 +162,18 @@ func TestDecodeLimiterIsPerHost(t *testing.T) {
 		}()
 		synctest.Wait()
 		if began {
-			t.Error("a stream has not waited for its turn")
+			t.Error("acquire() returned with all of the host's permits taken, want it to block")
 		}
 		busy[0].release()
 		synctest.Wait()
 		if !began {
-			t.Error("a stream waits although there is a turn for it")
+			t.Error("acquire() still blocks after a permit was released, want it to return")
 		}
 		for range len(busy) + 1 {
 			all.unregisterStream("crowded")
 		}
 		if all.unregisterStream("other"); len(all.semaphoresByHost) != 0 {
-			t.Errorf("hosts without streams are kept: %v", all.semaphoresByHost)
+			t.Errorf("host semaphores after unregistering all streams = %v, want none", all.semaphoresByHost)
 		}
 	})
 }
@@ -198,10 +198,10 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 		}
 		err := st.readOneRequest()
 		if err == nil && row.want != "" || err != nil && (row.want == "" || !strings.Contains(err.Error(), row.want)) {
-			t.Errorf("%d items: %v, want %q", row.items, err, row.want)
+			t.Errorf("readOneRequest(%d items) = %v, want an error containing %q (nil if empty)", row.items, err, row.want)
 		}
 		if len(st.decodePermit.semaphore.permits) != 0 {
-			t.Fatalf("%d items, %v: the turn is still taken", row.items, err)
+			t.Fatalf("readOneRequest(%d items) = %v and kept the decode permit, want it released", row.items, err)
 		}
 	}
 }
@@ -249,22 +249,22 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 	}()
 	testkit.Eventually(t, "all are with the replica", func() bool { return k.len() == 11 })
 	if _, got := n.services.Admitted(); got != int64(11*len(b)) {
-		t.Fatalf("%d bytes admitted", got)
+		t.Fatalf("Admitted() with 11 pending appends = %d bytes, want %d", got, 11*len(b))
 	}
 	cancel()
 	if err := <-once; status.Code(err) != codes.Canceled {
-		t.Fatalf("the unary call ended with %v", err)
+		t.Fatalf("AppendOnce() after cancel = %v, want Canceled", err)
 	}
 	testkit.Eventually(t, "the handlers have ended", func() bool {
 		active, _ := n.services.broker.CallTracker.ActiveCalls()
 		return active == 0
 	})
 	if got := n.inFlightProposalCount(); got != 11 {
-		t.Fatalf("%d appends admitted while the replica has them", got)
+		t.Fatalf("in-flight proposals after the client disconnected = %d, want 11 until the replica completes them", got)
 	}
 	k.completeHeldProposals(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 	if h := firstPartitionReplica(n); n.inFlightProposalCount() != 0 || !flow.ReplicaIsIdle(h) {
-		t.Fatal("admission leaked")
+		t.Fatal("admission capacity is still held after all proposals completed, want it released")
 	}
 }
 
@@ -287,18 +287,18 @@ func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 	resp, err := rpc.Recv()
 	must(t, err)
 	if got := resp.GetResults()[0].GetError(); got.GetReason() != "REPLICA_FAILED" || codes.Code(got.GetCode()) != codes.Unavailable {
-		t.Fatalf("the append ended with %v", resp)
+		t.Fatalf("Append to a panicking replica = %v, want REPLICA_FAILED with code Unavailable", resp)
 	}
 	n.panicOnPropose.Store(false)
 	sendItems(t, rpc, newAppendItem(2, topic, 0, encodeBatch(t, recordbatch.None, "late")), newAppendItem(3, topic, 1, encodeBatch(t, recordbatch.None, "other")))
 	must(t, rpc.CloseSend())
 	for _, r := range readAllAppendResults(t, rpc) {
 		if want := map[uint64]string{2: "REPLICA_FAILED", 3: ""}[r.GetRequestId()]; r.GetError().GetReason() != want {
-			t.Errorf("item %d: %v, want %q", r.GetRequestId(), r, want)
+			t.Errorf("Append result for item %d after partition 0 failed = %v, want error reason %q", r.GetRequestId(), r, want)
 		}
 	}
 	if got := n.routerCounters.ReplicasFailed.Load(); got != 1 {
-		t.Errorf("%d replicas failed", got)
+		t.Errorf("ReplicasFailed after one replica panicked = %d, want 1", got)
 	}
 	testkit.Eventually(t, "nothing is admitted", func() bool { return n.inFlightProposalCount() == 0 })
 }
@@ -316,23 +316,23 @@ func TestTimedOutAppendStaysInFlight(t *testing.T) {
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	n.services.broker.Admission.FailStuckProposals(time.Now().Add(flow.ProposalTimeout / 2))
 	if n.routerCounters.Abandoned.Load() != 0 {
-		t.Fatal("ended too early")
+		t.Fatal("FailStuckProposals() abandoned an append at half the timeout, want it still pending")
 	}
 	n.services.broker.Admission.FailStuckProposals(time.Now().Add(flow.ProposalTimeout + time.Minute))
 	resp, err := rpc.Recv()
 	must(t, err)
 	if got := resp.GetResults()[0].GetError().GetReason(); got != "OUTCOME_UNKNOWN" {
-		t.Fatalf("it ended with %q", got)
+		t.Fatalf("error reason of a timed-out append = %q, want OUTCOME_UNKNOWN", got)
 	}
 	if n.inFlightProposalCount() != 1 {
-		t.Error("the replica still holds it, but its admission was given back")
+		t.Error("timed-out append is not counted as in flight, want it counted until the replica completes it")
 	}
 	// The client has already received OUTCOME_UNKNOWN for the append. Let the append succeed now,
 	// and check that the client gets no second result.
 	k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 	must(t, rpc.CloseSend())
 	if more := readAllAppendResults(t, rpc); len(more) != 0 {
-		t.Errorf("answered twice: %v", more)
+		t.Errorf("further results after a timed-out append completed = %v, want none", more)
 	}
 }
 
@@ -362,7 +362,7 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 	resp, err := rpc.Recv()
 	must(t, err)
 	if got := resp.GetResults()[0].GetReceipt().GetFirstOffset(); got != 7 {
-		t.Errorf("what was in flight ended with %v", resp)
+		t.Errorf("result of an append in flight during Close() = %v, want a receipt for offset 7", resp)
 	}
 	for what, recv := range map[string]func() error{
 		"the stream":      func() error { _, err := rpc.Recv(); return err },
@@ -370,7 +370,7 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 		"the follower":    func() error { _, err := reading.Recv(); return err },
 	} {
 		if err := recv(); rpcErrorFromStatus(err).reason != reason.Stopping {
-			t.Errorf("%s ended with %v", what, err)
+			t.Errorf("Recv() on %s after Close() = %v, want STOPPING", what, err)
 		}
 	}
 	<-closed

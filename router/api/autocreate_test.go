@@ -70,6 +70,6 @@ func TestAutoCreateBlocklist(t *testing.T) {
 	list, err := g.adminClient.ListAutoCreateBlocks(g.contextAs("ada"), &multiraftv1.ListAutoCreateBlocksRequest{})
 	must(t, err)
 	if got := list.GetBlocks(); len(got) != 1 || got[0].GetName() != "visible" {
-		t.Errorf("listed %v", got)
+		t.Errorf("ListAutoCreateBlocks() as a user who may describe one topic = %v, want only \"visible\"", got)
 	}
 }

@@ -48,7 +48,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 	for _, n := range c.nodes {
 		desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 		if must(t, err); desc.GetTakesCompressed() {
-			t.Errorf("node %d takes compressed batches before the upgrade is finalized", n.id)
+			t.Errorf("node %d: Describe().TakesCompressed before the upgrade is finalized = true, want false", n.id)
 		}
 		n.core.Raise(raftcore.Version4)
 	}
@@ -73,14 +73,14 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 		as.TakesCompressed, as.ToOffset, plain.ToOffset = true, &whole, &whole
 		got, inflated := n.readBatches(as), n.readBatches(plain)
 		if len(got) != len(sent) || len(inflated) != len(sent) {
-			t.Fatalf("node %d: %d and %d batches of %d", n.id, len(got), len(inflated), len(sent))
+			t.Fatalf("node %d: Read() returned %d batches with TakesCompressed and %d without, want %d each", n.id, len(got), len(inflated), len(sent))
 		}
 		for i := range sent {
 			if !bytes.Equal(got[i][recordbatch.HeaderBytes:], sent[i][recordbatch.HeaderBytes:]) {
-				t.Errorf("node %d: batch %d is not as it was sent", n.id, i)
+				t.Errorf("node %d: batch %d read with TakesCompressed differs from the appended batch, want the same payload", n.id, i)
 			}
 			if rs, err := recordbatch.Decode(inflated[i]); err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
-				t.Errorf("node %d: batch %d for a client without decompression: %v, %d records", n.id, i, err, len(rs))
+				t.Errorf("node %d: Decode(batch %d read without TakesCompressed) = %d records, %v, want 2 from offset %d", n.id, i, len(rs), err, 2*i)
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func TestAppendValidatesCompressedBatch(t *testing.T) {
 	// The batch size limit applies to the compressed size, so this batch is accepted although its
 	// uncompressed size exceeds the limit.
 	if len(large) > testBatchBytesMax {
-		t.Fatalf("%d bytes", len(large))
+		t.Fatalf("setup: compressed batch has %d bytes, want at most %d", len(large), testBatchBytesMax)
 	}
 	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, large)})
 	must(t, err)

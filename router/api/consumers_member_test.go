@@ -49,7 +49,7 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 		return partitions
 	}
 	if n := heartbeat("a"); n != 2 {
-		t.Errorf("alone a reads %d partitions", n)
+		t.Errorf("heartbeat of the only member assigned %d partitions, want 2", n)
 	}
 	callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
 		_, err := s.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "a", MemberEpoch: assigned["a"].GetMemberEpoch(),
@@ -57,10 +57,10 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 		return err
 	})
 	if b, a, stillB, stillA := heartbeat("b"), heartbeat("a"), heartbeat("b"), heartbeat("a"); b != 0 || a != 1 || stillB != 0 || stillA != 1 {
-		t.Errorf("before a has let go, b reads %d and %d partitions, and a %d and %d", b, stillB, a, stillA)
+		t.Errorf("before member a confirmed the revocation, heartbeats assigned b %d, %d partitions and a %d, %d, want 0, 0 and 1, 1", b, stillB, a, stillA)
 	}
 	if n := heartbeat("b"); n != 1 {
-		t.Fatalf("when a has let go, b reads %d partitions", n)
+		t.Fatalf("after member a confirmed the revocation, b was assigned %d partitions, want 1", n)
 	}
 	if at := assigned["b"].GetCommitted(); len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
 		t.Errorf("committed offsets of b = %v, want 5 for its assigned partition", at)
@@ -69,14 +69,14 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 		d, err := s.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
 		if err == nil && (d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE || len(d.GetMembers()) != 2 ||
 			d.GetMembers()[0].GetHost() != "/127.0.0.1" || d.GetPositions()[0].GetMemberId() == "") {
-			t.Errorf("the group is described as %v", d)
+			t.Errorf("DescribeConsumerGroup() = %v, want a stable group with 2 members, host /127.0.0.1 and an assigned partition", d)
 		}
 		return err
 	})
 	assigned["a"].MemberEpoch = coordinator.MemberEpochLeave
 	heartbeat("a")
 	if n := heartbeat("b"); n != 2 {
-		t.Errorf("alone b reads %d partitions", n)
+		t.Errorf("after member a left, b was assigned %d partitions, want 2", n)
 	}
 }
 

@@ -55,7 +55,7 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 			names = append(names, g.GetGroup())
 		}
 		if !slices.Equal(names, groups) {
-			t.Errorf("node %d lists %q", n.id, names)
+			t.Errorf("node %d: ListConsumerGroups() = %q, want %q", n.id, names, groups)
 		}
 		for i, g := range groups {
 			wantCommittedOffset(ctx, t, client, g, int64(i))
@@ -78,7 +78,7 @@ func TestHealthAndStatusListCoordinators(t *testing.T) {
 	st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 	must(t, err)
 	if coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions(); int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
-		t.Errorf("%d groups and %d replicas, with %d coordinators", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
+		t.Errorf("ClusterStatus() = %d groups and %d replicas on the first node, want both to be %d coordinators + 1", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
 	}
 	c.killNode(3)
 	testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
@@ -94,10 +94,10 @@ func wantCommittedOffset(ctx context.Context, t *testing.T, client multiraftv1.C
 	d, err := client.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
 	must(t, err)
 	if d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || len(d.GetPositions()) != 1 {
-		t.Fatalf("group %s is described as %v", group, d)
+		t.Fatalf("DescribeConsumerGroup(%q) = %v, want an empty group with 1 position", group, d)
 	}
 	if p := d.GetPositions()[0]; p.GetTopic() != "t" || p.GetPartition() != 1 || p.GetCommitted() != offset || p.GetMetadata() != "by hand" || p.GetCommittedTimeMs() == 0 {
-		t.Errorf("group %s has come to %v", group, p)
+		t.Errorf("position of group %s = %v, want topic t, partition 1, offset %d, metadata \"by hand\" and a commit time", group, p, offset)
 	}
 }
 

@@ -52,16 +52,16 @@ func TestTimestampLookupWorksAcrossUpgrade(t *testing.T) {
 	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
 	appendWithTimestamps(ctx, t, l, 30)
 	if got, ok, err := l.FirstSince(ctx, 20); err != nil || !ok || got.Offset != 1 || got.TimeMillis != 50 {
-		t.Errorf("%+v, %v, %v", got, ok, err)
+		t.Errorf("FirstSince(20) = %+v, %v, %v, want offset 1 with timestamp 50", got, ok, err)
 	}
 	if _, ok, err := l.FirstSince(ctx, 51); err != nil || ok {
-		t.Errorf("after all of them: %v, %v", ok, err)
+		t.Errorf("FirstSince(51), past the newest timestamp = found %v, %v, want false, nil", ok, err)
 	}
 	if start, err := l.DeleteRecords(ctx, 2); err != nil || start != 2 {
-		t.Errorf("deleted up to %d, %v", start, err)
+		t.Errorf("DeleteRecords(2) = %d, %v, want log start 2", start, err)
 	}
 	if got, ok, err := l.Latest(ctx); err != nil || !ok || got.Offset != 3 {
-		t.Errorf("the latest of those that are left: %+v, %v, %v", got, ok, err)
+		t.Errorf("Latest() after DeleteRecords(2) = %+v, %v, %v, want offset 3", got, ok, err)
 	}
 }
 
@@ -96,14 +96,14 @@ func TestEndOffsetIncludesAckedAppends(t *testing.T) {
 			_, high, err := l.CurrentBounds(ctx)
 			_, end, err2 := l.EpochEnd(ctx, l.Term)
 			if err != nil || err2 != nil {
-				t.Error(err, err2)
+				t.Errorf("CurrentBounds() and EpochEnd() returned errors %v and %v, want none", err, err2)
 			}
 			ends <- high
 			ends <- end
 		}()
 		close(hold)
 		if high, end := <-ends, <-ends; high != offset+1 || end != offset+1 {
-			t.Fatalf("offset %d is acknowledged, and the end is %d, that of the epoch %d", offset, high, end)
+			t.Fatalf("after offset %d was acknowledged, high watermark = %d and epoch end = %d, want both %d", offset, high, end, offset+1)
 		}
 	}
 }

@@ -11,6 +11,6 @@ func TestBrokerErrorHasGRPCStatus(t *testing.T) {
 	t.Parallel()
 	_, err := newSingleNode(t).services.Direct(0).Topic("missing")
 	if st := status.Convert(err); st.Code() != codes.NotFound || len(st.Details()) == 0 {
-		t.Errorf("got status %v with details %v, want NotFound with details", st.Code(), st.Details())
+		t.Errorf("Topic(\"missing\") = status %v with details %v, want NotFound with details", st.Code(), st.Details())
 	}
 }

@@ -30,10 +30,10 @@ import (
 func wantReason(t *testing.T, err error, want reason.Reason) {
 	t.Helper()
 	if err == nil {
-		t.Fatalf("no error, want %s", want.Name())
+		t.Fatalf("call succeeded, want error %s", want.Name())
 	}
 	if got := rpcErrorFromStatus(err); got.reason != want || got.code != statusByReason[want].code {
-		t.Fatalf("%q %v %q, want %s", got.reason.Name(), got.code, got.message, want.Name())
+		t.Fatalf("call failed with reason %q, code %v (%q), want %s, code %v", got.reason.Name(), got.code, got.message, want.Name(), statusByReason[want].code)
 	}
 }
 
@@ -67,12 +67,12 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 			continue
 		}
 		if !codeHasName(statusByReason[r].code, row[0]) || (strings.TrimSpace(row[1]) == "yes") != (statusByReason[r].retry > 0) {
-			t.Errorf("%s: %v, retry after %v, but docs/errors.md has%s,%s", r.Name(), statusByReason[r].code, statusByReason[r].retry, row[0], row[1])
+			t.Errorf("docs/errors.md lists %s with code %q and retry %q, want it to match code %v and retry delay %v", r.Name(), row[0], row[1], statusByReason[r].code, statusByReason[r].retry)
 		}
 	}
 	for name := range rows {
 		if !strings.Contains(name, ".") && reason.FromName(name) == reason.Unspecified {
-			t.Errorf("docs/errors.md has %s, which nothing here gives", name)
+			t.Errorf("docs/errors.md lists the unknown error reason %s, want only defined reasons", name)
 		}
 	}
 }
@@ -219,7 +219,7 @@ func (r *rpcErrorFixture) appendViaBothRPCs(it *multiraftv1.AppendItem) error {
 	must(r.t, rpc.CloseSend())
 	readAllAppendResults(r.t, rpc)
 	if one := rpcErrorFromStatus(err); got.reason != one.reason || got.code != one.code || got.message != one.message {
-		r.t.Errorf("on the stream %v, in a call %v", got, one)
+		r.t.Errorf("Append failed with %v and AppendOnce with %v, want the same error", got, one)
 	}
 	return err
 }
@@ -420,7 +420,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 			err := c.call()
 			wantReason(t, err, c.wantReason)
 			if f := rpcErrorFromStatus(err); c.wantReason == reason.InvalidArgument && f.invalidField == "" && c.rpcName != "LogService.AppendOnce" {
-				t.Errorf("%q names no field", f.message)
+				t.Errorf("INVALID_ARGUMENT error %q names no field, want the invalid field in its details", f.message)
 			}
 		})
 		seen[c.rpcName] = append(seen[c.rpcName], c.wantReason.Name())
@@ -440,10 +440,10 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		}
 	}
 	if got := r.inFlightProposalCount(); got != 0 {
-		t.Errorf("%d appends are still admitted", got)
+		t.Errorf("in-flight proposals after all calls failed = %d, want 0", got)
 	}
 	if h := r.core.Table(); len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
-		t.Errorf("something that failed was stored: %d topics, %d records", len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
+		t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)", len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
 	}
 }
 
@@ -464,14 +464,14 @@ func checkErrorDocRow(t *testing.T, rpc string, row, seen []string) {
 	slices.Sort(documented)
 	slices.Sort(seen)
 	if seen = slices.Compact(seen); !slices.Equal(documented, seen) {
-		t.Errorf("%s: docs/errors.md lists %v, the tests saw %v", rpc, documented, seen)
+		t.Errorf("%s: docs/errors.md lists reasons %v, want those that the RPC returned: %v", rpc, documented, seen)
 	}
 }
 
 func TestUnclassifiedErrorKeepsMessage(t *testing.T) {
 	f := rpcErrorFromBroker(broker.ClassifyError(errors.New("odd"), metadata.EmptyState()))
 	if f.reason != reason.Unspecified || f.code != codes.Unknown || f.message != "odd" {
-		t.Errorf("%+v", f)
+		t.Errorf("RPC error for an unclassified error = %+v, want no reason, code Unknown and message \"odd\"", f)
 	}
 }
 
@@ -487,7 +487,7 @@ func TestRemoteErrorReachesClientUnchanged(t *testing.T) {
 		want := rpcErrorFromStatus(err).GRPCStatus().Proto()
 		for _, passed := range []error{toBrokerError(err), err} {
 			if got := rpcErrorFromBroker(broker.ClassifyError(passed, metadata.EmptyState())).GRPCStatus().Proto(); !proto.Equal(got, want) {
-				t.Errorf("got %v, want %v", got, want)
+				t.Errorf("status of a relayed remote error = %v, want %v", got, want)
 			}
 		}
 	}

@@ -307,10 +307,10 @@ func (n *testNode) close() {
 	n.stopTicker()
 	must(n.t, n.core.Stop())
 	if o := n.services.broker.ResponseBuffer.Usage(); o.ReservedBytes != 0 || o.ClientHostCount != 0 || o.BlockedSendCount != 0 {
-		n.t.Errorf("node %d: %d bytes are still held for clients, %+v", n.id, o.ReservedBytes, o)
+		n.t.Errorf("node %d: response buffer holds %d bytes after shutdown (%+v), want no bytes, hosts or blocked sends", n.id, o.ReservedBytes, o)
 	}
 	if load := n.inFlightProposalCount(); load != 0 {
-		n.t.Errorf("node %d: %d appends are still admitted", n.id, load)
+		n.t.Errorf("node %d: in-flight proposals after shutdown = %d, want 0", n.id, load)
 	}
 }
 
@@ -361,7 +361,7 @@ func (n *testNode) createTopic(ctx context.Context, name string, partitions, rep
 		return err
 	})
 	if !resp.GetReady() {
-		n.t.Fatalf("topic %s is not ready", name)
+		n.t.Fatalf("CreateTopic(%q).Ready = false, want true", name)
 	}
 	return resp.GetTopicId()
 }

@@ -35,7 +35,7 @@ func TestForwardIdentifiesOriginalCaller(t *testing.T) {
 			login = v
 		}
 		if caller != tt.caller || (login == "") != (tt.caller != "") {
-			t.Errorf("%s: passed on for %q, with the log-in %q", name, caller, login)
+			t.Errorf("%s: outgoingContext() set caller %q and authorization %q, want caller %q and exactly one of the two set", name, caller, login, tt.caller)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestForwardedAppendMatchesLocalResult(t *testing.T) {
 			got = append(got, r.GetError().GetReason())
 		}
 		if want := []string{"BATCH_TOO_LARGE", "BATCH_TOO_LARGE", "INVALID_ARGUMENT", ""}; !slices.Equal(got, want) {
-			t.Errorf("node %d: got %q, want %q", n.id, got, want)
+			t.Errorf("node %d: Append error reasons = %q, want %q", n.id, got, want)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func TestForwardHonorsItemLimitPerMessage(t *testing.T) {
 		f.enqueueItem(new(pendingAppendItem), new(multiraftv1.AppendItem))
 	}
 	if first, second := len(f.takeItemsToSend()), len(f.takeItemsToSend()); first != pendingItemsPerStreamMax || second != 1 {
-		t.Errorf("the messages have %d and %d items", first, second)
+		t.Errorf("takeItemsToSend() returned %d items, then %d, want %d, then 1", first, second, pendingItemsPerStreamMax)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestForwardKeepsRetryDelay(t *testing.T) {
 	sent.retryAfter = 7 * time.Second
 	for _, got := range []*rpcError{rpcErrorFromStatus(sent.GRPCStatus().Err()), rpcErrorFromAppendError(sent.toAppendError())} {
 		if got.retryDelay() != sent.retryAfter {
-			t.Errorf("got %v, want %v", got.retryDelay(), sent.retryAfter)
+			t.Errorf("retryDelay() of a forwarded error = %v, want %v", got.retryDelay(), sent.retryAfter)
 		}
 	}
 }

@@ -14,7 +14,7 @@ func TestEachRPCHasItsOwnRequestMessage(t *testing.T) {
 		rpcs += len(d.Methods) + len(d.Streams)
 	}
 	if len(methodByRequestType) != rpcs {
-		t.Errorf("%d request messages for %d RPCs", len(methodByRequestType), rpcs)
+		t.Errorf("methodByRequestType has %d request types, want %d (one per RPC)", len(methodByRequestType), rpcs)
 	}
 	if got, want := methodByRequestType["multiraft.v1.DescribeRequest"], multiraftv1.LogService_Describe_FullMethodName; got != want {
 		t.Errorf("DescribeRequest maps to %q, want %q", got, want)

@@ -65,14 +65,14 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 		if tc.forwarded {
 			must(t, err)
 			if len(rs) != 1 || rs[0].GetReceipt() == nil || rs[0].GetRequestId() != 1 {
-				t.Errorf("%s: %v", name, rs)
+				t.Errorf("%s: Append via a follower = %v, want one receipt for request 1", name, rs)
 			}
 			continue
 		}
 		wantReason(t, err, reason.NotLeader)
 		for _, f := range []*rpcError{rpcErrorFromStatus(err), rpcErrorFromAppendError(rs[0].GetError())} {
 			if f.reason != reason.NotLeader || f.metadata["leader_addr"] != leader.addr || f.metadata["leader_id"] == "" {
-				t.Errorf("%s: %v with %v", name, f, f.metadata)
+				t.Errorf("%s: append via a follower = %v with metadata %v, want NOT_LEADER with a leader_id and leader_addr %s", name, f, f.metadata, leader.addr)
 			}
 		}
 	}
@@ -98,13 +98,13 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 	}
 	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 6 })
 	if other.inFlightProposalCount() != 5 {
-		t.Errorf("%d items admitted on the way", other.inFlightProposalCount())
+		t.Errorf("in-flight proposals on the forwarding node = %d, want 5", other.inFlightProposalCount())
 	}
 	leader.server.grpcServer.Stop()
 	for id := range uint64(5) {
 		for _, r := range recvAppendResults(t, rpc) {
 			if r.GetRequestId() > 4 || r.GetError().GetReason() != "OUTCOME_UNKNOWN" {
-				t.Fatalf("item %d: %v", id, r)
+				t.Fatalf("Append response %d after the leader stopped has result %v, want OUTCOME_UNKNOWN for one of requests 0 to 4", id, r)
 			}
 		}
 		if other.inFlightProposalCount() == 0 {
@@ -151,7 +151,7 @@ func TestForwardEndsOnClientDisconnect(t *testing.T) {
 	testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.inFlightProposalCount() == 0 })
 	k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 	if n := leader.inFlightProposalCount(); n != 0 {
-		t.Errorf("%d items admitted at the leader", n)
+		t.Errorf("in-flight proposals on the leader after all completed = %d, want 0", n)
 	}
 }
 
@@ -163,13 +163,13 @@ func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 		resp, err := n.services.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 		must(t, err)
 		if resp.GetProducerId() != want || resp.GetEpoch() != 0 {
-			t.Fatalf("%v, want %d", resp, want)
+			t.Fatalf("InitProducer() = %v, want producer ID %d with epoch 0", resp, want)
 		}
 	}
 	next := func() int64 { return n.core.Table().Meta.Allocators().Producer }
 	testkit.Eventually(t, "the table shows the second range", func() bool { return next() >= 2*broker.ProducerIDsPerRange+1 })
 	if got := next(); got != 2*broker.ProducerIDsPerRange+1 {
-		t.Fatalf("the next range begins at %d: not one command per range", got)
+		t.Fatalf("next unallocated producer ID after two ranges = %d, want %d", got, 2*broker.ProducerIDsPerRange+1)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestProducerIDsAreUniqueAcrossNodes(t *testing.T) {
 			return err
 		})
 		if id := resp.GetProducerId(); id < 1 || seen[id] {
-			t.Fatalf("call %d: %v", i, resp)
+			t.Fatalf("InitProducer() call %d = %v, want a new positive producer ID", i, resp)
 		}
 		seen[resp.GetProducerId()] = true
 	}

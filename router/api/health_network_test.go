@@ -70,11 +70,11 @@ func TestAllNodesReportSameBrokenLink(t *testing.T) {
 		must(t, err)
 		for _, other := range st.GetNodes() {
 			if !other.GetAlive() || other.GetReplicas() != 4 {
-				t.Errorf("asked at %d: %v", id, other)
+				t.Errorf("node %d: ClusterStatus() with link 1-2 down lists node %v, want it alive with 4 replicas", id, other)
 			}
 		}
 		if len(st.GetUnderReplicated()) > 0 || st.GetMetadataLeader() == 0 {
-			t.Errorf("asked at %d: %v", id, st)
+			t.Errorf("node %d: ClusterStatus() with link 1-2 down = %v, want a metadata leader and no under-replicated group", id, st)
 		}
 	}
 }

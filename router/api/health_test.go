@@ -41,7 +41,7 @@ func TestHealthReportsLostPartition(t *testing.T) {
 	}
 	testkit.Eventually(t, "the partition is under-replicated", reports(partition+" is under-replicated"))
 	if try := reported[partition+" is under-replicated"].GetTry(); !strings.HasPrefix(try, fmt.Sprintf("start node %d again", gone)) {
-		t.Errorf("while node %d is away: %s", gone, try)
+		t.Errorf("health advice while node %d is down = %q, want advice to start it again", gone, try)
 	}
 	retryWhileRetriable(t, func() error {
 		_, err := asked.adminClient.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: gone, Force: true})
@@ -49,10 +49,10 @@ func TestHealthReportsLostPartition(t *testing.T) {
 	})
 	testkit.Eventually(t, "the partition is lost", reports(partition+" has permanently lost its quorum"))
 	if try := reported[partition+" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
-		t.Errorf("when node %d is removed: %s", gone, try)
+		t.Errorf("health advice after removing node %d = %q, want it to name mrctl topic delete t", gone, try)
 	}
 	if try := reported["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry(); !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
-		t.Errorf("wrong advice for a group that is available without node %d: %s", gone, try)
+		t.Errorf("health advice for a group that is available without node %d = %q, want it to state that the replicas are rebuilt", gone, try)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 	err := n.alterReplicationFactor(ctx, "t", 3)
 	wantReason(t, err, reason.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
-		t.Errorf("the error does not name the command to run: %v", err)
+		t.Errorf("changing the replication factor before finalizing = %v, want the error to name mrctl cluster finalize", err)
 	}
 	retryWhileRetriable(t, func() error {
 		_, err := n.adminClient.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
@@ -122,9 +122,9 @@ func TestReplicationChangeNeedsUpgradedNodes(t *testing.T) {
 	_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)})
 	wantReason(t, err, reason.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "nodes [2] run an earlier build") {
-		t.Errorf("%v", err)
+		t.Errorf("AlterTopic(replicas) = %v, want an error stating that node 2 runs an earlier build", err)
 	}
 	if topic, _ := n.core.Table().Meta.TopicByName("t"); topic.GetConfig().GetRetentionMs() != 0 {
-		t.Error("half of it was done")
+		t.Error("rejected AlterTopic() changed the retention, want it unchanged")
 	}
 }

@@ -32,16 +32,16 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 			must(t, err)
 			got, _, err := readAllRecords(t, rpc)
 			if status.Code(err) != want {
-				t.Fatalf("%s reads with %v", user, err)
+				t.Fatalf("in-process Read() as user %s = %v, want code %v", user, err, want)
 			}
 			return want != codes.OK || slices.Equal(got, []string{"0:a"})
 		})
 		if _, err := admin.DeleteTopic(as, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"}}); err == nil {
-			t.Errorf("%s deletes a topic that there is not", user)
+			t.Errorf("DeleteTopic(missing topic) as user %s succeeded, want an error", user)
 		}
 	}
 	if _, err := admin.ListTopics(ctx, &multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Internal {
-		t.Errorf("call without a caller: got %v, want Internal", err)
+		t.Errorf("in-process ListTopics() without a caller = %v, want Internal", err)
 	}
 }
 
@@ -58,6 +58,6 @@ func TestInProcessStreamEndsOnCancel(t *testing.T) {
 	must(t, err)
 	cancel()
 	if _, err := rpc.Recv(); !errors.Is(err, context.Canceled) && status.Code(err) != codes.Canceled {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("Recv() after cancel = %v, want Canceled", err)
 	}
 }

@@ -32,6 +32,6 @@ func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 	cancel()
 	if _, err := s.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); rpcErrorFromStatus(err).reason != reason.NoLeader ||
 		!strings.Contains(err.Error(), "has not registered") {
-		t.Errorf("%v, want a refusal that may be tried again", err)
+		t.Errorf("JoinNode() before the leader registered = %v, want NO_LEADER containing \"has not registered\"", err)
 	}
 }

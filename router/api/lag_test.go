@@ -70,13 +70,13 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 			return len(all) == 1 && all[0].LeaderResponse != nil
 		})
 		if p := all[0].Position; p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
-			t.Errorf("it stands at %v", p)
+			t.Errorf("measured consumer position = %v, want member %s, end 3, lag 3 and a time lag of at most %v", p, member, testkit.Timeout)
 		}
 		return all[0]
 	}
 	st := look()
 	if st.SinceLastFetch >= 0 {
-		t.Errorf("it has fetched %v ago", st.SinceLastFetch)
+		t.Errorf("SinceLastFetch before any fetch = %v, want a negative value", st.SinceLastFetch)
 	}
 	for id, n := range c.nodes { // any follower will do, so order does not matter
 		if id == c.nodes[1].core.Leader(st.RaftGroup).Node {
@@ -89,7 +89,7 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 		break
 	}
 	if st := look(); st.SinceLastFetch < 0 || st.SinceLastFetch > testkit.Timeout {
-		t.Errorf("it has fetched %v ago", st.SinceLastFetch)
+		t.Errorf("SinceLastFetch after a read from a follower = %v, want 0 to %v", st.SinceLastFetch, testkit.Timeout)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 	at, _ := c.joinGroup(ctx, "g", "t")
 	placed, ok := at.core.Table().Meta.Topic(topic)
 	if !ok {
-		t.Fatal("the coordinator's node does not know the topic")
+		t.Fatal("created topic is missing from the metadata on the coordinator's node, want it present")
 	}
 	id := raftcore.GroupID(placed.GetPartitions()[0].GetGroupId())
 	var leader raftcore.NodeID
@@ -124,6 +124,6 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 	testkit.Eventually(t, "the leader reports the end offset", func() bool { return describe().End != nil })
 	c.nodes[leader].server.Close()
 	if p := describe(); p.End != nil || p.Lag != nil || p.LagMs != nil || p.GetMemberId() == "" {
-		t.Errorf("it stands at %v", p)
+		t.Errorf("consumer position with the partition leader unreachable = %v, want a member ID but no end offset or lag", p)
 	}
 }

@@ -26,7 +26,7 @@ func TestMarshalReadResponseMatchesProto(t *testing.T) {
 		got, err := marshalReadResponse(resp, nil)
 		must(t, err)
 		if !bytes.Equal(got.Materialize(), want) || len(resp.GetBatches()) != before {
-			t.Fatalf("%d bytes, want %d", got.Len(), len(want))
+			t.Fatalf("marshalReadResponse() = %d bytes, want the same %d bytes as proto.Marshal and an unmodified response", got.Len(), len(want))
 		}
 		got.Free()
 	}

@@ -39,13 +39,13 @@ func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 		return last.GetDone()
 	})
 	if !slices.Equal(last.GetVoters(), []uint64{1, 2, 3}) {
-		c.t.Fatalf("it is on %v", last.GetVoters())
+		c.t.Fatalf("voters after canceling the move = %v, want [1 2 3]", last.GetVoters())
 	}
 	n.appendValues(ctx, topic, 0, "after")
 	rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 	must(c.t, err)
 	if got, _, err := readAllRecords(c.t, rpc); err != nil || len(got) != 2 {
-		c.t.Fatalf("%v, %v", got, err)
+		c.t.Fatalf("Read() after canceling the move = %v, %v, want 2 records", got, err)
 	}
 	if again := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !again.GetDone() || again.GetTargetId() != id {
 		c.t.Errorf("second cancel: got %v, want done with the same target", again)
@@ -56,7 +56,7 @@ func newClusterForPartitionMove(t *testing.T) (c *testCluster, ctx context.Conte
 	c, ctx = newCluster(t, 5), testkit.Context(t)
 	topic = c.nodes[2].createTopic(ctx, "t", 1, 3)
 	if on := c.nodes[2].movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
-		t.Fatalf("%v", on)
+		t.Fatalf("MovePartition(cancel) with no move in progress = %v, want done with voters [1 2 3]", on)
 	}
 	c.nodes[2].appendValues(ctx, topic, 0, "before")
 	return c, ctx, topic
@@ -74,7 +74,7 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 	_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
 	wantReason(t, err, reason.MoveInProgress)
 	if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
-		t.Errorf("the error does not explain how to cancel the move: %v", err)
+		t.Errorf("MovePartition() during another move = %v, want the error to name the --cancel command", err)
 	}
 	c.cancelMoveAndVerify(ctx, topic)
 }

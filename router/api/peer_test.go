@@ -40,22 +40,22 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 	vote, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: newRaftHeader(1, 2), Term: term, CandidateId: 2, LastLogIndex: 1, LastLogTerm: 1, LeadershipTransfer: true})
 	must(t, err)
 	if !vote.GetVoteGranted() || vote.GetTerm() != term {
-		t.Fatalf("%v", vote)
+		t.Fatalf("RequestVote() = %v, want the vote granted in term %d", vote, term)
 	}
 	if h := vote.GetHeader(); h.GetFromNode() != 1 || h.GetToReplica() != 2 || h.GetFromReplica() != 1 || h.GetGroupId() != 1 ||
 		h.GetClusterId() != "test" || h.GetStartNumber() != 1 || len(h.GetBootId()) != 16 {
-		t.Errorf("answered with header %v", h)
+		t.Errorf("RequestVote() response header = %v, want node 1, replica 1 to 2, group 1, cluster \"test\", start number 1 and a 16-byte boot ID", h)
 	}
 	app, err := p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: term, LeaderId: 2, PrevLogIndex: 1, PrevLogTerm: 1,
 		Entries: []*raftv1.LogEntry{{Term: term}}, LeaderCommit: 2})
 	must(t, err)
 	if !app.GetSuccess() || app.GetTerm() != term {
-		t.Fatalf("%v", app)
+		t.Fatalf("AppendEntries() = %v, want success in term %d", app, term)
 	}
 	app, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 3), Term: term - 1, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1})
 	must(t, err)
 	if app.GetSuccess() || app.GetTerm() != term {
-		t.Fatalf("a stale leader was answered %v", app)
+		t.Fatalf("AppendEntries() from a stale leader = %v, want a rejection with term %d", app, term)
 	}
 }
 
@@ -88,6 +88,6 @@ func TestPeersMapErrorsToCodes(t *testing.T) {
 func wantCode(t *testing.T, err error, want codes.Code) {
 	t.Helper()
 	if status.Code(err) != want {
-		t.Fatalf("%v, want %v", err, want)
+		t.Fatalf("call returned %v, want gRPC code %v", err, want)
 	}
 }

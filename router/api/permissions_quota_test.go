@@ -24,7 +24,7 @@ func TestAlterConfigsACLCannotSetPasswords(t *testing.T) {
 		"one password of several":   {Name: "ada", Keys: dummySCRAMKeys(string(scram.SHA512)), Partly: true},
 	} { // order does not matter
 		if _, err := g.accessClient.AlterUser(g.contextAs("ada"), req); err == nil || rpcErrorFromStatus(err).reason != reason.NotAllowed {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("AlterUser(%s) with only the alter-configs ACL = %v, want NOT_ALLOWED", name, err)
 		}
 	}
 }

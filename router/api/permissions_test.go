@@ -199,7 +199,7 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 	want := func(as, what string, may bool) {
 		t.Helper()
 		if err := a.call(g.contextAs(as)); passedAuthorization(err) != may {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s %s = %v, want authorized = %v", a.rpcName, what, err, may)
 		}
 	}
 	want("", "as nobody", len(rules) == 0)
@@ -274,12 +274,12 @@ func checkPermissionsDoc(t *testing.T, table string) {
 	head, rest, found := strings.Cut(string(page), begin)
 	was, tail, more := strings.Cut(rest, end)
 	if !found || !more {
-		t.Fatalf("%s has no table of RPCs with a heading behind it", permissionsDocPath)
+		t.Fatalf("cannot find the RPC table in %s, want the table followed by a heading", permissionsDocPath)
 	}
 	if *updateDocs {
 		must(t, os.WriteFile(permissionsDocPath, []byte(head+begin+table+end+tail), 0o644))
 	} else if was != table {
-		t.Errorf("%s is not what the calls need: go test ./router/api -run TestPermissionsOfEveryRPC -update\n%s", permissionsDocPath, table)
+		t.Errorf("%s is out of date (run go test ./router/api -run TestPermissionsOfEveryRPC -update), want table:\n%s", permissionsDocPath, table)
 	}
 }
 
@@ -291,7 +291,7 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 	topics, err := g.adminClient.ListTopics(g.contextAs("ada"), &multiraftv1.ListTopicsRequest{})
 	must(t, err)
 	if len(topics.GetTopics()) != 1 || topics.GetTopics()[0].GetName() != "orders" {
-		t.Errorf("listed are %v", topics.GetTopics())
+		t.Errorf("ListTopics() as a user who may describe one topic = %v, want only orders", topics.GetTopics())
 	}
 	secret, _ := g.core.Table().Meta.TopicByName("secret")
 	consumers := multiraftv1.NewConsumerServiceClient(g.clientConn)
@@ -300,7 +300,7 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 	group, err := consumers.DescribeConsumerGroup(g.contextAs("ada"), &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
 	must(t, err)
 	if len(group.GetPositions()) != 1 || strings.Contains(group.String(), "secret") {
-		t.Errorf("a group shows %v", group)
+		t.Errorf("DescribeConsumerGroup() = %v, want 1 position and no mention of the hidden topic \"secret\"", group)
 	}
 	by := func(id uint64) *rpcError {
 		_, err := g.logClient.Read(g.contextAs("ada"), readRequestFromStart(id, 0))

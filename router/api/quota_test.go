@@ -74,7 +74,7 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 	must(t, err)
 	for _, use := range []access.Use{access.Appends, access.Reads} {
 		if here, there := owed(at, use), owed(other, use); here == 0 || there != 0 {
-			t.Errorf("%s: ada owes %v where it happened, and %v where it was asked for", use, here, there)
+			t.Errorf("quota Owed(%s) = %v on the serving node and %v on the forwarding node, want nonzero and 0", use, here, there)
 		}
 	}
 }

@@ -98,11 +98,11 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 			req.ToOffset, req.MaxBytes = &x.to, maxBytes
 			got, err := n.readRecords(ctx, req)
 			if got != x.withoutGaps || (err != nil) != x.failsWithoutGaps || err != nil && rpcErrorFromStatus(err).reason != reason.OffsetGap {
-				t.Errorf("%v returned %q, %v", req, got, err)
+				t.Errorf("Read(%v) = %q, %v, want %q (OFFSET_GAP error: %v)", req, got, err, x.withoutGaps, x.failsWithoutGaps)
 			}
 			req.TakesGaps = true
 			if got, err := n.readRecords(ctx, req); got != x.withGaps || err != nil {
-				t.Errorf("%v returned %q, %v", req, got, err)
+				t.Errorf("Read(%v) = %q, %v, want %q", req, got, err, x.withGaps)
 			}
 		}
 	}
@@ -129,7 +129,7 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 	for _, isRetry := range []bool{false, true} {
 		receipt, err := n.appendItem(ctx, first)
 		if err != nil || receipt.GetFirstOffset() != 10 || receipt.GetCount() != 2 || receipt.GetDuplicate() != isRetry {
-			t.Errorf("retry %v: %v, %v", isRetry, receipt, err)
+			t.Errorf("append with keep_offsets = %v, %v, want 2 records from offset 10 and duplicate = %v", receipt, err, isRetry)
 		}
 	}
 	wantRejected(newItemAtOffset(t, topic, recordbatch.Producer{ID: 7, Sequence: 2}, 12, "c"), reason.OffsetInUse)
@@ -138,7 +138,7 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 	plain := encodeBatch(t, recordbatch.Producer{ID: 7, Sequence: 2}, "c")
 	partition.MarkToKeepOriginalOffsets(plain, 100)
 	if receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain)); err != nil || receipt.GetFirstOffset() != 13 {
-		t.Errorf("plain append: %v, %v", receipt, err)
+		t.Errorf("append without keep_offsets = %v, %v, want first offset 13", receipt, err)
 	}
 }
 
@@ -220,13 +220,13 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	must(t, n.services.broker.Reader.Read(ctx, req, sink))
 	first, last := sink.responses[0], sink.responses[len(sink.responses)-1]
 	if first.GetEndOffset() != 2 || last.GetEndOffset() != 3 || last.GetNextOffset() != 3 || last.GetCompaction().GetHorizon() != 3 {
-		t.Errorf("responses: %v", sink.responses)
+		t.Errorf("Read() during compaction = %v, want end offset 2 first, and end offset, next offset and horizon 3 last", sink.responses)
 	}
 	req.ToOffset = new(int64(2))
 	for mayMove, want := range map[bool]string{false: "0:1", true: "0:1 2:new"} { // the order does not matter
 		req.EndMayMove = mayMove
 		if got, err := n.readRecords(ctx, req); got != want || err != nil {
-			t.Errorf("%v returned %q, %v", req, got, err)
+			t.Errorf("Read(%v) = %q, %v, want %q", req, got, err, want)
 		}
 	}
 }
@@ -257,7 +257,7 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 	req := readRequestFromOffset(topic, 0)
 	req.TakesGaps, req.ToOffset = true, new(int64(1))
 	if got, err := follower.readRecords(ctx, req); got != "0:old" || err != nil {
-		t.Fatalf("before compaction: %q, %v", got, err)
+		t.Fatalf("Read() on a follower before compaction = %q, %v, want \"0:old\"", got, err)
 	}
 	unfreeze := follower.interceptingCore.freezeStore(t)
 	follower.appendKeyedValues(ctx, topic, "a=new")
@@ -269,7 +269,7 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 	req.EndMayMove = true
 	for _, n := range []*testNode{follower, relay} {
 		if got, err := n.readRecords(ctx, req); got != "1:new" || err != nil {
-			t.Errorf("node %d returned %q, %v", n.id, got, err)
+			t.Errorf("node %d: Read() after compaction = %q, %v, want \"1:new\"", n.id, got, err)
 		}
 		_, err = n.readRecords(ctx, readRequestFromStart(topic, 0))
 		wantReason(t, err, reason.OffsetGap)

@@ -68,11 +68,11 @@ func TestReadStartAndEndPositions(t *testing.T) {
 		must(t, err)
 		if !slices.Equal(got, tc.want) || first.GetNextOffset() != tc.next || first.GetEndOffset() != tc.end ||
 			first.GetHighWatermark() != 5 || first.GetLogStart() != 0 || len(first.GetBatches()) != 0 {
-			t.Errorf("%s: %v after %v", name, got, first)
+			t.Errorf("Read(%s) = %v with first response %v, want %v with next offset %d, end offset %d, high watermark 5, log start 0 and no batches", name, got, first, tc.want, tc.next, tc.end)
 		}
 	}
 	if n.routerCounters.ReadBatches.Load() == 0 || n.routerCounters.ReadBytes.Load() == 0 {
-		t.Error("reads are not counted")
+		t.Error("counter ReadBatches or ReadBytes is 0 after reads, want both positive")
 	}
 }
 
@@ -100,7 +100,7 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 	first, err := rpc.Recv()
 	must(t, err)
 	if first.GetEndOffset() != -1 {
-		t.Fatalf("%v", first)
+		t.Fatalf("first response of a tailing read = %v, want end offset -1", first)
 	}
 	for i := range 5 {
 		<-waits
@@ -110,16 +110,16 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 		records, err := recordbatch.Decode(resp.GetBatches()[0])
 		must(t, err)
 		if len(resp.GetBatches()) != 1 || records[0].Offset != int64(i) || string(records[0].Value) != fmt.Sprint(i) {
-			t.Fatalf("record %d: %v", i, records)
+			t.Fatalf("tailing read returned %v, want one batch with offset and value %d", records, i)
 		}
 	}
 	last := <-waits
 	if len(canceled) != 0 {
-		t.Error("a wait was canceled that had its answer")
+		t.Error("tailing read sent CancelWaitReadable before the client canceled, want none")
 	}
 	cancel()
 	if id := <-canceled; id != last {
-		t.Errorf("wait %d was canceled, not %d", id, last)
+		t.Errorf("canceling the read canceled wait ID %d, want %d", id, last)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestEmptyReplicaReturnsLeaderWatermark(t *testing.T) {
 	// The response must have the leader's high watermark, so that the reader knows that records
 	// exist.
 	if first.GetHighWatermark() != 1 {
-		t.Errorf("%v, and the log has one record", first)
+		t.Errorf("first Read() response from an empty replica = %v, want the leader's high watermark 1", first)
 	}
 	cancel()
 	testkit.Eventually(t, "the reader has gone", func() bool { return n.activeReadCount() == 0 })
@@ -186,11 +186,11 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 	second, err := rpc.Recv()
 	must(t, err)
 	if first.GetEndOffset() != 3 || second.GetNextOffset() != 1 || second.GetHighWatermark() != 1 {
-		t.Fatalf("%v, then %v", first, second)
+		t.Fatalf("Read() on a lagging replica = %v, then %v, want end offset 3, then next offset and high watermark 1", first, second)
 	}
 	wait := <-waits
 	if wait.Offset != 1 {
-		t.Fatalf("waits for offset %d", wait.Offset)
+		t.Fatalf("Read() on a lagging replica waits for offset %d, want 1", wait.Offset)
 	}
 	testkit.Eventually(t, "the records are here", func() bool { return firstPartitionReplica(behind).Board.Load().HighWatermark == 3 })
 	behind.interceptingCore.setInterceptFunc(nil)
@@ -199,7 +199,7 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 	rest, _, err := readAllRecords(t, rpc)
 	must(t, err)
 	if !slices.Equal(rest, []string{"1:b", "2:c"}) {
-		t.Fatalf("then came %v", rest)
+		t.Fatalf("records read after the replica caught up = %v, want [1:b 2:c]", rest)
 	}
 }
 

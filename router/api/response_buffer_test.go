@@ -86,7 +86,7 @@ func (n *testNode) fillTopic(ctx context.Context, topic uint64, records int64) {
 	must(n.t, rpc.CloseSend())
 	for _, r := range readAllAppendResults(n.t, rpc) {
 		if r.GetReceipt() == nil {
-			n.t.Fatalf("%v", r)
+			n.t.Fatalf("Append result while filling the topic = %v, want a receipt", r)
 		}
 	}
 }
@@ -115,10 +115,10 @@ func TestSlowReaderIsDisconnected(t *testing.T) {
 		return sending == 1 && bytes > broker.ReadBytesDefault
 	})
 	if v := views.Load(); v != 0 {
-		t.Errorf("%d images of the store are open", v)
+		t.Errorf("blocked read keeps %d store read views open, want 0", v)
 	}
 	if bytes, _ := n.responseBufferUsage(); bytes > 2*broker.ReadBytesDefault {
-		t.Errorf("it holds %d bytes", bytes)
+		t.Errorf("blocked read holds %d bytes of the response buffer, want at most %d", bytes, 2*broker.ReadBytesDefault)
 	}
 	waiting := n.services.broker.ResponseBuffer.NewReservation(ctx, "127.0.0.1", false)
 	must(t, waiting.Take(ctx, hostBufferBytesMax))
@@ -129,7 +129,7 @@ func TestSlowReaderIsDisconnected(t *testing.T) {
 	}
 	wantCode(t, err, codes.Unavailable)
 	if got := n.routerCounters.Shed.Severed.Load(); got != 1 {
-		t.Errorf("%d clients severed, want 1", got)
+		t.Errorf("Shed.Severed after disconnecting a slow reader = %d, want 1", got)
 	}
 }
 
@@ -154,14 +154,14 @@ func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 	resp, err = rpc.Recv()
 	must(t, err)
 	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {
-		t.Errorf("%v", resp)
+		t.Errorf("Read() response after catching up = %v, want no batches, next offset and high watermark %d, and end offset -1", resp, records)
 	}
 	testkit.Eventually(t, "nothing is held", func() bool { bytes, sending := n.responseBufferUsage(); return bytes == 0 && sending == 0 })
 	n.appendValues(ctx, topic, 0, "one more")
 	resp, err = rpc.Recv()
 	must(t, err)
 	if len(resp.GetBatches()) != 1 || resp.GetNextOffset() != records+1 {
-		t.Errorf("%v", resp)
+		t.Errorf("Read() response after one more append = %v, want 1 batch and next offset %d", resp, records+1)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 		}
 	}
 	if at == nil || other == nil {
-		t.Fatal("the partition is not on one of two nodes")
+		t.Fatal("setup: partition 0 is on both nodes or neither, want exactly one")
 	}
 	rpc := other.startSlowRead(ctx, topic)
 	// The relaying node buffers as much data as the gRPC window between the two nodes allows.
@@ -213,7 +213,7 @@ func TestAppendResultsUseResponseBuffer(t *testing.T) {
 	k.completeHeldProposals(actors.ProposeResult{Err: actors.ErrOverloaded})
 	must(t, rpc.CloseSend())
 	if got := len(readAllAppendResults(t, rpc)); got != items {
-		t.Errorf("%d results", got)
+		t.Errorf("Append returned %d results, want %d", got, items)
 	}
 	testkit.Eventually(t, "nothing is held", func() bool { bytes, _ := n.responseBufferUsage(); return bytes == 0 })
 }

@@ -44,7 +44,7 @@ func TestWrongClusterErrorNamesBothIDs(t *testing.T) {
 	_, err := newSingleNode(t).adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterIDMetadataKey, "another"), &multiraftv1.ListTopicsRequest{})
 	wantReason(t, err, reason.WrongCluster)
 	if f := rpcErrorFromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
-		t.Errorf("%q with %v", f.message, f.metadata)
+		t.Errorf("WRONG_CLUSTER error = %q with metadata %v, want both cluster IDs in the message and cluster_id \"test\"", f.message, f.metadata)
 	}
 }
 
@@ -59,7 +59,7 @@ func TestResponseCarriesClusterID(t *testing.T) {
 		_, err := n.adminClient.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
 		must(t, err)
 		if got := answered.Get(clusterIDMetadataKey); len(got) != 1 || got[0] != "test" {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("cluster ID header in the response to a call %s = %v, want [test]", name, got)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 	leader, other := c.leaderAndFollower()
 	foreign := newSingleNode(t)
 	if id := foreign.createTopic(ctx, "users", 1, 1); id != topic {
-		t.Fatalf("the topics have the ids %d and %d: nothing could be mistaken", topic, id)
+		t.Fatalf("setup: topic IDs in the two clusters = %d and %d, want them equal", topic, id)
 	}
 	leader.server.Close()
 	lis, err := net.Listen("tcp", leader.addr)
@@ -94,10 +94,10 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 	sendItems(t, rpc, item())
 	must(t, rpc.CloseSend())
 	if rs := readAllAppendResults(t, rpc); len(rs) != 1 || rs[0].GetError().GetReason() != "NO_LEADER" {
-		t.Errorf("%v, though it is known that nothing was stored", rs)
+		t.Errorf("Append forwarded to another cluster = %v, want one NO_LEADER result", rs)
 	}
 	if high := firstPartitionReplica(foreign).Board.Load().HighWatermark; high != 0 {
-		t.Errorf("the other cluster has taken %d records", high)
+		t.Errorf("the other cluster stored %d forwarded records, want 0", high)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestNodeThatMissedRecoveryRejectsCalls(t *testing.T) {
 	for met, refused := range map[string]bool{"": false, "6": false, "7": false, "8": true, "no number": false} {
 		err := recovered.checkRequestedCluster(metadata.Pairs(recoveryNumberMetadataKey, met))
 		if (err != nil) != refused {
-			t.Errorf("a caller that has met recovery %q: %v", met, err)
+			t.Errorf("checkRequestedCluster(recovery number %q) on a node at recovery 7 = %v, want error: %v", met, err, refused)
 		}
 	}
 }

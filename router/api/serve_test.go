@@ -41,7 +41,7 @@ func TestServeListenErrorAndCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	svc := new(closeCountingService)
 	if err := Serve(ctx, lis.Addr().String(), svc); err == nil || !strings.Contains(err.Error(), "address already in use") {
-		t.Fatalf("%v", err)
+		t.Fatalf("Serve() on a bound address = %v, want \"address already in use\"", err)
 	}
 	must(t, lis.Close())
 	ended := make(chan error, 1)
@@ -54,7 +54,7 @@ func TestServeListenErrorAndCancel(t *testing.T) {
 	cancel()
 	must(t, <-ended)
 	if *svc != 1 {
-		t.Fatalf("the service was closed %d times", *svc)
+		t.Fatalf("Serve() closed the service %d times, want 1", *svc)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestServerReportsListenerFailure(t *testing.T) {
 	must(t, lis.Close())
 	<-s.Done()
 	if s.Err() == nil {
-		t.Fatal("no reason")
+		t.Fatal("Err() after the listener closed = nil, want an error")
 	}
 	s.Close()
 	s.Close()
@@ -81,7 +81,7 @@ func TestServerHealthAndReflection(t *testing.T) {
 		resp, err := healthv1.NewHealthClient(n.clientConn).Check(ctx, &healthv1.HealthCheckRequest{Service: name})
 		must(t, err)
 		if resp.GetStatus() != healthv1.HealthCheckResponse_SERVING {
-			t.Errorf("%q: %v", name, resp)
+			t.Errorf("health Check(%q) = %v, want SERVING", name, resp)
 		}
 	}
 	stream, err := reflectionv1.NewServerReflectionClient(n.clientConn).ServerReflectionInfo(ctx)
@@ -90,7 +90,7 @@ func TestServerHealthAndReflection(t *testing.T) {
 	resp, err := stream.Recv()
 	must(t, err)
 	if got := len(resp.GetListServicesResponse().GetService()); got < 4 {
-		t.Errorf("reflection lists %d services", got)
+		t.Errorf("reflection lists %d services, want at least 4", got)
 	}
 	must(t, stream.CloseSend())
 	watch, err := healthv1.NewHealthClient(n.clientConn).Watch(ctx, &healthv1.HealthCheckRequest{})
@@ -101,7 +101,7 @@ func TestServerHealthAndReflection(t *testing.T) {
 	second, err := watch.Recv()
 	must(t, err)
 	if first.GetStatus() != healthv1.HealthCheckResponse_SERVING || second.GetStatus() != healthv1.HealthCheckResponse_NOT_SERVING {
-		t.Errorf("watched %v, then %v", first, second)
+		t.Errorf("health Watch() across Close() = %v, then %v, want SERVING, then NOT_SERVING", first, second)
 	}
 }
 
@@ -115,10 +115,10 @@ func TestNodeStatusListsLocalReplicas(t *testing.T) {
 	one, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: slices.Repeat([]uint64{3, 99}, 1000)})
 	must(t, err)
 	if len(all.GetReplicas()) != 3 || all.GetNodeId() != 1 || all.GetStartNumber() != 1 || all.GetMetadataApplied() == 0 {
-		t.Errorf("%v", all)
+		t.Errorf("NodeStatus() = %v, want 3 replicas, node ID 1, start number 1 and a nonzero applied metadata index", all)
 	}
 	if len(one.GetReplicas()) != 1 || one.GetReplicas()[0].GetGroupId() != 3 || one.GetReplicas()[0].GetRole() != multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
-		t.Errorf("%v", one)
+		t.Errorf("NodeStatus(groups 3 and 99, repeated) = %v, want only the leader replica of group 3", one)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 		Rack: strings.Repeat("r", 5<<20)})
 	wantReason(t, err, reason.InvalidArgument)
 	if after := h.Board.Load().Last; after != before {
-		t.Errorf("the log went from %d to %d", before, after)
+		t.Errorf("last metadata log index after an invalid RegisterNode() = %d, want %d (unchanged)", after, before)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestErrorTruncatesLongTopicName(t *testing.T) {
 	_, err := n.logClient.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
 	wantReason(t, err, reason.UnknownTopic)
 	if got := len(rpcErrorFromStatus(err).message); got > 200 {
-		t.Errorf("an error of %d bytes", got)
+		t.Errorf("Describe(1 MiB topic name) returned an error of %d bytes, want at most 200", got)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	// createTopic sends the same request ID again, so this call must return the existing topic.
 	again := c.nodes[3].createTopic(ctx, "t", 2, 3)
 	if again != 1 {
-		t.Fatalf("a second topic %d", again)
+		t.Fatalf("CreateTopic() with a repeated request ID = topic %d, want the existing topic 1", again)
 	}
 	// This request is never sent. The test uses it to build a topic that has no replicas, and whose
 	// partitions therefore never get leaders.
@@ -174,7 +174,7 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	short, cancel := context.WithCancel(ctx)
 	topic, ok := leader.core.Table().Meta.TopicByName("t")
 	if !ok {
-		t.Fatal("the topic is gone")
+		t.Fatal("TopicByName(\"t\") on the metadata leader found nothing, want the created topic")
 	}
 	// Wait until this node's replicas know their leaders. CreateTopic does not guarantee that,
 	// because it may have learned the leaders from another node.
@@ -189,11 +189,11 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	})
 	cancel()
 	if !leader.services.broker.TopicAdmin.AwaitLeaders(short, topic) {
-		t.Error("leaders that are there were waited for")
+		t.Error("AwaitLeaders(canceled context, topic with leaders) = false, want true")
 	}
 	uncreated := topicWithoutHostedReplicas(req)
 	if leader.services.broker.TopicAdmin.AwaitLeaders(short, uncreated) {
-		t.Error("ready without leaders")
+		t.Error("AwaitLeaders(topic without leaders) = true, want false")
 	}
 }
 
@@ -205,14 +205,14 @@ func TestEveryCounterHasANameAndHelp(t *testing.T) {
 	c.Each(func(name, label, value, help string, v uint64) {
 		key := name + label + value
 		if seen[key] || help == "" || !strings.HasSuffix(name, "_total") {
-			t.Errorf("%s %s=%s: %q", name, label, value, help)
+			t.Errorf("Each() reported counter %s{%s=%s} with help %q, want a unique series, a _total suffix and help text", name, label, value, help)
 		}
 		if seen[key] = true; name == "router_forwarded_total" {
 			forwarded = v
 		}
 	})
 	if forwarded != 3 || len(seen) < 10 {
-		t.Errorf("%d counters, forwarded %d", len(seen), forwarded)
+		t.Errorf("Each() reported %d counters and router_forwarded_total %d, want at least 10 counters and the value 3", len(seen), forwarded)
 	}
 }
 
@@ -232,7 +232,7 @@ func TestConnectionLimitExemptions(t *testing.T) {
 		{multiraftv1.LogService_Describe_FullMethodName, passedOn, true, true},
 	} {
 		if got := allowedAboveConnLimit(&tap.Info{FullMethodName: c.method, Header: c.header}, c.ofNode); got != c.want {
-			t.Errorf("%+v: %v", c, got)
+			t.Errorf("allowedAboveConnLimit(%+v) = %v, want %v", c, got, c.want)
 		}
 	}
 	pause := time.Duration(0)
@@ -242,7 +242,7 @@ func TestConnectionLimitExemptions(t *testing.T) {
 		}
 	}
 	if pause != connectionRetryDelay {
-		t.Errorf("others are asked to wait %v, want %v", pause, connectionRetryDelay)
+		t.Errorf("retry delay of tooManyConnectionsError() = %v, want %v", pause, connectionRetryDelay)
 	}
 }
 
@@ -251,7 +251,7 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 	must(t, err)
 	mib := func(n int) string { return fmt.Sprintf("%d MiB", n>>20) }
 	if extraAdminConnsMax != 64 || extraNodeConnsMax != 64 {
-		t.Error("docs/limits.md lists 64 reserved slots for any host and 64 for hosts of nodes")
+		t.Errorf("extraAdminConnsMax = %d and extraNodeConnsMax = %d, want 64 each as in docs/limits.md", extraAdminConnsMax, extraNodeConnsMax)
 	}
 	for what, want := range map[string]string{
 		"Connections":                        "`--client-connections-max`",

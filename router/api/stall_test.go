@@ -62,13 +62,13 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 	other.appendValues(ctx, topic, 0, "after")
 	disk.stallMu.Unlock()
 	if err := <-stuck; err != nil && rpcErrorFromStatus(err).reason != reason.OutcomeUnknown {
-		t.Errorf("the append to the stalled leader: %v", err)
+		t.Errorf("AppendOnce() on the stalled leader = %v, want success or OUTCOME_UNKNOWN", err)
 	}
 	testkit.Eventually(t, "all replicas are alike again", func() bool {
 		a, b := firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load()
 		return !a.Stalled && a.Applied == b.Applied && a.Hash == b.Hash
 	})
 	if n := leader.actorCounters.StallHandovers.Load(); n == 0 {
-		t.Errorf("no handover was attempted: %+v; other: %+v", firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load())
+		t.Errorf("StallHandovers after the leader's disk stalled = 0, want at least 1; old leader: %+v; other replica: %+v", firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load())
 	}
 }

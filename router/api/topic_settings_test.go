@@ -74,14 +74,14 @@ func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 		b := n.readBatches(&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, TakesCompressed: x.takesCompressed, TakesLogAppendTime: x.takesLogAppendTime})[0]
 		info, err := recordbatch.Check(b)
 		if must(t, err); info.LogAppendTime != x.takesLogAppendTime || info.Compression != int(x.want) {
-			t.Errorf("%+v: header %+v", x, info)
+			t.Errorf("Read(%+v) returned batch header %+v, want LogAppendTime %v and codec %v", x, info, x.takesLogAppendTime, x.want)
 		}
 		plain, err := recordbatch.Inflate(b)
 		must(t, err)
 		records, err := recordbatch.Decode(plain)
 		must(t, err)
 		if at := records[0].TimestampMillis; at < testStartTime.Add(-time.Hour).UnixMilli() || records[1].TimestampMillis != at || string(records[1].Value) != "b" {
-			t.Errorf("%+v: records %+v", x, records)
+			t.Errorf("Read(%+v) = %+v, want both records stamped with the append time and the second value \"b\"", x, records)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 		resp, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
 			Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, RetentionBytes: proto.Int64(5 * size)})
 		if err == nil && (resp.GetTopicId() != topic || resp.GetRetention().GetRetentionBytes() != 5*size || resp.GetRetention().GetRetentionMs() != 0) {
-			t.Errorf("%v", resp)
+			t.Errorf("AlterTopic() = %v, want topic %d with a retention of %d bytes and 0 ms", resp, topic, 5*size)
 		}
 		return err
 	})
@@ -50,19 +50,19 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 	desc, err := n.logClient.Describe(ctx, describeRequestForTopic("t"))
 	must(t, err)
 	if desc.GetRetentionBytes() != 5*size || desc.GetPartitions()[0].GetLogStart() != 15 {
-		t.Fatalf("%v", desc)
+		t.Fatalf("Describe() = %v, want a retention of %d bytes and log start 15", desc, 5*size)
 	}
 	rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 	must(t, err)
 	if got, _, _ := readAllRecords(t, rpc); len(got) != 5 {
-		t.Fatalf("%d records from the start, want 5", len(got))
+		t.Fatalf("Read() from the log start returned %d records, want 5", len(got))
 	}
 	rpc, err = n.logClient.Read(ctx, readRequestFromOffset(topic, 14))
 	must(t, err)
 	_, err = rpc.Recv()
 	wantReason(t, err, reason.OffsetOutOfRange)
 	if f := rpcErrorFromStatus(err); f.metadata["start_offset"] != "15" || f.metadata["high_watermark"] != "20" {
-		t.Fatalf("%v", f.metadata)
+		t.Fatalf("error metadata of Read(offset 14) = %v, want start_offset 15 and high_watermark 20", f.metadata)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 	retryWhileRetriable(t, func() error { return alter(n) })
 	mu.Lock()
 	if len(told) != 3 {
-		t.Errorf("got notifications %v, want three groups", told)
+		t.Errorf("AlterTopic() sent RecheckRetentionSettings to groups %v, want 3 groups", told)
 	}
 	mu.Unlock()
 
@@ -149,7 +149,7 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 		resp, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}})
 		must(t, err)
 		if resp.GetTopicId() != old || resp.GetWasDeleted() != (again == 1) {
-			t.Fatalf("%v", resp)
+			t.Fatalf("DeleteTopic() call %d = %v, want topic %d and was_deleted = %v", again+1, resp, old, again == 1)
 		}
 	}
 	_, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}})
@@ -159,7 +159,7 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 	resp, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: id})
 	must(t, err)
 	if resp.GetTopicId() == old {
-		t.Fatal("a topic created again under a name has the id of the one before")
+		t.Fatalf("CreateTopic() with a deleted topic's name reused ID %d, want a new ID", old)
 	}
 	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, old, 0, encodeBatch(t, recordbatch.None, "v"))})
 	wantReason(t, err, reason.UnknownTopic)
@@ -167,7 +167,7 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 	rpc, err := n.logClient.Read(ctx, readRequestFromStart(resp.GetTopicId(), 0))
 	must(t, err)
 	if got, _, _ := readAllRecords(t, rpc); !slices.Equal(got, []string{"0:w"}) {
-		t.Fatalf("the new topic holds %q", got)
+		t.Fatalf("Read() of the recreated topic = %q, want only \"0:w\"", got)
 	}
 }
 
@@ -184,7 +184,7 @@ func TestDiskFullRejectsAppendsButServesReads(t *testing.T) {
 		rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 		must(t, err)
 		if got, _, _ := readAllRecords(t, rpc); !slices.Equal(got, []string{"0:v"}) {
-			t.Fatalf("%v: %q", level, got)
+			t.Fatalf("Read() at disk space level %v = %q, want only \"0:v\"", level, got)
 		}
 		_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
 		must(t, err)
@@ -213,7 +213,7 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 	health, err := leader.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 	must(t, err)
 	if health.GetHealthy() || len(health.GetReasons()) != 1 || !strings.Contains(health.GetReasons()[0].GetWhat(), "is nearly full") {
-		t.Fatalf("%v", health)
+		t.Fatalf("ClusterHealth() with one full disk = %v, want unhealthy with one reason containing \"is nearly full\"", health)
 	}
 	leader.appendValues(ctx, topic, 0, "v")
 	full(2)
@@ -243,7 +243,7 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 	}
 	first.diskSpace.Set(actors.DiskSpaceLow)
 	if appended() {
-		t.Fatal("an append went through though two disks of three are full")
+		t.Fatal("AppendOnce() succeeded with two of three disks full, want an error")
 	}
 	for _, n := range c.nodes {
 		if n != first {
@@ -252,7 +252,7 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 	}
 	testkit.Eventually(t, "it is appended to", appended)
 	if leader, _ := c.leaderAndFollower(); leader == first {
-		t.Fatal("by the node whose disk is full")
+		t.Fatal("the node with the full disk is still the leader, want leadership transferred")
 	}
 }
 

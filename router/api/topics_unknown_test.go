@@ -28,12 +28,12 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 			must(t, rpc.CloseSend())
 			got := readAllAppendResults(t, rpc)
 			if len(got) != 1 || got[0].GetError() == nil {
-				t.Fatalf("%v", got)
+				t.Fatalf("Append to an unknown topic = %v, want one error result", got)
 			}
 			if r := reason.FromName(got[0].GetError().GetReason()); r != reason.Unspecified {
 				return rpcErrorf(r, "%s", got[0].GetError().GetMessage())
 			}
-			t.Fatalf("%v", got)
+			t.Fatalf("Append to an unknown topic = %v, want an error with a known reason", got)
 			return nil
 		},
 		"read": func() error {

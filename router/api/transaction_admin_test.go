@@ -93,7 +93,7 @@ func TestTransactionalIDACLs(t *testing.T) {
 		described, err := c.DescribeTransaction(g.contextAs(user), &multiraftv1.DescribeTransactionRequest{TransactionalId: "own"})
 		must(t, err)
 		if len(listed.GetTransactions()) != want.ids || listed.GetTransactions()[0].GetTransactionalId() != "own" || len(described.GetTopics()) != want.topics {
-			t.Errorf("%s sees %v and %v", user, listed, described)
+			t.Errorf("user %s: ListTransactions() = %v and DescribeTransaction() = %v, want %d IDs with \"own\" first, and %d topics", user, listed, described, want.ids, want.topics)
 		}
 	}
 }

@@ -79,17 +79,17 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 	resp, err := n.adminClient.DeleteTopic(ctx, byID)
 	must(t, err)
 	if resp.GetKeptMs() != metadata.UndeletePeriodMillisDefault || resp.GetWasDeleted() {
-		t.Errorf("%v", resp)
+		t.Errorf("DeleteTopic() = %v, want kept_ms %d and was_deleted false", resp, metadata.UndeletePeriodMillisDefault)
 	}
 	again, err := n.adminClient.DeleteTopic(ctx, byID)
 	must(t, err)
 	if !again.GetWasDeleted() {
-		t.Errorf("again: %v", again)
+		t.Errorf("second DeleteTopic() = %v, want was_deleted true", again)
 	}
 	list, err := n.adminClient.ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 	must(t, err)
 	if d := list.GetTopics(); len(d) != 1 || d[0].GetName() != "t" || d[0].GetTopicId() != old || d[0].GetRecordBytes() == 0 || d[0].GetEndsMs() != d[0].GetDeletedMs()+list.GetKeepMs() {
-		t.Errorf("%v", list)
+		t.Errorf("ListDeletedTopics() = %v, want only topic t with ID %d, a nonzero size and ends_ms = deleted_ms + keep_ms", list, old)
 	}
 	newer := n.createTopic(ctx, "t", 1, 1)
 	byName := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "t"}}
@@ -99,12 +99,12 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 	back, err := n.adminClient.UndeleteTopic(ctx, byName)
 	must(t, err)
 	if back.GetTopicId() != old || back.GetName() != "back" || !back.GetReady() || newer == old {
-		t.Errorf("%v", back)
+		t.Errorf("UndeleteTopic() = %v, want ready topic \"back\" with ID %d, distinct from the recreated topic's ID %d", back, old, newer)
 	}
 	desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "back"}, Linearizable: true})
 	must(t, err)
 	if desc.GetPartitions()[0].GetHighWatermark() != 1 {
-		t.Errorf("%v", desc)
+		t.Errorf("Describe() of the undeleted topic = %v, want high watermark 1", desc)
 	}
 	now := &multiraftv1.DeleteTopicRequest{Topic: byID.GetTopic(), Now: true}
 	_, err = n.adminClient.DeleteTopic(ctx, byID)
@@ -132,7 +132,7 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 	list, err := g.adminClient.ListDeletedTopics(g.contextAs("ada"), &multiraftv1.ListDeletedTopicsRequest{})
 	must(t, err)
 	if len(list.GetTopics()) != 0 {
-		t.Errorf("she is shown %v", list)
+		t.Errorf("ListDeletedTopics() as a user without ACLs = %v, want no topics", list)
 	}
 	g.changeACLs([]*multiraftv1.AccessRule{parseACL("delete topic:orders", false)}, nil)
 	_, err = undelete("ada", "new")
@@ -141,6 +141,6 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 	back, err := undelete("ada", "new")
 	must(t, err)
 	if back.GetName() != "new" || back.GetRulesLeft() != 1 {
-		t.Errorf("%v", back)
+		t.Errorf("UndeleteTopic() with a new name = %v, want name \"new\" and rules_left 1", back)
 	}
 }
