@@ -23,14 +23,14 @@ func setBaseOffset(b []byte, offset int64) { recordbatch.SetBase(b, offset, 1) }
 func TestValidateReportsAllErrors(t *testing.T) {
 	cfg := Config{Addrs: []string{"nowhere", "a:1", "b:"}, UnreachableTimeout: -1}
 	if err := cfg.Validate(); err == nil || len(err.(interface{ Unwrap() []error }).Unwrap()) != 3 {
-		t.Errorf("config: %v", err)
+		t.Errorf("Config.Validate() with 3 invalid values = %v, want 3 errors", err)
 	}
 	if _, err := Open(Config{}); err == nil {
-		t.Error("the zero Config opens")
+		t.Error("Open(Config{}) succeeded, want an error")
 	}
 	producer := ProducerConfig{BatchBytes: -1, InFlight: 6, DeliveryTimeout: -1}
 	if err := producer.Validate(); err == nil || len(err.(interface{ Unwrap() []error }).Unwrap()) != 3 {
-		t.Errorf("producer config: %v", err)
+		t.Errorf("ProducerConfig.Validate() with 3 invalid fields = %v, want 3 errors", err)
 	}
 }
 
@@ -43,17 +43,17 @@ func TestCreateTopicRetryIsIdempotent(t *testing.T) {
 	})
 	id, ready, err := c.CreateTopic(testContext(t), "t", 3, 2)
 	if err != nil || id != 1 || !ready || calls != 1 {
-		t.Fatalf("id %d, ready %v, %d creations, %v", id, ready, calls, err)
+		t.Fatalf("CreateTopic() with a lost response = ID %d, ready %v, %v after %d creations, want ID 1, ready after 1 creation", id, ready, err, calls)
 	}
 	if _, _, err := c.CreateTopic(testContext(t), "t", 3, 2); !errors.Is(err, TopicExists) {
-		t.Errorf("again: %v", err)
+		t.Errorf("CreateTopic(existing topic) = %v, want TopicExists", err)
 	}
 	if _, _, err := c.CreateTopic(testContext(t), "u", 3, 3); !errors.Is(err, NotEnoughNodes) {
-		t.Errorf("three replicas on two nodes: %v", err)
+		t.Errorf("CreateTopic(3 replicas) on 2 nodes = %v, want NotEnoughNodes", err)
 	}
 	topics, err := c.ListTopics(testContext(t))
 	if err != nil || len(topics) != 1 || topics[0].GetName() != "t" {
-		t.Errorf("topics %v, %v", topics, err)
+		t.Errorf("ListTopics() = %v, %v, want only topic t", topics, err)
 	}
 }
 
@@ -62,17 +62,17 @@ func TestAdminCallsWorkWithNodeDown(t *testing.T) {
 	cluster.StopNode(2)
 	st, err := c.ClusterStatus(testContext(t))
 	if err != nil || len(st.GetNodes()) != 3 || st.GetNodes()[1].GetAlive() {
-		t.Errorf("status %v, %v", st, err)
+		t.Errorf("ClusterStatus() = %v, %v, want 3 nodes with node 2 down", st, err)
 	}
 	health, err := c.ClusterHealth(testContext(t))
 	if err != nil || health.GetHealthy() {
-		t.Errorf("health %v, %v", health, err)
+		t.Errorf("ClusterHealth() with a node down = %v, %v, want unhealthy", health, err)
 	}
 	if g, err := c.DescribeGroup(testContext(t), 1); err != nil || len(g.GetReplicas()) != 3 {
-		t.Errorf("group %v, %v", g, err)
+		t.Errorf("DescribeGroup(1) = %v, %v, want 3 replicas", g, err)
 	}
 	if _, err := c.DescribeGroup(testContext(t), 99); !errors.Is(err, UnknownGroup) {
-		t.Errorf("group 99: %v", err)
+		t.Errorf("DescribeGroup(99) = %v, want UnknownGroup", err)
 	}
 }
 
@@ -84,13 +84,13 @@ func TestCallFailsWhenUnreachable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("error is %v", err)
+		t.Errorf("ListTopics() with the cluster down = %v, want ErrUnreachable", err)
 	}
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
 	if _, err := c.ListTopics(testContext(t)); !errors.Is(err, ErrClosed) {
-		t.Errorf("after close: %v", err)
+		t.Errorf("ListTopics() after Close = %v, want ErrClosed", err)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestCallHonorsContextDeadline(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := c.ListTopics(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("error is %v", err)
+		t.Errorf("ListTopics() with the cluster down = %v, want context.DeadlineExceeded", err)
 	}
 }
 
@@ -118,11 +118,11 @@ func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 		})
 		receipt, err := c.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")})
 		if unknown := fault >= clienttest.UnknownStored; errors.Is(err, OutcomeUnknown) != unknown || unknown && calls != 1 {
-			t.Errorf("fault %d: %v after %d calls", fault, err, calls)
+			t.Errorf("fault %d: AppendOnce() = %v after %d attempts, want OutcomeUnknown = %v and no retry of an unknown outcome", fault, err, calls, unknown)
 		}
 		records, rerr := cluster.Records("t", 0)
 		if rerr != nil || len(records) != i+1 || err == nil && receipt.Offset != int64(i) {
-			t.Errorf("fault %d: %d records, receipt %+v, %v", fault, len(records), receipt, rerr)
+			t.Errorf("fault %d: after AppendOnce, Records() = %d records, %v and the receipt is %+v, want %d records and offset %d on success", fault, len(records), rerr, receipt, i+1, i)
 		}
 	}
 }
@@ -130,17 +130,17 @@ func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 func TestErrorClassification(t *testing.T) {
 	plain := errorFromStatus("read", status.Error(codes.Unavailable, "connection refused"))
 	if !errors.Is(plain, ErrUnreachable) || !plain.retriable() || !plain.mayHaveBeenStored() {
-		t.Errorf("a lost connection: %+v", plain)
+		t.Errorf("errorFromStatus(Unavailable) = %+v, want ErrUnreachable, retriable and possibly stored", plain)
 	}
 	refused := &Error{Op: "append", Code: codes.Unavailable, Reason: NotLeader, Metadata: map[string]string{"leader_id": "3", "leader_addr": "c:1"}}
 	if node, addr := refused.leaderHint(); node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.mayHaveBeenStored() {
-		t.Errorf("not leader: %d, %q", node, addr)
+		t.Errorf("NotLeader error has leader hint %d, %q, want 3, \"c:1\", and neither ErrUnreachable nor possibly stored", node, addr)
 	}
 	if !errors.Is(fmt.Errorf("x: %w", refused), NotLeader) || errors.Is(refused, NoLeader) {
-		t.Error("reasons do not match with errors.Is")
+		t.Error("errors.Is misclassified a NotLeader error, want it to match NotLeader when wrapped and not NoLeader")
 	}
 	if late := errorFromStatus("read", context.DeadlineExceeded); late.Code != codes.DeadlineExceeded || !late.retriable() {
-		t.Errorf("deadline: %+v", late)
+		t.Errorf("errorFromStatus(context.DeadlineExceeded) = %+v, want a retriable DeadlineExceeded", late)
 	}
 }
 
@@ -149,19 +149,19 @@ func TestAddressBookTriesFailedNodesLast(t *testing.T) {
 	d.setNodeAddr(2, "b:1")
 	d.markFailed("b:1", testStartTime, &Error{})
 	if addr := d.usableNodeAddr(2, testStartTime); addr != "" {
-		t.Errorf("a dead node is offered as %q", addr)
+		t.Errorf("usableNodeAddr(2) after markFailed = %q, want no address", addr)
 	}
 	for range 3 {
 		if order := d.addrsToTry(2, testStartTime); len(order) != 3 || order[2] != "b:1" {
-			t.Errorf("order %v", order)
+			t.Errorf("addrsToTry(2) = %v, want 3 addresses with the failed b:1 last", order)
 		}
 	}
 	if order := d.addrsToTry(2, testStartTime.Add(time.Minute)); order[0] != "b:1" {
-		t.Errorf("order after the pause %v", order)
+		t.Errorf("addrsToTry(2) a minute after the failure = %v, want b:1 first", order)
 	}
 	d.markHealthy("b:1")
 	if addr := d.usableNodeAddr(2, testStartTime); addr != "b:1" {
-		t.Errorf("address %q", addr)
+		t.Errorf("usableNodeAddr(2) after markHealthy = %q, want b:1", addr)
 	}
 }
 
@@ -172,9 +172,9 @@ func TestStreamErrorWithRetryAfterIsRetriable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e := appendStreamError(busy.Err()); !e.retriable() || !e.mayHaveBeenStored() {
-		t.Errorf("%+v: retriable %v, maybe stored %v", e, e.retriable(), e.mayHaveBeenStored())
+		t.Errorf("appendStreamError(Overloaded with RetryInfo) = %+v, retriable %v, possibly stored %v, want both true", e, e.retriable(), e.mayHaveBeenStored())
 	}
 	if e := appendStreamError(status.Error(codes.ResourceExhausted, "a message above the limit")); e.retriable() {
-		t.Errorf("%+v is retriable", e)
+		t.Errorf("appendStreamError(ResourceExhausted without RetryInfo) = %+v, want a non-retriable error", e)
 	}
 }

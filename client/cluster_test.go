@@ -35,7 +35,7 @@ func startOtherCluster(t *testing.T, addrs ...string) *clienttest.Cluster {
 func wantWrongCluster(t *testing.T, err error) {
 	t.Helper()
 	if !errors.Is(err, WrongCluster) {
-		t.Fatalf("%v", err)
+		t.Fatalf("request to a different cluster returned %v, want WrongCluster", err)
 	}
 	for _, words := range []string{`belongs to cluster "another"`, `for cluster "6f1b0a52-`, "addresses now belong to a different cluster"} {
 		if !strings.Contains(err.Error(), words) {
@@ -73,7 +73,7 @@ func awaitDisconnect(t *testing.T, p *Producer) {
 	p.client.mu.Unlock()
 	for _, conn := range conns {
 		if !conn.WaitForStateChange(testContext(t), connectivity.Ready) {
-			t.Fatal("a connection outlives its node")
+			t.Fatal("connection is still ready after its node stopped, want it disconnected")
 		}
 	}
 	p.mu.Lock()
@@ -110,7 +110,7 @@ func TestReaderFailsOnWrongCluster(t *testing.T) {
 	appendNumberedRecords(t, newTestProducer(t, other, "users", ProducerConfig{}), 0, 20)
 	rec, err := r.Next(testContext(t))
 	if err == nil {
-		t.Fatalf("got record %q at offset %d, want an error", rec.Value, rec.Offset)
+		t.Fatalf("Next() from a different cluster = %q at offset %d, want an error", rec.Value, rec.Offset)
 	}
 	wantWrongCluster(t, err)
 	_, err = c.ListTopics(testContext(t))
@@ -130,7 +130,7 @@ func TestClientSkipsOtherClustersAddress(t *testing.T) {
 		}
 		r := newTestReader(t, c, ReadConfig{From: Offset(int64(10 + i))})
 		if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "an order" {
-			t.Fatalf("%q, %v", rec.Value, err)
+			t.Fatalf("Next() = %q, %v, want \"an order\"", rec.Value, err)
 		}
 	}
 	elections := 5
@@ -142,7 +142,7 @@ func TestClientSkipsOtherClustersAddress(t *testing.T) {
 		return clienttest.NoLeader
 	})
 	if _, err := c.AppendOnce(testContext(t), "t", 0, Record{}); err != nil || elections != 0 {
-		t.Errorf("%v, with %d refusals to come", err, elections)
+		t.Errorf("AppendOnce() = %v with %d NoLeader faults left, want nil with 0 left", err, elections)
 	}
 	wantNumberedRecords(t, users, "users", 0, 0)
 }
@@ -158,10 +158,10 @@ func TestClientPicksClusterThatHasTheTopic(t *testing.T) {
 		}
 		defer c.Close()
 		if _, err := appendOneRecord(t, newTestProducer(t, c, "t", ProducerConfig{})); err != nil {
-			t.Errorf("%d: %v", i, err)
+			t.Errorf("address order %d: append failed: %v", i, err)
 		}
 		if _, err := c.Describe(testContext(t), "users", false); !errors.Is(err, UnknownTopic) {
-			t.Errorf("%d: %v of a topic in another cluster", i, err)
+			t.Errorf("address order %d: Describe(topic of the other cluster) = %v, want UnknownTopic", i, err)
 		}
 	}
 	wantNumberedRecords(t, users, "users", 0, 0)
@@ -191,7 +191,7 @@ func TestConcurrentCallsReachOnlyOneCluster(t *testing.T) {
 		calls.Wait()
 		if _, orders := names.Load("t"); orders {
 			if _, both := names.Load("users"); both {
-				t.Fatal("one client has had answers of two clusters")
+				t.Fatal("concurrent ListTopics calls on one client reached two clusters, want one")
 			}
 		}
 		if err := c.Close(); err != nil {
@@ -225,10 +225,10 @@ func TestRetryNeverWritesToSecondCluster(t *testing.T) {
 	defer c.Close()
 	_, _, err = c.CreateTopic(testContext(t), "new", 1, 1)
 	if !lost || !errors.Is(err, WrongCluster) {
-		t.Errorf("the first answer is lost: %v; %v", lost, err)
+		t.Errorf("CreateTopic() = %v (first response dropped: %v), want WrongCluster after a dropped response", err, lost)
 	}
 	if n := len(cluster.Topics()) + len(users.Topics()); n != 2 {
-		t.Errorf("the clusters have %v and %v", cluster.Topics(), users.Topics())
+		t.Errorf("after CreateTopic the clusters have topics %v and %v, want 2 in total", cluster.Topics(), users.Topics())
 	}
 }
 
@@ -247,7 +247,7 @@ func TestClientAcceptsMissingClusterID(t *testing.T) {
 	}
 	cluster.SetID("another")
 	if _, err := c.ListTopics(testContext(t)); !errors.Is(err, WrongCluster) {
-		t.Errorf("got %v after the cluster ID was learned, want WrongCluster", err)
+		t.Errorf("ListTopics() after the cluster ID changed = %v, want WrongCluster", err)
 	}
 }
 
@@ -259,7 +259,7 @@ func TestClientRejectsNodeThatMissedRecovery(t *testing.T) {
 	}{{0, true}, {7, true}, {0, false}, {6, false}, {7, true}, {8, true}, {7, false}} {
 		cluster.SetRecovery(tt.recovery)
 		if _, err := c.ClusterStatus(t.Context()); (err == nil) != tt.accepted || err != nil && !errors.Is(err, WrongCluster) {
-			t.Errorf("a node that knows of recovery %d: %v", tt.recovery, err)
+			t.Errorf("ClusterStatus() from a node at recovery %d = %v, want accepted = %v (WrongCluster if rejected)", tt.recovery, err, tt.accepted)
 		}
 	}
 }

@@ -69,7 +69,7 @@ func (w *appendRecorder) countRetries(t *testing.T) (n int) {
 		p := recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence}
 		if was, ok := first[p]; ok {
 			if n++; !bytes.Equal(was, it.GetBatch()) {
-				t.Errorf("the batch with sequence %d was sent again as other bytes", p.Sequence)
+				t.Errorf("batch with sequence %d was resent with different bytes, want identical bytes", p.Sequence)
 			}
 		}
 		first[p] = it.GetBatch()
@@ -91,10 +91,10 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 			// Require only half of the batches to be compressed. Small batches are sent
 			// uncompressed, because compression would enlarge them.
 			if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
-				t.Errorf("%d of %d batches are compressed", n, all)
+				t.Errorf("%d of %d stored batches are compressed, want at least half and Compresses() = true", n, all)
 			}
 			if sent.countRetries(t) == 0 {
-				t.Error("nothing was sent twice: this has shown nothing")
+				t.Error("no batch was resent, want the injected faults to cause a retry")
 			}
 			wantReadRange(t, newTestReader(t, c, ReadConfig{ResponseBytes: 1000}), 0, 5000)
 		})
@@ -108,7 +108,7 @@ func TestCompressionStartsAfterUpgrade(t *testing.T) {
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd})
 	appendNumberedRecords(t, p, 0, 1000)
 	if n := cluster.Compressed("t", 0); n > 0 || p.Compresses() {
-		t.Fatalf("%d batches are compressed before the cluster takes them", n)
+		t.Fatalf("cluster without compression support stored %d compressed batches, want 0 and Compresses() = false", n)
 	}
 	cluster.SetPlainOnly(false)
 	p.mu.Lock()
@@ -116,7 +116,7 @@ func TestCompressionStartsAfterUpgrade(t *testing.T) {
 	p.mu.Unlock()
 	for ctx := testContext(t); cluster.Compressed("t", 0) == 0; {
 		if ctx.Err() != nil {
-			t.Fatal("it never compresses")
+			t.Fatal("timed out waiting for a compressed batch after the cluster upgrade")
 		}
 		appendNumberedRecords(t, p, 0, 1000)
 	}
@@ -127,7 +127,7 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: LZ4})
 	if !p.Compresses() {
-		t.Fatal("the cluster takes them, and the producer does not know")
+		t.Fatal("Compresses() = false on a cluster that supports compression, want true")
 	}
 	cluster.SetPlainOnly(true)
 	refusals, enough := 0, make(chan struct{})
@@ -145,11 +145,11 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 	select {
 	case <-enough:
 	case <-ctx.Done():
-		t.Fatal("the rejected batch is not retried")
+		t.Fatal("timed out waiting for the producer to retry the rejected batch twice")
 	}
 	cluster.SetPlainOnly(false)
 	if err := p.Flush(ctx); err != nil || cluster.Compressed("t", 0) != 1 {
-		t.Errorf("got %d compressed batches and the error %v, want one batch", cluster.Compressed("t", 0), err)
+		t.Errorf("Flush() = %v with %d compressed batches stored, want nil and 1", err, cluster.Compressed("t", 0))
 	}
 }
 
@@ -181,7 +181,7 @@ func TestCopyingBatchesPreservesCompression(t *testing.T) {
 		}
 		wantNumberedRecords(t, cluster, x.to, 0, 1000)
 		if n := cluster.Compressed(x.to, 0); n != x.want {
-			t.Errorf("%s: %d batches are compressed, want %d", x.to, n, x.want)
+			t.Errorf("copy to topic %q stored %d compressed batches, want %d", x.to, n, x.want)
 		}
 	}
 }

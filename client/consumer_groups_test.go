@@ -18,7 +18,7 @@ func TestConsumerGroupCommitAndDelete(t *testing.T) {
 	}
 	d, err := c.DescribeConsumerGroup(ctx, "g")
 	if at := d.GetPositions(); err != nil || len(at) != 2 || at[0].GetCommitted() != 5 || at[1].GetCommitted() != 4 {
-		t.Fatalf("%v, %v", d, err)
+		t.Fatalf("DescribeConsumerGroup() = %v, %v, want committed offsets 5 and 4", d, err)
 	}
 	d.Members = append(d.Members, &multiraftv1.ConsumerGroupMember{MemberId: "m"})
 	cluster.SetConsumerGroup(d)
@@ -34,6 +34,6 @@ func TestConsumerGroupCommitAndDelete(t *testing.T) {
 		t.Error(err)
 	}
 	if all, err := c.ListConsumerGroups(ctx); err != nil || len(all) != 0 {
-		t.Errorf("%v, %v", all, err)
+		t.Errorf("ListConsumerGroups() after the deletion = %v, %v, want no groups", all, err)
 	}
 }

@@ -64,7 +64,7 @@ func (s recordCountsByPartition) consumeOne(t *testing.T, k *Consumer) {
 func (s recordCountsByPartition) checkAndCountRecord(t *testing.T, r Consumed) {
 	t.Helper()
 	if r.Topic != "t" || string(r.Value) != fmt.Sprint(r.Offset) || r.Offset > s[r.Partition] {
-		t.Fatalf("%s/%d gives %q at %d after %d records", r.Topic, r.Partition, r.Value, r.Offset, s[r.Partition])
+		t.Fatalf("consumed %s/%d value %q at offset %d, want topic t, the offset as value and offset <= %d", r.Topic, r.Partition, r.Value, r.Offset, s[r.Partition])
 	}
 	s[r.Partition] = max(s[r.Partition], r.Offset+1)
 }
@@ -99,7 +99,7 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 		k := newTestConsumer(t, c, ConsumerConfig{})
 		for i := range step.records {
 			if r, err := k.Next(testContext(t)); err != nil || r.Offset != next+i {
-				t.Fatalf("%+v gives offset %d at %d: %v", step, r.Offset, next+i, err)
+				t.Fatalf("step %+v: Next() = offset %d, %v, want offset %d", step, r.Offset, err, next+i)
 			}
 		}
 		next += step.records
@@ -114,7 +114,7 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 		closeConsumer(t, k)
 	}
 	if d, err := c.DescribeConsumerGroup(testContext(t), "g"); err != nil || len(d.GetMembers()) != 0 || d.GetPositions()[0].GetCommitted() != next {
-		t.Errorf("%v, %v", d, err)
+		t.Errorf("DescribeConsumerGroup() = %v, %v, want no members and committed offset %d", d, err, next)
 	}
 }
 
@@ -156,10 +156,10 @@ func TestConsumersSharePartitions(t *testing.T) {
 	closeConsumer(t, first)
 	closeConsumer(t, second)
 	if len(a) == 0 || len(b) == 0 {
-		t.Errorf("one has read everything: %v, %v", a, b)
+		t.Errorf("records per partition after the rebalance = %v and %v, want some for each consumer", a, b)
 	}
 	if n := all.total() + a.total() + b.total(); n != 400 {
-		t.Errorf("%d records came, of 400", n)
+		t.Errorf("consumers read %d records in total, want 400", n)
 	}
 }
 
@@ -178,20 +178,20 @@ func TestConsumerRejoinsAfterRemoval(t *testing.T) {
 	all.consumeOne(t, k)
 	cluster.ForgetConsumers("g")
 	if err := k.Commit(testContext(t)); !errors.Is(err, ConsumerReplaced) {
-		t.Errorf("Commit: %v", err)
+		t.Errorf("Commit() after removal from the group = %v, want ConsumerReplaced", err)
 	}
 	if r, err := k.Next(testContext(t)); err != nil || r.Offset != 10 {
-		t.Errorf("after %d records: got offset %d, %v; want offset 10", all.total(), r.Offset, err)
+		t.Errorf("Next() after %d records and a rejoin = offset %d, %v, want offset 10", all.total(), r.Offset, err)
 	}
 	for all.total() < 100 {
 		all.consumeOne(t, k)
 	}
 	if err := k.Commit(testContext(t)); err != nil {
-		t.Errorf("a second Commit: %v", err)
+		t.Errorf("Commit() after rejoining failed: %v", err)
 	}
 	closeConsumer(t, k)
 	if !strings.Contains(log.String(), "was removed from the consumer group") {
-		t.Errorf("log: %s", log.String())
+		t.Errorf("client log = %q, want a line about the removal from the consumer group", log.String())
 	}
 }
 
@@ -232,20 +232,20 @@ func TestConsumerStopsAtEndOfAssignedPartitions(t *testing.T) {
 			n++
 		}
 		if _, err := k.Next(testContext(t)); !errors.Is(err, io.EOF) {
-			t.Errorf("after the end: %v", err)
+			t.Errorf("Next() after the last record = %v, want io.EOF", err)
 		}
 		closeConsumer(t, k)
 		return n
 	}
 	if n := count(); n != 20 {
-		t.Errorf("beside another one %d records came", n)
+		t.Errorf("consumer with 1 of 3 partitions read %d records, want 20", n)
 	}
 	closeConsumer(t, other)
 	if n := count(); n != 40 {
-		t.Errorf("alone %d records came", n)
+		t.Errorf("sole consumer read %d records, want the remaining 40", n)
 	}
 	if n := count(); n != 0 {
-		t.Errorf("again %d records came", n)
+		t.Errorf("consumer of a fully consumed topic read %d records, want 0", n)
 	}
 }
 
@@ -269,12 +269,12 @@ func TestConsumerAdaptsToTopicChanges(t *testing.T) {
 	}
 	cluster.DeleteTopic("t")
 	if err := k.Commit(testContext(t)); err != nil {
-		t.Errorf("Commit after one of two topics was deleted: %v", err)
+		t.Errorf("Commit() after one of two topics was deleted = %v, want nil", err)
 	}
 	cluster.CreateTopic("t", 1)
 	appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 5)
 	if r, err := k.Next(testContext(t)); err != nil || r.Partition != 0 || r.Offset != 0 {
-		t.Errorf("another topic of that name begins with %+v, %v", r, err)
+		t.Errorf("Next() after the topic was recreated = %+v, %v, want partition 0, offset 0", r, err)
 	}
 	closeConsumer(t, k)
 }
@@ -308,7 +308,7 @@ func TestCommittedOffsetOverridesStartPosition(t *testing.T) {
 	}
 	k = newTestConsumer(t, c, ConsumerConfig{From: End()})
 	if r, err := k.Next(testContext(t)); err != nil || r.Offset != 100 {
-		t.Errorf("%d, %v", r.Offset, err)
+		t.Errorf("Next() = offset %d, %v, want the committed offset 100", r.Offset, err)
 	}
 	closeConsumer(t, k)
 	if err := c.DeleteConsumerGroup(testContext(t), "g"); err != nil {
@@ -317,7 +317,7 @@ func TestCommittedOffsetOverridesStartPosition(t *testing.T) {
 	cluster.Truncate("t", 0)
 	k = newTestConsumer(t, c, ConsumerConfig{})
 	if r, err := k.Next(testContext(t)); err != nil || r.Offset == 0 || r.Offset > 50 {
-		t.Errorf("the start is at %d, %v", r.Offset, err)
+		t.Errorf("Next() in a new group after truncation = offset %d, %v, want an offset in [1, 50]", r.Offset, err)
 	}
 	closeConsumer(t, k)
 }
@@ -333,12 +333,12 @@ func TestConsumerReportsOffsetOutOfRange(t *testing.T) {
 	}
 	k := newTestConsumer(t, c, ConsumerConfig{})
 	if _, err := k.Next(testContext(t)); !errors.Is(err, OffsetOutOfRange) || !strings.Contains(err.Error(), "consumer group g: t/0") {
-		t.Errorf("Next: %v", err)
+		t.Errorf("Next() with a committed offset past the end = %v, want OffsetOutOfRange naming group g and t/0", err)
 	}
 	closeConsumer(t, k)
 	for _, topics := range [][]string{nil, {"t", "none"}} {
 		if _, err := c.NewConsumer(testContext(t), "g", topics, ConsumerConfig{}); err == nil {
-			t.Errorf("a Consumer reads %q", topics)
+			t.Errorf("NewConsumer(topics %q) succeeded, want an error", topics)
 		}
 	}
 }
@@ -356,7 +356,7 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 	}
 	impatient := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lost)}})
 	if _, err := impatient.NewConsumer(ctx, "g", []string{"t"}, ConsumerConfig{}); !errors.Is(err, context.Canceled) {
-		t.Fatalf("NewConsumer: %v", err)
+		t.Fatalf("NewConsumer() canceled while joining = %v, want context.Canceled", err)
 	}
 	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return len(d.GetMembers()) == 0 })
 }

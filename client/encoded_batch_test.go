@@ -41,7 +41,7 @@ func TestNextBatchResumesAfterFaults(t *testing.T) {
 	r := newTestReader(t, c, ReadConfig{ResponseBytes: 1000})
 	got := readAllBatches(t, r)
 	if len(got) != want || r.Offset() != 2000 {
-		t.Fatalf("%d batches to offset %d, the partition has %d, to 2000", len(got), r.Offset(), want)
+		t.Fatalf("NextBatch returned %d batches up to offset %d, want %d up to offset 2000", len(got), r.Offset(), want)
 	}
 	records, err := cluster.Records("t", 0)
 	if err != nil {
@@ -51,11 +51,11 @@ func TestNextBatchResumesAfterFaults(t *testing.T) {
 	for _, b := range got {
 		rs, err := recordbatch.Decode(b)
 		if err != nil || rs[0].Offset != next {
-			t.Fatalf("a batch at %d: %v, %v", next, rs, err)
+			t.Fatalf("Decode(batch) = %v, %v, want records from offset %d", rs, err, next)
 		}
 		for i := range rs {
 			if string(rs[i].Value) != string(records[next].Value) {
-				t.Fatalf("offset %d: %q", next, rs[i].Value)
+				t.Fatalf("value read at offset %d = %q, want %q", next, rs[i].Value, records[next].Value)
 			}
 			next++
 		}
@@ -71,7 +71,7 @@ func TestFirstBatchMayPrecedeStartOffset(t *testing.T) {
 	}
 	info, err := recordbatch.ParseHeader(first)
 	if err != nil || info.BaseOffset > 7 || info.BaseOffset+int64(info.Count) <= 7 || r.Offset() != info.BaseOffset+int64(info.Count) {
-		t.Fatalf("%+v, %v, then offset %d", info, err, r.Offset())
+		t.Fatalf("first batch has header %+v, %v and Offset() = %d, want a batch containing offset 7 and Offset() at its end", info, err, r.Offset())
 	}
 }
 
@@ -110,7 +110,7 @@ func TestAppendBatchExactlyOnceUnderFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(given, b) {
-			t.Fatal("the caller's batch was changed")
+			t.Fatal("AppendBatch modified the caller's batch, want it unchanged")
 		}
 		clear(b) // AppendBatch must have copied b
 	}
@@ -147,11 +147,11 @@ func wantStoredBatches(t *testing.T, cluster *clienttest.Cluster, batches, recor
 	t.Helper()
 	got, err := cluster.Records("t", 0)
 	if n := cluster.Batches("t", 0); err != nil || n != batches || len(got) != records {
-		t.Fatalf("%d batches of %d, %d records of %d, %v", n, batches, len(got), records, err)
+		t.Fatalf("partition has %d batches and %d records (error %v), want %d and %d", n, len(got), err, batches, records)
 	}
 	for i, r := range got {
 		if string(r.Value) != fmt.Sprint(i) || r.TimestampMillis != int64(i) || r.Offset != int64(i) {
-			t.Fatalf("record %d is %+v", i, r)
+			t.Fatalf("stored record = %+v, want value, timestamp and offset %d", r, i)
 		}
 	}
 }
@@ -181,7 +181,7 @@ func TestAppendAndAppendBatchKeepOrder(t *testing.T) {
 		values = append(values, r.Value...)
 	}
 	if err != nil || string(values) != "rbrbrb" {
-		t.Errorf("%q, %v", values, err)
+		t.Errorf("values stored by alternating Append and AppendBatch = %q, %v, want \"rbrbrb\"", values, err)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestAppendBatchRejectsInvalidInput(t *testing.T) {
 		want      Reason
 	}{{0, nil, InvalidBatch}, {0, bad, InvalidBatch}, {1, good, UnknownPartition}, {AnyPartition, good, UnknownPartition}} {
 		if _, err := p.AppendBatch(testContext(t), tt.partition, tt.batch); !errors.Is(err, tt.want) {
-			t.Errorf("partition %d, %d bytes: %v, want %s", tt.partition, len(tt.batch), err, tt.want)
+			t.Errorf("AppendBatch(partition %d, %d bytes) = %v, want %s", tt.partition, len(tt.batch), err, tt.want)
 		}
 	}
 	cluster.MoveLeader("t", 0, 0)
@@ -211,7 +211,7 @@ func TestAppendBatchRejectsInvalidInput(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := p.AppendBatch(ctx, 0, good); !errors.Is(err, context.Canceled) {
-		t.Errorf("with a full buffer: %v", err)
+		t.Errorf("AppendBatch(canceled context) with a full buffer = %v, want context.Canceled", err)
 	}
 }
 
@@ -227,13 +227,13 @@ func TestCreateTopicDedupesByRequestID(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := create(one); err != nil || again != first {
-		t.Errorf("the same request: topic %d, %v, want %d", again, err, first)
+		t.Errorf("CreateTopicAs(same request ID) = topic %d, %v, want topic %d", again, err, first)
 	}
 	if _, err := create(two); !errors.Is(err, TopicExists) {
-		t.Errorf("another request: %v", err)
+		t.Errorf("CreateTopicAs(different request ID) = %v, want TopicExists", err)
 	}
 	cluster.DeleteTopic("t")
 	if id, err := create(one); err != nil || id == first {
-		t.Errorf("after a deletion: topic %d, %v", id, err)
+		t.Errorf("CreateTopicAs(same request ID) after deletion = topic %d, %v, want a new topic ID", id, err)
 	}
 }

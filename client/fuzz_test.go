@@ -34,13 +34,13 @@ func FuzzAddress(f *testing.F) {
 		}
 		conn, err := c.rpcClient.getOrCreateConn(addr)
 		if err != nil {
-			t.Fatalf("%q was accepted: %v", addr, err)
+			t.Fatalf("getOrCreateConn(%q) = %v, want nil because Open accepted the address", addr, err)
 		}
 		// Skip host names, which need DNS.
 		if host, _, err := net.SplitHostPort(addr); err == nil && isIP(host) {
 			conn.Connect()
 			if got := <-dialled; got != addr {
-				t.Errorf("%q was dialled as %q", addr, got)
+				t.Errorf("client dialed %q, want the configured address %q", got, addr)
 			}
 		}
 		if err := c.Close(); err != nil {

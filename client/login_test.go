@@ -30,10 +30,10 @@ func TestCredentialsSentWithEveryCall(t *testing.T) {
 	c := openClientAs(t, cluster, "ada", "a:b ü")
 	appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
 	wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
-	for name, other := range map[string]*Client{"nobody": anonymous, "a wrong password": openClientAs(t, cluster, "ada", "b")} {
+	for name, other := range map[string]*Client{"no credentials": anonymous, "wrong password": openClientAs(t, cluster, "ada", "b")} {
 		began := time.Now()
 		if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > rpcAttemptTimeout {
-			t.Errorf("%s: %v after %v", name, err, time.Since(began))
+			t.Errorf("%s: ListTopics() = %v after %v, want LoginFailed within %v", name, err, time.Since(began), rpcAttemptTimeout)
 		}
 	}
 }
@@ -58,11 +58,11 @@ func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 			}
 		}
 		if _, err := r.Next(testContext(t)); !errors.Is(err, LoginFailed) {
-			t.Errorf("a reader: %v", err)
+			t.Errorf("Next() after a password change = %v, want LoginFailed", err)
 		}
 		for range 2 {
 			if _, err := appendOneRecord(t, p); !errors.Is(err, LoginFailed) {
-				t.Errorf("a producer, unary %v: %v", unary, err)
+				t.Errorf("append (unary %v) after a password change = %v, want LoginFailed", unary, err)
 			}
 		}
 	}
@@ -84,17 +84,17 @@ func TestAuthDenialFailsEveryRecord(t *testing.T) {
 	}
 	for i, ticket := range tickets {
 		if _, err := ticket.Wait(testContext(t)); !errors.Is(err, NotAllowed) || !strings.Contains(err.Error(), "may not write") {
-			t.Fatalf("record %d: %v", i, err)
+			t.Fatalf("Wait() for denied record %d = %v, want NotAllowed containing \"may not write\"", i, err)
 		}
 	}
 	if _, err := r.Next(testContext(t)); !errors.Is(err, NotAllowed) {
-		t.Errorf("a reader: %v", err)
+		t.Errorf("Next() without permission = %v, want NotAllowed", err)
 	}
 	cluster.SetFault(nil)
 	// Discard the append error, which the next Flush would otherwise return again.
 	_ = p.Flush(testContext(t))
 	if offset, err := appendOneRecord(t, p); offset != 10 || err != nil {
-		t.Errorf("once it may: offset %d, %v", offset, err)
+		t.Errorf("append after permission was restored = offset %d, %v, want offset 10", offset, err)
 	}
 }
 
@@ -134,10 +134,10 @@ func TestAuthRequiresTLSForRemoteNodes(t *testing.T) {
 		l := &basicAuth{header: map[string]string{"authorization": "x"}, isLoopbackAddr: isLoopback(tt.addr)}
 		header, err := l.GetRequestMetadata(tt.ctx)
 		if (err == nil) != tt.passes || (len(header) > 0) != tt.passes {
-			t.Errorf("%s: %v, %v", tt.addr, header, err)
+			t.Errorf("GetRequestMetadata() for %s = %v, %v, want credentials sent = %v", tt.addr, header, err, tt.passes)
 		}
 		if err != nil && !errors.Is(errorFromStatus("list topics", err), LoginFailed) {
-			t.Errorf("%s: %v is no LoginFailed", tt.addr, err)
+			t.Errorf("GetRequestMetadata() for %s = %v, want LoginFailed", tt.addr, err)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestValidateUserAndPassword(t *testing.T) {
 	for _, cfg := range []Config{{User: "ada"}, {Password: "x"}, {User: "a:b", Password: "x"}} {
 		cfg.Addrs = []string{"127.0.0.1:7071"}
 		if err := cfg.Validate(); err == nil {
-			t.Errorf("%q with %q is taken", cfg.User, cfg.Password)
+			t.Errorf("Validate(user %q, password %q) succeeded, want an error", cfg.User, cfg.Password)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestUnreachableErrorListsAddresses(t *testing.T) {
 	_, err := c.ListTopics(testContext(t))
 	want := "no node is reachable: " + strings.Join(addrs, ", ") + ": connection refused; check that the nodes are running"
 	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "desc =") {
-		t.Errorf("%v, want %q", err, want)
+		t.Errorf("ListTopics() = %v, want ErrUnreachable containing %q and no raw gRPC status", err, want)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
 	}
 	c := openTestClient(t, Config{Addrs: unusedAddrs(t, 1), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAttempt)}})
 	if _, err := c.ListTopics(ctx); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("got %v, want ErrUnreachable", err)
+		t.Errorf("ListTopics() with a deadline during backoff = %v, want ErrUnreachable", err)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestOutageIsLoggedPeriodically(t *testing.T) {
 	lines := func(want int, last string) {
 		t.Helper()
 		if n := strings.Count(log.String(), "\n"); n != want || !strings.Contains(log.String(), last) {
-			t.Errorf("%d lines, want %d and %q:\n%s", n, want, last, log.String())
+			t.Errorf("outage log has %d lines, want %d and the text %q:\n%s", n, want, last, log.String())
 		}
 	}
 	at := testStartTime
@@ -112,10 +112,10 @@ func TestErrorResponseEndsOutage(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	c.addressBook.markFailed(cluster.Addrs()[0], testStartTime, &Error{})
 	if _, err := c.Describe(testContext(t), "t", false); !errors.Is(err, UnknownTopic) {
-		t.Fatal(err)
+		t.Fatalf("Describe(missing topic) = %v, want UnknownTopic", err)
 	}
 	if since, due, _ := c.addressBook.nextOutageLogEvent(testStartTime.Add(time.Hour)); !since.IsZero() || due {
-		t.Errorf("outage reported since %v although a node responded that the topic does not exist", since)
+		t.Errorf("nextOutageLogEvent() after an error response = since %v, due %v, want no outage", since, due)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 	alone := openTestClient(t, Config{Addrs: []string{wrong}})
 	_, err = alone.ListTopics(testContext(t))
 	if err == nil || errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), wrong+" is not the client address of a node") || !strings.Contains(err.Error(), "peer address") {
-		t.Errorf("alone: %v", err)
+		t.Errorf("ListTopics() on a peer address = %v, want a \"not the client address\" error with a peer address hint, not ErrUnreachable", err)
 	}
 	cluster, direct := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
@@ -142,11 +142,11 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 		both := openTestClient(t, Config{Addrs: addrs})
 		r, err := both.NewReader(testContext(t), "t", ReadConfig{})
 		if err != nil {
-			t.Fatalf("beside a node: %v", err)
+			t.Fatalf("NewReader() with a peer address and a client address failed: %v", err)
 		}
 		r.leaderNodeID = 0 // make the Reader forget the leader, as during an election
 		if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "x" {
-			t.Errorf("read beside a node: %v, %v", rec, err)
+			t.Errorf("Next() with a peer address and a client address = %v, %v, want value x", rec, err)
 		}
 		if err := r.Close(); err != nil {
 			t.Error(err)
@@ -156,7 +156,7 @@ func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
 	down := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...), UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
 	want := wrong + ": unknown service"
 	if _, err := down.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "connection refused") {
-		t.Errorf("beside one that is down: %v, want %q", err, want)
+		t.Errorf("ListTopics() with a peer address and a stopped node = %v, want ErrUnreachable containing %q and \"connection refused\"", err, want)
 	}
 }
 
@@ -187,10 +187,10 @@ func TestReaderSkipsRecordsDeletedByRetention(t *testing.T) {
 		cluster.Truncate("t", 0)
 		second, err := r.Next(testContext(t))
 		if !skips && !errors.Is(err, OffsetOutOfRange) {
-			t.Errorf("behind offset %d: %v, %v", first.Offset, second, err)
+			t.Errorf("Next() after offset %d and a truncation = %v, %v, want OffsetOutOfRange", first.Offset, second, err)
 		}
 		if skips && (err != nil || from != first.Offset+1 || next != from+1 || second.Offset != next) {
-			t.Errorf("after offset %d: got offset %d, %v, reported gap %d to %d", first.Offset, second.Offset, err, from, next)
+			t.Errorf("Next() with SkipTruncated = offset %d, %v, gap [%d, %d), want offset %d, gap [%d, %d)", second.Offset, err, from, next, first.Offset+2, first.Offset+1, first.Offset+2)
 		}
 		if err := r.Close(); err != nil {
 			t.Error(err)

@@ -75,7 +75,7 @@ func (t *queueFixture) baseSequences(bs []*batch) (out []int32) {
 func (t *queueFixture) wantCount(what string, got, want int) {
 	t.Helper()
 	if got != want {
-		t.Fatalf("%s: %d, want %d", what, got, want)
+		t.Fatalf("number of batches %s = %d, want %d", what, got, want)
 	}
 }
 
@@ -88,10 +88,10 @@ func TestQueueLimitsBatchesInFlight(t *testing.T) {
 	out := qt.markSendableBatchesSent()
 	qt.wantCount("sent", len(out), testInFlightLimit)
 	qt.queue.handleAck(out[1], Receipt{})
-	qt.wantCount("sent while the oldest is open", len(qt.markSendableBatchesSent()), 0)
+	qt.wantCount("sent while the oldest is in flight", len(qt.markSendableBatchesSent()), 0)
 	qt.queue.handleAck(out[0], Receipt{})
-	qt.wantCount("settled in order", len(qt.queue.popCompletedBatches(qt.now)), 2)
-	qt.wantCount("sent after that", len(qt.markSendableBatchesSent()), 2)
+	qt.wantCount("completed in order", len(qt.queue.popCompletedBatches(qt.now)), 2)
+	qt.wantCount("sent after the oldest was acked", len(qt.markSendableBatchesSent()), 2)
 }
 
 func TestQueueResendsSameBytesInOrder(t *testing.T) {
@@ -101,17 +101,17 @@ func TestQueueResendsSameBytesInOrder(t *testing.T) {
 	qt.queue.handleError(out[0], newTestAppendError(NotLeader, 0), qt.now)
 	qt.queue.handleError(out[1], newTestAppendError(SequenceGap, 0), qt.now)
 	qt.now = qt.now.Add(time.Minute)
-	qt.wantCount("sent before all is answered", len(qt.markSendableBatchesSent()), 0)
+	qt.wantCount("sent with a response pending", len(qt.markSendableBatchesSent()), 0)
 	qt.queue.handleError(out[2], newTestAppendError(UnknownProducer, 0), qt.now)
 	again := qt.markSendableBatchesSent()
-	qt.wantCount("sent again", len(again), 3)
+	qt.wantCount("resent", len(again), 3)
 	for i, s := range qt.baseSequences(again) {
 		if s != int32(2*i) {
-			t.Fatalf("batch %d has sequence %d", i, s)
+			t.Fatalf("resent batch %d has base sequence %d, want %d", i, s, 2*i)
 		}
 	}
 	if string(again[0].encodedWithSequence) != first {
-		t.Fatal("the bytes of a retry differ")
+		t.Fatal("first batch was resent with different bytes, want identical bytes")
 	}
 }
 
@@ -122,22 +122,22 @@ func TestQueueBacksOffWhileOverloaded(t *testing.T) {
 		out := qt.markSendableBatchesSent()
 		qt.wantCount("sent", len(out), 3)
 		if s := qt.baseSequences(out); s[0] != 0 || s[1] != 2 || s[2] != 4 {
-			t.Fatalf("sequences %v", s)
+			t.Fatalf("base sequences of the sent batches = %v, want [0 2 4]", s)
 		}
 		qt.queue.handleError(out[0], newTestAppendError(Overloaded, asked), qt.now)
 		qt.queue.handleError(out[1], newTestAppendError(SequenceGap, 0), qt.now)
 		qt.queue.handleError(out[2], newTestAppendError(Overloaded, asked), qt.now)
 		if wait := qt.queue.backoffUntil.Sub(qt.now); wait < least || wait > least+least/4+1 {
-			t.Fatalf("it waits for %v, want %v", wait, least)
+			t.Fatalf("backoff after Overloaded = %v, want %v plus at most 25%% jitter", wait, least)
 		}
-		qt.wantCount("sent meanwhile", len(qt.markSendableBatchesSent()), 0)
+		qt.wantCount("sent during backoff", len(qt.markSendableBatchesSent()), 0)
 		qt.now = qt.queue.backoffUntil
 	}
 	out := qt.markSendableBatchesSent()
 	qt.queue.handleAck(out[0], Receipt{})
 	qt.queue.handleError(out[1], newTestAppendError(Overloaded, asked), qt.now)
 	if wait := qt.queue.backoffUntil.Sub(qt.now); wait > 2*asked {
-		t.Fatalf("it waits for %v though the node has taken something meanwhile", wait)
+		t.Fatalf("backoff after an ack and then Overloaded = %v, want it reset to at most %v", wait, 2*asked)
 	}
 }
 
@@ -147,31 +147,31 @@ func TestQueueSkipsBackoffWhenNodeStops(t *testing.T) {
 	qt := newQueueFixture(t, 3)
 	out := qt.markSendableBatchesSent()
 	for _, b := range out {
-		qt.wantCount("sent before all is answered", len(qt.markSendableBatchesSent()), 0)
+		qt.wantCount("sent with a response pending", len(qt.markSendableBatchesSent()), 0)
 		qt.queue.handleError(b, newTestAppendError(Stopping, 100*time.Millisecond), qt.now)
 	}
 	again := qt.markSendableBatchesSent()
-	qt.wantCount("sent again at once", len(again), 3)
+	qt.wantCount("resent immediately", len(again), 3)
 	for _, b := range again { // the node that receives the retries is shutting down too
 		qt.queue.handleError(b, newTestAppendError(Stopping, 100*time.Millisecond), qt.now)
 	}
-	qt.wantCount("sent a third time at once", len(qt.markSendableBatchesSent()), 0)
+	qt.wantCount("sent a third time immediately", len(qt.markSendableBatchesSent()), 0)
 	qt.now = qt.now.Add(125 * time.Millisecond)
 	again = qt.markSendableBatchesSent()
-	qt.wantCount("sent after the pause", len(again), 3)
+	qt.wantCount("sent after the backoff", len(again), 3)
 	qt.queue.handleAck(again[0], Receipt{})
 	qt.queue.handleError(again[1], newTestAppendError(Stopping, 100*time.Millisecond), qt.now)
 	qt.queue.handleError(again[2], newTestAppendError(SequenceGap, 0), qt.now)
-	qt.wantCount("sent again at once, after an acknowledgement", len(qt.markSendableBatchesSent()), 2)
+	qt.wantCount("resent immediately after an acknowledgement", len(qt.markSendableBatchesSent()), 2)
 }
 
 func TestQueueHonorsRetryAfter(t *testing.T) {
 	qt := newQueueFixture(t, 1)
 	qt.queue.handleError(qt.markSendableBatchesSent()[0], newTestAppendError(Overloaded, time.Second), qt.now)
 	qt.now = qt.now.Add(time.Second - 1)
-	qt.wantCount("sent early", len(qt.markSendableBatchesSent()), 0)
+	qt.wantCount("sent during backoff", len(qt.markSendableBatchesSent()), 0)
 	qt.now = qt.now.Add(time.Second)
-	qt.wantCount("sent in time", len(qt.markSendableBatchesSent()), 1)
+	qt.wantCount("sent after the backoff", len(qt.markSendableBatchesSent()), 1)
 }
 
 func TestQueueEndsBackoffOnNewLeaderTerm(t *testing.T) {
@@ -182,7 +182,7 @@ func TestQueueEndsBackoffOnNewLeaderTerm(t *testing.T) {
 	qt.wantCount("sent to the old leader", len(qt.markSendableBatchesSent()), 0)
 	qt.queue.leaderNodeID = 0
 	qt.queue.setLeader(3, 5, qt.now)
-	qt.wantCount("sent to the new one", len(qt.markSendableBatchesSent()), 1)
+	qt.wantCount("sent to the new leader", len(qt.markSendableBatchesSent()), 1)
 }
 
 func TestQueueFailsOldestBatchOnSequenceGap(t *testing.T) {
@@ -190,20 +190,20 @@ func TestQueueFailsOldestBatchOnSequenceGap(t *testing.T) {
 	out := qt.markSendableBatchesSent()
 	qt.queue.handleError(out[0], newTestAppendError(SequenceGap, 0), qt.now)
 	qt.queue.handleError(out[1], newTestAppendError(SequenceGap, 0), qt.now)
-	qt.wantCount("sent under the broken sequence", len(qt.markSendableBatchesSent()), 0)
+	qt.wantCount("sent after a sequence gap", len(qt.markSendableBatchesSent()), 0)
 	popped := qt.queue.popCompletedBatches(qt.now)
-	qt.wantCount("settled", len(popped), 1)
+	qt.wantCount("completed", len(popped), 1)
 	if !errors.Is(popped[0].ack.Err, SequenceGap) {
-		t.Fatalf("error is %v", popped[0].ack.Err)
+		t.Fatalf("oldest batch completed with %v, want SequenceGap", popped[0].ack.Err)
 	}
 	if !qt.queue.canRenewProducerID() {
-		t.Fatal("the lane does not ask for a producer id")
+		t.Fatal("canRenewProducerID() after a sequence gap = false, want true")
 	}
 	qt.queue.renewProducerID(recordbatch.Producer{ID: 8})
 	again := qt.markSendableBatchesSent()
-	qt.wantCount("sent under the new id", len(again), 1)
+	qt.wantCount("sent with the new producer ID", len(again), 1)
 	if info, err := recordbatch.ParseHeader(again[0].encodedWithSequence); err != nil || info.ProducerID != 8 || info.BaseSequence != 0 {
-		t.Fatalf("header %+v, %v", info, err)
+		t.Fatalf("ParseHeader(resent batch) = %+v, %v, want producer ID 8, base sequence 0", info, err)
 	}
 }
 
@@ -212,12 +212,12 @@ func TestQueueRenewsExpiredProducerID(t *testing.T) {
 	for _, b := range qt.markSendableBatchesSent() {
 		qt.queue.handleError(b, newTestAppendError(UnknownProducer, 0), qt.now)
 	}
-	qt.wantCount("sent without an id", len(qt.markSendableBatchesSent()), 0)
+	qt.wantCount("sent without a producer ID", len(qt.markSendableBatchesSent()), 0)
 	qt.queue.renewProducerID(recordbatch.Producer{ID: 9})
 	again := qt.markSendableBatchesSent()
-	qt.wantCount("sent anew", len(again), 2)
+	qt.wantCount("sent with the new producer ID", len(again), 2)
 	if s := qt.baseSequences(again); s[0] != 0 || s[1] != 2 {
-		t.Fatalf("sequences %v", s)
+		t.Fatalf("base sequences after renewProducerID = %v, want [0 2]", s)
 	}
 }
 
@@ -226,16 +226,16 @@ func TestQueueOutcomeUnknownIfProducerIDExpires(t *testing.T) {
 	out := qt.markSendableBatchesSent()
 	qt.queue.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable}, qt.now)
 	qt.now = qt.now.Add(time.Minute)
-	qt.wantCount("sent again", len(qt.markSendableBatchesSent()), 2)
+	qt.wantCount("resent", len(qt.markSendableBatchesSent()), 2)
 	for _, b := range out {
 		qt.queue.handleError(b, newTestAppendError(UnknownProducer, 0), qt.now)
 	}
 	qt.queue.resumeAfterError()
 	popped := qt.queue.popCompletedBatches(qt.now)
-	qt.wantCount("settled", len(popped), 2)
+	qt.wantCount("completed", len(popped), 2)
 	for _, b := range popped {
 		if !errors.Is(b.ack.Err, OutcomeUnknown) {
-			t.Fatalf("error is %v", b.ack.Err)
+			t.Fatalf("possibly stored batch completed with %v after UnknownProducer, want OutcomeUnknown", b.ack.Err)
 		}
 	}
 }
@@ -245,21 +245,21 @@ func TestQueueRetryReportsTimeSinceFirstSend(t *testing.T) {
 	b := qt.markSendableBatchesSent()[0]
 	qt.queue.handleError(b, newTestAppendError(NotLeader, 0), qt.now)
 	qt.now = qt.now.Add(time.Minute)
-	qt.wantCount("sent again", len(qt.markSendableBatchesSent()), 1)
+	qt.wantCount("resent", len(qt.markSendableBatchesSent()), 1)
 	if ago := b.millisSinceFirstSend(qt.now); ago != nil {
-		t.Fatalf("firstSentAgo = %d ms, want nil because nothing was stored", *ago)
+		t.Fatalf("millisSinceFirstSend() after NotLeader = %d, want nil because nothing was stored", *ago)
 	}
 	for minutes := range uint64(3) {
 		qt.queue.handleError(b, newTestAppendError(OutcomeUnknown, 0), qt.now)
 		qt.now = qt.now.Add(time.Minute)
-		qt.wantCount("sent again", len(qt.markSendableBatchesSent()), 1)
+		qt.wantCount("resent", len(qt.markSendableBatchesSent()), 1)
 		if ago := b.millisSinceFirstSend(qt.now); ago == nil || *ago != (minutes+2)*60_000 {
-			t.Fatalf("after %d minutes: firstSentAgo = %v", minutes+2, ago)
+			t.Fatalf("millisSinceFirstSend() after %d minutes = %v, want a pointer to %d", minutes+2, ago, (minutes+2)*60_000)
 		}
 	}
 	qt.queue.handleError(b, newTestAppendError(UnknownProducer, 0), qt.now)
 	if !b.completed || !errors.Is(b.ack.Err, OutcomeUnknown) {
-		t.Fatalf("the partition may have forgotten it, and its fate is %v", b.ack.Err)
+		t.Fatalf("possibly stored batch after UnknownProducer: completed %v, error %v, want true, OutcomeUnknown", b.completed, b.ack.Err)
 	}
 }
 
@@ -268,11 +268,11 @@ func TestQueueTimeoutReportsUnknownOutcome(t *testing.T) {
 	qt.markSendableBatchesSent()
 	qt.queue.failAllBatches(ErrTimedOut)
 	popped := qt.queue.popCompletedBatches(qt.now)
-	qt.wantCount("settled", len(popped), 7)
+	qt.wantCount("completed", len(popped), 7)
 	for i, b := range popped {
 		sent := i < testInFlightLimit
 		if errors.Is(b.ack.Err, OutcomeUnknown) != sent || errors.Is(b.ack.Err, ErrTimedOut) == sent {
-			t.Fatalf("batch %d: %v", i, b.ack.Err)
+			t.Fatalf("batch %d (sent %v) timed out with %v, want only OutcomeUnknown if sent, else only ErrTimedOut", i, sent, b.ack.Err)
 		}
 	}
 }
@@ -283,7 +283,7 @@ func TestQueueUnsentBatchFailsAsUnreachable(t *testing.T) {
 	qt.queue.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable, requestNotSent: true}, qt.now)
 	qt.queue.failAllBatches(errors.Join(ErrTimedOut, qt.queue.lastErr))
 	if err := qt.queue.popCompletedBatches(qt.now)[0].ack.Err; !errors.Is(err, ErrUnreachable) || !errors.Is(err, ErrTimedOut) {
-		t.Fatalf("error is %v", err)
+		t.Fatalf("unsent batch completed with %v, want both ErrUnreachable and ErrTimedOut", err)
 	}
 }
 
@@ -291,7 +291,7 @@ func TestQueueSequenceWrapsAround(t *testing.T) {
 	qt := newQueueFixture(t, 2)
 	qt.queue.producerIDAndSequence.Sequence = 1<<31 - 1
 	if s := qt.baseSequences(qt.markSendableBatchesSent()); s[0] != 1<<31-1 || s[1] != 1 {
-		t.Fatalf("sequences %v", s)
+		t.Fatalf("base sequences across the wraparound = %v, want [2147483647 1]", s)
 	}
 }
 
@@ -318,15 +318,15 @@ func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 	q.handleError(batches[1], gap, now)
 	q.resumeAfterError()
 	if batches[1].completed {
-		t.Fatalf("batch failed permanently: %v", batches[1].ack.Err)
+		t.Fatalf("out-of-order batch completed with %v after SequenceGap, want a retry", batches[1].ack.Err)
 	}
 	b := q.nextSendableBatch(now, 5)
 	if b != batches[1] {
-		t.Fatal("it is not sent again")
+		t.Fatal("nextSendableBatch() did not return the out-of-order batch, want it retried")
 	}
 	q.markSent(b, sender, 3, now)
 	q.handleError(b, gap, now)
 	if !b.completed && !q.hasSequenceGap {
-		t.Fatal("a gap of a batch that nothing is before is final")
+		t.Fatal("SequenceGap with no earlier batch in flight was treated as retriable, want a permanent failure")
 	}
 }

@@ -15,13 +15,13 @@ func TestProducerFindsAddedPartitions(t *testing.T) {
 	p := newTestProducer(t, c, "t", ProducerConfig{})
 	appendNumberedRecords(t, p, 0, 3)
 	if _, ready, err := c.AddPartitions(ctx, "t", 4); err != nil || !ready {
-		t.Fatal(ready, err)
+		t.Fatalf("AddPartitions(t, 4) = ready %v, %v, want ready", ready, err)
 	}
 	if _, _, err := c.AddPartitions(ctx, "t", 3); !errors.Is(err, InvalidArgument) {
-		t.Errorf("fewer: %v", err)
+		t.Errorf("AddPartitions(t, 3) on 4 partitions = %v, want InvalidArgument", err)
 	}
 	if _, err := p.Append(ctx, 3, Record{Value: []byte("x")}); !errors.Is(err, UnknownPartition) {
-		t.Errorf("it knows of the new ones without having looked: %v", err)
+		t.Errorf("Append(new partition) before a metadata refresh = %v, want UnknownPartition", err)
 	}
 	p.mu.Lock()
 	p.nextMetadataRefreshAt = time.Time{} // make the metadata refresh due

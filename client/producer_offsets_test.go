@@ -13,12 +13,12 @@ func TestProducerKeepOffsets(t *testing.T) {
 	cluster.CreateTopic("t", 1)
 	ctx, cfg := testContext(t), ProducerConfig{KeepOffsets: true}
 	if _, err := c.NewProducer(ctx, "t", cfg); !errors.Is(err, UpgradeIncomplete) {
-		t.Fatalf("NewProducer on an old cluster: %v", err)
+		t.Fatalf("NewProducer(KeepOffsets) on an old cluster = %v, want UpgradeIncomplete", err)
 	}
 	cluster.SetVersion(8)
 	p := newTestProducer(t, c, "t", cfg)
 	if _, err := p.Append(ctx, 0, Record{}); !errors.Is(err, InvalidArgument) {
-		t.Errorf("Append: %v", err)
+		t.Errorf("Append() with KeepOffsets = %v, want InvalidArgument", err)
 	}
 	appendAt := func(first, last int64) (int64, error) {
 		b, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, []Record{{Offset: first}, {Offset: last}})
@@ -32,15 +32,15 @@ func TestProducerKeepOffsets(t *testing.T) {
 		return ticket.Wait(ctx)
 	}
 	if offset, err := appendAt(5, 9); offset != 5 || err != nil {
-		t.Fatalf("the batch was stored at offset %d: %v", offset, err)
+		t.Fatalf("AppendBatch(offsets 5 and 9) = offset %d, %v, want offset 5", offset, err)
 	}
 	if _, err := appendAt(9, 12); err == nil {
-		t.Error("a batch below the high watermark was stored")
+		t.Error("AppendBatch() below the high watermark succeeded, want an error")
 	}
 	if _, err := appendAt(20, 21); err == nil {
-		t.Error("a batch was stored after a failed one")
+		t.Error("AppendBatch() with KeepOffsets succeeded after a failed batch, want an error")
 	}
 	if records, err := cluster.Records("t", 0); err != nil || len(records) != 2 || records[1].Offset != 9 {
-		t.Errorf("stored records: %+v, %v", records, err)
+		t.Errorf("Records() = %+v, %v, want 2 records, the last at offset 9", records, err)
 	}
 }

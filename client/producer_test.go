@@ -76,11 +76,11 @@ func wantNumberedRecords(t *testing.T, cluster *clienttest.Cluster, topic string
 		t.Fatal(err)
 	}
 	if len(records) != n {
-		t.Fatalf("%d records, want %d", len(records), n)
+		t.Fatalf("partition %s/%d has %d records, want %d", topic, partition, len(records), n)
 	}
 	for i, r := range records {
 		if string(r.Value) != fmt.Sprint(i) || r.Offset != int64(i) {
-			t.Fatalf("record %d is %q at offset %d", i, r.Value, r.Offset)
+			t.Fatalf("stored record = %q at offset %d, want value and offset %d", r.Value, r.Offset, i)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func TestProducerBatchesInOrder(t *testing.T) {
 	appendNumberedRecords(t, p, 0, 5000)
 	wantNumberedRecords(t, cluster, "t", 0, 5000)
 	if n := cluster.Batches("t", 0); n > 500 {
-		t.Errorf("%d batches for 5000 records", n)
+		t.Errorf("5000 records were stored in %d batches, want at most 500", n)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestProducerTimerSkipsIdlePartitions(t *testing.T) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.activeQueues) != 1 || p.activeQueues[0].partition != 7 {
-		t.Errorf("it looks at %d partitions", len(p.activeQueues))
+		t.Errorf("producer has %d active queues, want only the queue of partition 7", len(p.activeQueues))
 	}
 }
 
@@ -127,12 +127,12 @@ func TestProducerKeepsNilAndEmptyDistinct(t *testing.T) {
 	}
 	got, err := cluster.Records("t", 0)
 	if err != nil || len(got) != len(sent) {
-		t.Fatalf("%d records, %v", len(got), err)
+		t.Fatalf("Records() = %d records, %v, want %d", len(got), err, len(sent))
 	}
 	for i := range sent {
 		got[i].Offset, got[i].TimestampMillis = 0, 0
 		if !reflect.DeepEqual(got[i], sent[i]) {
-			t.Errorf("record %d: sent %#v, got %#v", i, sent[i], got[i])
+			t.Errorf("stored record %d = %#v, want %#v", i, got[i], sent[i])
 		}
 	}
 }
@@ -218,7 +218,7 @@ func TestProducerWaitsForLeader(t *testing.T) {
 	<-asked
 	cluster.MoveLeader("t", 0, 2)
 	if offset, err := ticket.Wait(testContext(t)); err != nil || offset != 0 {
-		t.Fatalf("offset %d, %v", offset, err)
+		t.Fatalf("Wait() after a leader was elected = offset %d, %v, want offset 0", offset, err)
 	}
 }
 
@@ -249,13 +249,13 @@ func TestProducerContinuesAfterFailedBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := p.Flush(testContext(t)); !errors.Is(err, BatchTooLarge) {
-		t.Fatalf("flush: %v", err)
+		t.Fatalf("Flush() of a rejected batch = %v, want BatchTooLarge", err)
 	}
 	cluster.SetFault(nil)
 	appendNumberedRecords(t, p, 0, 3)
 	wantNumberedRecords(t, cluster, "t", 0, 3)
 	if len(acks) < 2 || !errors.Is(acks[0].Err, BatchTooLarge) || acks[len(acks)-1].Err != nil {
-		t.Fatalf("acks: %+v", acks)
+		t.Fatalf("OnAck received %+v, want BatchTooLarge first and a success last", acks)
 	}
 }
 
@@ -297,13 +297,13 @@ func TestProducerCloseReportsUnknownOutcome(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		if err := p.Close(ctx); !errors.Is(err, context.Canceled) {
-			t.Errorf("close: %v", err)
+			t.Errorf("Close(canceled context) = %v, want context.Canceled", err)
 		}
 		if _, err := ticket.Wait(testContext(t)); fault == clienttest.SwallowedReply && !errors.Is(err, want) {
-			t.Errorf("fault %d: %v, want %v", fault, err, want)
+			t.Errorf("fault %d: Wait() after Close = %v, want %v", fault, err, want)
 		}
 		if _, err := p.Append(testContext(t), 0, Record{}); !errors.Is(err, ErrClosed) {
-			t.Errorf("append after close: %v", err)
+			t.Errorf("Append() after Close = %v, want ErrClosed", err)
 		}
 	}
 }
@@ -320,12 +320,12 @@ func TestProducerSecondCloseWaits(t *testing.T) {
 	go func() { first <- p.Close(testContext(t)) }()
 	// The buffer is full, so this Append blocks until the goroutine above has called Close.
 	if _, err := p.Append(testContext(t), 0, Record{}); !errors.Is(err, ErrClosed) {
-		t.Fatalf("append: %v", err)
+		t.Fatalf("Append() during Close = %v, want ErrClosed", err)
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := p.Close(ended); !errors.Is(err, context.Canceled) {
-		t.Errorf("close while the first still flushes: %v", err)
+		t.Errorf("second Close(canceled context) while the first flushes = %v, want context.Canceled", err)
 	}
 	cluster.MoveLeader("t", 0, 1)
 	if err := p.Close(testContext(t)); err != nil {
@@ -352,11 +352,11 @@ func TestProducerFailsAfterClientClose(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := ticket.Wait(testContext(t)); !errors.Is(err, ErrClosed) {
-				t.Errorf("%+v: %v", cfg, err)
+				t.Errorf("config %+v: Wait() after Client.Close = %v, want ErrClosed", cfg, err)
 			}
 		}
 		if err := p.Close(testContext(t)); !errors.Is(err, ErrClosed) {
-			t.Errorf("%+v: close: %v", cfg, err)
+			t.Errorf("config %+v: Producer.Close() after Client.Close = %v, want ErrClosed", cfg, err)
 		}
 	}
 }
@@ -374,7 +374,7 @@ func TestProducerFullBufferBlocksAppend(t *testing.T) {
 		_, err = p.Append(ctx, 0, Record{Value: make([]byte, 100)})
 	}
 	if !errors.Is(err, context.Canceled) || taken > 10 {
-		t.Fatalf("%d records taken, then %v", taken, err)
+		t.Fatalf("Append call %d without a leader = %v, want a full buffer and context.Canceled by call 10", taken, err)
 	}
 	cluster.MoveLeader("t", 0, 1)
 	if _, err := p.Append(testContext(t), 0, Record{Value: make([]byte, 100)}); err != nil {
@@ -399,13 +399,13 @@ func TestProducerRejectsInvalidAppends(t *testing.T) {
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
 	if _, err := p.Append(testContext(t), 0, Record{Value: make([]byte, 101)}); !errors.Is(err, RecordTooLarge) {
-		t.Errorf("oversized: %v", err)
+		t.Errorf("Append(101 bytes) with a limit of 100 = %v, want RecordTooLarge", err)
 	}
 	if _, err := p.Append(testContext(t), 1, Record{}); !errors.Is(err, UnknownPartition) {
-		t.Errorf("partition 1 of 1: %v", err)
+		t.Errorf("Append(missing partition) = %v, want UnknownPartition", err)
 	}
 	if _, err := c.NewProducer(testContext(t), "nope", ProducerConfig{}); !errors.Is(err, UnknownTopic) {
-		t.Errorf("unknown topic: %v", err)
+		t.Errorf("NewProducer(missing topic) = %v, want UnknownTopic", err)
 	}
 }
 
@@ -433,11 +433,11 @@ func TestProducerPartitioning(t *testing.T) {
 			if r.Key == nil {
 				free++
 			} else if KeyPartition(r.Key, 4) != partition {
-				t.Fatalf("key %q in partition %d", r.Key, partition)
+				t.Fatalf("key %q was stored in partition %d, want %d", r.Key, partition, KeyPartition(r.Key, 4))
 			}
 		}
 		if free < 20 {
-			t.Errorf("partition %d has %d records without key", partition, free)
+			t.Errorf("partition %d has %d of the 400 keyless records, want at least 20", partition, free)
 		}
 	}
 }

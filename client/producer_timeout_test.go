@@ -38,7 +38,7 @@ func TestProducerTimeoutIncludesCause(t *testing.T) {
 		testkit.Must(t, err)
 		expireDeliveryTimeoutBetweenRetries(t, p)
 		if _, err := ticket.Wait(testContext(t)); !errors.Is(err, cause) || !errors.Is(err, ErrTimedOut) {
-			t.Errorf("got %v, want ErrTimedOut caused by %v", err, cause)
+			t.Errorf("Wait() after the delivery timeout = %v, want ErrTimedOut caused by %v", err, cause)
 		}
 	}
 }
@@ -53,6 +53,6 @@ func TestProducerTimeoutEndsFlush(t *testing.T) {
 	testkit.Must(t, err)
 	// The outcome is unknown if an attempt is in flight when the timeout expires.
 	if err := p.Flush(testContext(t)); !errors.Is(err, ErrTimedOut) && !errors.Is(err, OutcomeUnknown) {
-		t.Errorf("got %v, want ErrTimedOut or OutcomeUnknown", err)
+		t.Errorf("Flush() without a leader = %v, want ErrTimedOut or OutcomeUnknown", err)
 	}
 }

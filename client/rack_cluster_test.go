@@ -109,7 +109,7 @@ func (r *rackReader) appendAndRead(id raftcore.NodeID) bool {
 	testkit.Must(t, err)
 	for ; r.nextOffset <= last; r.nextOffset++ {
 		if rec, err := r.reader.Next(ctx); err != nil || rec.Offset != r.nextOffset {
-			t.Fatalf("offset %d, %v, want %d", rec.Offset, err, r.nextOffset)
+			t.Fatalf("Next() = offset %d, %v, want offset %d", rec.Offset, err, r.nextOffset)
 		}
 	}
 	return strings.HasSuffix(r.lastServingNodeAddr, r.cluster.Configs[id].ClientAddr)
@@ -205,7 +205,7 @@ func TestRackReadSurvivesFollowerFaults(t *testing.T) {
 			defer fault.end()
 			began = time.Now()
 			if r.appendAndRead(follower) {
-				t.Errorf("%s: the record came from the follower's node", fault.name)
+				t.Errorf("%s: the faulty follower served the read, want another node", fault.name)
 			}
 			t.Logf("%s: read the next record after %v", fault.name, time.Since(began))
 		}()

@@ -111,7 +111,7 @@ func (f *rackFixture) wantServingNodes(t *testing.T, want ...uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !slices.Equal(f.servingNodeIDs, want) {
-		t.Errorf("batches came from the nodes %v, want %v", f.servingNodeIDs, want)
+		t.Errorf("nodes that served the reads = %v, want %v", f.servingNodeIDs, want)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 			wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
 			f.wantServingNodes(t, tt.wantSource)
 			if log := f.log.String(); !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
-				t.Errorf("log %q, want the warning %q once", log, tt.wantWarning)
+				t.Errorf("client log = %q, want only the warning %q, once (no output if empty)", log, tt.wantWarning)
 			}
 		})
 	}
@@ -143,7 +143,7 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 
 func TestRackMustBeUTF8(t *testing.T) {
 	if _, err := OpenInRack(Config{Addrs: []string{"127.0.0.1:1"}}, "\xff"); err == nil {
-		t.Error("an invalid rack is accepted")
+		t.Error("OpenInRack(invalid UTF-8) succeeded, want an error")
 	}
 }
 
@@ -155,11 +155,11 @@ func TestConsumerReadsFromReplicaInRack(t *testing.T) {
 	}
 	for want := range int64(rackTestRecordCount) {
 		if rec, err := k.Next(testContext(t)); err != nil || rec.Offset != want {
-			t.Errorf("offset %d, %v, want %d", rec.Offset, err, want)
+			t.Errorf("Next() = offset %d, %v, want offset %d", rec.Offset, err, want)
 		}
 	}
 	if _, err := k.Next(testContext(t)); !errors.Is(err, io.EOF) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("Next() after the last record = %v, want io.EOF", err)
 	}
 	if err := k.Close(); err != nil {
 		t.Error(err)
@@ -184,7 +184,7 @@ func TestRackReaderUsesLeaderAfterFollowerError(t *testing.T) {
 		wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
 		f.wantServingNodes(t, 1)
 		if !injected.Load() {
-			t.Errorf("fault %d was not injected", fault)
+			t.Errorf("fault %d was not injected, want the reader to try follower 3", fault)
 		}
 	}
 }
@@ -234,7 +234,7 @@ func TestRackReaderResumesOnLeader(t *testing.T) {
 	f.failAfterResponses = 1
 	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
 	if len(f.servingNodeIDs) < 2 || f.servingNodeIDs[0] != 3 || f.servingNodeIDs[1] != 1 {
-		t.Errorf("batches came from the nodes %v, want 3 and then 1", f.servingNodeIDs)
+		t.Errorf("nodes that served the reads = %v, want follower 3 and then leader 1", f.servingNodeIDs)
 	}
 }
 
@@ -254,7 +254,7 @@ func TestRedirectDelayBacksOff(t *testing.T) {
 	wantDelay := func(millis uint32) {
 		t.Helper()
 		if got := s.remainingBackoffMillis(now); got != millis {
-			t.Errorf("delay %d ms, want %d", got, millis)
+			t.Errorf("remainingBackoffMillis() = %d, want %d", got, millis)
 		}
 		now = now.Add(time.Duration(millis+1) * time.Millisecond)
 	}
@@ -325,7 +325,7 @@ func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
 	muted.Store(true)
 	appendNumberedRecords(t, producer, 0, 1)
 	if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecordCount {
-		t.Fatalf("offset %d, %v, want %d", rec.Offset, err, rackTestRecordCount)
+		t.Fatalf("Next() with an unresponsive follower = offset %d, %v, want offset %d", rec.Offset, err, rackTestRecordCount)
 	}
 	f.wantServingNodes(t, 3, 1)
 	if !probeTimedOut.Load() {

@@ -39,10 +39,10 @@ func TestReaderDetectsGapBetweenResponses(t *testing.T) {
 	for from, want := range map[int64]error{7: io.EOF, 8: ErrGap} { // the order does not matter
 		r := newScriptedReader(withRecord, keepalive, &multiraftv1.ReadResponse{FromOffset: &from, NextOffset: 12})
 		if record, err := r.Next(t.Context()); err != nil || record.Offset != 5 {
-			t.Fatalf("first record: %+v, %v", record, err)
+			t.Fatalf("first Next() = %+v, %v, want offset 5", record, err)
 		}
 		if _, err := r.Next(t.Context()); !errors.Is(err, want) {
-			t.Errorf("a response from offset %d: %v, want %v", from, err, want)
+			t.Errorf("Next() at offset 7 with a response from offset %d = %v, want %v", from, err, want)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestConsumerCommitSkipsOffsetGapAtEnd(t *testing.T) {
 		k := &Consumer{member: &consumerGroupMember{assignment: &consumerAssignment{}}}
 		k.currentBatch = new(fetcher).fetchNextBatch(t.Context(), s, newScriptedReader(&multiraftv1.ReadResponse{FromOffset: new(int64(0)), NextOffset: 12}))
 		if k.decodeCurrentBatch(); !s.isReadToEnd || s.nextOffsetToProcess != want {
-			t.Errorf("got %+v, want the processed offset %d", s, want)
+			t.Errorf("partition after a response without records = %+v, want isReadToEnd and nextOffsetToProcess %d", s, want)
 		}
 	}
 }

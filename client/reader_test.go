@@ -41,17 +41,17 @@ func wantReadRange(t *testing.T, r *Reader, from, to int64) {
 	for want := from; want < to; want++ {
 		rec, err := r.Next(testContext(t))
 		if err != nil {
-			t.Fatalf("at %d: %v", want, err)
+			t.Fatalf("Next() at offset %d failed: %v", want, err)
 		}
 		if rec.Offset != want || string(rec.Value) != fmt.Sprint(want) {
-			t.Fatalf("offset %d, value %q, want %d", rec.Offset, rec.Value, want)
+			t.Fatalf("Next() = offset %d, value %q, want offset and value %d", rec.Offset, rec.Value, want)
 		}
 	}
 	if r.cfg.Follow {
 		return
 	}
 	if rec, err := r.Next(testContext(t)); !errors.Is(err, io.EOF) {
-		t.Fatalf("after the end: %+v, %v", rec, err)
+		t.Fatalf("Next() after the last record = %+v, %v, want io.EOF", rec, err)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestReaderResumesAfterFaults(t *testing.T) {
 	r := newTestReader(t, c, ReadConfig{From: Offset(7), ResponseBytes: 1})
 	wantReadRange(t, r, 7, 500)
 	if start, end := r.Bounds(); start != 0 || end != 500 {
-		t.Errorf("bounds %d, %d", start, end)
+		t.Errorf("Bounds() = %d, %d, want 0, 500", start, end)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestReaderFollowsNewRecords(t *testing.T) {
 	ctx, cancel := context.WithCancel(testContext(t))
 	time.AfterFunc(10*time.Millisecond, cancel)
 	if _, err := r.Next(ctx); !errors.Is(err, context.Canceled) {
-		t.Fatalf("cut short: %v", err)
+		t.Fatalf("Next() canceled while waiting for records = %v, want context.Canceled", err)
 	}
 	cluster.StopNode(1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
@@ -125,10 +125,10 @@ func TestReaderReportsOffsetOutOfRange(t *testing.T) {
 	_, err := newTestReader(t, c, ReadConfig{From: Offset(11)}).Next(testContext(t))
 	var e *Error
 	if !errors.Is(err, OffsetOutOfRange) || !errors.As(err, &e) || e.Metadata["high_watermark"] != "10" {
-		t.Fatalf("error is %v", err)
+		t.Fatalf("Next() at offset 11 = %v, want OffsetOutOfRange with high_watermark 10", err)
 	}
 	if _, err := c.NewReader(testContext(t), "t", ReadConfig{Partition: 1}); !errors.Is(err, UnknownPartition) {
-		t.Fatalf("partition 1 of 1: %v", err)
+		t.Fatalf("NewReader(missing partition) = %v, want UnknownPartition", err)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestReaderRetryTimeout(t *testing.T) {
 	r := newTestReader(t, c, ReadConfig{RetryTimeout: 10 * time.Millisecond})
 	cluster.StopNode(1)
 	if _, err := r.Next(testContext(t)); !errors.Is(err, ErrUnreachable) {
-		t.Fatalf("error is %v", err)
+		t.Fatalf("Next() with the cluster down = %v, want ErrUnreachable", err)
 	}
 }
 
@@ -150,11 +150,11 @@ func TestReaderDetectsGapAndCorruption(t *testing.T) {
 	}
 	setBaseOffset(records.encodedWithSequence, 6)
 	if err := r.decodeIntoRecordBuffer(records.encodedWithSequence); !errors.Is(err, ErrGap) {
-		t.Fatalf("error is %v", err)
+		t.Fatalf("decodeIntoRecordBuffer(base offset 6) at offset 5 = %v, want ErrGap", err)
 	}
 	records.encodedWithSequence[len(records.encodedWithSequence)-1] ^= 1
 	if err := r.decodeIntoRecordBuffer(records.encodedWithSequence); err == nil || errors.Is(err, ErrGap) {
-		t.Fatalf("a flipped bit: %v", err)
+		t.Fatalf("decodeIntoRecordBuffer(corrupt batch) = %v, want an error other than ErrGap", err)
 	}
 }
 
@@ -163,11 +163,11 @@ func TestReaderAllIteratesToEnd(t *testing.T) {
 	n := 0
 	for rec, err := range newTestReader(t, c, ReadConfig{}).All(testContext(t)) {
 		if err != nil || rec.Offset != int64(n) {
-			t.Fatalf("record %d: %+v, %v", n, rec, err)
+			t.Fatalf("All() yielded %+v, %v, want offset %d", rec, err, n)
 		}
 		n++
 	}
 	if n != 25 {
-		t.Fatalf("%d records", n)
+		t.Fatalf("All() yielded %d records, want 25", n)
 	}
 }

@@ -19,18 +19,18 @@ func TestTopicRetentionCreateAndAlter(t *testing.T) {
 	bytes := int64(5)
 	altered, now, err := c.AlterTopic(ctx, "t", RetentionChange{Bytes: &bytes})
 	if err != nil || altered != id || now != (Retention{time.Hour, 5}) {
-		t.Fatalf("%d, %+v, %v", altered, now, err)
+		t.Fatalf("AlterTopic(Bytes 5) = topic %d, %+v, %v, want topic %d, Age 1h, Bytes 5", altered, now, err, id)
 	}
 	forever := time.Duration(0)
 	if _, now, err = c.AlterTopic(ctx, "t", RetentionChange{Age: &forever}); err != nil || now != (Retention{0, 5}) {
-		t.Fatalf("%+v, %v", now, err)
+		t.Fatalf("AlterTopic(Age 0) = %+v, %v, want Age 0, Bytes 5", now, err)
 	}
 	desc, err := c.Describe(ctx, "t", false)
 	if err != nil || desc.GetRetentionMs() != 0 || desc.GetRetentionBytes() != 5 {
-		t.Fatalf("%v, %v", desc, err)
+		t.Fatalf("Describe() = %v, %v, want retention_ms 0, retention_bytes 5", desc, err)
 	}
 	if _, _, err := c.AlterTopic(ctx, "u", RetentionChange{Bytes: &bytes}); !errors.Is(err, UnknownTopic) {
-		t.Fatalf("%v", err)
+		t.Fatalf("AlterTopic(missing topic) = %v, want UnknownTopic", err)
 	}
 }
 
@@ -45,10 +45,10 @@ func TestDeleteTopicRetryIsIdempotent(t *testing.T) {
 		return clienttest.None
 	})
 	if id, err := c.DeleteTopic(testContext(t), "t"); err != nil || id != 1 || calls.Load() != 2 {
-		t.Fatalf("id %d, %v after %d calls", id, err, calls.Load())
+		t.Fatalf("DeleteTopic() with a lost response = ID %d, %v after %d attempts, want ID 1 after 2", id, err, calls.Load())
 	}
 	if _, err := c.DeleteTopic(testContext(t), "t"); !errors.Is(err, UnknownTopic) {
-		t.Fatalf("a topic that is not there was deleted: %v", err)
+		t.Fatalf("DeleteTopic(deleted topic) = %v, want UnknownTopic", err)
 	}
 }
 
@@ -76,17 +76,17 @@ func TestRecreatedTopicRejectsOldID(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := p.Flush(ctx); !errors.Is(err, UnknownTopic) {
-		t.Errorf("the producer: %v", err)
+		t.Errorf("Flush() after the topic was recreated = %v, want UnknownTopic", err)
 	}
 	if _, err := r.Next(ctx); !errors.Is(err, UnknownTopic) {
-		t.Errorf("the reader: %v", err)
+		t.Errorf("Next() after the topic was recreated = %v, want UnknownTopic", err)
 	}
 	if records, err := cluster.Records("t", 0); err != nil || len(records) != 0 {
-		t.Errorf("the new topic holds %d records, %v", len(records), err)
+		t.Errorf("Records(recreated topic) = %d records, %v, want 0", len(records), err)
 	}
 	// Unlike the Producer, AppendOnce looks up the topic name again and finds the new topic.
 	if _, err := c.AppendOnce(ctx, "t", 0, Record{}); err != nil {
-		t.Errorf("an append by name: %v", err)
+		t.Errorf("AppendOnce(recreated topic) failed: %v", err)
 	}
 	if err := r.Close(); err != nil {
 		t.Error(err)
@@ -100,12 +100,12 @@ func TestAppendOnceFindsRecreatedTopic(t *testing.T) {
 	for partition := range 3 {
 		cluster.CreateTopic("t", max(2, partition+1))
 		if receipt, err := c.AppendOnce(testContext(t), "t", partition, Record{}); err != nil || receipt.Offset != 0 {
-			t.Errorf("topic %d: %+v, %v", partition+1, receipt, err)
+			t.Errorf("AppendOnce() after topic creation %d = %+v, %v, want offset 0", partition+1, receipt, err)
 		}
 		cluster.DeleteTopic("t")
 	}
 	if _, err := c.AppendOnce(testContext(t), "t", 0, Record{}); !errors.Is(err, UnknownTopic) {
-		t.Errorf("to a topic that is gone: %v", err)
+		t.Errorf("AppendOnce(deleted topic) = %v, want UnknownTopic", err)
 	}
 }
 
@@ -135,17 +135,17 @@ func TestReaderSkipsToNewLogStartOffset(t *testing.T) {
 		t.Fatal(err)
 	}
 	if rec, err := r.Next(ctx); err != nil || rec.Offset != 1 {
-		t.Fatalf("%+v, %v, want the record at offset 1", rec, err)
+		t.Fatalf("Next() after truncation = %+v, %v, want offset 1", rec, err)
 	}
 	if _, err := r.Next(ctx); err != nil {
-		t.Fatalf("the record at offset 2: %v", err)
+		t.Fatalf("Next() at offset 2 failed: %v", err)
 	}
 	r, err = c.NewReader(ctx, "t", ReadConfig{From: Offset(0)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.Next(ctx); !errors.Is(err, OffsetOutOfRange) {
-		t.Fatalf("a read from an offset that is gone: %v", err)
+		t.Fatalf("Next() below the log start offset = %v, want OffsetOutOfRange", err)
 	}
 }
 
@@ -162,17 +162,17 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 		}
 	}
 	if r, err := c.AppendOnce(ctx, "t1", 1, Record{}); err != nil || r.Offset != 7 {
-		t.Errorf("the first record got %+v, %v", r, err)
+		t.Errorf("AppendOnce() = %+v, %v, want the configured first offset 7", r, err)
 	}
 	if err := create(1); !errors.Is(err, ErrFirstOffsets) {
-		t.Errorf("the same request without them: %v", err)
+		t.Errorf("CreateTopicOf(same request ID, no FirstOffsets) = %v, want ErrFirstOffsets", err)
 	}
 	cluster.SetPlainOnly(true) // simulate old nodes that ignore FirstOffsets
 	if err := create(2, 0, 7); !errors.Is(err, ErrFirstOffsets) {
-		t.Errorf("a node that ignores them: %v", err)
+		t.Errorf("CreateTopicOf(FirstOffsets [0 7]) on an old node = %v, want ErrFirstOffsets", err)
 	}
 	if err := create(3, 0, 0); err != nil {
-		t.Errorf("a node that need not know them: %v", err)
+		t.Errorf("CreateTopicOf(FirstOffsets [0 0]) on an old node = %v, want nil", err)
 	}
 }
 
@@ -188,14 +188,14 @@ func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 		t.Errorf("create with compaction: got %v, want UpgradeIncomplete", err)
 	}
 	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{2}, NewTopic{Name: "u", Partitions: 1, Replicas: 1, Compacting: new(false)}); err != nil {
-		t.Errorf("create without compaction: %v", err)
+		t.Errorf("CreateTopicOf(no compaction) on an old node = %v, want nil", err)
 	}
 	if err := c.SetCompaction(ctx, "t", true); !errors.Is(err, UpgradeIncomplete) {
 		t.Errorf("SetCompaction: got %v, want UpgradeIncomplete", err)
 	}
 	for i, change := range []TopicChange{{Settings: compact}, {ResetSettings: []string{"segment.ms"}}, {Retention: retention, Settings: compact}, {Retention: retention, Compacting: new(true)}} {
 		if _, err := c.AlterTopicWith(ctx, "t", change); !errors.Is(err, UpgradeIncomplete) {
-			t.Errorf("change %d: got %v, want UpgradeIncomplete", i, err)
+			t.Errorf("AlterTopicWith(change %d) on an old node = %v, want UpgradeIncomplete", i, err)
 		}
 	}
 }

@@ -88,11 +88,11 @@ func testConsumerCommitsStartOffset(f *transactionFixture) {
 		return err
 	})
 	if err := t.Do(f.ctx, func(*client.Tx) error { return errors.New("rejected") }); !errors.Is(err, client.ErrAborted) {
-		f.t.Errorf("got %v, want %v", err, client.ErrAborted)
+		f.t.Errorf("Do(failing callback) = %v, want ErrAborted", err)
 	}
 	testkit.Must(f.t, k.Close())
 	if at := f.describeConsumerGroup().GetPositions(); len(at) != 1 || at[0].GetCommitted() != first.Offset {
-		f.t.Errorf("the positions are %v, want the committed offset %d", at, first.Offset)
+		f.t.Errorf("consumer group positions after the abort = %v, want one with committed offset %d", at, first.Offset)
 	}
 }
 
@@ -121,12 +121,12 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 	err := f.newTransactor().Do(f.ctx, func(tx *client.Tx) error {
 		testkit.Must(f.t, f.appendInTransaction(tx))
 		if err := operator.AbortTransaction(f.ctx, f.name); !errors.Is(err, client.OutcomeUnknown) || attempts != 1 {
-			f.t.Errorf("got %v after %d attempts, want %v after one", err, attempts, client.OutcomeUnknown)
+			f.t.Errorf("AbortTransaction() with a lost response = %v after %d attempts, want OutcomeUnknown after 1", err, attempts)
 		}
 		return nil
 	})
 	if !errors.Is(err, client.ErrAborted) {
-		f.t.Errorf("got %v, want %v", err, client.ErrAborted)
+		f.t.Errorf("Do() interrupted by AbortTransaction = %v, want ErrAborted", err)
 	}
 }
 
@@ -150,10 +150,10 @@ func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 	_, err = k.Next(f.ctx)
 	testkit.Must(f.t, err)
 	if err := t.Do(ctx, f.appendInTransaction); !errors.Is(err, client.OutcomeUnknown) {
-		f.t.Fatalf("got %v, want %v", err, client.OutcomeUnknown)
+		f.t.Fatalf("Do() with a lost commit request = %v, want OutcomeUnknown", err)
 	}
 	if r, err := k.Next(f.ctx); err != nil || r.Offset != 0 {
-		f.t.Errorf("got the offset %d and %v, want the first record again", r.Offset, err)
+		f.t.Errorf("Next() after the lost commit = offset %d, %v, want offset 0 again", r.Offset, err)
 	}
 }
 
@@ -189,13 +189,13 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 		f.t.Helper()
 		resp, err := v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, req)
 		if req.MemberEpoch = resp.GetMemberEpoch(); err != nil || len(resp.GetReads()) != wantTopics {
-			f.t.Fatalf("got %v and %v, want partitions of %d topics", resp, err, wantTopics)
+			f.t.Fatalf("ConsumerHeartbeat() = %v, %v, want partitions of %d topics", resp, err, wantTopics)
 		}
 	}
 	wantState := func(want v1.ConsumerGroupState) {
 		f.t.Helper()
 		if got := f.describeConsumerGroup().GetState(); got != want {
-			f.t.Errorf("the state is %v, want %v", got, want)
+			f.t.Errorf("consumer group state = %v, want %v", got, want)
 		}
 	}
 	heartbeat(1)
@@ -246,7 +246,7 @@ func testOldReaderFailsAtOpenTransaction(f *transactionFixture) {
 				batches += len(resp.GetBatches())
 			}
 			if batches != tt.wantBatches || status.Code(err) != tt.want {
-				f.t.Errorf("%v: got %d batches and %v, want %d and %v", tt.req, batches, err, tt.wantBatches, tt.want)
+				f.t.Errorf("Read(%v) = %d batches, %v, want %d batches, code %v", tt.req, batches, err, tt.wantBatches, tt.want)
 			}
 		}
 		return nil

@@ -13,7 +13,7 @@ func TestNewTransactorFailsOnOldServer(t *testing.T) {
 	t.Parallel()
 	_, c := startCluster(t, 2)
 	if _, err := c.NewTransactor(testContext(t), "id", TransactorConfig{}); !errors.Is(err, UpgradeIncomplete) {
-		t.Errorf("got %v, want %v", err, UpgradeIncomplete)
+		t.Errorf("NewTransactor() on an old node = %v, want UpgradeIncomplete", err)
 	}
 }
 
@@ -21,7 +21,7 @@ func TestTransactorConfigValidate(t *testing.T) {
 	t.Parallel()
 	for _, cfg := range []TransactorConfig{{Timeout: -time.Second}, {Timeout: time.Microsecond}, {Timeout: 1000 * time.Hour}, {Producer: ProducerConfig{KeepOffsets: true}}} {
 		if cfg.Validate() == nil {
-			t.Errorf("%+v is accepted", cfg)
+			t.Errorf("Validate(%+v) succeeded, want an error", cfg)
 		}
 	}
 }
@@ -31,6 +31,6 @@ func TestAbortedErrorIsNeverFencedOrUnknown(t *testing.T) {
 	var err error = &abortedError{"id", errors.Join(unknownOutcomeError(nil), &Error{Reason: ProducerFenced}, fs.ErrExist)}
 	_, hasDetails := errors.AsType[*Error](err)
 	if !errors.Is(err, ErrAborted) || !errors.Is(err, fs.ErrExist) || !hasDetails || errors.Is(err, OutcomeUnknown) || errors.Is(err, ProducerFenced) {
-		t.Errorf("%v must match ErrAborted and its cause, but no other result", err)
+		t.Errorf("abortedError = %v, want it to match ErrAborted, fs.ErrExist and *Error, but not OutcomeUnknown or ProducerFenced", err)
 	}
 }
