@@ -13,11 +13,11 @@ import (
 func TestNewReportsAllConfigErrors(t *testing.T) {
 	_, err := New(Config{SelfID: ReplicaID(raft.LocalApplyThread), AppliedIndex: 1, EntryBytesMax: -1})
 	if !errors.Is(err, ErrInvalidConfig) {
-		t.Fatal(err)
+		t.Fatalf("New(invalid config) = %v, want ErrInvalidConfig", err)
 	}
 	for _, fault := range []string{"group", "replica id", "storage", "heartbeat", "members", "entry size"} {
 		if !strings.Contains(err.Error(), fault) {
-			t.Errorf("no word about the %s in: %v", fault, err)
+			t.Errorf("New(invalid config) = %v, want the error to mention %q", err, fault)
 		}
 	}
 }
@@ -33,7 +33,7 @@ func TestNewRejectsInconsistentStorage(t *testing.T) {
 		cfg := Config{Group: 1, SelfID: 1, Storage: log, AppliedIndex: 1, ElectionTicks: 10, Members: map[ReplicaID]NodeID{1: 1}}
 		spoil(&cfg, log)
 		if _, err := New(cfg); !errors.Is(err, ErrInconsistentState) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: New() = %v, want ErrInconsistentState", name, err)
 		}
 	}
 }
@@ -41,19 +41,19 @@ func TestNewRejectsInconsistentStorage(t *testing.T) {
 func TestProposeRequiresLeader(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	if err := n.core(2).Propose([][]byte{{1}}); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("follower: got %v", err)
+		t.Errorf("Propose() on a follower = %v, want ErrNotLeader", err)
 	}
 	if err := n.core(2).ReadIndex(1); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("follower: got %v", err)
+		t.Errorf("ReadIndex() on a follower = %v, want ErrNotLeader", err)
 	}
 	if err := n.core(2).TransferLeader(1); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("follower: got %v", err)
+		t.Errorf("TransferLeader() on a follower = %v, want ErrNotLeader", err)
 	}
 	if err := n.core(1).Propose(nil); err != nil {
-		t.Errorf("nothing: got %v", err)
+		t.Errorf("Propose(nil) on the leader = %v, want nil", err)
 	}
 	if _, some := n.core(1).Effects(); some {
-		t.Error("proposing nothing had effects")
+		t.Error("Effects() after Propose(nil) returned work, want none")
 	}
 }
 
@@ -63,7 +63,7 @@ func TestProposeAppendsNothingOnError(t *testing.T) {
 	n.startAndElectLeader(1)
 	c, part := n.core(1), make([]byte, 100)
 	if err := c.Propose([][]byte{{1}, make([]byte, 101)}); !errors.Is(err, ErrEntryTooLarge) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Propose(101 bytes) with a limit of 100 = %v, want ErrEntryTooLarge", err)
 	}
 	for range 4 {
 		if err := c.Propose([][]byte{part}); err != nil {
@@ -71,21 +71,21 @@ func TestProposeAppendsNothingOnError(t *testing.T) {
 		}
 	}
 	if err := c.Propose([][]byte{part}); !errors.Is(err, ErrProposalDropped) {
-		t.Fatalf("above the limit of uncommitted bytes: got %v", err)
+		t.Fatalf("Propose() above UncommittedBytesMax = %v, want ErrProposalDropped", err)
 	}
 	n.processCoreEffects(1)
 	if st := c.Status(); st.LastIndex != 6 {
-		t.Fatalf("the log ends at %d", st.LastIndex)
+		t.Fatalf("last index after 4 accepted and 2 rejected proposals = %d, want 6", st.LastIndex)
 	}
 	n.runUntilIdle()
 	if err := c.Propose([][]byte{part}); err != nil {
-		t.Errorf("after the commit: %v", err)
+		t.Errorf("Propose() after the backlog committed = %v, want nil", err)
 	}
 	if err := c.TransferLeader(2); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Propose([][]byte{{1}}); !errors.Is(err, ErrProposalDropped) {
-		t.Errorf("while leadership moves: got %v", err)
+		t.Errorf("Propose() during a leadership transfer = %v, want ErrProposalDropped", err)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	}
 	e, _ := n.core(1).Effects() // the leader's first entry of its new term is not on disk yet
 	if len(e.ReadStates) != 1 || e.ReadStates[0].Index < acknowledged {
-		t.Errorf("entry %d was acknowledged, a read is confirmed at %+v", acknowledged, e.ReadStates)
+		t.Errorf("read states after a restart = %+v, want one at or after acknowledged index %d", e.ReadStates, acknowledged)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestEffectsSplitsPeerMessagesAndLogWrites(t *testing.T) {
 	}
 	e, ok := c.Effects()
 	if !ok || len(e.Messages) != 2 || len(e.StorageAppend.GetEntries()) != 2 || e.StorageApply != nil || e.LeaderChanged {
-		t.Fatalf("got %v", e)
+		t.Fatalf("Effects() after proposing 2 entries = %v, want only 2 messages and 2 entries to append", e)
 	}
 	var order []string
 	for _, r := range e.StorageAppend.GetResponses() {
@@ -135,10 +135,10 @@ func TestEffectsSplitsPeerMessagesAndLogWrites(t *testing.T) {
 	// The leader's acknowledgement to itself (MsgAppResp) must come first, while the entries are
 	// still in memory. MsgStorageAppendResp follows and lets etcd/raft free them.
 	if got := strings.Join(order, " "); got != "MsgAppResp->1 MsgStorageAppendResp->1" {
-		t.Errorf("responses: %s", got)
+		t.Errorf("StorageAppend responses = %s, want MsgAppResp->1 MsgStorageAppendResp->1", got)
 	}
 	if _, again := c.Effects(); again {
-		t.Error("effects without a cause")
+		t.Error("second Effects() call returned work, want none")
 	}
 }
 
@@ -189,7 +189,7 @@ func TestFsyncRequestedOnlyWhenRequired(t *testing.T) {
 	} {
 		e := step.do()
 		if got := len(e.StorageAppend.GetResponses()); got != step.responses || e.MustSync != step.sync {
-			t.Errorf("%s: %d responses, to be synced: %v; %v", step.what, got, e.MustSync, e.StorageAppend)
+			t.Errorf("%s: Effects() has %d responses and MustSync %v, want %d and %v; StorageAppend: %v", step.what, got, e.MustSync, step.responses, step.sync, e.StorageAppend)
 		}
 	}
 }
@@ -218,11 +218,11 @@ func TestCountFsyncedVoters(t *testing.T) {
 	} {
 		step.do()
 		if got := c.CountFsyncedVoters(3); got != step.want {
-			t.Errorf("got %d, want %d", got, step.want)
+			t.Errorf("CountFsyncedVoters(3) = %d, want %d", got, step.want)
 		}
 	}
 	if n.core(2).CountFsyncedVoters(3) != 0 || n.core(2).Progress() != nil || n.core(2).BestTransferTarget(nil) != 0 {
-		t.Error("a follower claims to know")
+		t.Error("CountFsyncedVoters, Progress or BestTransferTarget is nonzero on a follower, want zero values")
 	}
 }
 
@@ -235,13 +235,13 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 	}
 	n.runUntilIdle()
 	if got := c.BestTransferTarget(nil); got != 3 {
-		t.Errorf("successor %d", got)
+		t.Errorf("BestTransferTarget() while replica 2 lags = %d, want 3", got)
 	}
 	if got := c.BestTransferTarget(func(n NodeID) bool { return n == 3 }); got != 2 {
-		t.Errorf("successor = %d while node 3 is stopping, want 2, which is active and one entry behind", got)
+		t.Errorf("BestTransferTarget() while node 3 is stopping = %d, want 2, which is active and one entry behind", got)
 	}
 	if got := c.BestTransferTarget(func(n NodeID) bool { return n != 1 }); got != 0 {
-		t.Errorf("successor %d when both are about to stop", got)
+		t.Errorf("BestTransferTarget() while both followers are stopping = %d, want 0", got)
 	}
 	for range 20 {
 		c.Tick()
@@ -249,11 +249,11 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 	}
 	for _, to := range []ReplicaID{1, 2, 9} {
 		if err := c.TransferLeader(to); !errors.Is(err, ErrInvalidTransferTarget) {
-			t.Errorf("to %d: got %v", to, err)
+			t.Errorf("TransferLeader(%d) = %v, want ErrInvalidTransferTarget", to, err)
 		}
 	}
 	if p := c.Progress(); len(p) != 3 || p[1] != (Progress{2, 2, 2, true, false}) || p[2] != (Progress{3, 3, 3, true, true}) {
-		t.Errorf("progress %+v", p)
+		t.Errorf("Progress() = %+v, want 3 members, with voter 2 inactive at index 2 and voter 3 active at index 3", p)
 	}
 }
 
@@ -266,7 +266,7 @@ func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 	for tick := range 35 {
 		c.Tick()
 		if got := c.BestTransferTarget(nil); got != 2 {
-			t.Errorf("tick %d, the heartbeats on their way: successor %d; %+v", tick, got, c.Progress())
+			t.Errorf("tick %d: BestTransferTarget() with heartbeats in flight = %d, want 2; progress %+v", tick, got, c.Progress())
 		}
 		n.runUntilIdle()
 	}
@@ -276,7 +276,7 @@ func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 		n.runUntilIdle()
 	}
 	if p := c.Progress(); !p[1].Active || p[2].Active {
-		t.Errorf("want only the responding member to be active, got %+v", p)
+		t.Errorf("Progress() after isolating replica 3 = %+v, want 2 active and 3 inactive", p)
 	}
 	if err := c.TransferLeader(2); err != nil {
 		t.Error(err)
@@ -290,7 +290,7 @@ func TestStepLocalRejectsNonLocalMessages(t *testing.T) {
 		newTestMessage(raftpb.MsgStorageAppendResp, func(m *raftpb.Message) { m.From, m.To = new(uint64(raft.LocalAppendThread)), new(uint64(2)) }),
 	} {
 		if err := c.StepLocal(m); !errors.Is(err, ErrNotLocalStorageMessage) {
-			t.Errorf("%v: got %v", m, err)
+			t.Errorf("StepLocal(%v) = %v, want ErrNotLocalStorageMessage", m, err)
 		}
 	}
 }
@@ -307,7 +307,7 @@ func TestReplicationResumesAfterSnapshotReport(t *testing.T) {
 	n.core(1).Tick()
 	n.runUntilIdle()
 	if got := n.core(1).CountFsyncedVoters(3); got != 3 {
-		t.Errorf("%d replicas have it", got)
+		t.Errorf("CountFsyncedVoters(3) after ReportSnapshot and ReportUnreachable = %d, want 3", got)
 	}
 }
 
@@ -315,17 +315,17 @@ func TestDiscardLoggerPanicsOnFatal(t *testing.T) {
 	c := newNetworkWithLeader(t, 3, 1).core(1)
 	defer func() {
 		if recover() == nil {
-			t.Error("etcd/raft went on after its invariant broke")
+			t.Error("etcd/raft continued after an invariant violation, want a panic")
 		}
 	}()
 	// Step the etcd/raft node directly, because Core.Step would reject this message.
-	t.Error(c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(9)), new(uint64(1000)) })))
+	t.Errorf("RawNode.Step(commit index beyond the log) = %v, want a panic", c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(9)), new(uint64(1000)) })))
 }
 
 func TestStatusAllocatesNothing(t *testing.T) {
 	c := newNetworkWithLeader(t, 3, 1).core(1)
 	if n := testing.AllocsPerRun(100, func() { _ = c.Status() }); n > 0 {
-		t.Errorf("%.0f allocations", n)
+		t.Errorf("Status() allocates %.0f times, want 0", n)
 	}
 }
 
@@ -342,6 +342,6 @@ func TestForgetLeaderAllowsImmediateElection(t *testing.T) {
 	}
 	n.runUntilIdle()
 	if st := n.core(2).Status(); st.Role != Leader {
-		t.Errorf("it is %s", st.Role)
+		t.Errorf("role after ForgetLeader and Campaign = %s, want leader", st.Role)
 	}
 }

@@ -22,14 +22,14 @@ func TestEntryRoundTrip(t *testing.T) {
 		data := want.AppendTo([]byte("before"))[len("before"):]
 		got, err := DecodeEntry(data)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("got %+v, %v, want %+v", got, err, want)
+			t.Errorf("DecodeEntry(encoded entry) = %+v, %v, want %+v", got, err, want)
 		}
 		size := 0
 		for _, p := range want.Payloads {
 			size += len(p)
 		}
 		if over := len(data) - size; over > EntryOverheadBytesMax(len(want.Payloads)) {
-			t.Errorf("%d bytes of overhead", over)
+			t.Errorf("entry encoding overhead = %d bytes, want at most %d", over, EntryOverheadBytesMax(len(want.Payloads)))
 		}
 	}
 }
@@ -42,7 +42,7 @@ func TestDecodeEntryLimitsPayloadCapacity(t *testing.T) {
 	}
 	_ = append(got.Payloads[0], "overwritten"...) // must not overwrite the following payloads
 	if string(got.Payloads[2]) != "three" {
-		t.Errorf("got %q", got.Payloads[2])
+		t.Errorf("payload 2 after appending to payload 0 = %q, want \"three\"", got.Payloads[2])
 	}
 }
 
@@ -51,7 +51,7 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 	whole := e.AppendTo(nil)
 	for n := range whole {
 		if _, err := DecodeEntry(whole[:n]); !errors.Is(err, ErrUndecodableEntry) {
-			t.Errorf("cut to %d bytes: got %v", n, err)
+			t.Errorf("DecodeEntry(first %d bytes) = %v, want ErrUndecodableEntry", n, err)
 		}
 	}
 	for name, data := range map[string][]byte{
@@ -66,7 +66,7 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 		"an endless number":     bytes.Repeat([]byte{entryEncodingLegacy, 0xff}, 20),
 	} {
 		if _, err := DecodeEntry(data); !errors.Is(err, ErrUndecodableEntry) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: DecodeEntry() = %v, want ErrUndecodableEntry", name, err)
 		}
 	}
 }
@@ -77,13 +77,13 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	later[1] = byte(LatestSupportedVersion) + 1
 	var newer *NewerVersionError
 	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 || errors.Is(err, ErrUndecodableEntry) {
-		t.Errorf("got %v", err)
+		t.Errorf("DecodeEntry(version %d) = %v, want only a NewerVersionError for that version", LatestSupportedVersion+1, err)
 	}
 	if v := EntryClusterVersion(later); v != Version2 {
-		t.Errorf("a store of version %d is to hold it", v)
+		t.Errorf("EntryClusterVersion(entry of an unsupported version) = %d, want %d", v, Version2)
 	}
 	if v := EntryClusterVersion(whole); v != Version3 {
-		t.Errorf("got version %d", v)
+		t.Errorf("EntryClusterVersion(versioned entry) = %d, want %d", v, Version3)
 	}
 }
 
@@ -100,20 +100,20 @@ func TestLogHashDependsOnAllInputs(t *testing.T) {
 		"no content":    AddEntryToLogHash(1, at, 0, nil),
 	} {
 		if other, twice := seen[hash]; twice {
-			t.Errorf("%s and %s have the same hash", name, other)
+			t.Errorf("AddEntryToLogHash() is equal for cases %q and %q, want different hashes", name, other)
 		}
 		seen[hash] = name
 	}
 	// The hash is persisted, so changing this value changes the storage format.
 	if got := AddEntryToLogHash(1, at, 0, []byte("x")); got != 0x202142337fd45c9e {
-		t.Errorf("got %#x", got)
+		t.Errorf("AddEntryToLogHash() = %#x, want 0x202142337fd45c9e (part of the storage format)", got)
 	}
 }
 
 func TestApplyStatusStringIsNeverEmpty(t *testing.T) {
 	for v := Accepted; v <= Refused; v++ {
 		if v.String() == "" {
-			t.Errorf("verdict %d has none", v)
+			t.Errorf("String() of apply status %d is empty, want a name", v)
 		}
 	}
 }

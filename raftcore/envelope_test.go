@@ -36,13 +36,13 @@ func TestEnvelopeRoundTrip(t *testing.T) {
 	// The samples must cover every wire message type that carries an etcd/raft message. Four types
 	// do not: UNSPECIFIED, TRANSACTION, and the request and response that repair corrupt entries.
 	if len(ms) != len(raftv1.MessageType_name)-4 {
-		t.Errorf("%d types of message have an envelope", len(ms))
+		t.Errorf("sampleMessages() covers %d message types, want %d", len(ms), len(raftv1.MessageType_name)-4)
 	}
 	for _, m := range ms {
 		e := ToEnvelope(7, m)
 		got, err := FromEnvelope(e)
 		if err != nil || !proto.Equal(got, m) || e.GetGroupId() != 7 {
-			t.Errorf("%s: got %v, %v", m.GetType(), got, err)
+			t.Errorf("%s: envelope round trip = %v, %v in group %d, want %v in group 7", m.GetType(), got, err, e.GetGroupId(), m)
 		}
 	}
 }
@@ -51,11 +51,11 @@ func TestEnvelopeSharesEntryData(t *testing.T) {
 	m := sampleMessages()[0]
 	e := ToEnvelope(7, m)
 	if &e.Entries[0].Data[0] != &m.Entries[0].Data[0] {
-		t.Error("packing copies")
+		t.Error("ToEnvelope() copied the entry data, want it shared")
 	}
 	back, err := FromEnvelope(e)
 	if err != nil || &back.Entries[0].Data[0] != &m.Entries[0].Data[0] {
-		t.Errorf("unpacking copies: %v", err)
+		t.Errorf("FromEnvelope() failed or copied the entry data (error %v), want it shared", err)
 	}
 }
 
@@ -65,11 +65,11 @@ func TestCoalescedHeartbeatRoundTrip(t *testing.T) {
 		m.Context = []byte("12345678")
 		h, ok := ToGroupHeartbeat(7, m)
 		if !ok || h.GetGroupId() != 7 || !proto.Equal(FromGroupHeartbeat(h), m) {
-			t.Errorf("%s became %v", kind, h)
+			t.Errorf("ToGroupHeartbeat(7, %s) = %v, %v, want a heartbeat of group 7 that converts back to %v", kind, h, ok, m)
 		}
 	}
 	if _, ok := ToGroupHeartbeat(7, newMessage(raftMessageFields{kind: raftpb.MsgApp})); ok {
-		t.Error("an append was folded")
+		t.Error("ToGroupHeartbeat(MsgApp) = true, want false")
 	}
 }
 
@@ -79,16 +79,16 @@ func TestFromEnvelopeRejectsInvalidInput(t *testing.T) {
 		ReasonNilMessageOrEntry:  {Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Entries: []*raftv1.LogEntry{nil}},
 	} {
 		if _, err := FromEnvelope(e); !errors.Is(err, rejectionErrorFor(want)) {
-			t.Errorf("got %v, want %s", err, want)
+			t.Errorf("FromEnvelope(invalid envelope) = %v, want rejection reason %s", err, want)
 		}
 	}
 	for _, kind := range []raftv1.MessageType{-1, 11, 1 << 30} {
 		if _, err := FromEnvelope(&raftv1.Envelope{Type: kind}); !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
-			t.Errorf("type %d: got %v", kind, err)
+			t.Errorf("FromEnvelope(type %d) = %v, want ReasonInvalidMessageType", kind, err)
 		}
 	}
 	if e := ToEnvelope(7, newMessage(raftMessageFields{kind: raftpb.MsgProp})); e.GetType() != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
-		t.Error("a proposal has an envelope")
+		t.Errorf("ToEnvelope(MsgProp) has type %v, want UNSPECIFIED", e.GetType())
 	}
 }
 
@@ -101,7 +101,7 @@ func TestEnvelopeAllocations(t *testing.T) {
 		}
 	})
 	if pack > 3 || unpack > 4 {
-		t.Errorf("packing allocates %.0f times, unpacking %.0f", pack, unpack)
+		t.Errorf("ToEnvelope allocates %.0f times and FromEnvelope %.0f, want at most 3 and 4", pack, unpack)
 	}
 }
 

@@ -42,7 +42,7 @@ func FuzzFromEnvelope(f *testing.F) {
 			m, err := FromEnvelope(&e)
 			if err != nil {
 				if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) && !errors.Is(err, rejectionErrorFor(ReasonUnexpectedField)) {
-					t.Errorf("refused: %v", err)
+					t.Errorf("FromEnvelope() = %v, want nil, ReasonInvalidMessageType or ReasonUnexpectedField", err)
 				}
 				return
 			}
@@ -52,7 +52,7 @@ func FuzzFromEnvelope(f *testing.F) {
 				s.ConfState = &raftv1.ConfState{}
 			}
 			if again := ToEnvelope(GroupID(e.GetGroupId()), m); !proto.Equal(again, &e) {
-				t.Errorf("%v became %v", &e, again)
+				t.Errorf("ToEnvelope(FromEnvelope(%v)) = %v, want the input", &e, again)
 			}
 		})
 	})
@@ -74,12 +74,12 @@ func FuzzToEnvelope(f *testing.F) {
 		again, err := FromEnvelope(e)
 		if sent := toProtoMessageType(m.GetType()) != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED; !sent {
 			if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
-				t.Errorf("%v is never sent: got %v", m.GetType(), err)
+				t.Errorf("FromEnvelope(ToEnvelope(%v)) = %v, want ReasonInvalidMessageType for a type that is never sent", m.GetType(), err)
 			}
 			return
 		}
 		if err != nil || !proto.Equal(ToEnvelope(7, again), e) {
-			t.Fatalf("%v became %v, %v", e, again, err)
+			t.Fatalf("FromEnvelope(%v) = %v, %v, want a message that converts back to the input", e, again, err)
 		}
 		h, folds := ToGroupHeartbeat(7, &m)
 		if !folds {
@@ -87,7 +87,7 @@ func FuzzToEnvelope(f *testing.F) {
 		}
 		unfolded := FromGroupHeartbeat(h)
 		if back, ok := ToGroupHeartbeat(7, unfolded); !ok || !proto.Equal(back, h) || unfolded.GetType() != m.GetType() {
-			t.Errorf("%v became %v", h, unfolded)
+			t.Errorf("FromGroupHeartbeat(%v) = %v, want a %v that converts back to the input", h, unfolded, m.GetType())
 		}
 	})
 }
@@ -104,19 +104,19 @@ func FuzzDecodeEntry(f *testing.F) {
 			if err != nil {
 				var newer *NewerVersionError
 				if !errors.Is(err, ErrUndecodableEntry) && !errors.As(err, &newer) {
-					t.Error(err)
+					t.Errorf("DecodeEntry() = %v, want nil, ErrUndecodableEntry or NewerVersionError", err)
 				}
 				return
 			}
 			if again := e.AppendTo(nil); !bytes.Equal(again, data) {
-				t.Errorf("%x became %x", data, again)
+				t.Errorf("entry %x re-encodes as %x, want the same bytes", data, again)
 			}
 			size := 0
 			for _, p := range e.Payloads {
 				size += len(p)
 			}
 			if over := len(data) - size; over > EntryOverheadBytesMax(len(e.Payloads)) {
-				t.Errorf("%d bytes of overhead", over)
+				t.Errorf("entry encoding overhead = %d bytes, want at most %d", over, EntryOverheadBytesMax(len(e.Payloads)))
 			}
 		})
 	})
@@ -141,7 +141,7 @@ func FuzzCanonicalRequest(f *testing.F) {
 			if err != nil {
 				h.checkRejection(err, before)
 			} else if m != nil && h.captureState() != before {
-				t.Errorf("making the message changed the replica to %+v", h.captureState())
+				t.Errorf("replica state after converting a request = %+v, want it unchanged: %+v", h.captureState(), before)
 			} else if m != nil && h.stepMessage(m) {
 				h.runUntilIdle()
 			}
@@ -198,16 +198,16 @@ func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
 	conf, after, err := c.ApplyConfChange(e)
 	if err != nil {
 		if !errors.Is(err, ErrInvalidConfChange) || !proto.Equal(conf, before) || !maps.Equal(after, members) || !maps.Equal(after, c.Members()) {
-			t.Fatalf("%v: membership %v of %v, was %v of %v", err, conf, after, before, members)
+			t.Fatalf("ApplyConfChange() = %v, %v, %v, want the unchanged %v, %v and ErrInvalidConfChange", conf, after, err, before, members)
 		}
 		return
 	}
 	if n := len(conf.GetVoters()) + len(conf.GetLearners()) + len(conf.GetVotersOutgoing()); n <= replicasMax && !isConfStateValid(conf) {
-		t.Fatalf("membership %v is none", conf)
+		t.Fatalf("ApplyConfChange() = %v, want a valid ConfState", conf)
 	}
 	for _, id := range slices.Concat(conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext()) {
 		if after[ReplicaID(id)] == 0 {
-			t.Fatalf("replica %d of %v has no node in %v", id, conf, after)
+			t.Fatalf("after ApplyConfChange(), replica %d of %v has no node in %v, want one", id, conf, after)
 		}
 	}
 	encoded, err := EncodeMembership(after)
@@ -215,6 +215,6 @@ func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
 		t.Fatal(err)
 	}
 	if decoded, err := DecodeMembership(encoded); err != nil || !maps.Equal(decoded, after) {
-		t.Fatalf("%v became %v, %v", after, decoded, err)
+		t.Fatalf("DecodeMembership(EncodeMembership(%v)) = %v, %v, want the input", after, decoded, err)
 	}
 }

@@ -62,11 +62,11 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 	t.Logf("%d messages admitted, %d terms led, %d memberships applied, %d snapshots restored, %d restarts, %d unary answers, %d replicas quarantined",
 		sum.messagesStepped, sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount, quarantined)
 	if sum.messagesStepped < programs*10 || min(sum.electionsWon, sum.confChangesApplied, sum.snapshotsInstalled, sum.restartCount, sum.rpcResponseCount, quarantined) < programs/50 {
-		t.Error("the programs no longer reach what they should")
+		t.Errorf("fuzzer coverage (logged above) is too low, want at least %d stepped messages and %d of each other event", programs*10, programs/50)
 	}
 	for r := reasonNone + 1; r < reasonCount; r++ {
 		if refused[r] == 0 {
-			t.Errorf("no message was refused for %s", r)
+			t.Errorf("no random message was rejected with reason %s, want at least one", r)
 		}
 	}
 }

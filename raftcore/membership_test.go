@@ -54,15 +54,15 @@ func TestApplyConfChangeMapsReplicasToNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := fmt.Sprintf("%v learners %v outgoing %v", conf.Voters, conf.Learners, conf.VotersOutgoing); got != step.conf {
-			t.Errorf("got %s, want %s", got, step.conf)
+			t.Errorf("ApplyConfChange() voters = %s, want %s", got, step.conf)
 		}
 		if got := fmt.Sprint(members); got != step.members {
-			t.Errorf("got %s, want %s", got, step.members)
+			t.Errorf("ApplyConfChange() members = %s, want %s", got, step.members)
 		}
 	}
 	response := newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(3)) })
 	if err := c.Step(3, response); !errors.Is(err, rejectionErrorFor(ReasonSenderNotMember)) {
-		t.Errorf("a removed replica's response: %v", err)
+		t.Errorf("Step(MsgAppResp from a removed replica) = %v, want ReasonSenderNotMember", err)
 	}
 }
 
@@ -86,10 +86,10 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 		before := proto.CloneOf(c.ConfState())
 		conf, members, err := c.ApplyConfChange(e)
 		if !errors.Is(err, ErrInvalidConfChange) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: ApplyConfChange() = %v, want ErrInvalidConfChange", name, err)
 		}
 		if before.Equivalent(conf) != nil || !maps.Equal(members, c.members) || len(members) != 3 {
-			t.Errorf("%s changed the membership", name)
+			t.Errorf("%s: ApplyConfChange() = %v, %v, want the 3 members unchanged", name, conf, members)
 		}
 	}
 	c := newNetworkWithLeader(t, 3, 1).core(1)
@@ -97,7 +97,7 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := c.ApplyConfChange(newConfChangeEntry(t, parseConfChange(t, "r3", nil))); !errors.Is(err, ErrInvalidConfChange) {
-		t.Errorf("a second change before the first has ended: %v", err)
+		t.Errorf("ApplyConfChange(remove 3) in a joint configuration = %v, want ErrInvalidConfChange", err)
 	}
 }
 
@@ -134,14 +134,14 @@ func TestConfStateValidationMatchesEtcdRaft(t *testing.T) {
 		restored.Config, restored.Progress, err = confchange.Restore(confchange.Changer{Tracker: restored, LastIndex: 1}, conf)
 		want := err == nil && len(conf.Voters) > 0 && conf.Equivalent(restored.ConfState()) == nil
 		if got := isConfStateValid(conf); got != want {
-			t.Errorf("%v: valid %v, want %v", conf, got, want)
+			t.Errorf("isConfStateValid(%v) = %v, want %v", conf, got, want)
 		}
 		if want {
 			valid++
 		}
 	}
 	if valid == 0 {
-		t.Error("none is valid")
+		t.Error("no generated ConfState is valid, want at least one")
 	}
 }
 
@@ -153,14 +153,14 @@ func TestRemovedLeaderStepsDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, members, err := c.ApplyConfChange(e); err != nil || len(members) != 2 {
-		t.Fatal(members, err)
+		t.Fatalf("ApplyConfChange(remove the leader) = %v, %v, want 2 members", members, err)
 	}
 	if st := c.Status(); st.Role != Follower {
-		t.Errorf("it is still %s", st.Role)
+		t.Errorf("role of the removed leader = %s, want follower", st.Role)
 	}
 	own := newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(1)) })
 	if err := c.StepLocal(own); err != nil {
-		t.Errorf("its disk answers: %v", err)
+		t.Errorf("StepLocal(own MsgAppResp) on the removed leader = %v, want nil", err)
 	}
 }
 
@@ -172,9 +172,9 @@ func TestMembershipRoundTrip(t *testing.T) {
 	}
 	again, err := EncodeMembership(maps.Clone(want))
 	if err != nil || string(again) != string(data) {
-		t.Errorf("two encodings differ: %v", err)
+		t.Errorf("second EncodeMembership() = %x, %v, want the same bytes %x", again, err, data)
 	}
 	if got, err := DecodeMembership(data); err != nil || !maps.Equal(got, want) {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("DecodeMembership() = %v, %v, want %v", got, err, want)
 	}
 }

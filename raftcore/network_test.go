@@ -279,7 +279,7 @@ func (n *testNetwork) applyConfChange(node *testNode, e *raftpb.Entry) {
 	if at.index > n.membershipHistory[len(n.membershipHistory)-1].index {
 		n.membershipHistory = append(n.membershipHistory, at)
 	} else if seen := n.membershipAsOfIndex(at.index); seen.index != at.index || conf.Equivalent(seen.conf) != nil || !maps.Equal(members, seen.members) {
-		n.t.Fatalf("replica %d applied %v at %d, another %v at %d", node.id, conf, at.index, seen.conf, seen.index)
+		n.t.Fatalf("replica %d applied membership %v at index %d, want %v at index %d as on another replica", node.id, conf, at.index, seen.conf, seen.index)
 	}
 }
 
@@ -335,7 +335,7 @@ func (n *testNetwork) completeLogWrites(id ReplicaID) bool {
 
 func (n *testNetwork) stepLocal(node *testNode, m *raftpb.Message) {
 	if err := node.core.StepLocal(m); err != nil {
-		n.t.Fatalf("replica %d: %v", node.id, err)
+		n.t.Fatalf("replica %d: StepLocal() = %v, want nil", node.id, err)
 	}
 }
 
@@ -397,7 +397,7 @@ func (n *testNetwork) runUntilIdle() {
 	const roundsMax = 200
 	for rounds, busy := 0, true; busy; rounds++ {
 		if busy = false; rounds > roundsMax {
-			n.t.Fatalf("never quiet: %s", n.trace.String()[:2000])
+			n.t.Fatalf("Raft group is still busy after %d rounds, want it idle:\n%s", roundsMax, n.trace.String()[:2000])
 		}
 		for _, id := range n.replicaIDs() {
 			busy = n.processCoreEffects(id) || busy
@@ -421,7 +421,7 @@ func (n *testNetwork) startAndElectLeader(leader ReplicaID) {
 	}
 	n.runUntilIdle()
 	if n.core(leader).Status().Role != Leader {
-		n.t.Fatalf("no leader:\n%s", n.trace.String())
+		n.t.Fatalf("replica %d did not become leader after Campaign():\n%s", leader, n.trace.String())
 	}
 }
 

@@ -41,7 +41,7 @@ func stepAndGetResponse(n *testNetwork, m *raftpb.Message) *raftpb.Message {
 	for _, resp := range n.queuedMessages {
 		if IsResponseToRequest(m, resp) {
 			if answer != nil {
-				n.t.Fatal("two answers")
+				n.t.Fatalf("Step(%v) produced two responses, want at most one", m.GetType())
 			}
 			answer = resp
 		}
@@ -90,10 +90,10 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 			}
 			got, err := sendAppendEntries(n, req)
 			if err != nil || got.String() != row.want.String() {
-				t.Errorf("got %v, %v, want %v", got, err, row.want)
+				t.Errorf("AppendEntries() = %v, %v, want %v", got, err, row.want)
 			}
 			if st := n.core(1).Status(); st.LastIndex != row.last || st.Term != max(4, row.term) {
-				t.Errorf("status %+v", st)
+				t.Errorf("Status() after AppendEntries = %+v, want last index %d and term %d", st, row.last, max(4, row.term))
 			}
 		})
 	}
@@ -110,7 +110,7 @@ func TestAppendEntriesReturnsConflictHint(t *testing.T) {
 		got, err := sendAppendEntries(n, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 8, LeaderId: 2, PrevLogIndex: row.prev, PrevLogTerm: row.prevTerm})
 		want := &raftv1.AppendEntriesResponse{Term: 8, ConflictIndex: row.index, ConflictTerm: row.term}
 		if err != nil || got.String() != want.String() {
-			t.Errorf("before %d of term %d: got %v, %v, want %v", row.prev, row.prevTerm, got, err, want)
+			t.Errorf("AppendEntries(prev index %d, prev term %d) = %v, %v, want %v", row.prev, row.prevTerm, got, err, want)
 		}
 	}
 }
@@ -137,10 +137,10 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 		row.change(req)
 		before := n.core(1).Status()
 		if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(row.want)) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: FromAppendEntries() = %v, want rejection reason %s", name, err, row.want)
 		}
 		if n.core(1).Status() != before {
-			t.Errorf("%s changed something", name)
+			t.Errorf("%s: Status() after the rejection = %+v, want it unchanged: %+v", name, n.core(1).Status(), before)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func TestAppendRejectedWhileCommittedEntryUnstored(t *testing.T) {
 	}
 	req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, Entries: []*raftv1.LogEntry{{Term: 4}}}
 	if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
-		t.Errorf("got %v", err)
+		t.Errorf("FromAppendEntries(overlapping an unstored committed entry) = %v, want ReasonLogWritePending", err)
 	}
 }
 
@@ -188,10 +188,10 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 			}
 			resp := stepAndGetResponse(n, m)
 			if got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term); got.String() != row.want.String() {
-				t.Errorf("got %v, want %v", got, row.want)
+				t.Errorf("RequestVote() = %v, want %v", got, row.want)
 			}
 			if st := n.core(1).Status(); st.Term != row.term || st.Vote != row.votedFor {
-				t.Errorf("status %+v", st)
+				t.Errorf("Status() after RequestVote = %+v, want term %d and vote %d", st, row.term, row.votedFor)
 			}
 		})
 	}
@@ -208,7 +208,7 @@ func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 	}
 	resp := stepAndGetResponse(n, m)
 	if got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term); resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
-		t.Errorf("got %v from %v", got, resp)
+		t.Errorf("RequestVote() during the leader lease = %v (etcd/raft response %v), want a denial in term 5 and no etcd/raft response", got, resp)
 	}
 }
 
@@ -221,7 +221,7 @@ func TestRequestVoteRejectsInvalidRequests(t *testing.T) {
 		ReasonInvalidContext:   {Header: newRPCHeader(2), CandidateId: 2, Term: 5, PreVote: true, LeadershipTransfer: true},
 	} {
 		if _, err := c.FromRequestVote(req); !errors.Is(err, rejectionErrorFor(want)) {
-			t.Errorf("got %v, want %s", err, want)
+			t.Errorf("FromRequestVote(%v) = %v, want rejection reason %s", req, err, want)
 		}
 	}
 }
@@ -272,7 +272,7 @@ func replicateUntilLogsMatch(t *testing.T, random *rand.Rand, n *testNetwork, le
 	last := uint64(len(leader))
 	for next := uint64(2 + random.IntN(len(leader)-1)); ; rounds++ {
 		if rounds > 100 {
-			t.Fatalf("no end: leader %v, follower %s", leader, describeEntries(n.nodes[1].log.entries))
+			t.Fatalf("logs did not converge within 100 AppendEntries rounds: leader %v, follower %s", leader, describeEntries(n.nodes[1].log.entries))
 		}
 		req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: term, LeaderId: 2, PrevLogIndex: next - 1, PrevLogTerm: termAt(next - 1), LeaderCommit: commit}
 		for i := next; i <= min(last, next+uint64(random.IntN(6))); i++ {
@@ -289,7 +289,7 @@ func replicateUntilLogsMatch(t *testing.T, random *rand.Rand, n *testNetwork, le
 		match := req.PrevLogIndex + uint64(len(req.Entries))
 		for i := uint64(1); i <= match; i++ {
 			if own, err := n.nodes[1].durableLog.Term(i); err != nil || own != termAt(i) {
-				t.Fatalf("false acknowledgement of %d: has term %d, %v", i, own, err)
+				t.Fatalf("on-disk term of acknowledged entry %d = %d, %v, want the leader's term", i, own, err)
 			}
 		}
 		if next = match + 1; match == last {
@@ -309,7 +309,7 @@ func nextIndexAfterReject(t *testing.T, leader []uint64, next uint64, got *raftv
 		}
 	}
 	if to >= next || to == 0 {
-		t.Fatalf("no progress from %d to %d: %v", next, to, got)
+		t.Fatalf("next index after rejection %v = %d, want above 0 and below %d", got, to, next)
 	}
 	return max(2, to)
 }

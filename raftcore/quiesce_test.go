@@ -10,20 +10,20 @@ func TestQuiesceRequiresResponsiveFollowers(t *testing.T) {
 	c := n.core(1)
 	since := c.TickCount()
 	if !c.CanQuiesceLeader(since, nil) {
-		t.Fatalf("not settled, though all have answered: %+v", c.Progress())
+		t.Fatalf("CanQuiesceLeader() = false after all members responded, want true; progress %+v", c.Progress())
 	}
 	n.isolatedReplicas[3] = true
 	n.tickAndRunUntilIdle(1, 10) // one election timeout
 	if p := c.Progress(); p[2].Active || c.CanQuiesceLeader(since, nil) {
-		t.Errorf("settled, though a member is silent whose node is there: %+v", p)
+		t.Errorf("unresponsive replica 3 on a live node is active or lets the leader quiesce, want neither; progress %+v", p)
 	}
 	if !c.CanQuiesceLeader(since, func(n NodeID) bool { return n == 3 }) {
-		t.Error("a member is waited for whose node is gone")
+		t.Error("CanQuiesceLeader() = false when the unresponsive member's node is down, want true")
 	}
 	delete(n.isolatedReplicas, 3)
 	n.tickAndRunUntilIdle(1, 1)
 	if !c.CanQuiesceLeader(since, nil) {
-		t.Errorf("not settled, though the member has answered again: %+v", c.Progress())
+		t.Errorf("CanQuiesceLeader() = false after replica 3 responded again, want true; progress %+v", c.Progress())
 	}
 }
 

@@ -97,7 +97,7 @@ func (m *reconfigSim) proposeNextMembershipChanges() {
 		before := c.Progress()
 		step, err := c.StepTowardTargetMembership(m.targetMembershipByNode[id])
 		if err != nil && err != ErrProposalDropped {
-			m.t.Fatalf("leader %d: %v\n%s", id, err, m.trace.String())
+			m.t.Fatalf("leader %d: StepTowardTargetMembership() = %v, want nil or ErrProposalDropped\n%s", id, err, m.trace.String())
 		}
 		if step.TransferLeaderTo != 0 && c.TransferLeader(step.TransferLeaderTo) != nil {
 			m.t.Fatalf("leader %d cannot transfer leadership to %d as the step requires\n%s", id, step.TransferLeaderTo, m.trace.String())
@@ -117,7 +117,7 @@ func (m *reconfigSim) checkPromotedLearnersCaughtUp(c *Core, members []Progress,
 		}
 		i := slices.IndexFunc(members, func(p Progress) bool { return p.Replica == ReplicaID(one.GetNodeId()) })
 		if i < 0 || members[i].Match == 0 || members[i].Match+caughtUpLagEntriesMax < c.Status().Commit {
-			m.t.Fatalf("%d is made a voter with %+v\n%s", one.GetNodeId(), members, m.trace.String())
+			m.t.Fatalf("replica %d was promoted to voter with progress %+v, want it caught up first\n%s", one.GetNodeId(), members, m.trace.String())
 		}
 	}
 }
@@ -185,7 +185,7 @@ func (m *reconfigSim) checkInvariants() {
 		}
 		if st := node.core.Status(); st.Role == Leader {
 			if other, ok := m.leaderByTerm[st.Term]; ok && other != id {
-				m.t.Fatalf("%d and %d lead in term %d\n%s", other, id, st.Term, m.trace.String())
+				m.t.Fatalf("replicas %d and %d are both leader in term %d, want at most one\n%s", other, id, st.Term, m.trace.String())
 			}
 			m.leaderByTerm[st.Term] = id
 		}
@@ -211,7 +211,7 @@ func (m *reconfigSim) checkMembershipHistory() {
 	for i := 1; i < len(m.membershipHistory); i++ {
 		before, now := m.membershipHistory[i-1].conf, m.membershipHistory[i].conf
 		if isJoint(before) && isJoint(now) {
-			m.t.Fatalf("joint upon joint: %v, then %v", before, now)
+			m.t.Fatalf("joint configuration %v was followed by %v, want a non-joint one", before, now)
 		}
 		if !isJoint(before) && !isJoint(now) && !slices.Equal(slices.Sorted(slices.Values(before.GetVoters())), slices.Sorted(slices.Values(now.GetVoters()))) {
 			m.t.Fatalf("voters changed without a joint configuration: %v, then %v", before, now)
@@ -220,7 +220,7 @@ func (m *reconfigSim) checkMembershipHistory() {
 	now := m.membershipHistory[len(m.membershipHistory)-1]
 	for r := range now.members {
 		if m.deletedReplicas[r] {
-			m.t.Fatalf("%d was deleted and is a member again: %v\n%s", r, now.conf, m.trace.String())
+			m.t.Fatalf("membership %v contains deleted replica %d, want it absent\n%s", now.conf, r, m.trace.String())
 		}
 	}
 }
@@ -310,7 +310,7 @@ func (m *reconfigSim) endFaultsAndAwaitMembership() {
 			return
 		}
 	}
-	m.t.Fatalf("after %d quiet ticks the group has %v, wanted is %+v\n%s", ticksMax, m.membershipHistory[len(m.membershipHistory)-1].conf, m.targetMembership, m.trace.String())
+	m.t.Fatalf("membership after %d fault-free ticks = %v, want %+v\n%s", ticksMax, m.membershipHistory[len(m.membershipHistory)-1].conf, m.targetMembership, m.trace.String())
 }
 
 func TestMembershipConvergesDespiteFaults(t *testing.T) {
@@ -328,7 +328,7 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 		moves, changes = moves+m.reconfigsCompleted, changes+len(m.membershipHistory)-1
 	})
 	if t.Logf("%d targets settled, %d membership changes applied", moves, changes); moves < 10 || changes < 10 {
-		t.Errorf("%d targets settled in %d changes: the test did not happen", moves, changes)
+		t.Errorf("simulation completed %d reconfigurations and %d membership changes, want at least 10 of each", moves, changes)
 	}
 }
 
@@ -365,18 +365,18 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 		for _, id := range m.replicaIDs() {
 			c := m.core(id)
 			if c.MembershipTargetID() != 3 {
-				t.Errorf("%d follows target %d, of which the group knows 3", id, c.MembershipTargetID())
+				t.Errorf("replica %d: MembershipTargetID() = %d, want 3", id, c.MembershipTargetID())
 			}
 			if c.Status().Role != Leader {
 				continue
 			}
 			asked++
 			if step, err := c.StepTowardTargetMembership(first); err != nil || step.WaitReason != WaitForNewerMetadata || step.Change != nil {
-				t.Errorf("leader %d wants to follow an old target: %+v, %v", id, step, err)
+				t.Errorf("leader %d: StepTowardTargetMembership(stale target) = %+v, %v, want WaitForNewerMetadata and no change", id, step, err)
 			}
 		}
 	}
 	if asked == 0 {
-		t.Error("nobody led")
+		t.Error("no leader was elected after any restart, want at least one")
 	}
 }

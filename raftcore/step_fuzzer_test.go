@@ -111,7 +111,7 @@ func (h *stepFuzzer) run() {
 			h.confChangesApplied++
 		}
 		if after := h.core().Status(); h.restartCount == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
-			h.t.Fatalf("went back: %+v, then %+v", before, after)
+			h.t.Fatalf("Status() went from %+v to %+v without a restart, want no decrease in Term, Commit or Applied", before, after)
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (h *stepFuzzer) processCoreEffects() bool {
 		h.appliedStateCheckpoints = append(h.appliedStateCheckpoints, appliedCheckpoint{node.appliedIndex, h.core().ConfState()})
 	}
 	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().LastIndex || h.core().lastIndexLowerBound != Index(last) {
-		h.t.Fatalf("the log ends at %d, but the core has last index %d and floor %d", last, h.core().Status().LastIndex, h.core().lastIndexLowerBound)
+		h.t.Fatalf("Core has last index %d and lower bound %d, want both at the log's last index %d (error %v)", h.core().Status().LastIndex, h.core().lastIndexLowerBound, last, err)
 	}
 	for _, m := range h.net.queuedMessages {
 		h.recordSentMessage(m)
@@ -250,7 +250,7 @@ func (h *stepFuzzer) recordSentMessage(m *raftpb.Message) {
 		return
 	}
 	if to, twice := h.votesByTerm[m.GetTerm()]; twice && to != m.GetTo() {
-		h.t.Fatalf("voted for %d and %d in term %d", to, m.GetTo(), m.GetTerm())
+		h.t.Fatalf("replica voted for %d and %d in term %d, want one vote per term", to, m.GetTo(), m.GetTerm())
 	}
 	h.votesByTerm[m.GetTerm()] = m.GetTo()
 }
@@ -299,11 +299,11 @@ func (h *stepFuzzer) stepMessage(m *raftpb.Message) bool {
 func (h *stepFuzzer) checkRejection(err error, before capturedReplicaState) {
 	var refusal *RejectionError
 	if !errors.As(err, &refusal) {
-		h.t.Fatalf("not a refusal: %v", err)
+		h.t.Fatalf("message failed with %v, want a RejectionError", err)
 	}
 	h.rejectionCounts[refusal.Reason]++
 	if after := h.captureState(); after != before {
-		h.t.Fatalf("%v, and changed from %+v to %+v", err, before, after)
+		h.t.Fatalf("replica state after rejection %q = %+v, want it unchanged: %+v", err, after, before)
 	}
 }
 
@@ -347,14 +347,14 @@ func (h *stepFuzzer) sendRandomRaftRPC() {
 func (h *stepFuzzer) checkAppendResponse(req *raftv1.AppendEntriesRequest, a *raftv1.AppendEntriesResponse) {
 	if !a.GetSuccess() {
 		if a.GetConflictIndex() > max(1, req.GetPrevLogIndex()) || a.GetConflictTerm() > 0 && a.GetConflictIndex() == 0 {
-			h.t.Fatalf("%v is answered with %v", req, a)
+			h.t.Fatalf("AppendEntries(%v) = %v, want a conflict index at most max(1, PrevLogIndex), and nonzero with a conflict term", req, a)
 		}
 		return
 	}
 	for i, e := range req.GetEntries() {
 		term, err := h.net.nodes[1].durableLog.Term(req.GetPrevLogIndex() + 1 + uint64(i))
 		if !errors.Is(err, raft.ErrCompacted) && (err != nil || term != e.GetTerm()) {
-			h.t.Fatalf("acknowledged %v, entry %d has term %d on the disk, %v", req, i, term, err)
+			h.t.Fatalf("AppendEntries(%v) succeeded, but the on-disk term of its entry %d = %d, %v, want %d", req, i, term, err, e.GetTerm())
 		}
 	}
 }
@@ -362,7 +362,7 @@ func (h *stepFuzzer) checkAppendResponse(req *raftv1.AppendEntriesRequest, a *ra
 func (h *stepFuzzer) checkVoteResponse(req *raftv1.RequestVoteRequest, a *raftv1.RequestVoteResponse) {
 	hard := h.net.nodes[1].durableLog.hardState
 	if a.GetVoteGranted() && !req.GetPreVote() && (hard.GetVote() != req.GetCandidateId() || hard.GetTerm() != req.GetTerm()) {
-		h.t.Fatalf("voted as %v asked for; on the disk is %v", req, hard)
+		h.t.Fatalf("RequestVote(%v) was granted with on-disk hard state %v, want the request's term and candidate", req, hard)
 	}
 }
 

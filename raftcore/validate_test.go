@@ -196,16 +196,16 @@ func TestStepRejectsInvalidMessages(t *testing.T) {
 			err := c.Step(from, row.m)
 			var refusal *RejectionError
 			if !errors.As(err, &refusal) || refusal.Reason != row.want {
-				t.Fatalf("got %v, want %s", err, row.want)
+				t.Fatalf("Step() = %v, want rejection reason %s", err, row.want)
 			}
 			if after := c.Status(); after != before {
-				t.Errorf("was %+v, is %+v", before, after)
+				t.Errorf("Status() after the rejection = %+v, want it unchanged: %+v", after, before)
 			}
 			if _, some := c.Effects(); some {
-				t.Error("it had effects")
+				t.Error("Effects() after the rejection returned work, want none")
 			}
 			if n := c.cfg.Counters.Refused(row.want); n != 1 {
-				t.Errorf("counted %d times", n)
+				t.Errorf("Counters.Refused(%s) = %d, want 1", row.want, n)
 			}
 		})
 	}
@@ -221,7 +221,7 @@ func TestEtcdRaftPanicsWithoutValidation(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			c := networkWithRole(t, row.role).core(1)
 			if err := stepWithoutValidation(c, row.m); !errors.Is(err, errPanicked) {
-				t.Errorf("etcd/raft took it: %v", err)
+				t.Errorf("etcd/raft Step() without validation = %v, want a panic", err)
 			}
 		})
 	}
@@ -258,7 +258,7 @@ func TestEveryRejectionReasonIsTested(t *testing.T) {
 	}
 	for r := reasonNone + 1; r < reasonCount; r++ {
 		if !elsewhere[r] || r.String() == "" {
-			t.Errorf("reason %d (%s) has no row", r, r)
+			t.Errorf("rejection reason %d (%s) lacks a name or a case in invalidMessageCases, want both", r, r)
 		}
 	}
 }
@@ -274,15 +274,15 @@ func TestStepRejectsTermAboveMax(t *testing.T) {
 		return c.Step(2, newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(1, 1)(m); m.Term = new(term) }))
 	}
 	if err := vote(termMax + 1); !errors.Is(err, rejectionErrorFor(ReasonInvalidTerm)) {
-		t.Errorf("got %v", err)
+		t.Errorf("Step(MsgVote with termMax+1) = %v, want ReasonInvalidTerm", err)
 	}
 	if err := vote(termMax); err != nil {
-		t.Errorf("the highest term: %v", err)
+		t.Errorf("Step(MsgVote with termMax) = %v, want nil", err)
 	}
 	for n.processCoreEffects(1) || n.completeLogWrites(1) {
 	}
 	if err := c.Campaign(); err != nil || c.Status().Term != termMax {
-		t.Errorf("campaign: %v, %+v", err, c.Status())
+		t.Errorf("Campaign() at termMax = %v with status %+v, want nil and an unchanged term", err, c.Status())
 	}
 }
 
@@ -291,11 +291,11 @@ func TestCommitBeyondLogQuarantinesReplica(t *testing.T) {
 	before := c.Status()
 	ahead := newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Commit = new(uint64(3)) })
 	if err := c.Step(2, ahead); !errors.Is(err, ErrReplicaQuarantined) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Step(heartbeat with a commit index beyond the log) = %v, want ErrReplicaQuarantined", err)
 	}
 	after := c.Status()
 	if before.QuarantinedForLogLoss = true; after != before {
-		t.Errorf("was %+v, is %+v", before, after)
+		t.Errorf("Status() after the quarantine = %+v, want %+v", after, before)
 	}
 	c.Tick()
 	for what, err := range map[string]error{
@@ -307,14 +307,14 @@ func TestCommitBeyondLogQuarantinesReplica(t *testing.T) {
 		"hand over": c.TransferLeader(2),
 	} {
 		if !errors.Is(err, ErrReplicaQuarantined) {
-			t.Errorf("%s: got %v", what, err)
+			t.Errorf("%s: quarantined replica returned %v, want ErrReplicaQuarantined", what, err)
 		}
 	}
 	if _, some := c.Effects(); some {
-		t.Error("it has effects")
+		t.Error("Effects() on a quarantined replica returned work, want none")
 	}
 	if c.cfg.Counters.Quarantines.Load() != 1 || c.cfg.Counters.Refused(ReasonReplicaQuarantined) != 1 {
-		t.Error("counted wrongly")
+		t.Errorf("counted %d quarantines and %d ReasonReplicaQuarantined rejections, want 1 each", c.cfg.Counters.Quarantines.Load(), c.cfg.Counters.Refused(ReasonReplicaQuarantined))
 	}
 }
 
@@ -332,7 +332,7 @@ func TestOnlyLeaderHeartbeatQuarantinesReplica(t *testing.T) {
 	} {
 		c := networkWithRole(t, Follower).core(1)
 		if err := c.Step(row.from, row.m); errors.Is(err, ErrReplicaQuarantined) {
-			t.Errorf("%s quarantined the replica", name)
+			t.Errorf("%s: Step(commit index beyond the log) = %v, want no quarantine", name, err)
 		}
 	}
 }
@@ -359,11 +359,11 @@ func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := step(newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Step(heartbeat) before the truncating append is stored = %v, want ReasonLogWritePending", err)
 	}
 	n.runUntilIdle()
 	if err := step(newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, ErrReplicaQuarantined) {
-		t.Fatalf("the log ends at 3: got %v", err)
+		t.Fatalf("Step(heartbeat with commit index 5) at last index 3 = %v, want ErrReplicaQuarantined", err)
 	}
 }
 
@@ -389,7 +389,7 @@ func TestHeartbeatRejectedUntilSnapshotStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Step(2, newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Step(heartbeat) before the snapshot is stored = %v, want ReasonLogWritePending", err)
 	}
 }
 
@@ -411,7 +411,7 @@ func TestStepRejectsStaleReadIndexResponse(t *testing.T) {
 		m.Term, m.Context = new(n.core(1).Status().Term), []byte{3, 0, 0, 0, 0, 0, 0, 0}
 	})
 	if err := n.core(1).Step(2, answer); !errors.Is(err, rejectionErrorFor(ReasonUnknownReadIndex)) {
-		t.Errorf("got %v", err)
+		t.Errorf("Step(heartbeat response for an earlier term's ReadIndex) = %v, want ReasonUnknownReadIndex", err)
 	}
 }
 
@@ -433,7 +433,7 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 		c.cfg.IsReplicaInMetadata = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }
 		err := c.Step(80, newTestMessage(row.kind, func(m *raftpb.Message) { withPosition(2, 2)(m); m.From, m.Term = new(uint64(8)), new(uint64(3)) }))
 		if row.want == reasonNone && err != nil || row.want != reasonNone && !errors.Is(err, rejectionErrorFor(row.want)) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: Step() = %v, want rejection reason %q (accepted: %v)", name, err, row.want, row.want == reasonNone)
 		}
 	}
 }
@@ -451,11 +451,11 @@ func TestStepInstallsReceivedSnapshot(t *testing.T) {
 	}
 	e, _ := c.Effects()
 	if e.StorageAppend.GetSnapshot().GetMetadata().GetIndex() != 50 {
-		t.Fatalf("effects %v", e)
+		t.Fatalf("Effects() after MsgSnap = %v, want a snapshot at index 50 to store", e)
 	}
 	c.SetMembers(map[ReplicaID]NodeID{1: 1, 2: 2, 4: 4})
 	if st := c.Status(); st.LastIndex != 50 || st.Commit != 50 || fmt.Sprint(c.Members()) != "map[1:1 2:2 4:4]" || len(c.ConfState().Learners) != 1 {
-		t.Errorf("status %+v, members %v", st, c.Members())
+		t.Errorf("after the snapshot: status %+v, members %v, want last and commit index 50, members 1, 2 and 4, and one learner", st, c.Members())
 	}
 }
 
@@ -466,11 +466,11 @@ func TestCountersListEachRejectionReasonOnce(t *testing.T) {
 	seen := map[string]uint64{}
 	c.Each(func(name, label, value, help string, v uint64) {
 		if help == "" || (label == "") != (value == "") {
-			t.Errorf("%s{%s=%q}: %q", name, label, value, help)
+			t.Errorf("counter %s{%s=%q} has help %q, want help text, and label and value both set or both empty", name, label, value, help)
 		}
 		seen[name+"/"+value] += v
 	})
 	if len(seen) != 3+int(reasonCount)-1 || seen["raft_messages_refused_total/term"] != 1 || seen["raft_messages_stepped_total/"] != 3 {
-		t.Errorf("got %v", seen)
+		t.Errorf("Counters.Each() reported %v, want %d series, 1 term rejection and 3 stepped messages", seen, 3+int(reasonCount)-1)
 	}
 }

@@ -61,7 +61,7 @@ func (b *failoverSim) crashLeader() {
 	clear(b.isolatedReplicas)
 	for ticks := 0; b.leader() == noReplica; ticks++ {
 		if ticks > ticksMax {
-			b.t.Fatalf("no leader elected after %d\n%s", id, b.trace.String())
+			b.t.Fatalf("no leader was elected within %d ticks after leader %d crashed\n%s", ticksMax, id, b.trace.String())
 		}
 		b.runOneTick(func() int { return -1 })
 	}
@@ -181,6 +181,6 @@ func TestElectionSucceedsDuringConfChange(t *testing.T) {
 		deaths, changes, learned = deaths+b.leaderCrashes, changes+len(b.membershipHistory)-1, learned+b.counters.CommitsLearned.Load()
 	})
 	if t.Logf("%d leaders died, %d memberships, %d commits were learned from votes", deaths, changes, learned); deaths < 100 {
-		t.Errorf("%d leaders died: the test did not happen", deaths)
+		t.Errorf("simulation crashed %d leaders, want at least 100", deaths)
 	}
 }

@@ -37,7 +37,7 @@ func newNetworkWithUncommittedChange(t *testing.T, role Role) *testNetwork {
 		grantVote(t, n, raftpb.MsgVoteResp)
 	}
 	if got := n.core(1).Status().Role; got != role {
-		t.Fatalf("it is a %v", got)
+		t.Fatalf("role of replica 1 after setup = %v, want %v", got, role)
 	}
 	return n
 }
@@ -107,24 +107,24 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 			vote := c.Status().Vote
 			err := c.Step(NodeID(row.m.from), newMessage(row.m))
 			if row.why == reasonNone && err != nil || row.why != reasonNone && !errors.Is(err, rejectionErrorFor(row.why)) {
-				t.Errorf("got %v", err)
+				t.Errorf("Step() = %v, want rejection reason %q (accepted: %v)", err, row.why, row.why == reasonNone)
 			}
 			n.runUntilIdle()
 			st, learned := c.Status(), didLearnCommitFromVote(c)
 			if st.Commit != row.want || st.Applied != row.want || learned != (row.want > 2) {
-				t.Errorf("committed %d, applied %d, counted: %v", st.Commit, st.Applied, learned)
+				t.Errorf("commit index, applied index, learned from a vote = %d, %d, %v, want %d, %d, %v", st.Commit, st.Applied, learned, row.want, row.want, row.want > 2)
 			}
 			if learned && (st.Role != Follower || st.Leader != noReplica) {
-				t.Errorf("it is a %v, led by %d", st.Role, st.Leader)
+				t.Errorf("after adopting the commit index: role %v, leader %d, want a follower without a leader", st.Role, st.Leader)
 			}
 			if row.m.term <= 3 && (st.Vote != vote || st.Role != row.role && !learned) {
-				t.Errorf("vote %d after %d, %v after %v", st.Vote, vote, st.Role, row.role)
+				t.Errorf("after Step(): vote %d, role %v, want vote %d and, unless a commit index was adopted, role %v", st.Vote, st.Role, vote, row.role)
 			}
 			if hard := n.nodes[1].durableLog.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
-				t.Errorf("on disk is %v, in force %+v", hard, st)
+				t.Errorf("fsynced hard state = %v, want the term and vote of %+v", hard, st)
 			}
 			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit { // needs a write, but no fsync
-				t.Errorf("written is %v, in force %+v", hard, st)
+				t.Errorf("written hard state = %v, want the commit index of %+v", hard, st)
 			}
 		})
 	}
@@ -157,10 +157,10 @@ func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 		n.runUntilIdle()
 	}
 	if st := c.Status(); st.Role != PreCandidate || st.Commit != 2 {
-		t.Errorf("status %+v", st)
+		t.Errorf("Status() after vote rejections that commit no membership change = %+v, want a pre-candidate with commit index 2", st)
 	}
 	if c.noConfChangeUpToIndex != 4 {
-		t.Errorf("read to %d: the next refusal reads the log again", c.noConfChangeUpToIndex)
+		t.Errorf("noConfChangeUpToIndex = %d, want 4, so that the next rejection does not rescan the log", c.noConfChangeUpToIndex)
 	}
 }
 
@@ -175,6 +175,6 @@ func TestTruncationRestartsConfChangeSearch(t *testing.T) {
 	}
 	n.runUntilIdle()
 	if c.noConfChangeUpToIndex > 2 {
-		t.Errorf("the log up to %d is known, but is another one", c.noConfChangeUpToIndex)
+		t.Errorf("noConfChangeUpToIndex after a MsgApp at index 3 = %d, want at most 2", c.noConfChangeUpToIndex)
 	}
 }

@@ -94,7 +94,7 @@ func (f *fixture) appendBatches(batches ...[]byte) {
 	f.t.Helper()
 	for i, o := range f.appendAndApplyEntry(batches...) {
 		if o.Verdict != raftcore.Accepted {
-			f.t.Fatalf("batch %d: %v", i, o)
+			f.t.Fatalf("Apply(batch %d) = %v, want Accepted", i, o)
 		}
 		plain := must(recordbatch.Inflate(batches[i]))
 		recordbatch.SetBase(plain, int64(o.Offset), 0)
@@ -147,7 +147,7 @@ func (f *fixture) runCompactionStep(pass *Pass, meanwhile func()) {
 		case o.Verdict == raftcore.Accepted && accepted == i:
 			accepted++
 		case o.Value != partition.ErrStaleCompactionStep:
-			f.t.Fatalf("command %d of a step got %+v after %d were accepted", i, o, accepted)
+			f.t.Fatalf("Apply(compaction command %d) = %+v after %d accepted, want ErrStaleCompactionStep, or Accepted if all earlier ones were", i, o, accepted)
 		}
 	}
 	pass.Advance(accepted)
@@ -161,7 +161,7 @@ func (f *fixture) compact(p Policy) (passes int) {
 			f.runCompactionStep(pass, func() {})
 		}
 		if passes++; passes > len(f.appendedRecords)+2 {
-			f.t.Fatalf("a pass is still due after %d passes", passes)
+			f.t.Fatalf("compaction is still due after %d passes, want it finished", passes)
 		}
 	}
 	return passes
@@ -173,7 +173,7 @@ func (f *fixture) readAll(chunkBytes int) (all []storedRecord) {
 		for next := s.LogStart; next < s.HighWatermark; {
 			c := must(partition.Read(s.view, testPrefix, s.entries, next, partition.ReadOptions{MaxBytes: chunkBytes}))
 			if len(c.Batches) == 0 || c.Next <= next {
-				f.t.Fatalf("a read at offset %d made no progress: %+v", next, c)
+				f.t.Fatalf("Read(offset %d) = %+v, want at least one batch and a higher next offset", next, c)
 			}
 			for _, b := range c.Batches {
 				term := uint64(must(recordbatch.CheckStored(b)).LeaderEpoch)

@@ -102,10 +102,10 @@ func (m *model) truncate() {
 		return
 	}
 	if o := m.appendAndApplyEntry(t.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted {
-		m.t.Fatalf("truncation %+v: %v", t, o.Verdict)
+		m.t.Fatalf("Apply(truncation %+v) = %v, want Accepted", t, o.Verdict)
 	}
 	if retention.Bytes > 0 && retention.Millis == 0 && m.machine.Bytes() < retention.Bytes {
-		m.t.Fatalf("retention of %d bytes left only %d", retention.Bytes, m.machine.Bytes())
+		m.t.Fatalf("size retention left %d bytes, want at least %d", m.machine.Bytes(), retention.Bytes)
 	}
 	for _, r := range m.readAll(1 << 20) {
 		if retention.Millis > 0 && r.appendMillis < m.nowMillis-retention.Millis {
@@ -123,7 +123,7 @@ func (m *model) checkInvariants() {
 				m.t.Fatalf("read %+v, but appended %+v", rest[0], r)
 			}
 			if r.Key != nil && hasOlderRecord[string(r.Key)] && raftcore.Offset(r.Offset) < s.CleanEnd {
-				m.t.Fatalf("key %x occurs twice before the clean end %d", r.Key, s.CleanEnd)
+				m.t.Fatalf("key %x occurs twice before CleanEnd %d, want at most once", r.Key, s.CleanEnd)
 			}
 			rest, hasOlderRecord[string(r.Key)] = rest[1:], r.Key != nil || hasOlderRecord[""]
 			continue
@@ -133,7 +133,7 @@ func (m *model) checkInvariants() {
 		})
 		expired := r.Key != nil && r.Value == nil && !hasOlderRecord[string(r.Key)] && raftcore.Offset(r.Offset) < s.PurgedEnd && i < len(m.appendedRecords)-1
 		if raftcore.Offset(r.Offset) >= s.LogStart && !superseded && !expired {
-			m.t.Fatalf("record %+v is missing; summary %+v", r, s)
+			m.t.Fatalf("Read() omits record %+v, which is not truncated, superseded or expired; summary %+v", r, s)
 		}
 	}
 	if len(rest) > 0 {
@@ -175,7 +175,7 @@ func (m *model) checkLeaderEpochEndOffset(s *Source, served []storedRecord) {
 	end = must(end, err)
 	if slices.ContainsFunc(m.appendedRecords, func(r storedRecord) bool { return r.term <= term && r.Offset >= int64(end) }) ||
 		slices.ContainsFunc(served, func(r storedRecord) bool { return r.term > term && r.Offset < int64(end) }) {
-		m.t.Fatalf("term %d ends at offset %d, but the records are %+v", term, end, served)
+		m.t.Fatalf("LeaderEpochEndOffset(%d) = %d, want an offset between that epoch's records and those of later epochs: %+v", term, end, served)
 	}
 }
 
@@ -191,7 +191,7 @@ func (m *model) checkEntriesKeptAfterTruncation(s *Source) {
 	must(found, err)
 	for i := range m.log.AppliedState().LastTruncated.Index + 1 {
 		if _, _, err := s.entries(i); isPack[i] && err != nil || !isPack[i] && !errors.Is(err, store.ErrNotFound) {
-			m.t.Fatalf("truncated entry %d: read error %v, holds a pack: %v", i, err, isPack[i])
+			m.t.Fatalf("reading truncated entry %d (holds compacted records: %v) = %v, want nil if it does, else ErrNotFound", i, isPack[i], err)
 		}
 	}
 }
@@ -199,11 +199,11 @@ func (m *model) checkEntriesKeptAfterTruncation(s *Source) {
 func (m *model) checkFullyCompacted() {
 	served, s := m.readAll(1<<20), m.machine.Summary()
 	if s.DirtyStart() != s.HighWatermark || s.RowBytes != 0 {
-		m.t.Fatalf("an idle partition is still dirty: %+v", s)
+		m.t.Fatalf("summary after full compaction = %+v, want no dirty range and RowBytes 0", s)
 	}
 	for i, r := range served {
 		if r.Key != nil && r.Value == nil && i < len(served)-1 {
-			m.t.Fatalf("the expired tombstone %+v was kept", r)
+			m.t.Fatalf("full compaction kept expired tombstone %+v, want it removed", r)
 		}
 	}
 }

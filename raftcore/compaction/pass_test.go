@@ -37,7 +37,7 @@ func TestTombstoneRetentionStartsWhenCompacted(t *testing.T) {
 	f.compact(compactImmediatelyPolicy)
 	f.expectRecords("2:b=1")
 	if s := f.machine.Summary(); s.PurgedEnd != 2 || s.LogStart != 0 || f.machine.HasTombstonesToExpire() {
-		t.Fatalf("summary %+v, want PurgedEnd 2, LogStart 0 and no tombstones", s)
+		t.Fatalf("summary after the tombstone expired = %+v, want PurgedEnd 2, LogStart 0 and no tombstones", s)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestLastRecordStaysEvenIfExpiredTombstone(t *testing.T) {
 	f.compact(compactImmediatelyPolicy)
 	f.nowMillis += 5000
 	if n := f.compact(compactImmediatelyPolicy); n != 0 {
-		t.Fatalf("the last record made %d passes due", n)
+		t.Fatalf("compaction ran %d passes for an expired tombstone at the log end, want 0", n)
 	}
 	f.expectRecords("1:a=")
 	f.appendKeyValues("b", "1")
@@ -73,7 +73,7 @@ func TestCompactionStopsMidBatchWhenKeyMapFull(t *testing.T) {
 	f := newFixture(t, Limits{KeyMapBytes: 1})
 	f.appendKeyValues("a", "1", "b", "1", "a", "2", "b", "2")
 	if n := f.compact(compactImmediatelyPolicy); n != 4 {
-		t.Fatalf("a map for one key took %d passes, want 4", n)
+		t.Fatalf("compaction with a one-key map took %d passes, want 4", n)
 	}
 	f.expectRecords("2:a=2 3:b=2")
 }
@@ -86,7 +86,7 @@ func TestCompactionStopsAfterConcurrentCompaction(t *testing.T) {
 	f.compact(compactImmediatelyPolicy)
 	f.withSource(func(s *Source) {
 		if _, err := pass.Step(s, 1); !errors.Is(err, ErrConcurrentCompaction) {
-			t.Fatalf("got %v, want ErrConcurrentCompaction", err)
+			t.Fatalf("Step() after another pass finished = %v, want ErrConcurrentCompaction", err)
 		}
 	})
 }
@@ -137,7 +137,7 @@ func TestCompactionDueByAgeOrDirtyRatio(t *testing.T) {
 		t.Helper()
 		f.nowMillis += afterMillis
 		if plan := f.plan(p); plan.Due != want || !want && plan.RecheckAtMillis <= f.nowMillis {
-			t.Fatalf("at %d: %+v, want Due %v and a later recheck", f.nowMillis, plan, want)
+			t.Fatalf("compaction plan at %d ms = %+v, want Due %v, and a later recheck if not due", f.nowMillis, plan, want)
 		}
 	}
 	f.appendKeyValues("a", "1", "b", "1", "c", "1", "d", "1")
@@ -168,6 +168,6 @@ func TestCompactionFinishesWithNoBatchAtLogEnd(t *testing.T) {
 		f.runCompactionStep(pass, func() {})
 	}
 	if s := f.machine.Summary(); s.CleanEnd != 3 {
-		t.Errorf("got %+v, want the clean end 3", s)
+		t.Errorf("summary after compaction with no batch at the log end = %+v, want CleanEnd 3", s)
 	}
 }

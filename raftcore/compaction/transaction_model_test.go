@@ -88,7 +88,7 @@ func (m *transactionModel) applyRandomChange() {
 func (m *transactionModel) applyPayloads(payloads ...[]byte) {
 	for i, o := range m.appendAndApplyEntry(payloads...) {
 		if o.Verdict != raftcore.Accepted {
-			m.t.Fatalf("payload %d: %+v", i, o)
+			m.t.Fatalf("Apply(payload %d) = %+v, want Accepted", i, o)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (m *transactionModel) checkAllReads(s *Source) {
 		stable = max(raftcore.Offset(i), s.LogStart)
 	}
 	if s.LastStable != stable || int(s.HighWatermark) != len(m.records) || s.Summary != m.machine.Summary() {
-		m.t.Fatalf("got %+v, want the last stable offset %d and the high watermark %d", s.Summary, stable, len(m.records))
+		m.t.Fatalf("stored summary = %+v, want the in-memory summary, with last stable offset %d and high watermark %d", s.Summary, stable, len(m.records))
 	}
 	randomOptions := func(committedOnly bool) partition.ReadOptions {
 		return partition.ReadOptions{MaxBytes: 1 << m.rng.IntN(16), IndexRowsPerScan: m.rng.IntN(4), ReadCommitted: committedOnly, WithTransactionMarkers: m.rng.IntN(2) == 0}
@@ -185,7 +185,7 @@ func (m *transactionModel) checkAllReads(s *Source) {
 	must(partition.LoadOldestRecord(s.view, testPrefix, s.entries))
 	_, end, err := partition.LeaderEpochEndOffset(s.view, testPrefix, s.entries, m.term)
 	if must(end, err) != s.HighWatermark {
-		m.t.Fatalf("the current term ends at offset %d, want %d", end, s.HighWatermark)
+		m.t.Fatalf("LeaderEpochEndOffset(current epoch) = %d, want high watermark %d", end, s.HighWatermark)
 	}
 }
 
@@ -194,7 +194,7 @@ func (m *transactionModel) checkRead(s *Source, from, end raftcore.Offset, opts 
 	for next := from; next < end; {
 		c := must(partition.Read(s.view, testPrefix, s.entries, next, opts))
 		if c.Next <= next || c.Next > end || opts.WithTransactionMarkers && len(c.Batches) == 0 {
-			m.t.Fatalf("a read of [%d, %d) with %+v returned %+v", next, end, opts, c)
+			m.t.Fatalf("Read(offset %d, %+v) = %+v, want Next to advance to at most %d, and a batch if markers are requested", next, opts, c, end)
 		}
 		for _, b := range c.Batches {
 			offsets = append(offsets, m.checkBatch(b, next, opts)...)
@@ -208,11 +208,11 @@ func (m *transactionModel) checkRead(s *Source, from, end raftcore.Offset, opts 
 		if len(rest) > 0 && rest[0] == o && isSelected {
 			rest = rest[1:]
 		} else if isSelected && !m.compactionMayHaveRemoved(s, o) {
-			m.t.Fatalf("a read from %d with %+v omits offset %d; summary %+v", from, opts, o, s.Summary)
+			m.t.Fatalf("Read(offset %d, %+v) omits offset %d, want it returned; summary %+v", from, opts, o, s.Summary)
 		}
 	}
 	if len(rest) > 0 {
-		m.t.Fatalf("a read from %d with %+v returns offset %d: %+v", from, opts, rest[0], m.records[rest[0]].modelTransaction)
+		m.t.Fatalf("Read(offset %d, %+v) returned offset %d of transaction %+v, want it omitted", from, opts, rest[0], m.records[rest[0]].modelTransaction)
 	}
 	return offsets
 }
@@ -226,7 +226,7 @@ func (m *transactionModel) checkBatch(b []byte, from raftcore.Offset, opts parti
 			// made-up commit marker. That marker is recognizable by its missing timestamp.
 			isSynthetic := info.MaxTimestamp == recordbatch.NoTimestamp
 			if !opts.WithTransactionMarkers || !isSynthetic && (!want.isMarker || (r.Key[3] == 1) != (want.result == transaction.Committed)) {
-				m.t.Fatalf("a read with %+v returns the marker %+v in place of %+v", opts, r, want)
+				m.t.Fatalf("Read(%+v) returned marker %+v, want one only if requested and matching %+v", opts, r, want)
 			}
 		case !bytes.Equal(r.Key, want.Key) || !bytes.Equal(r.Value, want.Value):
 			m.t.Fatalf("read %+v, but wrote %+v", r, want.Record)

@@ -62,7 +62,7 @@ func (r *fixture) openStateMachine() (*StateMachine, error) {
 		}
 	}()
 	if is, err := IsCoordinator(v, testKeyPrefix); !is || err != nil {
-		r.t.Fatalf("it is no coordinator: %v", err)
+		r.t.Fatalf("IsCoordinator() = %v, %v, want true", is, err)
 	}
 	return Open(v, testKeyPrefix)
 }

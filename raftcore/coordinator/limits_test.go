@@ -55,7 +55,7 @@ func TestLimitsRejectOffsetCommitsAndJoins(t *testing.T) {
 		{join("a", 1001), ErrLimitReached}, {join("a", 10), nil}, {join("a", 991), ErrLimitReached}, {join("b", 10), nil}, {join("b", 10), ErrLimitReached},
 	} {
 		if got.err != got.want {
-			t.Errorf("%d: got %v, want %v", i, got.err, got.want)
+			t.Errorf("OffsetCommit or JoinGroup request %d returned %v, want %v", i, got.err, got.want)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 		{join("a", "1", strings.Repeat("x", 500)), ErrLimitReached}, {join("a", "1", "u"), nil},
 	} {
 		if got.err != got.want {
-			t.Errorf("%d: got %v, want %v", i, got.err, got.want)
+			t.Errorf("join request %d returned %v, want %v", i, got.err, got.want)
 		}
 	}
 }

@@ -36,10 +36,10 @@ func TestMachineRefusesDeletingActiveGroup(t *testing.T) {
 	generation := encodeCommand(t, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, Members: []*coordinatorv1.Member{{Id: "a"}}}))
 	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
 	if o := r.applyCommands(generation, forget, []byte("nonsense"), nil); o[0].Verdict != raftcore.Accepted || o[1].Verdict != raftcore.Invalid || o[2].Verdict != raftcore.Invalid || o[3].Verdict != raftcore.Invalid {
-		t.Errorf("got %v", o)
+		t.Errorf("Apply(generation, delete active group, garbage, empty) = %v, want Accepted and 3 Invalid", o)
 	}
 	if r.reopenStateMachine(); r.machine.groups["g"] == nil {
-		t.Error("it is gone")
+		t.Error("group g is missing after a rejected deletion and a restart, want it kept")
 	}
 }
 
@@ -60,14 +60,14 @@ func FuzzApply(f *testing.F) {
 			restarting.reopenStateMachine()
 		}
 		if a, b := steady.machine, restarting.machine; len(a.groups) != len(b.groups) || a.committedOffsetCount != b.committedOffsetCount {
-			t.Fatalf("%d groups and %d offsets, after restarts %d and %d", len(a.groups), a.committedOffsetCount, len(b.groups), b.committedOffsetCount)
+			t.Fatalf("restarted replica has %d groups and %d offsets, want %d and %d as without restarts", len(b.groups), b.committedOffsetCount, len(a.groups), a.committedOffsetCount)
 		}
 		// Groups are independent, so order does not matter.
 		for id, g := range steady.machine.groups {
 			other := restarting.machine.groups[id]
 			same := func(a, b *coordinatorv1.Consumer) bool { return proto.Equal(a, b) }
 			if !proto.Equal(g.generation, other.generation) || len(g.offsets) != len(other.offsets) || !maps.EqualFunc(g.consumers, other.consumers, same) {
-				t.Fatalf("group %q: %v, after restarts %v", id, g, other)
+				t.Fatalf("group %q after restarts = %v, want %v as without restarts", id, other, g)
 			}
 		}
 	})
@@ -88,7 +88,7 @@ func FuzzOpen(f *testing.F) {
 		r.commitBatch(&b)
 		decodetest.Bounded(t, len(key)+len(value), decodeMemoryFactorMax, func() {
 			if _, err := r.openStateMachine(); err != nil && !errors.Is(err, ErrCorrupt) {
-				t.Errorf("got %v", err)
+				t.Errorf("Open() with an arbitrary stored record = %v, want nil or ErrCorrupt", err)
 			}
 		})
 	})
@@ -116,7 +116,7 @@ func FuzzClassicGroupConversion(f *testing.F) {
 		r.completeProposals(nil)
 		r.coordinator.Shutdown(ErrWriteNotConfirmed)
 		if answers != 2 {
-			t.Errorf("%d answers to 2 requests", answers)
+			t.Errorf("ConsumerGroupHeartbeat and JoinGroup got %d responses in total, want 2", answers)
 		}
 		r.reopenStateMachine()
 	})

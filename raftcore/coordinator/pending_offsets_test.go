@@ -59,7 +59,7 @@ func (r *fixture) checkOffsetsAfterRestart(want string, isStable bool) {
 			want = ErrUnstableOffsets.Error()
 		}
 		if got != want {
-			r.t.Fatalf("with RequireStable %v: got %q, want %q", requireStable, got, want)
+			r.t.Fatalf("OffsetFetch(RequireStable %v) after a restart = %q, want %q", requireStable, got, want)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestTxnOffsetCommitsApplyInLogOrder(t *testing.T) {
 			r.checkOffsetsAfterRestart(c.before, c.isStableBeforeEnds)
 			r.applyCommands(beginOrEndTransactionCmd(t, 2, c.result2), beginOrEndTransactionCmd(t, 1, c.result1))
 			if r.machine.pendingOffsets.count != 0 {
-				t.Errorf("%d offsets are still pending", r.machine.pendingOffsets.count)
+				t.Errorf("%d offsets are pending after both transactions ended, want 0", r.machine.pendingOffsets.count)
 			}
 			r.checkOffsetsAfterRestart(c.want, true)
 		})
@@ -103,13 +103,13 @@ func TestTxnOffsetCommitsApplyInLogOrder(t *testing.T) {
 func TestTxnOffsetCommitNeedsOpenTransaction(t *testing.T) {
 	r := newTransactionFixture(t)
 	if err := r.commitOffsetAsProducer(3, 5); !errors.Is(err, ErrWriteNotConfirmed) {
-		t.Errorf("got %v, want ErrWriteNotConfirmed", err)
+		t.Errorf("TxnOffsetCommit without an open transaction = %v, want ErrWriteNotConfirmed", err)
 	}
 	r.checkOffsetsAfterRestart("", true)
 	r = newFixture(t)
 	r.clusterVersion = raftcore.Version7
 	if o := r.applyCommands(beginOrEndTransactionCmd(t, 1, transaction.NotEnded)); o[0].Verdict != raftcore.Invalid {
-		t.Errorf("at cluster version 7: got %v, want Invalid", o[0].Verdict)
+		t.Errorf("Apply(begin transaction) at cluster version 7 = %v, want Invalid", o[0].Verdict)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestOpenTransactionBlocksGroupDeletion(t *testing.T) {
 	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: func(err error) { deleteErr = err }})
 	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
 	if r.applyCommands(forget); !errors.Is(deleteErr, ErrGroupNotEmpty) {
-		t.Errorf("got %v, want ErrGroupNotEmpty", deleteErr)
+		t.Errorf("DeleteGroup with an open transaction = %v, want ErrGroupNotEmpty", deleteErr)
 	}
 	r.checkOffsetsAfterRestart("1", false)
 }
@@ -132,7 +132,7 @@ func TestTxnOffsetCommitWritesPartitionOnce(t *testing.T) {
 	offsets := []*coordinatorv1.Committed{{TopicId: 1, Offset: 4}, {TopicId: 1, Offset: 5}}
 	r.machine.applyTransactionalCommit(&coordinatorv1.TransactionalCommit{Producer: &coordinatorv1.ProducerIdentity{Id: 1}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: offsets}}, b)
 	if got := r.machine.pendingOffsets.entries(groupPartition{"g", Partition{TopicID: 1}}); len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
-		t.Errorf("got %d writes and the pending offsets %v, want one write of offset 5", len(b.Ops()), got)
+		t.Errorf("TxnOffsetCommit listing a partition twice made %d writes and pending offsets %v, want one write of offset 5", len(b.Ops()), got)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestTxnOffsetCommitCountsTowardGroupLimit(t *testing.T) {
 	var err error
 	r.coordinator.Serve(&OffsetCommitRequest{Group: "other", Generation: -1, Producer: &transaction.Producer{ID: 1}, Offsets: []*coordinatorv1.Committed{{TopicId: 1}}, Reply: func(e error) { err = e }})
 	if !errors.Is(err, ErrLimitReached) {
-		t.Errorf("got %v, want ErrLimitReached", err)
+		t.Errorf("TxnOffsetCommit for a second group with a limit of 1 = %v, want ErrLimitReached", err)
 	}
 }
 
@@ -171,7 +171,7 @@ func FuzzTransactionCommand(f *testing.F) {
 			r.applyCommands(command)
 			before := summarize(r.machine)
 			if r.reopenStateMachine(); summarize(r.machine) != before {
-				t.Fatalf("the state was %s, and is %s after a restart", before, summarize(r.machine))
+				t.Fatalf("state after a restart = %s, want it unchanged: %s", summarize(r.machine), before)
 			}
 		}
 	})

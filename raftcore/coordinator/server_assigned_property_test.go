@@ -141,7 +141,7 @@ func (c *consumerGroupSim) checkExclusiveOwnership() {
 	for _, s := range c.members {
 		for _, p := range s.ownedPartitions {
 			if other := readers[p]; other != nil {
-				c.t.Fatalf("at %d both %s (epoch %d) and %s (epoch %d) read %v", c.simTimeMillis, other.id, other.memberEpoch, s.id, s.memberEpoch, p)
+				c.t.Fatalf("at %d ms, both %s (epoch %d) and %s (epoch %d) own partition %v, want one owner", c.simTimeMillis, other.id, other.memberEpoch, s.id, s.memberEpoch, p)
 			}
 			readers[p] = s
 		}
@@ -154,7 +154,7 @@ func (c *consumerGroupSim) checkCommittedOffsets() {
 	c.t.Helper()
 	for _, o := range c.machine.committedOffsets("g", nil) {
 		if latest := c.lastCommitterByPartition[partitionOf(o)]; o.GetOffset() < latest {
-			c.t.Fatalf("at %d reader %d of %v undoes what reader %d has committed", c.simTimeMillis, o.GetOffset(), partitionOf(o), latest)
+			c.t.Fatalf("at %d ms, the committed offset of partition %v is from owner %d, want owner %d or later", c.simTimeMillis, partitionOf(o), o.GetOffset(), latest)
 		}
 	}
 }
@@ -410,7 +410,7 @@ func TestAssignmentIsExclusiveAndConverges(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("%d of %d partitions are read", c.countOwnedPartitions(), all())
+			t.Errorf("%d partitions have an owner after 10000 fault-free ticks, want all %d", c.countOwnedPartitions(), all())
 		})
 	}
 }

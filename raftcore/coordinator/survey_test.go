@@ -27,7 +27,7 @@ func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 				all = append(all, g.Group, len(g.CommittedOffsets))
 			}
 			if got := fmt.Sprint(all, " ", s.OmittedGroupCount); err != nil || got != want {
-				t.Errorf("room for %d offsets: %s, %v, want %s", most, got, err, want)
+				t.Errorf("GroupOffsets(MaxOffsets %d) = %s, %v, want %s (offsets per group, omitted groups)", most, got, err, want)
 			}
 		}})
 	}

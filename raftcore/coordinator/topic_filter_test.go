@@ -40,15 +40,15 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	r.completeProposals(nil)
 	a, b := heartbeat("a", excludeTopicFilter("secret")), heartbeat("b", excludeTopicFilter("secret"))
 	if _, _, rebalances := r.coordinator.GroupStats(); rebalances != 0 || !slices.Equal(a, []Partition{{1, 0}}) || !slices.Equal(b, []Partition{{1, 1}}) {
-		t.Errorf("after a leader change: %d rebalances, assignments %v and %v", rebalances, a, b)
+		t.Errorf("after a leader change: %d rebalances, assignments %v and %v, want 0, [{1 0}] and [{1 1}]", rebalances, a, b)
 	}
 	if b := heartbeat("b", nil); !slices.Contains(b, Partition{2, 4}) {
-		t.Errorf("without a filter, b is assigned %v", b)
+		t.Errorf("assignment of member b without a topic filter = %v, want it to include {2 4}", b)
 	}
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
 	if a := heartbeat("a", excludeTopicFilter("secret")); slices.ContainsFunc(a, func(p Partition) bool { return p.TopicID == 2 }) {
-		t.Errorf("a is assigned a hidden topic that b reads: %v", a)
+		t.Errorf("assignment of member a after a leader change = %v, want no partition of filtered topic 2", a)
 	}
 }
