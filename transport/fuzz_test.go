@@ -71,10 +71,10 @@ func FuzzExchange(f *testing.F) {
 				return
 			}
 			if seen := s.lastIdentityByNode[h.GetHeader().GetFromNode()]; !seen.matchesHeader(h.GetHeader()) || seen.dataDirID != h.GetStoreId() {
-				t.Errorf("%v is remembered as %+v", h, seen)
+				t.Errorf("admitHandshake(%v) recorded %+v, want the identity in the handshake", h, seen)
 			}
 			if err := s.admitHandshake(h); err != nil {
-				t.Errorf("the same again: %v", err)
+				t.Errorf("repeating an accepted handshake failed: %v", err)
 			}
 			checkRejectionError(t, s.checkUnaryCallHeader(frame.GetHeader()))
 		})
@@ -86,7 +86,7 @@ const rejectionErrorBytesMax = 512
 func checkRejectionError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && (errorStatusMappingIndex(err) < 0 || len(err.Error()) > rejectionErrorBytesMax) {
-		t.Errorf("refused with %d bytes: %.100v", len(err.Error()), err)
+		t.Errorf("rejection error has %d bytes, want at most %d and a gRPC status mapping: %.100v", len(err.Error()), rejectionErrorBytesMax, err)
 	}
 }
 
@@ -106,7 +106,7 @@ func FuzzOutbox(f *testing.F) {
 		byGroup := map[uint64][]*raftv1.Envelope{}
 		for _, e := range sent.GetEnvelopes() {
 			if got, most := encodedEnvelopeSize(e), estimateEnvelopeBytes(e); got > most {
-				t.Errorf("%d bytes in a frame, at most %d were expected: %v", got, most, e)
+				t.Errorf("encoded envelope has %d bytes, want at most the estimated %d: %v", got, most, e)
 			}
 			if outcome := o.Add(e); outcome == Queued && e.GetType() != typeHeartbeat && e.GetType() != typeHeartbeatResp {
 				byGroup[e.GetGroupId()] = append(byGroup[e.GetGroupId()], e)
@@ -114,30 +114,30 @@ func FuzzOutbox(f *testing.F) {
 		}
 		for _, c := range sent.GetControls() {
 			if outcome := o.AddControlMessage(c); outcome.Dropped() && len(sent.GetControls()) <= queuedControlMessagesMax {
-				t.Errorf("a control was dropped: %v", outcome)
+				t.Errorf("AddControlMessage below the queue limit = %v, want it not dropped", outcome)
 			}
 		}
 		for o.HasFrameToSend() {
 			before := o.queuedBytes
 			frame := o.TakeFrame(int(fill))
 			if got := proto.Size(frame); got > before-o.queuedBytes {
-				t.Fatalf("a frame of %d bytes, %d were released", got, before-o.queuedBytes)
+				t.Fatalf("TakeFrame returned %d bytes, want at most the %d released from the queue", got, before-o.queuedBytes)
 			}
 			for _, e := range frame.GetEnvelopes() {
 				waiting := byGroup[e.GetGroupId()]
 				if len(waiting) == 0 || !proto.Equal(waiting[0], e) {
-					t.Fatalf("%v left, next in its group was %v", e, waiting)
+					t.Fatalf("TakeFrame returned envelope %v, want the first of its Raft group's queue %v", e, waiting)
 				}
 				byGroup[e.GetGroupId()] = waiting[1:]
 			}
 		}
 		for group, left := range byGroup {
 			if len(left) > 0 {
-				t.Errorf("group %d: %v never left", group, left)
+				t.Errorf("Raft group %d: TakeFrame never returned the queued envelopes %v", group, left)
 			}
 		}
 		if o.queuedBytes != 0 || len(o.bulkEnvelopesPerGroup) != 0 {
-			t.Errorf("empty, and %d bytes of %v wait", o.queuedBytes, o.bulkEnvelopesPerGroup)
+			t.Errorf("drained outbox has %d queued bytes and bulk envelope counts %v, want none", o.queuedBytes, o.bulkEnvelopesPerGroup)
 		}
 	})
 }

@@ -84,7 +84,7 @@ func TestHandshakeValidation(t *testing.T) {
 	for _, c := range refusedHandshakes {
 		t.Run(c.name, func(t *testing.T) {
 			if err := s.admitHandshake(c.h); !errors.Is(err, c.want) {
-				t.Errorf("got %v, want %v", err, c.want)
+				t.Errorf("admitHandshake = %v, want %v", err, c.want)
 			}
 		})
 	}
@@ -96,11 +96,11 @@ func TestHandshakeValidation(t *testing.T) {
 		handshakeFrom(testIdentity(2, 7, "x"), nil),
 	} {
 		if err := s.admitHandshake(h); err != nil {
-			t.Errorf("%v: %v", h, err)
+			t.Errorf("admitHandshake(%v) = %v, want nil", h, err)
 		}
 	}
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); !errors.Is(err, ErrOutdatedDataDir) {
-		t.Errorf("after start 7, start 5 got %v", err)
+		t.Errorf("admitHandshake(start number 5 after 7) = %v, want ErrOutdatedDataDir", err)
 	}
 }
 
@@ -115,17 +115,17 @@ func TestHandshakePrefersRegisteredBootID(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.admitHandshake(real); !errors.Is(err, ErrCopiedDataDir) {
-		t.Fatalf("before it is registered: %v", err)
+		t.Fatalf("admitHandshake(real node, before its boot ID is registered) = %v, want ErrCopiedDataDir", err)
 	}
 	if err := s.checkUnaryCallHeader(identityHeader(2, 6, "c")); !errors.Is(err, ErrOutdatedDataDir) {
-		t.Fatalf("a unary call: %v", err)
+		t.Fatalf("checkUnaryCallHeader(start number 6 after 7) = %v, want ErrOutdatedDataDir", err)
 	}
 	known = RegisteredNode{testIdentity(2, 8, "e").BootHistory, "store-2"}
 	if err := errors.Join(s.checkUnaryCallHeader(identityHeader(2, 8, "e")), s.admitHandshake(real)); err != nil {
-		t.Errorf("when it is registered: %v", err)
+		t.Errorf("unary call or handshake with the registered boot ID failed: %v", err)
 	}
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedDataDir) {
-		t.Errorf("a start whose history lacks the registered start: got %v, want ErrCopiedDataDir", err)
+		t.Errorf("admitHandshake(history without the registered boot ID) = %v, want ErrCopiedDataDir", err)
 	}
 }
 
@@ -145,14 +145,14 @@ func TestHandshakePrefersRegisteredDataDir(t *testing.T) {
 	}
 	real := handshakeFrom(testIdentity(2, 3, "b"), nil)
 	if err := s.admitHandshake(real); !errors.Is(err, ErrWrongDataDir) {
-		t.Fatalf("before registration: %v", err)
+		t.Fatalf("admitHandshake(real node, before registration) = %v, want ErrWrongDataDir", err)
 	}
 	registered = true
 	if err := s.admitHandshake(real); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.admitHandshake(impostor); !errors.Is(err, ErrWrongDataDir) {
-		t.Fatalf("the impostor: %v", err)
+		t.Fatalf("admitHandshake(impostor, after registration) = %v, want ErrWrongDataDir", err)
 	}
 }
 
@@ -163,7 +163,7 @@ func TestUnaryCallChecksSenderWithoutRecordingIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); err != nil {
-		t.Fatalf("a unary call locked the node out: %v", err)
+		t.Fatalf("admitHandshake after a unary call with a higher start number = %v, want nil", err)
 	}
 	for _, c := range []struct {
 		h    *raftv1.Header
@@ -177,7 +177,7 @@ func TestUnaryCallChecksSenderWithoutRecordingIt(t *testing.T) {
 		{header(1, 5, "b"), ErrWrongNode},
 	} {
 		if err := s.checkUnaryCallHeader(c.h); !errors.Is(err, c.want) {
-			t.Errorf("%v: got %v, want %v", c.h, err, c.want)
+			t.Errorf("checkUnaryCallHeader(%v) = %v, want %v", c.h, err, c.want)
 		}
 	}
 }
@@ -190,11 +190,11 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 		}
 	}
 	if err := s.admitHandshake(handshakeFrom(testIdentity(99, 1, "b"), nil)); !errors.Is(err, ErrTooManyNodes) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("admitHandshake(unknown peer above trackedNodesMax) = %v, want ErrTooManyNodes", err)
 	}
 	for _, h := range []*raftv1.Handshake{handshakeFrom(testIdentity(100, 2, "c"), nil), handshakeFrom(testIdentity(2, 1, "b"), nil), handshakeFrom(testIdentity(3, 8, "b"), nil)} {
 		if err := s.admitHandshake(h); err != nil {
-			t.Errorf("node %d: %v", h.GetHeader().GetFromNode(), err)
+			t.Errorf("admitHandshake(known node %d) at trackedNodesMax = %v, want nil", h.GetHeader().GetFromNode(), err)
 		}
 	}
 	for node := uint64(100); node < 110; node++ {
@@ -212,7 +212,7 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 		handshakeFrom(testIdentity(3, 8, "x"), nil):   ErrCopiedDataDir,
 	} {
 		if err := s.admitHandshake(h); !errors.Is(err, want) {
-			t.Errorf("node %d: got %v, want %v", h.GetHeader().GetFromNode(), err, want)
+			t.Errorf("admitHandshake(node %d) after untracking unknown peers = %v, want %v", h.GetHeader().GetFromNode(), err, want)
 		}
 	}
 }
@@ -224,10 +224,10 @@ func TestHandshakeRejectsMissedDisasterRecovery(t *testing.T) {
 	for recovery, want := range map[uint64]error{0: ErrPeerMissedRecovery, 6: ErrPeerMissedRecovery, 7: nil, 8: ErrLocalNodeMissedRecovery} {
 		h := handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = recovery })
 		if err := s.admitHandshake(h); !errors.Is(err, want) {
-			t.Errorf("a handshake after recovery %d: %v", recovery, err)
+			t.Errorf("admitHandshake(recovery count %d, local 7) = %v, want %v", recovery, err, want)
 		}
 		if err := s.checkUnaryCallHeader(h.GetHeader()); !errors.Is(err, want) {
-			t.Errorf("a call after recovery %d: %v", recovery, err)
+			t.Errorf("checkUnaryCallHeader(recovery count %d, local 7) = %v, want %v", recovery, err, want)
 		}
 	}
 }

@@ -19,16 +19,16 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 		w.schedule(300*time.Millisecond, func() { w.net.RestoreLink(1, 2) })
 		w.run()
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-			t.Fatalf("%v, %v", resp, c.err)
+			t.Fatalf("SendSnapshot over a faulty network = %v, %v, want success", resp, c.err)
 		}
 		a.wantComplete(t, c)
 		n := w.net.Counters()
 		if n.SnapshotChunksLost.Load() < 10 || n.SnapshotChunksCorrupted.Load() < 5 || len(w.net.snapshotTransfers) != 0 {
-			t.Fatalf("%d lost, %d spoilt, %d left", n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), len(w.net.snapshotTransfers))
+			t.Fatalf("%d chunks lost, %d corrupted, %d transfers still open, want at least 10, at least 5, and 0", n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), len(w.net.snapshotTransfers))
 		}
 		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), a.transferStartCount)
 		if before != "" && run != before {
-			t.Fatalf("first %s, then %s", before, run)
+			t.Fatalf("time and counters of a second run with the same seed = %s, want %s", run, before)
 		}
 		before = run
 	}
@@ -53,10 +53,10 @@ func TestInprocSnapshotEndsOnFailure(t *testing.T) {
 		select {
 		case <-c.finalResponse:
 			if c.err == nil {
-				t.Errorf("%s: it ended without a reason", name)
+				t.Errorf("%s: SendSnapshot ended with a nil error, want an error", name)
 			}
 		default:
-			t.Errorf("%s: it has not ended", name)
+			t.Errorf("%s: SendSnapshot is still in progress, want it to fail", name)
 		}
 	}
 }

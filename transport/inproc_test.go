@@ -77,13 +77,13 @@ func TestInprocCoalescesAndCopiesMessages(t *testing.T) {
 	w.run()
 	e.Entries[0].Data[0] = 99
 	if got := w.recorders[2].envelopes(); len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.recorders[2].controlMessageCount() != 1 {
-		t.Fatalf("got %v", w.recorders[2].frames)
+		t.Fatalf("node 2 received %v, want 1 frame with 2 unmodified envelopes and 1 control message", w.recorders[2].frames)
 	}
 	if h := w.recorders[2].frames[0].frame.GetHeader(); h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
-		t.Errorf("header is %v", h)
+		t.Errorf("frame header = %v, want node 1, start number 1, cluster-a", h)
 	}
 	if !w.node1.Connected(2) || w.node1.Connected(1) || w.node1.Connected(3) {
-		t.Error("connected to the wrong nodes")
+		t.Errorf("node 1: Connected(1), (2), (3) = %t, %t, %t, want false, true, false", w.node1.Connected(1), w.node1.Connected(2), w.node1.Connected(3))
 	}
 }
 
@@ -99,11 +99,11 @@ func TestInprocReordersOnlyIfEnabled(t *testing.T) {
 	}
 	delays := NetworkFaults{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond}
 	if got := send(delays); !slices.IsSorted(got) || len(got) != 100 {
-		t.Errorf("order is %v", got)
+		t.Errorf("without AllowReordering: received indexes %v, want 100 in order", got)
 	}
 	delays.AllowReordering = true
 	if got := send(delays); slices.IsSorted(got) || len(got) != 100 {
-		t.Errorf("nothing was reordered: %v", got)
+		t.Errorf("with AllowReordering: received indexes %v, want 100 out of order", got)
 	}
 }
 
@@ -117,10 +117,10 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 	c := w.net.Counters()
 	lost, doubled := c.FramesLost.Load(), c.FramesDuplicated.Load()
 	if lost < 100 || lost > 300 || doubled < 140 || doubled > 340 {
-		t.Errorf("%d lost and %d doubled of %d", lost, doubled, frames)
+		t.Errorf("%d lost and %d duplicated of %d frames, want 100 to 300 and 140 to 340", lost, doubled, frames)
 	}
 	if got := uint64(len(w.receivedLogIndexes(2))); got != frames-lost+doubled || c.FramesReceived.Load() != got {
-		t.Errorf("%d arrived, %d counted, want %d", got, c.FramesReceived.Load(), frames-lost+doubled)
+		t.Errorf("%d frames arrived and FramesReceived = %d, want %d for both", got, c.FramesReceived.Load(), frames-lost+doubled)
 	}
 	// The simulated network loses frames silently, so the sender must get no Receiver.Lost report.
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2))
@@ -139,11 +139,11 @@ func TestInprocExtraDelayIsOneWay(t *testing.T) {
 	}
 	w.net.SetExtraDelay(1, 2, time.Second)
 	if there, back := took(w.node1, 2), took(w.node2, 1); there < time.Second/2 || there > time.Second || back != 0 {
-		t.Errorf("frames took up to %v there and %v back", there, back)
+		t.Errorf("after SetExtraDelay(1, 2, 1s): maximum latency = %v to node 2 and %v back, want 500ms to 1s and 0", there, back)
 	}
 	w.net.SetExtraDelay(1, 2, 0)
 	if there := took(w.node1, 2); there != 0 {
-		t.Errorf("frames take %v when it has ended", there)
+		t.Errorf("after SetExtraDelay(1, 2, 0): maximum latency = %v, want 0", there)
 	}
 }
 
@@ -160,17 +160,17 @@ func TestInprocCutLinkIsOneWay(t *testing.T) {
 	w.run()
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 3, 4, 6)
 	if got := w.receivedLogIndexes(1); len(w.receivedLogIndexes(2)) != 0 || !slices.Equal(got, []uint64{2}) || w.node1.Connected(2) || !w.node2.Connected(1) {
-		t.Errorf("node 1 got %v, node 2 %v", got, w.receivedLogIndexes(2))
+		t.Errorf("after CutLink(1, 2): node 1 received indexes %v and node 2 %v, want [2] and [], with only the link from 2 to 1 connected", got, w.receivedLogIndexes(2))
 	}
 	c := w.net.Counters()
 	if c.FramesLostOnDisconnect.Load() != 1 || c.EnvelopesDropped(ConnectionLost) != 1 || c.EnvelopesDropped(NotConnected) != 2 || c.LostAppendReports.Load() != 3 {
-		t.Errorf("cut %d, lost %d, not connected %d, reported %d", c.FramesLostOnDisconnect.Load(), c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.LostAppendReports.Load())
+		t.Errorf("after CutLink: %d frames lost, %d ConnectionLost drops, %d NotConnected drops, %d lost append reports, want 1, 1, 2, 3", c.FramesLostOnDisconnect.Load(), c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.LostAppendReports.Load())
 	}
 	w.net.RestoreLink(1, 2)
 	w.node1.Send(2, newEnvelope(typeAppend, 4, 6, 0))
 	w.run()
 	if got := w.receivedLogIndexes(2); !slices.Equal(got, []uint64{6}) {
-		t.Errorf("after healing node 2 got %v", got)
+		t.Errorf("after RestoreLink: node 2 received indexes %v, want [6]", got)
 	}
 }
 
@@ -192,11 +192,11 @@ func TestInprocDetachDropsInboundFrames(t *testing.T) {
 	})
 	w.run()
 	if got := w.receivedLogIndexes(1); !slices.Equal(got, []uint64{2}) {
-		t.Errorf("node 1 got %v, want what was on the way", got)
+		t.Errorf("after node 2 detached: node 1 received indexes %v, want only the in-flight [2]", got)
 	}
 	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 4, 5)
 	if got := successor.envelopes(); len(w.receivedLogIndexes(2)) != 0 || len(got) != 1 || got[0].Index != 6 {
-		t.Errorf("node 2 got %v, its successor %v", w.receivedLogIndexes(2), got)
+		t.Errorf("node 2 received %v before its restart and %v after, want nothing and only index 6", w.receivedLogIndexes(2), got)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestInprocDropsFramesSentBeforeRestart(t *testing.T) {
 	})
 	w.run()
 	if got := w.receivedLogIndexes(1); !slices.Equal(got, []uint64{2}) {
-		t.Errorf("node 1 got %v, want only the newer incarnation's", got)
+		t.Errorf("node 1 received indexes %v, want only [2], sent after node 2 restarted", got)
 	}
 }
 
@@ -232,7 +232,7 @@ func TestInprocKeepsOrderUnderConcurrency(t *testing.T) {
 	next := map[uint64]uint64{}
 	for _, e := range got.envelopes() {
 		if e.Index != next[e.GroupId] {
-			t.Fatalf("group %d: %d, want %d", e.GroupId, e.Index, next[e.GroupId])
+			t.Fatalf("Raft group %d: received index %d, want %d", e.GroupId, e.Index, next[e.GroupId])
 		}
 		next[e.GroupId]++
 	}
@@ -265,10 +265,10 @@ func TestInprocIsDeterministic(t *testing.T) {
 	}
 	first, again := trace(1), trace(1)
 	if first != again {
-		t.Error("one seed, two traces")
+		t.Error("two runs with seed 1 produced different traces, want the same")
 	}
 	if first == trace(2) {
-		t.Error("two seeds, one trace")
+		t.Error("seeds 1 and 2 produced the same trace, want different traces")
 	}
 }
 
@@ -280,11 +280,11 @@ func TestCounterNamesAndLabelsAreUnique(t *testing.T) {
 	c.Each(func(name, label, value, help string, v uint64) {
 		row := name + "{" + label + "=" + value + "}"
 		if _, twice := rows[row]; twice || help == "" || (label == "") != (value == "") {
-			t.Errorf("row %s: twice %v, help %q", row, twice, help)
+			t.Errorf("counter %s: duplicate %v, help %q, want a unique counter with help text, and label and value both set or both empty", row, twice, help)
 		}
 		rows[row] = v
 	})
 	if rows["transport_refused_total{reason=wrong_cluster}"] != 1 || rows["transport_envelopes_dropped_total{reason=connection_lost}"] != 3 {
-		t.Errorf("rows are %v", rows)
+		t.Errorf("counters = %v, want 1 wrong_cluster rejection and 3 connection_lost envelope drops", rows)
 	}
 }

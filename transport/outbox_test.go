@@ -20,14 +20,14 @@ func connectedOutbox(l OutboxLimits) *Outbox {
 func wantOutcome(t *testing.T, got, want QueueOutcome) {
 	t.Helper()
 	if got != want {
-		t.Fatalf("fate is %v, want %v", got, want)
+		t.Fatalf("queue outcome = %v, want %v", got, want)
 	}
 }
 
 func wantLostGroups(t *testing.T, got []uint64, want ...uint64) {
 	t.Helper()
 	if !slices.Equal(got, want) {
-		t.Fatalf("lost groups are %v, want %v", got, want)
+		t.Fatalf("Raft groups with lost appends = %v, want %v", got, want)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestOutboxCoalescesHeartbeats(t *testing.T) {
 		}
 	}
 	if o.HasFrameToSend() || o.queuedBytes != 0 {
-		t.Errorf("after the only frame: waiting %v, %d bytes", o.HasFrameToSend(), o.queuedBytes)
+		t.Errorf("after taking the only frame: HasFrameToSend() = %v with %d queued bytes, want false with 0", o.HasFrameToSend(), o.queuedBytes)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestOutboxQueuesHeartbeatAfterFlush(t *testing.T) {
 	o.TakeFrame(frameTargetBytes)
 	wantOutcome(t, o.Add(newHeartbeat(7, 2, "")), Queued)
 	if f := o.TakeFrame(frameTargetBytes); f.Heartbeats[0].Commit != 2 {
-		t.Fatalf("commit is %d, want 2", f.Heartbeats[0].Commit)
+		t.Fatalf("commit index of the second heartbeat = %d, want 2", f.Heartbeats[0].Commit)
 	}
 }
 
@@ -84,11 +84,11 @@ func TestOutboxCoalescesAndCapsControlMessages(t *testing.T) {
 	c.countControlMessageOutcome(o.AddControlMessage(unknown(1)))
 	c.Each(func(name, _, _, _ string, v uint64) {
 		if name == "transport_controls_folded_total" && v != 1 {
-			t.Errorf("%s is %d", name, v)
+			t.Errorf("%s = %d, want 1", name, v)
 		}
 	})
 	if f := o.TakeFrame(frameTargetBytes); len(f.Controls) != queuedControlMessagesMax {
-		t.Fatalf("frame has %d controls, want %d", len(f.Controls), queuedControlMessagesMax)
+		t.Fatalf("frame has %d control messages, want %d", len(f.Controls), queuedControlMessagesMax)
 	}
 }
 
@@ -96,26 +96,26 @@ func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	o := NewOutbox(OutboxLimits{})
 	report := func(n uint32) *raftv1.NodeReport { return &raftv1.NodeReport{LedCount: n} }
 	if f := o.SetNodeReport(report(1)); f != NotConnected || o.HasFrameToSend() {
-		t.Fatalf("down: %v", f)
+		t.Fatalf("SetNodeReport while disconnected = %v, want NotConnected and no frame to send", f)
 	}
 	o.MarkDialing()
 	o.MarkConnected()
 	if a, b := o.SetNodeReport(report(2)), o.SetNodeReport(report(3)); a != Queued || b != Coalesced {
-		t.Fatalf("%v, %v", a, b)
+		t.Fatalf("two SetNodeReport calls = %v, %v, want Queued, Coalesced", a, b)
 	}
 	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.HasFrameToSend() || o.queuedBytes != 0 {
-		t.Fatalf("%v; %d bytes left", f, o.queuedBytes)
+		t.Fatalf("TakeFrame = %v with %d bytes still queued, want the newest report (LedCount 3) and an empty outbox", f, o.queuedBytes)
 	}
 	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, nodeReportBytesMax))}}}
 	if a, b := o.SetNodeReport(nil), o.SetNodeReport(huge); a != NilMessage || b != EnvelopeTooBig {
-		t.Fatalf("%v, %v", a, b)
+		t.Fatalf("SetNodeReport(nil), SetNodeReport(oversized) = %v, %v, want NilMessage, EnvelopeTooBig", a, b)
 	}
 	o.SetNodeReport(report(4))
 	o.MarkDisconnected()
 	o.MarkDialing()
 	o.MarkConnected()
 	if o.HasFrameToSend() || o.queuedBytes != 0 {
-		t.Fatal("a report outlived its connection")
+		t.Fatal("node report is still queued after a reconnect, want it dropped")
 	}
 }
 
@@ -141,11 +141,11 @@ func TestOutboxSmallMessagesOvertakeLarge(t *testing.T) {
 		}
 	}
 	if want := []uint64{5, 4, 1, 2, 3}; !slices.Equal(order, want) {
-		t.Fatalf("order is %v, want %v", order, want)
+		t.Fatalf("send order = %v, want %v", order, want)
 	}
 	wantOutcome(t, o.Add(newEnvelope(typeAppendResponse, 1, 6, 0)), Queued)
 	if len(o.bulkEnvelopesPerGroup) != 0 || o.smallEnvelopes.len() != 1 {
-		t.Fatalf("with bulk gone, its group is still in the bulk lane: %v", o.bulkEnvelopesPerGroup)
+		t.Fatalf("Add(small envelope) after draining: bulk envelope counts %v and %d small envelopes, want none and 1", o.bulkEnvelopesPerGroup, o.smallEnvelopes.len())
 	}
 }
 
@@ -156,7 +156,7 @@ func TestOutboxSendsLargeEnvelopeInOwnFrame(t *testing.T) {
 	for want := uint64(1); want <= 2; want++ {
 		f := o.TakeFrame(frameTargetBytes)
 		if len(f.Envelopes) != 1 || f.Envelopes[0].Index != want {
-			t.Fatalf("frame %d has %d envelopes", want, len(f.Envelopes))
+			t.Fatalf("frame %d has %d envelopes, want only the one with index %d", want, len(f.Envelopes), want)
 		}
 	}
 }
@@ -176,10 +176,10 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 		outcomes[o.Add(newEnvelope(typeVote, 5, i, 1<<20-1024))]++
 	}
 	if outcomes[Queued] != 16 || outcomes[QueueFull] != 4 {
-		t.Fatalf("fates are %v, want 16 queued and 4 dropped", outcomes)
+		t.Fatalf("outcome counts of adding 20 large votes = %v, want 16 Queued and 4 QueueFull", outcomes)
 	}
 	if o.HasLostAppends() {
-		t.Fatalf("a lost vote was reported: %v", o.TakeGroupsWithLostAppends())
+		t.Fatalf("Raft groups with lost appends after dropping only votes = %v, want none", o.TakeGroupsWithLostAppends())
 	}
 }
 
@@ -192,7 +192,7 @@ func TestOutboxReportsLostAppendOncePerRaftGroup(t *testing.T) {
 	o.Add(newEnvelope(typeVote, 4, 1, 0))
 	o.Add(newHeartbeat(5, 1, ""))
 	if envelopes, _ := o.MarkDisconnected(); envelopes != 4 {
-		t.Errorf("%d envelopes dropped, want 4", envelopes)
+		t.Errorf("MarkDisconnected dropped %d envelopes, want 4", envelopes)
 	}
 	wantLostGroups(t, o.TakeGroupsWithLostAppends(), 3, 9)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 3, 0)), NotConnected)
@@ -234,11 +234,11 @@ func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	o.MarkDialing()
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), Queued)
 	if o.HasFrameToSend() || o.TakeFrame(frameTargetBytes) != nil {
-		t.Fatal("a frame was taken before the handshake")
+		t.Fatal("outbox has a frame to send while dialing, want none before MarkConnected")
 	}
 	o.MarkConnected()
 	if f := o.TakeFrame(frameTargetBytes); len(f.GetEnvelopes()) != 1 {
-		t.Fatal("what waited for the handshake is gone")
+		t.Fatalf("TakeFrame after MarkConnected returned %d envelopes, want the 1 queued while dialing", len(f.GetEnvelopes()))
 	}
 }
 
@@ -250,11 +250,11 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 		take := func() {
 			f := o.TakeFrame(rapid.IntRange(0, 256<<10).Draw(t, "fill"))
 			if n := proto.Size(f); n > 256<<10+1<<20+bulkEnvelopeBytesMin {
-				t.Fatalf("frame of %d bytes", n)
+				t.Fatalf("TakeFrame returned %d bytes, want at most %d", n, 256<<10+1<<20+bulkEnvelopeBytesMin)
 			}
 			for _, e := range f.GetEnvelopes() {
 				if e.Index <= last[e.GroupId] {
-					t.Fatalf("group %d: %d after %d", e.GroupId, e.Index, last[e.GroupId])
+					t.Fatalf("Raft group %d: TakeFrame returned index %d after %d, want increasing indexes", e.GroupId, e.Index, last[e.GroupId])
 				}
 				last[e.GroupId] = e.Index
 				sent++
@@ -275,7 +275,7 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 			take()
 		}
 		if sent != queued || o.queuedBytes != 0 || len(o.bulkEnvelopesPerGroup) != 0 {
-			t.Fatalf("sent %d of %d; %d bytes and bulk groups %v are left", sent, queued, o.queuedBytes, o.bulkEnvelopesPerGroup)
+			t.Fatalf("draining sent %d of %d envelopes and left %d bytes and bulk envelope counts %v, want all sent and nothing left", sent, queued, o.queuedBytes, o.bulkEnvelopesPerGroup)
 		}
 	})
 }
@@ -297,16 +297,16 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 				Voters: ids("v"), Learners: ids("l"), VotersOutgoing: ids("o"), LearnersNext: ids("n"), AutoLeave: true}}
 		}
 		if got, want := estimateEnvelopeBytes(e), proto.Size(&raftv1.Frame{Envelopes: []*raftv1.Envelope{e}}); got < want {
-			t.Fatalf("envelope estimated at %d bytes has %d", got, want)
+			t.Fatalf("estimateEnvelopeBytes = %d, want at least the encoded size %d", got, want)
 		}
 		h := toGroupHeartbeat(e)
 		h.Response = true
 		if got, want := estimateHeartbeatBytes(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
-			t.Fatalf("heartbeat estimated at %d bytes has %d", got, want)
+			t.Fatalf("estimateHeartbeatBytes = %d, want at least the encoded size %d", got, want)
 		}
 		c := &raftv1.Control{Kind: -1, GroupId: u("cg"), ReplicaId: u("cr"), Term: u("ct"), Commit: u("cc")}
 		if want := proto.Size(&raftv1.Frame{Controls: []*raftv1.Control{c}}); controlMessageBytes < want {
-			t.Fatalf("control estimated at %d bytes has %d", controlMessageBytes, want)
+			t.Fatalf("controlMessageBytes = %d, want at least the encoded size %d", controlMessageBytes, want)
 		}
 	})
 }
@@ -317,18 +317,18 @@ func TestFifoCompactionKeepsOrder(t *testing.T) {
 	for round := range 200 {
 		for range 300 {
 			if got := q.push(next); got != uint64(next) {
-				t.Fatalf("item %d has number %d", next, got)
+				t.Fatalf("push returned position %d, want %d", got, next)
 			}
 			next++
 		}
 		for range 100 + round {
 			if got := *q.at(uint64(taken)); got != taken || *q.front() != taken || q.pop() != taken {
-				t.Fatalf("item %d: got %d", taken, got)
+				t.Fatalf("at(%d) = %d, want at, front and pop all to return %d", taken, got, taken)
 			}
 			taken++
 		}
 	}
 	if cap(q.items) > 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax {
-		t.Errorf("%d items wait in memory for %d", q.len(), cap(q.items))
+		t.Errorf("queue of %d items has capacity %d, want at most %d", q.len(), cap(q.items), 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax)
 	}
 }

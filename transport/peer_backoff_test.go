@@ -27,9 +27,9 @@ func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 	n.SetPeers(peers)
 	testkit.Eventually(t, "node 2 is connected after a long backoff", func() bool { return n.Connected(2) && 2*time.Duration(longest.Load()) > retryBackoffMax })
 	if most := (*n.peers.Load())[3].reconnectDelayMax(); most != 100*neverConnectedDialInterval {
-		t.Errorf("the back-off of one of 100 peers that were never reached is up to %v", most)
+		t.Errorf("reconnectDelayMax() for one of 100 never-connected peers = %v, want %v", most, 100*neverConnectedDialInterval)
 	}
 	if most := (*n.peers.Load())[2].reconnectDelayMax(); most != retryBackoffMax {
-		t.Errorf("the back-off of a peer that was reached is up to %v", most)
+		t.Errorf("reconnectDelayMax() for a connected peer = %v, want %v", most, retryBackoffMax)
 	}
 }

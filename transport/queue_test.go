@@ -43,22 +43,22 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		append.Entries = []*raftv1.LogEntry{{Index: 6}}
 		wantOutcome(t, q.add(append, nil), Queued)
 		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{5}) {
-			t.Error("the first frame is not the append alone")
+			t.Error("first frame has the wrong messages, want only the append (index 5)")
 		}
 		began := time.Now()
 		// Nothing is ready to send yet, so this call only makes the queue signal q.wake for the
 		// next message.
 		q.takePendingWork()
 		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{3, 4}) {
-			t.Error("the second frame is not what had waited")
+			t.Error("second frame has the wrong messages, want the delayed commit updates (indexes 3 and 4)")
 		}
 		if waited := time.Since(began); waited != commitIndexUpdateDelay {
-			t.Errorf("it has waited for %v, want %v", waited, commitIndexUpdateDelay)
+			t.Errorf("commit updates were delayed by %v, want %v", waited, commitIndexUpdateDelay)
 		}
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 7)), Queued)
 		q.takePendingWork()
 		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{7}) {
-			t.Error("what came after a frame did not go")
+			t.Error("third frame has the wrong messages, want only the new commit update (index 7)")
 		}
 	})
 }
@@ -67,11 +67,11 @@ func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
 	q := connectedQueue()
 	q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 1))
 	if envelopes, _ := q.markDisconnected(); envelopes != 1 {
-		t.Errorf("%d envelopes dropped, want 1", envelopes)
+		t.Errorf("markDisconnected dropped %d envelopes, want 1", envelopes)
 	}
 	lost, f := q.takePendingWork()
 	if wantLostGroups(t, lost, 7); f != nil {
-		t.Errorf("got frame %v, want none", f)
+		t.Errorf("takePendingWork after a disconnect returned frame %v, want nil", f)
 	}
 	// Nothing is left to send, so this call only makes the queue signal q.wake for the next event.
 	q.takePendingWork()

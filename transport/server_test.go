@@ -40,7 +40,7 @@ func newRaftGRPCClient(t *testing.T, n *testNode) raftv1.RaftServiceClient {
 func wantCode(t *testing.T, err error, want codes.Code) {
 	t.Helper()
 	if status.Code(err) != want {
-		t.Errorf("got %v, want %v", err, want)
+		t.Errorf("RPC returned %v, want code %v", err, want)
 	}
 }
 
@@ -53,7 +53,7 @@ func openExchange(t *testing.T, c raftv1.RaftServiceClient, ms ...*raftv1.Exchan
 	}
 	for _, m := range ms {
 		if err := stream.Send(m); err != nil && !errors.Is(err, io.EOF) {
-			t.Fatal(err)
+			t.Fatalf("Send on the Exchange stream = %v, want nil or EOF", err)
 		}
 	}
 	response, err = stream.Recv()
@@ -72,7 +72,7 @@ func TestServerServesOnlyProbeBeforeStart(t *testing.T) {
 	n := newUnstartedNode(t, Config{})
 	resp, err := Probe(t.Context(), n.Addr().String(), nil)
 	if err != nil || resp.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
-		t.Fatalf("got %v, %v", resp, err)
+		t.Fatalf("Probe before Start = %v, %v, want STORE_STATE_EMPTY", resp, err)
 	}
 	c := newRaftGRPCClient(t, n)
 	_, err = c.AppendEntries(t.Context(), &raftv1.AppendEntriesRequest{})
@@ -91,7 +91,7 @@ func TestProbeOfClosedPortIsUnavailable(t *testing.T) {
 	}
 	_, err := Probe(t.Context(), addr, nil)
 	if err == nil || status.Code(errors.Unwrap(err)) != codes.Unavailable {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Probe(closed port) = %v, want Unavailable", err)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
 	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{LookupNode: lookupOnlyNode3})
 	c := newRaftGRPCClient(t, n)
 	if _, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil || answer.GetHandshake().GetStoreId() != "store-1" {
-		t.Fatalf("got %v, %v", answer, err)
+		t.Fatalf("Exchange with a valid handshake = %v, %v, want a handshake from store-1", answer, err)
 	}
 	for _, r := range refusedHandshakes {
 		t.Run(r.name, func(t *testing.T) {
@@ -108,12 +108,12 @@ func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
 			_, _, err := openExchange(t, c, handshakeMessage(r.h), frameMessage(frame))
 			wantCode(t, err, errorStatusMappings[errorStatusMappingIndex(r.want)].code)
 			if got := n.Counters().RejectionCount(r.want); got != before+1 {
-				t.Errorf("%d refusals counted, want %d", got, before+1)
+				t.Errorf("RejectionCount(%v) = %d, want %d", r.want, got, before+1)
 			}
 		})
 	}
 	if got := n.envelopes(); len(got) != 0 {
-		t.Errorf("handed over: %v", got)
+		t.Errorf("envelopes delivered after rejected handshakes = %v, want none", got)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestExchangeHandshakeTimeout(t *testing.T) {
 	_, err := x.awaitHandshake(stream)
 	close(stream.unblock)
 	if !errors.Is(err, ErrHandshakeTimeout) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("awaitHandshake on a stalled stream = %v, want ErrHandshakeTimeout", err)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestUnaryCallRejectsSecondNodeProcess(t *testing.T) {
 		})
 	}
 	if got := n.Counters().UnaryRPCsAccepted.Load(); got != 4 {
-		t.Errorf("%d calls handed on, want 4", got)
+		t.Errorf("UnaryRPCsAccepted = %d, want 4", got)
 	}
 }
 
@@ -258,14 +258,14 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 	}
 	for i, c := range append(open, dial("127.0.0.1")) {
 		if err := errors.Join(c.Ping(), c.Await(ctx, answered)); err != nil {
-			t.Fatalf("connection %d: %v", i, err)
+			t.Fatalf("ping on connection %d, within the per-host limit, failed: %v", i, err)
 		}
 	}
 	if err := dial("127.0.0.2").Await(ctx, func(s *guardtest.ReceivedFrames) bool { return s.Closed }); err != nil {
-		t.Fatalf("one too many: %v", err)
+		t.Fatalf("connection above the per-host limit was not closed: %v", err)
 	}
 	if got := n.Counters().ListenerRejections.Connections.Load(); got != 1 {
-		t.Errorf("%d refused, want 1", got)
+		t.Errorf("%d connections refused, want 1", got)
 	}
 }
 
@@ -292,7 +292,7 @@ func TestRejectionWarningsAreRateLimited(t *testing.T) {
 		n.logRejectedHandshake(2, fmt.Errorf("reason %d", i))
 	}
 	if most := 1 + int64(time.Since(began)/handshakeWarningInterval); w.n.Load() < 1 || w.n.Load() > most {
-		t.Errorf("%d lines, want 1 to %d", w.n.Load(), most)
+		t.Errorf("1000 rejected handshakes logged %d warnings, want 1 to %d", w.n.Load(), most)
 	}
 }
 
@@ -315,7 +315,7 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 	for node := range uint64(unknownPeersMax) {
 		end, err := shake(100 + node)
 		if err != nil {
-			t.Fatalf("unknown peer %d: %v", node, err)
+			t.Fatalf("handshake of unknown peer %d, within unknownPeersMax, failed: %v", node, err)
 		}
 		last = end
 		if node+1 == streamsPerConnMax/2 {
@@ -326,7 +326,7 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 	_, err := shake(99)
 	wantCode(t, err, codes.ResourceExhausted)
 	if _, err := shake(3); err != nil {
-		t.Errorf("a registered node: %v", err)
+		t.Errorf("handshake of a registered node at unknownPeersMax failed: %v", err)
 	}
 	last()
 	testkit.Eventually(t, "a handshake is accepted", func() bool { _, err := shake(99); return err == nil })
@@ -334,7 +334,7 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 	seen.mu.Lock()
 	defer seen.mu.Unlock()
 	if len(seen.lastIdentityByNode) != unknownPeersMax+1 {
-		t.Errorf("%d nodes are remembered, want those that are connected", len(seen.lastIdentityByNode))
+		t.Errorf("%d peer identities are tracked, want only the %d connected peers", len(seen.lastIdentityByNode), unknownPeersMax+1)
 	}
 }
 

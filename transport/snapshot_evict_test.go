@@ -28,7 +28,7 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	from.SendSnapshot(2, stuck)
 	from.SendSnapshot(3, early)
 	if <-early.finalResponse; !errors.Is(early.err, ErrTooManySnapshots) {
-		t.Errorf("while the first may still move: %v", early.err)
+		t.Errorf("SendSnapshot before the stalled transfer is idle = %v, want ErrTooManySnapshots", early.err)
 	}
 	// Check that the stalled transfer to node 2 is not evicted for another snapshot to node 2.
 	// Repeat until one attempt has started after the stalled transfer became idle (eligible for
@@ -38,15 +38,15 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 		same := newFakeSource(3, 1, 10)
 		from.SendSnapshot(2, same)
 		if <-same.finalResponse; !errors.Is(same.err, ErrTooManySnapshots) {
-			t.Fatalf("another one to the same node: %v", same.err)
+			t.Fatalf("another SendSnapshot to the stalled node = %v, want ErrTooManySnapshots", same.err)
 		}
 	}
 	from.SendSnapshot(3, next)
 	if resp := <-next.finalResponse; !resp.GetSuccess() {
-		t.Errorf("one to another node: %v, %v", resp, next.err)
+		t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success", resp, next.err)
 	}
 	if <-stuck.finalResponse; !errors.Is(stuck.err, ErrSnapshotStalled) {
-		t.Errorf("the one that gave way ends with %v", stuck.err)
+		t.Errorf("evicted transfer ended with %v, want ErrSnapshotStalled", stuck.err)
 	}
 }
 
@@ -72,15 +72,15 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 	})
 	w.run()
 	if <-early.finalResponse; !errors.Is(early.err, ErrTooManySnapshots) {
-		t.Errorf("while the first may still move: %v", early.err)
+		t.Errorf("SendSnapshot before the stalled transfer is idle = %v, want ErrTooManySnapshots", early.err)
 	}
 	if <-same.finalResponse; !errors.Is(same.err, ErrTooManySnapshots) {
-		t.Errorf("another one to the same node: %v", same.err)
+		t.Errorf("another SendSnapshot to the stalled node = %v, want ErrTooManySnapshots", same.err)
 	}
 	if resp := <-next.finalResponse; !resp.GetSuccess() {
-		t.Errorf("one to another node: %v, %v", resp, next.err)
+		t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success", resp, next.err)
 	}
 	if <-stuck.finalResponse; !errors.Is(stuck.err, ErrSnapshotStalled) {
-		t.Errorf("the first ends with %v", stuck.err)
+		t.Errorf("evicted transfer ended with %v, want ErrSnapshotStalled", stuck.err)
 	}
 }

@@ -116,7 +116,7 @@ func (a *snapshotAssembler) wantComplete(t *testing.T, c *fakeSnapshotSource) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !bytes.Equal(a.data, c.allBytes()) {
-		t.Fatalf("%d bytes arrived, want %d, or others", len(a.data), len(c.allBytes()))
+		t.Fatalf("received snapshot (%d bytes) differs from the one sent (%d bytes)", len(a.data), len(c.allBytes()))
 	}
 }
 
@@ -148,7 +148,7 @@ func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 	from.setOnlyPeer(2, addr)
 	from.SendSnapshot(2, c)
 	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("%v, %v", resp, c.err)
+		t.Fatalf("SendSnapshot to %s = %v, %v, want success", addr, resp, c.err)
 	}
 }
 
@@ -157,11 +157,11 @@ func TestSnapshotArrivesComplete(t *testing.T) {
 	from, to := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
-		t.Fatalf("%v, %v", resp, c.err)
+		t.Fatalf("SendSnapshot = %v, %v, want success with match index 100", resp, c.err)
 	}
 	a.wantComplete(t, c)
 	if n := to.Counters().SnapshotChunksReceived.Load(); n != 5 {
-		t.Errorf("%d chunks, want 5", n)
+		t.Errorf("SnapshotChunksReceived = %d, want 5", n)
 	}
 }
 
@@ -187,14 +187,14 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 	go conns.forward(proxy, to.Addr().String())
 	from.SendSnapshot(2, c)
 	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("%v, %v", resp, c.err)
+		t.Fatalf("SendSnapshot with repeated disconnects = %v, %v, want success", resp, c.err)
 	}
 	a.wantComplete(t, c)
 	if a.transferStartCount != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
-		t.Fatalf("begun %d times, cut %d times, resumed %d times", a.transferStartCount, cuts, from.Counters().SnapshotStreamsResumed.Load())
+		t.Fatalf("transfer had %d starts, %d disconnects and %d resumes, want 1, 20 and at least 20", a.transferStartCount, cuts, from.Counters().SnapshotStreamsResumed.Load())
 	}
 	if sent := from.Counters().SnapshotChunksSent.Load(); sent > 200+20*(streamWindowBytes/(64<<10)+32) {
-		t.Fatalf("%d chunks sent for 200", sent)
+		t.Fatalf("SnapshotChunksSent = %d for a 200-chunk snapshot, want at most %d", sent, 200+20*(streamWindowBytes/(64<<10)+32))
 	}
 }
 
@@ -246,11 +246,11 @@ func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
 	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("%v, %v", resp, c.err)
+		t.Fatalf("SendSnapshot to a receiver that lost its chunks = %v, %v, want success", resp, c.err)
 	}
 	a.wantComplete(t, c)
 	if a.transferStartCount != 2 {
-		t.Fatalf("begun %d times", a.transferStartCount)
+		t.Fatalf("transfer started %d times, want 2", a.transferStartCount)
 	}
 }
 
@@ -267,11 +267,11 @@ func TestSnapshotSurvivesLostResponse(t *testing.T) {
 	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("%v, %v", resp, c.err)
+		t.Fatalf("SendSnapshot with a lost final response = %v, %v, want success", resp, c.err)
 	}
 	a.wantComplete(t, c)
 	if n := from.Counters().SnapshotChunksSent.Load(); n != 4 {
-		t.Fatalf("%d requests, want 3 and the question", n)
+		t.Fatalf("SnapshotChunksSent = %d, want 4 (3 chunks and 1 resume query)", n)
 	}
 }
 
@@ -282,10 +282,10 @@ func TestSnapshotStopsOnPermanentError(t *testing.T) {
 		from, _ := startSenderAndReceiver(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
 		if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != code {
-			t.Errorf("%v: %v, %v", code, resp, c.err)
+			t.Errorf("SendSnapshot = %v, %v, want nil and the receiver's code %v", resp, c.err, code)
 		}
 		if n := from.Counters().SnapshotStreamsResumed.Load(); n != 0 {
-			t.Errorf("%v: %d more streams", code, n)
+			t.Errorf("SnapshotStreamsResumed after permanent error %v = %d, want 0", code, n)
 		}
 	}
 }
@@ -297,10 +297,10 @@ func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != codes.DataLoss {
-		t.Fatalf("%v, %v", resp, c.err)
+		t.Fatalf("SendSnapshot with every chunk rejected = %v, %v, want nil, DataLoss", resp, c.err)
 	}
 	if n := from.Counters().SnapshotStreamsResumed.Load(); n != snapshotRetriesMax {
-		t.Fatalf("%d more streams, want %d", n, snapshotRetriesMax)
+		t.Fatalf("SnapshotStreamsResumed = %d, want %d", n, snapshotRetriesMax)
 	}
 }
 
@@ -310,7 +310,7 @@ func TestSnapshotEndsOnSourceError(t *testing.T) {
 	from, _ := startSenderAndReceiver(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.finalResponse; resp != nil || !errors.Is(c.err, c.chunkErr) {
-		t.Fatalf("%v, %v", resp, c.err)
+		t.Fatalf("SendSnapshot with a failing source = %v, %v, want nil, %v", resp, c.err, c.chunkErr)
 	}
 }
 
@@ -337,7 +337,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	fifth.group = 5
 	from.SendSnapshot(2, fifth)
 	if <-fifth.finalResponse; status.Code(fifth.err) != codes.ResourceExhausted {
-		t.Errorf("the receiver's fifth: %v", fifth.err)
+		t.Errorf("SendSnapshot above the receiver's limit of 4 = %v, want ResourceExhausted", fifth.err)
 	}
 	other := newStartedNode(t, testIdentity(3, 1, "c"), Config{ConcurrentSnapshotsMax: 1})
 	other.SetPeers(map[uint64]string{2: to.Addr().String()})
@@ -347,7 +347,7 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	other.Transport.mu.Unlock()
 	other.SendSnapshot(2, two)
 	if <-two.finalResponse; !errors.Is(two.err, ErrTooManySnapshots) {
-		t.Errorf("the sender's second: %v", two.err)
+		t.Errorf("SendSnapshot above the sender's limit of 1 = %v, want ErrTooManySnapshots", two.err)
 	}
 	other.Transport.mu.Lock()
 	other.Transport.outgoingSnapshots = nil
@@ -355,17 +355,17 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	close(release)
 	for _, c := range all {
 		if resp := <-c.finalResponse; !resp.GetSuccess() {
-			t.Errorf("%v, %v", resp, c.err)
+			t.Errorf("SendSnapshot within the concurrency limit = %v, %v, want success", resp, c.err)
 		}
 	}
 	other.SendSnapshot(2, one)
 	if resp := <-one.finalResponse; !resp.GetSuccess() {
-		t.Errorf("%v, %v", resp, one.err)
+		t.Errorf("SendSnapshot after the other transfers finished = %v, %v, want success", resp, one.err)
 	}
 	unknown := newFakeSource(12, 1, 10)
 	other.SendSnapshot(99, unknown)
 	if <-unknown.finalResponse; !errors.Is(unknown.err, ErrUnknownNode) {
-		t.Errorf("to an unknown node: %v", unknown.err)
+		t.Errorf("SendSnapshot(node 99) = %v, want ErrUnknownNode", unknown.err)
 	}
 }
 
@@ -385,13 +385,13 @@ func TestCloseEndsSnapshotTransfers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if <-c.finalResponse; c.err == nil {
-		t.Fatal("it ended without a reason")
+		t.Fatal("SendSnapshot interrupted by Close ended with a nil error, want an error")
 	}
 	close(block)
 	late := newFakeSource(2, 1, 10)
 	from.SendSnapshot(2, late)
 	if <-late.finalResponse; !errors.Is(late.err, ErrClosed) {
-		t.Fatalf("after Close: %v", late.err)
+		t.Fatalf("SendSnapshot after Close = %v, want ErrClosed", late.err)
 	}
 }
 
@@ -417,7 +417,7 @@ func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 	<-c.finalResponse
 	close(release)
 	if c.err == nil {
-		t.Fatal("it ended without a reason")
+		t.Fatal("SendSnapshot to a stalled receiver ended with a nil error, want an error")
 	}
 }
 
@@ -440,7 +440,7 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 		}
 		_, err = stream.CloseAndRecv()
 		if status.Code(err) != row.code {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: InstallSnapshot = %v, want %v", name, err, row.code)
 		}
 	}
 	id := testIdentity(7, 1, "z")
@@ -451,17 +451,17 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 	for _, node := range []uint64{7, 8} {
 		id.NodeID = node
 		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: id.header()}); err != nil && !errors.Is(err, io.EOF) {
-			t.Fatal(err)
+			t.Fatalf("Send on the InstallSnapshot stream = %v, want nil or EOF", err)
 		}
 	}
 	if _, err := stream.CloseAndRecv(); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a stream of two nodes: %v", err)
+		t.Errorf("InstallSnapshot with two node IDs in one stream = %v, want FailedPrecondition", err)
 	}
 	if stream, err = newRaftGRPCClient(t, to).InstallSnapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := stream.CloseAndRecv(); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("a stream without a request: %v", err)
+		t.Errorf("InstallSnapshot with an empty stream = %v, want InvalidArgument", err)
 	}
 }
 
@@ -480,7 +480,7 @@ func TestRateLimiterDelaysCallers(t *testing.T) {
 				// slack for each of the 4 goroutines, because a call waits only for the bytes of
 				// earlier calls, not for its own.
 				if n := passed.Add(4 << 10); time.Since(began) < time.Duration(n-4*4<<10)*time.Second/(1<<20) {
-					t.Errorf("%d bytes after %v", n, time.Since(began))
+					t.Errorf("rate limiter passed %d bytes in %v, want at most 1 MiB/s", n, time.Since(began))
 				}
 			}
 		})
@@ -489,9 +489,9 @@ func TestRateLimiterDelaysCallers(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := p.Wait(ctx, 1<<30); !errors.Is(err, context.Canceled) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("Wait(canceled context, 1 GiB) = %v, want context.Canceled", err)
 	}
 	if err := p.Wait(ctx, 1); !errors.Is(err, context.Canceled) {
-		t.Errorf("behind a gigabyte: %v", err)
+		t.Errorf("Wait(canceled context, 1 byte) after requesting 1 GiB = %v, want context.Canceled", err)
 	}
 }

@@ -64,7 +64,7 @@ func (a *testCA) loadTLSFiles(name string) *tlsfiles.Files {
 	f, faults := tlsfiles.Load(tlsfiles.Config{Name: "peer-tls", Mutual: true,
 		Paths: tlsfiles.Paths{Cert: name + ".crt", Key: name + ".key", CA: filepath.Join(a.dir, "ca.crt")}})
 	if len(faults) > 0 {
-		a.t.Fatal(faults)
+		a.t.Fatalf("tlsfiles.Load failed: %q", faults)
 	}
 	return f
 }
@@ -77,7 +77,7 @@ func (a *testCA) rawClientConfig(p issue.Pair, err error) *tls.Config {
 	ca, rerr := os.ReadFile(filepath.Join(a.dir, "ca.crt"))
 	pair, perr := tls.X509KeyPair(p.Cert, p.Key)
 	if err := errors.Join(err, rerr, perr); err != nil || !roots.AppendCertsFromPEM(ca) {
-		a.t.Fatal(err)
+		a.t.Fatalf("loading the client key pair and CA certificate failed: error %v", err)
 	}
 	return &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
 }
@@ -93,7 +93,7 @@ func TestTLSNodesExchangeEnvelopes(t *testing.T) {
 	}
 	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(a.envelopes()) == 100 && len(b.envelopes()) == 100 })
 	if answer, err := Probe(t.Context(), a.Addr().String(), ca.issueNodeCert(3)); err != nil || answer.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
-		t.Errorf("probed: %v, %v", answer, err)
+		t.Errorf("Probe over TLS = %v, %v, want STORE_STATE_EMPTY", answer, err)
 	}
 }
 
@@ -129,13 +129,13 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 			refused := n.Counters().RejectionCount(ErrWrongCert) - before
 			if tc.want == codes.OK {
 				if refused != 0 || answer.GetHandshake() == nil {
-					t.Errorf("%d refused, answered %v", refused, answer)
+					t.Errorf("with a valid certificate: %d ErrWrongCert rejections and Exchange response %v, want 0 and a handshake", refused, answer)
 				}
 				_ = stream.CloseSend() // cleanup only, so an error does not matter
 				return
 			}
 			if refused != 4 || n.Connected(2) {
-				t.Errorf("%d of 4 refused", refused)
+				t.Errorf("with another node's certificate: %d ErrWrongCert rejections, want 4 and node 2 not connected", refused)
 			}
 		})
 	}
@@ -147,11 +147,11 @@ func TestTLSClientChecksServerNodeID(t *testing.T) {
 	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "the certificate is refused twice", func() bool { return a.Counters().RejectionCount(ErrWrongCert) > 1 })
 	if a.Connected(2) {
-		t.Error("it is connected")
+		t.Error("Connected(2) = true although the server has node 3's certificate, want false")
 	}
 	named := newUnstartedNode(t, Config{TLS: ca.issueNodeCert(3), Probe: func() *raftv1.ProbeResponse { return &raftv1.ProbeResponse{NodeId: 2} }})
 	if _, err := Probe(t.Context(), named.Addr().String(), ca.issueNodeCert(1)); !errors.Is(err, ErrWrongCert) {
-		t.Errorf("probed: %v", err)
+		t.Errorf("Probe(node 2 with node 3's certificate) = %v, want ErrWrongCert", err)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 			defer conn.Close()
 			_, err = raftv1.NewRaftServiceClient(conn).Probe(ctx, &raftv1.ProbeRequest{})
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("got %v, want %q", err, tc.want)
+				t.Errorf("Probe = %v, want an error containing %q", err, tc.want)
 			}
 			testkit.Eventually(t, "the failed handshake is counted", func() bool { return n.Counters().ListenerRejections.Handshakes.Load() > before || ctx.Err() != nil })
 		})

@@ -40,14 +40,14 @@ func TestOutboxAddsTracesToFrame(t *testing.T) {
 		o.MarkConnected()
 		plain := proto.Size(appendOfSize(size))
 		if outcome := o.AddWithTraces(appendOfSize(size), e.newTraces(2)); outcome != Queued || e.ended != 0 {
-			t.Fatalf("%v, %d spans ended", outcome, e.ended)
+			t.Fatalf("AddWithTraces = %v with %d spans ended, want Queued with 0", outcome, e.ended)
 		}
 		f := o.TakeFrame(frameTargetBytes)
 		if len(f.Traces) != 2 || f.Traces[1].GetGroupId() != 7 || f.Traces[1].GetIndex() != 2 || f.Traces[1].GetTraceparent() == "" || proto.Size(f.Envelopes[0]) != plain {
-			t.Errorf("%d bytes: the frame has contexts %v, and an envelope of %d bytes, want %d", size, f.Traces, proto.Size(f.Envelopes[0]), plain)
+			t.Errorf("%d-byte append: frame has traces %v and a %d-byte envelope, want 2 traces (the last for group 7, index 2, with a traceparent) and %d bytes", size, f.Traces, proto.Size(f.Envelopes[0]), plain)
 		}
 		if e != (spanCounter{2, 0}) {
-			t.Errorf("%d bytes: %+v", size, e)
+			t.Errorf("%d-byte append: spans after TakeFrame = %+v, want 2 ended and 0 failed", size, e)
 		}
 	}
 }
@@ -62,11 +62,11 @@ func TestOutboxLimitsTracesPerFrame(t *testing.T) {
 	}
 	f := o.TakeFrame(frameTargetBytes)
 	if len(f.Traces) != TracesPerFrameMax || len(f.Envelopes) != 3 || e.ended != 3*(TracesPerFrameMax/2+1) {
-		t.Errorf("%d contexts, %d envelopes, %d spans ended", len(f.Traces), len(f.Envelopes), e.ended)
+		t.Errorf("TakeFrame returned %d traces and %d envelopes and ended %d spans, want %d, 3 and %d", len(f.Traces), len(f.Envelopes), e.ended, TracesPerFrameMax, 3*(TracesPerFrameMax/2+1))
 	}
 	traces := proto.Size(&raftv1.Frame{Traces: f.Traces})
 	if traces > frameOverheadBytes-1024 {
-		t.Errorf("the contexts of a frame take %d bytes, and there is room for %d", traces, frameOverheadBytes)
+		t.Errorf("traces of one frame take %d bytes, want at most %d", traces, frameOverheadBytes-1024)
 	}
 }
 
@@ -80,6 +80,6 @@ func TestOutboxFailsSpansOfDroppedMessages(t *testing.T) {
 	o.AddWithTraces(nil, e.newTraces(1))
 	o.AddWithTraces(appendOfSize(10), e.newTraces(1)) // dropped by MarkDisconnected below
 	if o.MarkDisconnected(); e != (spanCounter{4, 4}) {
-		t.Errorf("%+v, want four that failed", e)
+		t.Errorf("spans of dropped messages = %+v, want 4 ended and 4 failed", e)
 	}
 }

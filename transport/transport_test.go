@@ -177,16 +177,16 @@ func TestSendKeepsOrderInBothDirections(t *testing.T) {
 		last := map[uint64]uint64{}
 		for _, e := range side.to.envelopes() {
 			if e.Index < last[e.GroupId] {
-				t.Fatalf("group %d: %d after %d", e.GroupId, e.Index, last[e.GroupId])
+				t.Fatalf("Raft group %d: received index %d after %d, want send order", e.GroupId, e.Index, last[e.GroupId])
 			}
 			last[e.GroupId] = e.Index
 		}
 		if len(last) != int(side.groups) {
-			t.Errorf("%d groups arrived, want %d", len(last), side.groups)
+			t.Errorf("received envelopes for %d Raft groups, want %d", len(last), side.groups)
 		}
 	}
 	if a.Counters().EnvelopesSent.Load() != each || !a.Connected(2) {
-		t.Errorf("counted %d, connected %v", a.Counters().EnvelopesSent.Load(), a.Connected(2))
+		t.Errorf("EnvelopesSent = %d, Connected(2) = %v, want %d, true", a.Counters().EnvelopesSent.Load(), a.Connected(2), each)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 	// The frame can arrive before the sender has counted it, so wait for the counter.
 	testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 })
 	if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsCoalesced.Load() != 990 {
-		t.Errorf("%d frames, %d heartbeats sent, %d folded; want 1, 10, 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsCoalesced.Load())
+		t.Errorf("sent %d frames and %d heartbeats and coalesced %d heartbeats, want 1, 10 and 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsCoalesced.Load())
 	}
 }
 
@@ -238,7 +238,7 @@ func TestFailedDialReportsLostAppendsOnce(t *testing.T) {
 	testkit.Eventually(t, "another loss is reported", func() bool { return len(a.lostGroupsFor(2)) > 1 })
 	wantLostGroups(t, a.lostGroupsFor(2), 11, 13)
 	if n := a.Counters().ConnectFailures.Load(); n == 0 || a.Connected(2) {
-		t.Errorf("%d failures, connected %v", n, a.Connected(2))
+		t.Errorf("after a failed dial: ConnectFailures = %d, Connected(2) = %v, want at least 1, false", n, a.Connected(2))
 	}
 }
 
@@ -259,7 +259,7 @@ func TestPeerReconnectsAfterRestart(t *testing.T) {
 	a.Send(2, newEnvelope(typeAppend, 5, 2, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(again.envelopes()) == 1 })
 	if a.Counters().ConnectionsLost.Load() != 1 || a.Counters().ConnectionsOpened.Load() != 2 {
-		t.Errorf("lost %d, connects %d", a.Counters().ConnectionsLost.Load(), a.Counters().ConnectionsOpened.Load())
+		t.Errorf("after a peer restart: ConnectionsLost = %d, ConnectionsOpened = %d, want 1, 2", a.Counters().ConnectionsLost.Load(), a.Counters().ConnectionsOpened.Load())
 	}
 }
 
@@ -285,7 +285,7 @@ func TestPeerExitIsReportedOnlyIfPortClosed(t *testing.T) {
 	close(cut)
 	testkit.Eventually(t, "node 3 has reconnected", func() bool { return a.Counters().ConnectionsLost.Load() == 2 && a.Connected(3) })
 	if !slices.Equal(a.exitedNodes(), []uint64{2}) {
-		t.Fatalf("gone: %v", a.exitedNodes())
+		t.Fatalf("nodes reported as exited = %v, want [2] (node 3 only lost its connection)", a.exitedNodes())
 	}
 }
 
@@ -315,7 +315,7 @@ func TestSendControlFallsBackToInboundStream(t *testing.T) {
 	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
 	if n := b.Counters().controlMessagesDropped[UnknownPeer].Load(); n != 1 {
-		t.Fatalf("%d controls dropped, want 1", n)
+		t.Fatalf("SendControl to an unknown peer counted %d drops, want 1", n)
 	}
 	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
@@ -336,30 +336,30 @@ func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	a.Send(1, newEnvelope(typeVote, 1, 1, 0))
 	if n := a.Counters().EnvelopesDropped(UnknownPeer); n != 2 {
-		t.Errorf("%d dropped before Start and to itself, want 2", n)
+		t.Errorf("EnvelopesDropped(UnknownPeer) = %d, want 2 (one sent before Start, one to the local node)", n)
 	}
 	a.setOnlyPeer(2, c.Addr().String())
 	a.Send(2, newEnvelope(typeVote, 1, 2, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(c.envelopes()) == 1 })
 	a.SetPeers(nil)
 	if a.Connected(2) {
-		t.Error("a dropped peer counts as connected")
+		t.Error("Connected(2) after SetPeers(nil) = true, want false")
 	}
 }
 
 func TestIsPeerHostMatchesConfiguredPeers(t *testing.T) {
 	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	if a.IsPeerHost("127.0.0.1") {
-		t.Error("there is a node before any is known")
+		t.Error("IsPeerHost(127.0.0.1) before SetPeers = true, want false")
 	}
 	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "the host is known as a node", func() bool { return a.IsPeerHost("127.0.0.1") })
 	if b.IsPeerHost("127.0.0.1") || a.IsPeerHost("127.0.0.2") {
-		t.Error("there are nodes where none is known")
+		t.Error("IsPeerHost(host without a configured peer) = true, want false")
 	}
 	a.SetPeers(nil)
 	if a.IsPeerHost("127.0.0.1") {
-		t.Error("a dropped peer counts as a node")
+		t.Error("IsPeerHost(127.0.0.1) after SetPeers(nil) = true, want false")
 	}
 }
 
@@ -368,29 +368,29 @@ func TestPeerWithWrongNodeIDIsRejected(t *testing.T) {
 	a.setOnlyPeer(3, b.Addr().String())
 	testkit.Eventually(t, "the wrong node is refused", func() bool { return b.Counters().RejectionCount(ErrWrongNode) > 0 })
 	if a.Connected(3) {
-		t.Error("connected to another node")
+		t.Error("Connected(3) = true although the address belongs to node 2, want false")
 	}
 }
 
 func TestConfigReportsAllInvalidFields(t *testing.T) {
 	_, err := Listen(Config{EnvelopeBytesMax: 1, QueueBytesMax: -1, HandshakeTimeout: -1})
 	if !errors.Is(err, ErrInvalidConfig) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Listen(invalid config) = %v, want ErrInvalidConfig", err)
 	}
 	for _, want := range []string{"Listener", "Probe", "EnvelopeBytesMax", "QueueBytesMax", "HandshakeTimeout"} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: does not name %s", err, want)
+			t.Errorf("Listen(invalid config) = %v, want the error to mention %s", err, want)
 		}
 	}
 	if err := newUnstartedNode(t, Config{}).Start(Identity{}, nil, nil); !errors.Is(err, ErrInvalidConfig) {
-		t.Errorf("the zero identity: %v", err)
+		t.Errorf("Start(zero Identity) = %v, want ErrInvalidConfig", err)
 	}
 }
 
 func TestCloseIsIdempotent(t *testing.T) {
 	a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 	if err := a.Start(testIdentity(1, 1, "a"), &a.recordingReceiver, a.rpc); !errors.Is(err, ErrInvalidConfig) {
-		t.Errorf("second Start: %v", err)
+		t.Errorf("second Start = %v, want ErrInvalidConfig", err)
 	}
 	for range 2 {
 		if err := a.Close(); err != nil {
@@ -401,7 +401,7 @@ func TestCloseIsIdempotent(t *testing.T) {
 	a.Send(2, newEnvelope(typeVote, 1, 1, 0))
 	a.SendControl(2, &raftv1.Control{})
 	if err := a.Start(testIdentity(1, 1, "a"), &a.recordingReceiver, a.rpc); !errors.Is(err, ErrClosed) {
-		t.Errorf("Start after Close: %v", err)
+		t.Errorf("Start after Close = %v, want ErrClosed", err)
 	}
 }
 

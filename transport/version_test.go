@@ -27,7 +27,7 @@ func TestRequireVersionDisconnectsOldBuild(t *testing.T) {
 		return a.Counters().RejectionCount(ErrPeerVersionTooOld) >= 2 && !a.Connected(2) && !b.Connected(1)
 	})
 	if got := len(b.envelopes()); got != 1 {
-		t.Errorf("%d messages have arrived there", got)
+		t.Errorf("old build received %d envelopes, want only the 1 sent before RequireClusterVersion", got)
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)

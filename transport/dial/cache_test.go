@@ -48,7 +48,7 @@ func TestLookupIgnoresHangingQueries(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), lookupTimeout/2)
 				defer cancel()
 				if got, err := newDNSCache(r).lookupAddrs(ctx, "node-1"); err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
-					t.Errorf("got %v, %v", got, err)
+					t.Errorf("lookupAddrs(node-1) = %v, %v, want [127.0.0.1]", got, err)
 				}
 				// Let the hanging queries time out, so that their goroutines exit before the test
 				// ends.
@@ -68,7 +68,7 @@ func TestNXDOMAINSkipsFallbackQueries(t *testing.T) {
 		return nil, errNotFound
 	})
 	if got, err := n.lookupAddrs(t.Context(), "node-1"); !errors.Is(err, errNotFound) || got != nil {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("lookupAddrs(node-1) = %v, %v, want no addresses and errNotFound", got, err)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestLookupPrefersTimeoutOverNotFound(t *testing.T) {
 			l.addResult(a)
 		}
 		if err := l.resultError(); !errors.Is(err, c.want) || l.pendingIPFamilyCount != 0 {
-			t.Errorf("%v: got %v, want %v; %d are left", c.answers, err, c.want, l.pendingIPFamilyCount)
+			t.Errorf("after query results %v: resultError() = %v with %d IP families pending, want %v with 0", c.answers, err, l.pendingIPFamilyCount, c.want)
 		}
 	}
 }
@@ -104,13 +104,13 @@ func TestLookupContinuesAfterCallerCancels(t *testing.T) {
 	cancel()
 	var failure *net.DNSError
 	if _, err := n.lookupAddrs(short, "node-1"); !errors.As(err, &failure) || failure.Name != "node-1" {
-		t.Fatalf("got %v", err)
+		t.Fatalf("lookupAddrs with a canceled context = %v, want a DNSError for node-1", err)
 	}
 	q, _ := n.startLookup("node-1")
 	close(answer)
 	<-q.done
 	if got, err := n.lookupAddrs(t.Context(), "node-1"); err != nil || len(got) != 1 {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("lookupAddrs after the background lookup finished = %v, %v, want 1 address", got, err)
 	}
 	if first := asked.Load(); first == 0 {
 		t.Error("no DNS lookup was made")
@@ -131,7 +131,7 @@ func testLookupFallsBackToLastAddress(t *testing.T) {
 		t.Helper()
 		got, err := n.lookupAddrs(t.Context(), "node-1")
 		if !errors.Is(err, refusal) || err == nil && !slices.Equal(got, []string{addr}) {
-			t.Errorf("got %v, %v; want %s, %v", got, err, addr, refusal)
+			t.Errorf("lookupAddrs(node-1) = %v, %v, want [%s], %v", got, err, addr, refusal)
 		}
 	}
 	answers(func(context.Context) ([]netip.Addr, error) { return parseAsLookupResult("127.0.0.1") })
@@ -158,7 +158,7 @@ func TestDNSCacheSizeIsLimited(t *testing.T) {
 		}
 	}
 	if len(n.entries) > cacheEntriesMax {
-		t.Errorf("%d are remembered", len(n.entries))
+		t.Errorf("DNS cache has %d entries, want at most %d", len(n.entries), cacheEntriesMax)
 	}
 }
 
@@ -168,7 +168,7 @@ func TestLookupSkipsDNSForIPAddress(t *testing.T) {
 	})
 	for _, addr := range []string{"127.0.0.1", "::1", "fe80::1%eth0"} {
 		if got, err := n.lookupAddrs(t.Context(), addr); err != nil || !slices.Equal(got, []string{addr}) {
-			t.Errorf("%s: %v, %v", addr, got, err)
+			t.Errorf("lookupAddrs(%q) = %v, %v, want the same address", addr, got, err)
 		}
 	}
 }
@@ -184,6 +184,6 @@ func TestLookupTimesOutWithContext(t *testing.T) {
 	defer cancel()
 	var failure *net.DNSError
 	if _, err := newDNSCache(silent.LookupNetIP).lookupAddrs(ctx, "node-1.test"); !errors.As(err, &failure) || !failure.Timeout() {
-		t.Errorf("got %v", err)
+		t.Errorf("lookupAddrs with an unresponsive DNS server = %v, want a DNS timeout", err)
 	}
 }

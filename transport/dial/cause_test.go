@@ -21,7 +21,7 @@ func TestCauseFromGRPCMessageStripsWrapping(t *testing.T) {
 		`a topic called desc = "x"`: `a topic called desc = "x"`,
 	} {
 		if got := CauseFromGRPCMessage(message); got != want {
-			t.Errorf("%s\nis %q, want %q", message, got, want)
+			t.Errorf("CauseFromGRPCMessage(%q) = %q, want %q", message, got, want)
 		}
 	}
 }
@@ -30,7 +30,7 @@ func TestShortErrorCauseUnwrapsErrors(t *testing.T) {
 	refused := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`)
 	for want, err := range map[string]error{"connection refused": fmt.Errorf("probe 127.0.0.1:1: %w", refused), "another": errors.New("another")} {
 		if got := ShortErrorCause(err); got != want {
-			t.Errorf("%v: %q, want %q", err, got, want)
+			t.Errorf("ShortErrorCause(%v) = %q, want %q", err, got, want)
 		}
 	}
 }

@@ -41,12 +41,12 @@ func TestNodeConnDialsAddressUnchanged(t *testing.T) {
 		}
 		conn, err := NewNodeConn(addr, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
-			t.Errorf("%s: %v", addr, err)
+			t.Errorf("NewNodeConn(%q) failed: %v", addr, err)
 			continue
 		}
 		conn.Connect()
 		if got := <-dialled; got != addr {
-			t.Errorf("%s was dialled as %s", addr, got)
+			t.Errorf("NewNodeConn(%q) dialed %q, want the address unchanged", addr, got)
 		}
 		must(t, conn.Close())
 	}
@@ -185,7 +185,7 @@ func TestNodeConnUsesHostAsTLSServerName(t *testing.T) {
 	must(t, err)
 	conn.Connect()
 	if name := <-asked; name != "node-1.test" {
-		t.Errorf("a certificate for %q was wanted", name)
+		t.Errorf("TLS server name = %q, want node-1.test", name)
 	}
 	must(t, conn.Close())
 }

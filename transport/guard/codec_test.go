@@ -50,10 +50,10 @@ func TestCodecRejectsTooManyElements(t *testing.T) {
 			runtime.ReadMemStats(&after)
 			var many *TooManyElementsError
 			if !errors.As(err, &many) || many.Bytes != len(row.b) || many.ElementsMax != protoElementsMax {
-				t.Fatalf("got %v", err)
+				t.Fatalf("decode = %v, want TooManyElementsError with Bytes %d and ElementsMax %d", err, len(row.b), protoElementsMax)
 			}
 			if took := after.TotalAlloc - before.TotalAlloc; took > 1<<20 {
-				t.Errorf("refusing %d bytes took %d", len(row.b), took)
+				t.Errorf("rejecting a %d-byte message allocated %d bytes, want at most 1 MiB", len(row.b), took)
 			}
 		})
 	}
@@ -85,7 +85,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 		}
 		got := m.ProtoReflect().New().Interface()
 		if err := decode(b, got); err != nil || proto.Size(got) != len(b) {
-			t.Errorf("%s: %v, %d of %d bytes", name, err, proto.Size(got), len(b))
+			t.Errorf("%s: decode = %v with a message of %d bytes, want nil and %d bytes", name, err, proto.Size(got), len(b))
 		}
 	}
 }
@@ -94,11 +94,11 @@ func TestCodecRejectsMalformedMessages(t *testing.T) {
 	long := bytes.Repeat([]byte{0xff}, protoElementsAlwaysAllowed+1)
 	for name, b := range map[string][]byte{"short": {0xff}, "long": long, "cut off": append(encodeRepeatedField(1, 5000, nil), 0x0a, 0xff, 0xff, 0xff, 0x7f)} {
 		if err := decode(b, new(multiraftv1.AppendRequest)); err == nil {
-			t.Errorf("%s: it was taken", name)
+			t.Errorf("%s: decoding a malformed message succeeded, want an error", name)
 		}
 	}
 	if err := Codec().Unmarshal(nil, "text"); err == nil {
-		t.Error("a string was taken for a message")
+		t.Error("Unmarshal into a string succeeded, want an error")
 	}
 }
 
@@ -112,7 +112,7 @@ func FuzzCodecElementLimit(f *testing.F) {
 			limit := min(protoElementsAlwaysAllowed+len(b)/bytesPerExtraProtoElement, protoElementsMax)
 			left := elementFieldTableOf(m.ProtoReflect().Descriptor()).remainingElementBudget(b, len(b)+1)
 			if err := decode(b, m); err == nil && len(b) > protoElementsAlwaysAllowed && len(b)+1-left > limit {
-				t.Errorf("%T: %d elements in %d bytes were unpacked", m, len(b)+1-left, len(b))
+				t.Errorf("decoding %T accepted %d elements in %d bytes, want at most %d elements", m, len(b)+1-left, len(b), limit)
 			}
 		}
 	})

@@ -29,11 +29,11 @@ func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 				<-time.After(writeRetryInterval)
 				synctest.Wait()
 				if age := time.Since(LastWriteProgress(ctx)); (age <= writeRetryInterval) != (want == nil) {
-					t.Errorf("%d bytes per second: the last progress was %v ago", bytesPerSecond, age)
+					t.Errorf("client reads %d bytes/s: last write progress was %v ago, want within %v: %t", bytesPerSecond, age, writeRetryInterval, want == nil)
 				}
 			}
 			if err := <-written; !errors.Is(err, want) {
-				t.Errorf("%d bytes per second: %v, want %v", bytesPerSecond, err, want)
+				t.Errorf("client reads %d bytes/s: WriteBuffers = %v, want %v", bytesPerSecond, err, want)
 			}
 		})
 	}

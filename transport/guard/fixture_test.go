@@ -89,11 +89,11 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 		g.Stop()
 		loop.Wait()
 		if p, n := s.partialMessageBytes.Load(), s.openStreamCount.Load(); p != 0 || n != 0 || len(s.conns) != 0 {
-			t.Errorf("at the end %d bytes are held, %d streams and %d connections counted", p, n, len(s.conns))
+			t.Errorf("after Stop, the listener counts %d partial message bytes, %d streams and %d connections, want 0 each", p, n, len(s.conns))
 		}
 		for name, h := range s.hosts {
 			if h.connCount != 0 {
-				t.Errorf("at the end %d connections of %s are counted", h.connCount, name)
+				t.Errorf("after Stop, the listener counts %d connections from %s, want 0", h.connCount, name)
 			}
 		}
 	})

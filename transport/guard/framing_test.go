@@ -100,7 +100,7 @@ func TestFrameParserHandlesAnySplit(t *testing.T) {
 			b = b[n:]
 		}
 		if !got.equal(want) {
-			t.Fatalf("got  %+v\nwant %+v", got, want)
+			t.Fatalf("frame parser events:\ngot  %+v\nwant %+v", got, want)
 		}
 	})
 }
@@ -123,7 +123,7 @@ func TestMessageTrackerCountsPartialBytes(t *testing.T) {
 			b = b[n:]
 		}
 		if held != int64(len(open)) || m.partialMessageBytes != held {
-			t.Fatalf("holds %d bytes, reported %d, want %d", m.partialMessageBytes, held, len(open))
+			t.Fatalf("partialMessageBytes = %d and consume results sum to %d, want %d for both", m.partialMessageBytes, held, len(open))
 		}
 	})
 }
@@ -143,11 +143,11 @@ func FuzzFrames(f *testing.F) {
 		}
 		costs := int64(len(b) / frameHeaderBytes * frameMemoryOverheadBytes)
 		if held := l.partialMessageBytes.Load(); held < 0 || held > int64(len(b))+costs || l.openStreamCount.Load() != int64(len(c.inboundStreams)) {
-			t.Fatalf("%d bytes make %d held, %d streams counted, %d known", len(b), held, l.openStreamCount.Load(), len(c.inboundStreams))
+			t.Fatalf("after parsing %d bytes: %d partial message bytes and %d open streams, want 0 to %d bytes and %d streams", len(b), held, l.openStreamCount.Load(), int64(len(b))+costs, len(c.inboundStreams))
 		}
 		c.untrackAllStreams()
 		if l.partialMessageBytes.Load() != 0 || l.openStreamCount.Load() != 0 {
-			t.Fatalf("%d bytes and %d streams still held after release", l.partialMessageBytes.Load(), l.openStreamCount.Load())
+			t.Fatalf("after untrackAllStreams: %d partial message bytes and %d open streams, want 0 and 0", l.partialMessageBytes.Load(), l.openStreamCount.Load())
 		}
 	})
 }

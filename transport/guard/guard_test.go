@@ -27,7 +27,7 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	}
 	s.must(s.callEcho(10_000))
 	if n := s.counters.Uploads.Load(); n != 0 {
-		t.Fatalf("%d connections closed below the limit", n)
+		t.Fatalf("%d connections closed below PartialMessageBytesMax, want 0", n)
 	}
 	s.sendPartialMessage(s.dial(), 8<<20, 1<<20-30_000)
 	s.must(cs[0].Await(s.ctx, isClosed))
@@ -38,7 +38,7 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	s.must(cs[2].Ping())
 	s.must(cs[2].Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
 	if n := s.counters.Uploads.Load(); n != 2 {
-		t.Errorf("%d connections closed, want 2", n)
+		t.Errorf("%d connections closed for exceeding PartialMessageBytesMax, want 2", n)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestConnectionLimits(t *testing.T) {
 			}
 			s.must(dial(tc.many).Await(s.ctx, isClosed))
 			if n := s.counters.Connections.Load(); n != 1 {
-				t.Errorf("%d refused, want 1", n)
+				t.Errorf("%d connections refused, want 1", n)
 			}
 			s.must(taken[len(taken)-1].Close())
 			testkit.Eventually(s.t, "the closed connection is released", func() bool {
@@ -197,7 +197,7 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 	reset(second, 1)
 	s.must(second.Await(s.ctx, isClosed))
 	if n := s.counters.Resets.Load(); n != 1 {
-		t.Errorf("%d connections closed for it", n)
+		t.Errorf("%d connections closed for too many stream resets, want 1", n)
 	}
 	// The host has exceeded its limit on canceled calls. Its first connection must stay open, but
 	// new connections must be refused.
@@ -227,7 +227,7 @@ func TestTokenBucketRefillsAndGoesNegative(t *testing.T) {
 		now = now.Add(step.after)
 		a.refill(2, 10, now)
 		if ok := a.spend(step.n, 10); ok != (step.left >= 0) || a.tokens != step.left {
-			t.Errorf("step %d: %v with %v left, want %v", i, ok, a.tokens, step.left)
+			t.Errorf("step %d: spend(%d) = %v with %v tokens left, want %v with %v", i, step.n, ok, a.tokens, step.left >= 0, step.left)
 		}
 	}
 }
@@ -238,12 +238,12 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 	l := newTestListener(nil, limits)
 	stays := newConn(nil, l, "connected")
 	if !l.admitConn(stays) {
-		t.Fatal("it does not get in")
+		t.Fatal("admitConn(first connection) = false, want true")
 	}
 	for i := range idleHostEvictionThreshold + 10 {
 		c := newConn(nil, l, fmt.Sprint(i))
 		if !l.admitConn(c) {
-			t.Fatalf("host %d does not get in", i)
+			t.Fatalf("admitConn(host %d) = false, want true", i)
 		}
 		l.removeConn(c)
 		l.mu.Lock()
@@ -256,7 +256,7 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 		l.mu.Unlock()
 	}
 	if n := len(l.hosts); n > idleHostEvictionThreshold || l.hosts["connected"] == nil || l.hosts["7"] == nil {
-		t.Errorf("%d hosts are known: %v, %v", n, l.hosts["connected"], l.hosts["7"])
+		t.Errorf("after eviction: %d hosts, connected host %v, rate-limited host %v, want at most %d hosts with both kept", n, l.hosts["connected"], l.hosts["7"], idleHostEvictionThreshold)
 	}
 }
 
@@ -269,11 +269,11 @@ func TestIPv6AddressesInOnePrefixShareHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := HostOf(a); got != want {
-			t.Errorf("%s is %s, want %s", addr, got, want)
+			t.Errorf("HostOf(%s) = %s, want %s", addr, got, want)
 		}
 	}
 	if got := HostOf(&net.UnixAddr{Name: "@", Net: "unix"}); got != "@" {
-		t.Errorf("got %s", got)
+		t.Errorf("HostOf(Unix address @) = %s, want @", got)
 	}
 }
 
@@ -301,7 +301,7 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 	select {
 	case <-s.receivedCallContexts()[0].Done():
 	case <-s.ctx.Done():
-		t.Fatal("the call was not canceled")
+		t.Fatal("the call was not canceled after its write blocked for longer than WriteTimeout")
 	}
 }
 
@@ -311,17 +311,17 @@ func TestCloseConnectionEndsItsCalls(t *testing.T) {
 	s.sendPartialMessage(c, 1000, 500)
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == 1 })
 	if host := ClientHost(s.receivedCallContexts()[0]); host != "127.0.0.1" {
-		t.Errorf("it comes from %q", host)
+		t.Errorf("ClientHost = %q, want 127.0.0.1", host)
 	}
 	if !CloseConnection(s.receivedCallContexts()[0]) {
-		t.Error("the connection is not known")
+		t.Error("CloseConnection(context of an open call) = false, want true")
 	}
 	s.must(c.Await(s.ctx, isClosed))
 	if CloseConnection(t.Context()) || ClientHost(t.Context()) != "" {
-		t.Error("a call without connection has one")
+		t.Error("CloseConnection or ClientHost found a connection in a context that has none")
 	}
 	if n := s.counters.Severed.Load(); n != 1 {
-		t.Errorf("counted %d times", n)
+		t.Errorf("Severed counter = %d, want 1", n)
 	}
 }
 
@@ -336,7 +336,7 @@ func TestZeroLimitsRejectEverything(t *testing.T) {
 		limits := veryHighLimits()
 		zero(&limits)
 		if err := startEchoServer(t, limits).callEcho(100_000); err == nil {
-			t.Errorf("%s: a call got through", name)
+			t.Errorf("call with a zero %s limit succeeded, want an error", name)
 		}
 	}
 }
@@ -347,11 +347,11 @@ func TestCountersHaveUniqueLabels(t *testing.T) {
 	seen := map[string]uint64{}
 	c.Each("x", func(name, label, value, help string, v uint64) {
 		if name != "x_shed_total" || label != "what" || help == "" {
-			t.Errorf("%s{%s}: %q", name, label, help)
+			t.Errorf("Each reported %s{%s} with help %q, want x_shed_total{what} with help text", name, label, help)
 		}
 		seen[value] += v
 	})
 	if len(seen) != 8 || seen["call"] != 3 {
-		t.Errorf("got %v", seen)
+		t.Errorf("counters by label value = %v, want 8 values with call:3", seen)
 	}
 }

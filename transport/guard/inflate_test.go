@@ -58,7 +58,7 @@ func TestCompressedCallsSucceed(t *testing.T) {
 	for _, size := range []int{0, 1, 100, 1 << 20} {
 		for range 5 {
 			if err := conn.Invoke(s.ctx, "/any.Known/Call", wrapperspb.Bytes(make([]byte, size)), new(wrapperspb.BytesValue)); err != nil {
-				t.Fatalf("%d bytes: %v", size, err)
+				t.Fatalf("gzip call with %d bytes failed: %v", size, err)
 			}
 		}
 	}
@@ -76,7 +76,7 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 	}
 	c := s.dial()
 	if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message(2<<20), true)); outcome != "8 decompressed message exceeds the limit of 1048576 bytes" {
-		t.Errorf("a message above the limit: %q", outcome)
+		t.Errorf("gzip call above MessageBytesMax: status = %q, want 8 (ResourceExhausted) with the size limit", outcome)
 	}
 	held := func(want int) {
 		t.Helper()
@@ -92,21 +92,21 @@ func TestDecompressedSizeIsLimited(t *testing.T) {
 	first := s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)
 	held(1<<20 - 100)
 	if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Hold", message(1<<20-100), true)); outcome != "8 no room to inflate" {
-		t.Errorf("one too many: %q", outcome)
+		t.Errorf("gzip call above the host's decompression budget: status = %q, want \"8 no room to inflate\"", outcome)
 	}
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
 	if outcome := s.awaitCallStatus(other, s.sendGzipped(other, "/any.Known/Call", message(1<<19), true)); outcome != "0 " {
-		t.Errorf("another host's: %q", outcome)
+		t.Errorf("gzip call from another host: status = %q, want 0 (OK)", outcome)
 	}
 	s.must(c.Reset(first))
 	held(0)
 	if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message(1<<20-100), true)); outcome != "0 " {
-		t.Errorf("after that: %q", outcome)
+		t.Errorf("gzip call after the budget was released: status = %q, want 0 (OK)", outcome)
 	}
 	if n := s.counters.Inflated.Load(); n != 2 {
-		t.Errorf("%d refused, want 2", n)
+		t.Errorf("%d compressed messages rejected, want 2", n)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestInvalidGzipCountsAsViolation(t *testing.T) {
 			c := s.dial()
 			// gRPC status 13 is INTERNAL.
 			if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message, true)); !strings.HasPrefix(outcome, "13 ") {
-				t.Errorf("it ends with %q", outcome)
+				t.Errorf("call with invalid gzip data: status = %q, want 13 (Internal)", outcome)
 			}
 			s.sendGzipped(c, "/any.Known/Call", message, true)
 			s.must(c.Await(s.ctx, isClosed))
@@ -141,7 +141,7 @@ func FuzzInflate(f *testing.F) {
 			room := 0
 			out, err := inflate(packed, most, func(n int) bool { room += n; return room <= 2*most })
 			if len(out) > room || room > 2*most && !errors.Is(err, errInflateNoMemory) || err == nil && len(out) > most {
-				t.Fatalf("%d bytes inflate to %d in room for %d: %v", len(packed), len(out), room, err)
+				t.Fatalf("inflate(%d bytes) = %d bytes, %v with %d reserved, want output within the reservation and the limit %d, and errInflateNoMemory if a reservation is denied", len(packed), len(out), err, room, most)
 			}
 		}
 	})

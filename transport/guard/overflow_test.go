@@ -74,7 +74,7 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 	full := []*guardtest.Client{s.mustDial("127.0.0.1"), s.mustDial("127.0.0.2")}
 	for _, c := range full {
 		if outcome := s.callForStatus(c, testMethod); outcome != "0 " {
-			t.Fatalf("within the limit: %q", outcome)
+			t.Fatalf("call within the connection limit: status = %q, want 0 (OK)", outcome)
 		}
 	}
 	operator, node := s.mustDial("127.0.0.1"), s.mustDial("127.0.0.9")
@@ -86,7 +86,7 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 		{node, nodeMethod, "0 "}, {node, operatorMethod, "0 "}, {node, testMethod, overflowRejectionStatus},
 	} {
 		if outcome := s.callForStatus(try.who, try.path); outcome != try.want {
-			t.Errorf("%s ends with %q, want %q", try.path, outcome, try.want)
+			t.Errorf("call to %s on an overflow connection: status = %q, want %q", try.path, outcome, try.want)
 		}
 	}
 	s.must(full[0].Close())
@@ -94,7 +94,7 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 	// Another connection has now closed, so those calls must succeed.
 	testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callForStatus(operator, testMethod) == "0 " })
 	if n := s.counters.Connections.Load(); n != 2 {
-		t.Errorf("%d connections counted, want 2", n)
+		t.Errorf("%d connections counted as over the limit, want 2", n)
 	}
 }
 
@@ -105,20 +105,20 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 	}
 	idle := s.mustDial("127.0.0.3")
 	if outcome := s.callForStatus(idle, testMethod); outcome != overflowRejectionStatus {
-		t.Fatalf("above the limit: %q", outcome)
+		t.Fatalf("call above the connection limit: status = %q, want %q", outcome, overflowRejectionStatus)
 	}
 	operator := s.mustDial("127.0.0.3")
 	s.must(idle.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		return seen.Closed && strings.HasSuffix(seen.GoAwayReason, "no room for more")
 	}))
 	if outcome := s.callForStatus(operator, operatorMethod); outcome != "0 " {
-		t.Errorf("the operator's call: %q", outcome)
+		t.Errorf("operator call on an overflow connection: status = %q, want 0 (OK)", outcome)
 	}
 	// Another connection from 127.0.0.3 must be refused. A host gets an overflow slot only while it
 	// holds fewer than are free. This host holds one, and only one is free.
 	s.must(s.mustDial("127.0.0.3").Await(s.ctx, isClosed))
 	if outcome := s.callForStatus(s.mustDial("127.0.0.4"), operatorMethod); outcome != "0 " {
-		t.Errorf("another operator's call: %q", outcome)
+		t.Errorf("operator call from another host: status = %q, want 0 (OK)", outcome)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 	s.Listener.mu.Lock()
 	defer s.Listener.mu.Unlock()
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
-		t.Errorf("unexpected log:\n%s", got)
+		t.Errorf("log after 100 refused connections:\n%s\nwant one \"refusing new connections\" line with host=127.0.0.3", got)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestOneHostCannotUseAllConnections(t *testing.T) {
 	// host gets fewer than the one before.
 	for i, want := range []int{12, 3, 1, 0} {
 		if got := enter(string(rune('a' + i))); got != want {
-			t.Errorf("host %d got %d, want %d", i, got, want)
+			t.Errorf("admitConn admitted %d connections from host %d, want %d", got, i, want)
 		}
 	}
 }

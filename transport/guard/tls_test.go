@@ -100,7 +100,7 @@ func (s *testServer) callEcho(n int) error {
 		return err
 	}
 	if len(answer.GetValue()) != n {
-		s.t.Errorf("%d bytes came back of %d", len(answer.GetValue()), n)
+		s.t.Errorf("echo response has %d bytes, want %d", len(answer.GetValue()), n)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (s *testServer) recordHandshakeError(host string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if host != "127.0.0.1" {
-		s.t.Errorf("it was host %q", host)
+		s.t.Errorf("handshake error reported for host %q, want 127.0.0.1", host)
 	}
 	s.handshakeErrors = append(s.handshakeErrors, err)
 }
@@ -180,7 +180,7 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 			}
 			testkit.Eventually(s.t, "the failure is reported", func() bool { return s.handshakeError() != nil })
 			if err := s.handshakeError(); !strings.Contains(err.Error(), tc.why) || s.counters.Handshakes.Load() != tc.counts {
-				t.Errorf("it failed for %v, counted %d times", err, s.counters.Handshakes.Load())
+				t.Errorf("handshake error = %v with %d failures counted, want %q with %d", err, s.counters.Handshakes.Load(), tc.why, tc.counts)
 			}
 			s.must(s.callEcho(1000))
 		})
@@ -226,7 +226,7 @@ func TestHandshakeIgnoresPortProbe(t *testing.T) {
 		return s.hosts["127.0.0.1"] != nil && len(s.conns) == 0
 	})
 	if n := s.counters.Handshakes.Load(); n != 0 || s.handshakeError() != nil {
-		t.Errorf("counted %d times: %v", n, s.handshakeError())
+		t.Errorf("after a TCP probe: %d handshake failures and error %v, want 0 and nil", n, s.handshakeError())
 	}
 }
 
@@ -235,7 +235,7 @@ func TestHandshakeExplainsPlaintextRejection(t *testing.T) {
 	s.certs = nil // the test clients now use plaintext; the server still requires TLS
 	err := s.callEcho(10)
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
-		t.Errorf("got %v, want Unavailable with the TLS-required message", err)
+		t.Errorf("plaintext call = %v, want Unavailable with %q", err, tlsRequiredMessage)
 	}
 	testkit.Eventually(s.t, "plaintext is reported", func() bool { return errors.Is(s.handshakeError(), errPlaintext) })
 }
@@ -249,7 +249,7 @@ func TestHandshakeAlertReachesClient(t *testing.T) {
 	// cause a reset only sometimes, so repeat the call.
 	for range 20 {
 		if err := s.callEcho(10); err == nil || !strings.Contains(err.Error(), "certificate required") {
-			t.Fatalf("got %v, want a certificate-required error", err)
+			t.Fatalf("call without a client certificate = %v, want a \"certificate required\" error", err)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func (s *testServer) callAndCheckStatus(c *guardtest.Client, path string, validM
 	_ = c.Send(id, append(guardtest.GRPCLengthPrefix(false, len(message)), message...), true)
 	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		if end, ok := seen.StreamOutcomes[id]; ok && !strings.HasPrefix(end, status) {
-			s.t.Errorf("%s ended with %q, want %q", path, end, status)
+			s.t.Errorf("call to %s: status = %q, want prefix %q", path, end, status)
 		}
 		return seen.Closed || seen.StreamOutcomes[id] != ""
 	}))
@@ -111,7 +111,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 			s.must(last.Await(s.ctx, isClosed))
 			s.must(s.dial().Await(s.ctx, isClosed))
 			if n := s.counters.Offences.Load(); n == 0 {
-				t.Error("nothing is counted")
+				t.Error("Offences counter = 0 after too many protocol violations, want at least 1")
 			}
 			s.callAndCheckStatus(first, "/any.Known/Call", true) // existing connections keep working
 			other, err := s.dialFrom("127.0.0.2")

@@ -14,7 +14,7 @@ func TestBufferPoolSizeClasses(t *testing.T) {
 	for _, c := range []struct{ length, capacity int }{{0, 1}, {1, 1}, {4096, 4096}, {4097, 8192}, {1 << bufferSizeLog2Max, 1 << bufferSizeLog2Max}, {1<<bufferSizeLog2Max + 1, 0}} {
 		b := sharedBufferPool.Get(c.length)
 		if len(*b) != c.length || c.capacity != 0 && cap(*b) != c.capacity {
-			t.Errorf("%d bytes: got %d of %d", c.length, len(*b), cap(*b))
+			t.Errorf("Get(%d) returned length %d and capacity %d, want %d and %d (0 means any capacity)", c.length, len(*b), cap(*b), c.length, c.capacity)
 		}
 		sharedBufferPool.Put(b)
 	}
@@ -23,7 +23,7 @@ func TestBufferPoolSizeClasses(t *testing.T) {
 	// Otherwise Get(4096) below could return it, although it is too small.
 	sharedBufferPool.Put(&foreign)
 	if b := sharedBufferPool.Get(4096); len(*b) != 4096 {
-		t.Errorf("%d bytes", len(*b))
+		t.Errorf("Get(4096) after Put of a 3000-byte buffer returned %d bytes, want 4096", len(*b))
 	}
 }
 
@@ -36,12 +36,12 @@ func TestCodecMarshalsIntoReusedBuffers(t *testing.T) {
 		}
 		got, err := Codec().Marshal(m)
 		if err != nil || !bytes.Equal(got.Materialize(), want) {
-			t.Errorf("%d bytes: %v", size, err)
+			t.Errorf("Marshal(%d-byte entry) failed or differs from proto.Marshal: error %v", size, err)
 		}
 		got.Free()
 	}
 	if _, err := Codec().Marshal(17); err == nil {
-		t.Error("a number is packed")
+		t.Error("Marshal(17) succeeded, want an error")
 	}
 	var _ mem.BufferPool = &sharedBufferPool
 }

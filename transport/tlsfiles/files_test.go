@@ -105,11 +105,11 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, faults := tlsfiles.Load(tlsfiles.Config{Paths: tc.paths, Name: "peer-tls", Mutual: true})
 			if len(faults) != len(tc.want) || (f != nil) != (tc.want == nil && tc.paths.Set()) {
-				t.Fatalf("got %q, want %q", faults, tc.want)
+				t.Fatalf("Load returned errors %q (files loaded: %t), want %q, and files only for valid paths", faults, f != nil, tc.want)
 			}
 			for i, want := range tc.want {
 				if !strings.HasPrefix(faults[i], "--peer-tls-") || !strings.Contains(faults[i], want) {
-					t.Errorf("got %q, want %q", faults[i], want)
+					t.Errorf("Load error = %q, want it to start with --peer-tls- and contain %q", faults[i], want)
 				}
 			}
 		})
@@ -123,7 +123,7 @@ func TestLoadRequiresCAOnlyForMutualTLS(t *testing.T) {
 	p.CA = ""
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "client-tls"})
 	if len(faults) > 0 || f.Server().ClientCAs != nil || f.Server().ClientAuth != 0 {
-		t.Errorf("got %v", faults)
+		t.Errorf("Load without a CA returned errors %q, want none and client authentication disabled", faults)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	log, counters := new(bytes.Buffer), new(tlsfiles.Counters)
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if len(faults) > 0 {
-		t.Fatal(faults)
+		t.Fatalf("Load failed: %q", faults)
 	}
 	wants := func(id uint64, reloads, failures uint64) {
 		t.Helper()
@@ -154,7 +154,7 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 		}
 	}
 	if got := f.Expires(); got != d.Until().Unix() || (*tlsfiles.Files)(nil).Expires() != 0 {
-		t.Errorf("it expires at %d, want %d", got, d.Until().Unix())
+		t.Errorf("Expires() = %d, want %d (and 0 for nil Files)", got, d.Until().Unix())
 	}
 	first := f.Server()
 	if f.Server() != first {
@@ -177,17 +177,17 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	move("third.key", "n.key")
 	wants(3, 2, 3)
 	if n := strings.Count(log.String(), "level=WARN"); n != 3 || !strings.Contains(log.String(), "--peer-tls-cert "+d.filePath("n.crt")) {
-		t.Errorf("%d warnings, want 3:\n%s", n, log)
+		t.Errorf("failed reloads logged %d warnings, want 3 and a mention of --peer-tls-cert and its file:\n%s", n, log)
 	}
 	moved := map[string]uint64{}
 	counters.Each("peer", func(name, label, value, help string, v uint64) {
 		if label != "address" || value != "peer" || help == "" {
-			t.Errorf("%s has %s=%s, %q", name, label, value, help)
+			t.Errorf("counter %s has label %s=%s and help %q, want address=peer and help text", name, label, value, help)
 		}
 		moved[name] = v
 	})
 	if len(moved) != 2 || moved["tls_reloads_total"] != 2 || moved["tls_reload_failures_total"] != 3 {
-		t.Errorf("got %v", moved)
+		t.Errorf("counters = %v, want only tls_reloads_total:2 and tls_reload_failures_total:3", moved)
 	}
 }
 
@@ -199,12 +199,12 @@ func TestReloadRetriesEverySecond(t *testing.T) {
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters})
 		next, err := os.ReadFile(d.filePath("next.crt"))
 		if err = errors.Join(err, os.Rename(d.filePath("next.key"), d.filePath("n.key"))); err != nil || len(faults) > 0 {
-			t.Fatal(err, faults)
+			t.Fatalf("setup failed: file error %v, Load errors %q", err, faults)
 		}
 		wants := func(id uint64) {
 			t.Helper()
 			if err := tlsfiles.CheckNode(f.Server().Certificates[0].Leaf, id); err != nil || counters.ReloadFailures.Load() != 1 {
-				t.Errorf("%v; %d failures, want 1", err, counters.ReloadFailures.Load())
+				t.Errorf("CheckNode(served certificate, %d) = %v with %d reload failures, want nil with 1", id, err, counters.ReloadFailures.Load())
 			}
 		}
 		info, err := os.Stat(d.writeFile("n.crt", strings.Repeat("x", len(next))))
@@ -232,7 +232,7 @@ func TestReloadRejectsCertOfOtherNode(t *testing.T) {
 	d.issueNode("other", 2, d.Until())
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true})
 	if len(faults) > 0 {
-		t.Fatal(faults)
+		t.Fatalf("Load failed: %q", faults)
 	}
 	if err := f.Own(1); err != nil {
 		t.Fatal(err)
@@ -257,10 +257,10 @@ func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 		}
 		c := &x509.Certificate{URIs: []*url.URL{u}}
 		if err := tlsfiles.CheckNode(c, 7); err != nil {
-			t.Errorf("%s: %v", uri, err)
+			t.Errorf("CheckNode(URI %s, node 7) = %v, want nil", uri, err)
 		}
 		if err := tlsfiles.CheckNode(c, 8); errors.Is(err, tlsfiles.ErrOtherNode) != bound {
-			t.Errorf("%s: %v", uri, err)
+			t.Errorf("CheckNode(URI %s, node 8) = %v, want ErrOtherNode: %t", uri, err, bound)
 		}
 	}
 	for _, uri := range []string{"multiraftd://node/0", "multiraftd://node/07", "multiraftd://node/+7", "multiraftd://node/", "multiraftd://node", "multiraftd://nodes/7", "multiraftd:7",
@@ -270,7 +270,7 @@ func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := tlsfiles.CheckNode(&x509.Certificate{URIs: []*url.URL{u}}, 7); !errors.Is(err, tlsfiles.ErrOtherNode) {
-			t.Errorf("%s: %v", uri, err)
+			t.Errorf("CheckNode(malformed URI %s, node 7) = %v, want ErrOtherNode", uri, err)
 		}
 	}
 	if err := tlsfiles.CheckNode(&x509.Certificate{URIs: []*url.URL{tlsfiles.NodeURI(1), tlsfiles.NodeURI(2)}}, 2); err != nil {
@@ -301,7 +301,7 @@ func TestForClientValidatesPaths(t *testing.T) {
 		cfg, faults := tlsfiles.ForClient(tc.paths, tc.serverName)
 		got := strings.Join(faults, "; ")
 		if !strings.HasPrefix(got, tc.want) || (tc.want == "") != (got == "") || (cfg == nil) != (tc.none || tc.want != "") {
-			t.Errorf("%s: got %v, %q, want %q", name, cfg, got, tc.want)
+			t.Errorf("%s: ForClient = %v, %q, want error prefix %q and nil config: %t", name, cfg, got, tc.want, tc.none || tc.want != "")
 		}
 	}
 }
@@ -312,12 +312,12 @@ func TestHandshakeWarningsAreRateLimited(t *testing.T) {
 	log := new(bytes.Buffer)
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "client-tls", Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if len(faults) > 0 {
-		t.Fatal(faults)
+		t.Fatalf("Load failed: %q", faults)
 	}
 	for _, who := range []string{"a", "a", "b", "c"} {
 		f.Complain(who, errors.New("no"))
 	}
 	if n := strings.Count(log.String(), "TLS handshake failed"); n != 1 {
-		t.Errorf("%d lines:\n%s", n, log)
+		t.Errorf("4 failed handshakes logged %d warnings, want 1:\n%s", n, log)
 	}
 }

@@ -45,11 +45,11 @@ func TestLoadAcceptsBOMAndCRLFAndUTF16(t *testing.T) {
 		p := tlsfiles.Paths{Cert: d.writeFile("saved.crt", save(chain)), Key: d.writeFile("saved.key", save(string(d.readFile("n.key")))), CA: d.writeFile("saved-ca.crt", save(string(d.readFile("ca.crt"))))}
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "peer-tls", Mutual: true})
 		if len(faults) > 0 {
-			t.Errorf("%s: %q", how, faults)
+			t.Errorf("%s: Load failed: %q", how, faults)
 			continue
 		}
 		if got := f.Server().Certificates[0]; len(got.Certificate) != 2 || tlsfiles.CheckNode(got.Leaf, 1) != nil {
-			t.Errorf("%s: %d certificates, the first for %v", how, len(got.Certificate), got.Leaf.URIs)
+			t.Errorf("%s: Load found %d certificates with leaf URIs %v, want 2 with a leaf for node 1", how, len(got.Certificate), got.Leaf.URIs)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func TestLoadExplainsUnusableKey(t *testing.T) {
 		p.Key = d.writeFile("other.key", tt.key)
 		_, faults := tlsfiles.Load(tlsfiles.Config{Paths: p, Name: "client-tls"})
 		if len(faults) != 1 || !strings.HasPrefix(faults[0], "--client-tls-key "+p.Key+": "+tt.want) {
-			t.Errorf("%s: %q, want %q", name, faults, tt.want)
+			t.Errorf("%s: Load errors = %q, want one --client-tls-key error with %q", name, faults, tt.want)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func FuzzPEM(f *testing.F) {
 			t.Fatal(err)
 		}
 		if _, err := tlsfiles.ReadPair(name, name); err == nil && !bytes.Contains(b, []byte("PRIVATE KEY")) {
-			t.Error("a pair without a key")
+			t.Error("ReadPair succeeded on a file without a private key, want an error")
 		}
 	})
 }

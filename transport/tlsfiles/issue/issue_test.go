@@ -21,7 +21,7 @@ func TestWriteNeverOverwrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(key); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the key's file: %v, %v", info.Mode(), err)
+		t.Errorf("Stat(key file) = mode %v, %v, want mode 0600", info.Mode(), err)
 	}
 	before, err := os.ReadFile(key)
 	if err != nil {
@@ -39,10 +39,10 @@ func TestWriteNeverOverwrites(t *testing.T) {
 			}
 		}
 		if err := next.Write(cert, key); err == nil || !strings.Contains(err.Error(), "already exists") {
-			t.Errorf("got %v", err)
+			t.Errorf("Write over an existing file = %v, want an \"already exists\" error", err)
 		}
 		if after, err := os.ReadFile(key); gone == "" && string(after) != string(before) || gone != "" && !os.IsNotExist(err) {
-			t.Errorf("the key is another now, or half a pair is left: %v", err)
+			t.Errorf("rejected Write changed or created the key file (read error: %v)", err)
 		}
 	}
 }
@@ -58,15 +58,15 @@ func TestAuthorityRejectsInvalidRequests(t *testing.T) {
 	}
 	again, err := issue.OpenAuthority(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
 	if err != nil || !again.Until().Equal(ca.Until()) {
-		t.Fatalf("it comes back as %v: %v", again, err)
+		t.Fatalf("OpenAuthority = %v, %v, want a CA that expires at %v", again, err, ca.Until())
 	}
 	for want, hosts := range map[string][]string{"requires at least one host name": nil, `"a:7081" is not a host name`: {"b", "a:7081"}, `"" is not a host name`: {""}} {
 		if _, err := ca.Node(1, hosts, ca.Until()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("hosts %q: %v", hosts, err)
+			t.Errorf("Node(hosts %q) = %v, want an error containing %q", hosts, err, want)
 		}
 	}
 	if _, err := ca.Client("x", ca.Until().Add(time.Minute)); err == nil || !strings.Contains(err.Error(), "the CA expires at") {
-		t.Errorf("after the CA's end: %v", err)
+		t.Errorf("Client(expiry later than the CA's) = %v, want an error containing \"the CA expires at\"", err)
 	}
 	leaf, err := ca.Client("x", ca.Until())
 	if err != nil {
@@ -76,6 +76,6 @@ func TestAuthorityRejectsInvalidRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := issue.OpenAuthority(filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key")); err == nil || !strings.Contains(err.Error(), "not a CA certificate") {
-		t.Errorf("a client as a CA: %v", err)
+		t.Errorf("OpenAuthority(client certificate) = %v, want a \"not a CA certificate\" error", err)
 	}
 }
