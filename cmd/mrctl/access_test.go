@@ -55,7 +55,7 @@ func (g *authFixture) runAsRoot(args ...string) string {
 	g.Helper()
 	r := g.runAs("root", g.rootPasswordFile, "", args...)
 	if r.exitCode != cli.ExitOK {
-		g.Fatalf("mrctl %v exits with %d: %s", args, r.exitCode, r.stderr)
+		g.Fatalf("mrctl %v exited with %d, want ExitOK; stderr: %s", args, r.exitCode, r.stderr)
 	}
 	return r.stdout
 }
@@ -87,19 +87,19 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 		{"", "", cli.ExitOK, "you are not authenticated; use --user", "consumer list"},
 	} {
 		if r := g.runAs(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...); r.exitCode != tt.code || !strings.Contains(r.stderr, tt.want) {
-			t.Errorf("%s: mrctl %s: %+v, want %d and %q", tt.user, tt.args, r, tt.code, tt.want)
+			t.Errorf("mrctl %s as user %q = %+v, want exit code %d and %q in stderr", tt.args, tt.user, r, tt.code, tt.want)
 		}
 	}
 	second := g.writeFile("again", g.runAs("shipping", shipping, "", "user", "password", "shipping", "--generate").stdout)
 	if r := g.runAs("shipping", shipping, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("the old password still works: %+v", r)
+		t.Errorf("topic list with the old password = %+v, want ExitAccessDenied", r)
 	}
 	if r := g.runAs("shipping", second, "", "topic", "list"); r.exitCode != cli.ExitOK || !strings.Contains(r.stdout, "orders.eu") {
-		t.Errorf("the new password: %+v", r)
+		t.Errorf("topic list with the new password = %+v, want ExitOK and orders.eu in stdout", r)
 	}
 	g.runAsRoot("user", "delete", "shipping")
 	if list := g.runAsRoot("user", "list"); strings.Contains(list, "shipping") || !strings.Contains(list, "billing") {
-		t.Errorf("after shipping was deleted:\n%s", list)
+		t.Errorf("user list after deleting shipping printed %q, want billing but not shipping", list)
 	}
 }
 
@@ -115,24 +115,24 @@ func TestACLListRoundTrip(t *testing.T) {
 	}
 	list := g.runAsRoot("acl", "list")
 	if !strings.Contains(list, "'User:eve o'\\''hara'") || !strings.Contains(list, "'topic:orders.*'") || strings.Count(list, "\n") != 5 {
-		t.Fatalf("listed:\n%s", list)
+		t.Fatalf("acl list printed:\n%s\nwant 5 ACLs, with special characters shell-quoted", list)
 	}
 	for line := range strings.Lines(list) {
 		if out := g.runAsRoot(splitShellWords(strings.TrimPrefix(line, "mrctl "))...); !strings.Contains(out, "there already") {
-			t.Errorf("%s%s", line, out)
+			t.Errorf("running the listed command %q printed %q, want it to report an existing ACL", line, out)
 		}
 	}
 	if own := g.runAsRoot("acl", "list", "billing"); strings.Count(own, "\n") != 3 || strings.Contains(own, "eve") {
-		t.Errorf("ACLs of billing:\n%s", own)
+		t.Errorf("acl list billing printed:\n%s\nwant 3 ACLs, none for eve", own)
 	}
 	for line := range strings.Lines(list) {
 		g.runAsRoot(append([]string{"acl", "remove"}, splitShellWords(strings.TrimPrefix(line, "mrctl acl "))...)...)
 	}
 	if left := g.runAsRoot("acl", "list"); left != "" {
-		t.Errorf("left:\n%s", left)
+		t.Errorf("acl list after removing every ACL printed %q, want no output", left)
 	}
 	if r := g.runAs("root", g.rootPasswordFile, "", "acl", "remove", "billing", "read", "topic:x"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no matching ACL") {
-		t.Errorf("%+v", r)
+		t.Errorf("acl remove of a missing ACL = %+v, want ExitFailed with 'no matching ACL'", r)
 	}
 }
 
@@ -174,12 +174,12 @@ func TestACLExplainShowsMatchingACL(t *testing.T) {
 	} {
 		r := g.runAs("root", g.rootPasswordFile, "", append([]string{"acl", "explain"}, strings.Fields(tt.args)...)...)
 		if r.exitCode != tt.code || !strings.Contains(r.stdout, tt.want) {
-			t.Errorf("%s: %+v, want %d and %q", tt.args, r, tt.code, tt.want)
+			t.Errorf("acl explain %s = %+v, want exit code %d and %q in stdout", tt.args, r, tt.code, tt.want)
 		}
 	}
 	var e security.ACLExplanation
 	if err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e); err != nil || !e.Allowed || e.MatchingACL.Resource != "topic:orders.*" || !e.AuthorizationEnabled {
-		t.Errorf("%+v, %v", e, err)
+		t.Errorf("acl explain -o json = %+v, %v, want authorization enabled and access allowed by topic:orders.*", e, err)
 	}
 }
 
@@ -187,12 +187,12 @@ func TestAuthorizationOnOffMessages(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)
 	if out := g.runAsRoot("cluster", "authorization", "off"); !strings.Contains(out, "still enforce ACLs") {
-		t.Errorf("off, on a node started with authorization on: %s", out)
+		t.Errorf("cluster authorization off printed %q, want a warning that nodes started with authorization still enforce ACLs", out)
 	}
 	if out := g.runAsRoot("cluster", "authorization", "on"); !strings.Contains(out, "Authorization is enabled. The cluster verified") {
-		t.Errorf("on: %s", out)
+		t.Errorf("cluster authorization on printed %q, want 'Authorization is enabled. The cluster verified'", out)
 	}
 	if r := g.runAs("root", g.rootPasswordFile, "", "cluster", "authorization", "maybe"); r.exitCode != cli.ExitUsage {
-		t.Errorf("%+v", r)
+		t.Errorf("cluster authorization maybe = %+v, want ExitUsage", r)
 	}
 }

@@ -25,7 +25,7 @@ func (g *authFixture) runSteps(steps ...aclStep) {
 	for _, s := range steps {
 		r := g.runAs(s.user, g.rootPasswordFile, "record\n", splitShellWords(s.args+"\n")...)
 		if output := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.exitCode != s.wantExitCode || !strings.Contains(output, s.wantOutput) {
-			g.Fatalf("%s: mrctl %s: %+v, want %d and %q", s.user, s.args, r, s.wantExitCode, s.wantOutput)
+			g.Fatalf("mrctl %s as user %q = %+v, want exit code %d and %q in the output", s.args, s.user, r, s.wantExitCode, s.wantOutput)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 		{"bob", "read t", 0, "record"},
 	}...)
 	if list := from.runAsRoot("acl", "list"); strings.Count(list, "never matches") != len(unmatchable)-1 {
-		t.Errorf("the inactive range was not replaced:\n%s", list)
+		t.Errorf("acl list after replacing one unmatchable ACL printed:\n%s\nwant %d marked 'never matches'", list, len(unmatchable)-1)
 	}
 
 	to := startAuthFixture(t)
@@ -126,14 +126,14 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 	}...)
 	var health struct{ Notes []struct{ Try string } }
 	if err := json.Unmarshal([]byte(to.runAsRoot("cluster", "health", "-o", "json")), &health); err != nil || len(health.Notes) != len(unmatchable) {
-		t.Fatalf("%+v, %v", health, err)
+		t.Fatalf("cluster health -o json = %+v, %v, want %d notes, one per unmatchable ACL", health, err, len(unmatchable))
 	}
 	for _, note := range health.Notes {
 		_, command, _ := strings.Cut(note.Try, "run: mrctl ")
 		to.runSteps(aclStep{"root", command, 0, "removed"})
 	}
 	if list := to.runAsRoot("acl", "list"); strings.Contains(list, "#") || strings.Count(list, "\n") != 2 {
-		t.Errorf("after the suggested commands, the two working ACLs must be left:\n%s", list)
+		t.Errorf("acl list after the suggested removals printed:\n%s\nwant only the 2 working ACLs", list)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestRequiredAuthenticationBlocksAnonymous(t *testing.T) {
 		{"root", "acl deny ANONYMOUS all topic:*", 0, "added"},
 	}...)
 	if health := g.runAsRoot("cluster", "health"); strings.Contains(health, note) {
-		t.Errorf("anonymous clients are denied, but health reports:\n%s", health)
+		t.Errorf("cluster health with anonymous clients denied printed:\n%s\nwant no %q", health, note)
 	}
 	g.runSteps([]aclStep{
 		{"root", "acl remove ANONYMOUS all topic:*", 0, "removed"},
@@ -167,7 +167,7 @@ func TestRequiredAuthenticationBlocksAnonymous(t *testing.T) {
 	}...)
 	added := g.runAs("root", g.rootPasswordFile, "", "acl", "allow", "User:*", "write", "topic:t")
 	if health := g.runAsRoot("cluster", "health"); added.stderr != "" || strings.Contains(health, note) {
-		t.Errorf("authentication is required, but mrctl warns: %s%s", added.stderr, health)
+		t.Errorf("with authentication required, acl allow warned %q and cluster health printed %q, want no warning about anonymous clients", added.stderr, health)
 	}
 	g.runSteps(aclStep{"root", "cluster authentication optional", 0, ""}, aclStep{"", "read t", 0, "record"})
 }

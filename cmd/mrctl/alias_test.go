@@ -14,7 +14,7 @@ func TestAliasProduceAndConsume(t *testing.T) {
 	c.mustRun("b\n", "append", "t")
 	for _, command := range []string{"consume", "read"} {
 		if got := c.mustRun("", command, "t"); got != "a\nb\n" {
-			t.Errorf("%s printed %q", command, got)
+			t.Errorf("mrctl %s printed %q, want records a and b", command, got)
 		}
 	}
 }
@@ -24,17 +24,17 @@ func TestReplicationFactorFlagIsAlias(t *testing.T) {
 	// Stderr must be empty. If mrctl ignored --replication-factor, it would print a notice there
 	// about using the default.
 	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.exitCode != cli.ExitOK || r.stderr != "" {
-		t.Errorf("create: %+v", r)
+		t.Errorf("topic create --replication-factor 2 = %+v, want ExitOK and empty stderr", r)
 	}
 	if got := c.mustRun("", "topic", "alter", "t", "--replication-factor=1", "-o", "json"); !strings.Contains(got, `"replicas":1`) {
-		t.Errorf("alter: %s", got)
+		t.Errorf("topic alter --replication-factor=1 printed %s, want replicas 1", got)
 	}
 	// The backed-up topics have a replication factor of 3. Restoring them into a one-node cluster
 	// succeeds only if --replication-factor takes effect.
 	small := startCluster(t, 1)
 	small.mustRun("", "restore", dir, "--replication-factor", "1")
 	if r := small.run(nil, "topic", "create", "t", "--replication-factor", "2"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
-		t.Errorf("an explicit replication factor must not be lowered: %+v", r)
+		t.Errorf("topic create --replication-factor 2 on one node = %+v, want ExitFailed with NOT_ENOUGH_NODES", r)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestAliasEarliestAndLatest(t *testing.T) {
 		}
 	}
 	if r := c.run(nil, "read", "t", "--to", "earliest"); r.exitCode != cli.ExitUsage {
-		t.Errorf("--to earliest must be rejected like --to start: %+v", r)
+		t.Errorf("read --to earliest = %+v, want ExitUsage", r)
 	}
 }
 

@@ -33,6 +33,6 @@ func TestAppendReportsDeletedTopic(t *testing.T) {
 	})
 	stdin := &endlessReader{onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
 	if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
-		t.Errorf("%+v", r)
+		t.Errorf("append during topic deletion = %+v, want ExitFailed with UNKNOWN_TOPIC and no 'closed' error", r)
 	}
 }

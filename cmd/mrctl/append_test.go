@@ -15,12 +15,12 @@ func TestAppendCompressedRoundTrip(t *testing.T) {
 		c.mustRun(in, "append", "t", "--compress", codec)
 		n := c.cluster.Compressed("t", 0)
 		if n == stored {
-			t.Errorf("%s: nothing is compressed", codec)
+			t.Errorf("append --compress %s stored no compressed batch, want at least one", codec)
 		}
 		stored = n
 	}
 	if got := c.mustRun("", "read", "t"); got != strings.Repeat(in, 4) {
-		t.Errorf("read back %d bytes of %d", len(got), 4*len(in))
+		t.Errorf("read printed %d bytes that differ from the input, want the %d appended bytes", len(got), 4*len(in))
 	}
 }
 
@@ -30,9 +30,9 @@ func TestAppendUncompressedOnOldCluster(t *testing.T) {
 	c.cluster.SetPlainOnly(true)
 	r := c.run(strings.NewReader(numberedLines(100)), "append", "t", "--compress", "zstd")
 	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "mrctl cluster finalize") || c.mustRun("", "read", "t") != numberedLines(100) {
-		t.Errorf("%+v", r)
+		t.Errorf("append --compress on an old cluster = %+v, want ExitOK, a 'cluster finalize' hint and all records readable", r)
 	}
 	if r := c.run(strings.NewReader("x"), "append", "t", "--compress", "brotli"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "gzip, snappy, lz4, zstd") {
-		t.Errorf("%+v", r)
+		t.Errorf("append --compress brotli = %+v, want ExitUsage with the list of codecs", r)
 	}
 }

@@ -39,17 +39,17 @@ func TestBackupShowVerifyAndRestore(t *testing.T) {
 		"TOPIC RESTORED-AS PARTITIONS RECORDS WERE-THERE a a 2 500 0 b b 1 0 0":                  {"restore", dir, "--replicas", "1"},
 	} {
 		if out := strings.Join(strings.Fields(to.mustRun("", args...)), " "); !strings.Contains(out, columns) {
-			t.Errorf("mrctl %v: %s", args, out)
+			t.Errorf("mrctl %v printed %q, want it to contain %q", args, out, columns)
 		}
 	}
 	for _, p := range []string{"0", "1"} {
 		args := []string{"read", "a", "--partition", p, "--print", "json"}
 		if want, got := c.mustRun("", args...), to.mustRun("", args...); want != got || want == "" {
-			t.Errorf("partition %s: %d bytes came back as %d", p, len(want), len(got))
+			t.Errorf("read of restored partition %s printed %d bytes, want the source's nonempty output (%d bytes)", p, len(got), len(want))
 		}
 	}
 	if out := to.mustRun("", "restore", dir, "--topic", "a", "--as", "c", "--replicas", "1", "-o", "json"); out != `[{"topic":"a","as":"c","id":3,"partitions":2,"records":500,"were_there":0,"renumbered":[],"consumer_groups":[]}]`+"\n" {
-		t.Error(out)
+		t.Errorf("restore --topic a --as c printed %s, want a restored as c with ID 3, 2 partitions and 500 new records", out)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestRestoreCanLeaveCompactionOff(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backup")
 	from.mustRun("", "backup", dir, "--no-users")
 	if r := to.run(nil, "restore", dir); r.exitCode == 0 || !strings.Contains(r.stderr, "--no-compaction") {
-		t.Errorf("restore into an old cluster: %+v", r)
+		t.Errorf("restore of a compacted topic into an old cluster = %+v, want a failure that suggests --no-compaction", r)
 	}
 	to.mustRun("", "restore", dir, "--no-compaction")
 }
@@ -86,25 +86,25 @@ func TestBackupJSONOutput(t *testing.T) {
 	}
 	if err := json.Unmarshal([]byte(c.mustRun("", "backup", dir, "--incremental", "-o", "json")), &made); err != nil || made.Cluster == "" || made.Notes == nil ||
 		len(made.Topics) != 2 || made.Topics[0].Records != 500 || made.Topics[0].NewRecords != 0 || made.Topics[1].NewRecords != 1 {
-		t.Errorf("%+v, %v", made, err)
+		t.Errorf("backup --incremental = %+v, %v, want a cluster ID, non-null notes, 500 old records in a and 1 new record in b", made, err)
 	}
 	if out := c.mustRun("", "backup", "verify", dir, "-o", "json"); !strings.HasPrefix(out, `{"ok":true,"problems":[],"dir":`) {
-		t.Error(out)
+		t.Errorf("backup verify printed %s, want ok true and no problems", out)
 	}
 	var shown backup.Manifest
 	if err := json.Unmarshal([]byte(c.mustRun("", "backup", "show", dir, "-o", "json")), &shown); err != nil || len(shown.Topics) != 2 || len(shown.Topics[0].Partitions) != 2 {
-		t.Errorf("%+v, %v", shown, err)
+		t.Errorf("backup show = %+v, %v, want 2 topics, the first with 2 partitions", shown, err)
 	}
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	if err != nil || len(segments) == 0 {
-		t.Fatal(err)
+		t.Fatalf("Glob(backup segments) = %v, %v, want at least one file", segments, err)
 	}
 	if err := os.Truncate(segments[0], 10); err != nil {
 		t.Fatal(err)
 	}
 	r := c.run(nil, "backup", "verify", dir, "-o", "json")
 	if r.exitCode != cli.ExitFailed || !strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is corrupt: topic-`) || !strings.Contains(r.stderr, "problems: 1") {
-		t.Errorf("%+v", r)
+		t.Errorf("backup verify with a truncated segment = %+v, want ExitFailed and 1 corruption problem", r)
 	}
 }
 
@@ -131,11 +131,11 @@ func TestBackupErrorsAndExitCodes(t *testing.T) {
 	} {
 		r := c.run(nil, tt.args...)
 		if r.exitCode != tt.want || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
-			t.Errorf("mrctl %v: %+v, want exit %d and %q", tt.args, r, tt.want, tt.wantStderr)
+			t.Errorf("mrctl %v = %+v, want exit code %d, %q in stderr and empty stdout", tt.args, r, tt.want, tt.wantStderr)
 		}
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("a failed backup left its directory")
+		t.Error("a failed backup left its directory, want it removed")
 	}
 }
 
@@ -166,16 +166,16 @@ func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
 		var out, stderr bytes.Buffer
 		args := append([]string{"--addr", strings.Join(tt.c.cluster.Addrs(), ",")}, tt.args...)
 		if code := run(ctx, args, nil, &out, &stderr); code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.wantStderr) || out.Len() > 0 {
-			t.Errorf("%s: exit %d: %s%s", name, code, out.String(), stderr.String())
+			t.Errorf("interrupted %s: exit code %d, stdout %q, stderr %q, want ExitFailed, empty stdout and %q", name, code, out.String(), stderr.String(), tt.wantStderr)
 		}
 		tt.c.cluster.SetFault(nil)
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("the backup left its directory")
+		t.Error("the interrupted backup left its directory, want it removed")
 	}
 	to.mustRun("", "restore", dir)
 	if want, got := c.mustRun("", "read", "a", "--print", "json"), to.mustRun("", "read", "a", "--print", "json"); want != got {
-		t.Errorf("%d bytes came back as %d", len(want), len(got))
+		t.Errorf("read after the resumed restore printed %d bytes that differ from the source, want its %d bytes", len(got), len(want))
 	}
 }
 
@@ -189,7 +189,7 @@ func TestInterruptedRestoreListsCreatedTopics(t *testing.T) {
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "restore", dir, "--topic", "a", "--as", "c"}, nil, &out, &stderr)
 	if code != cli.ExitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly created)\n") {
-		t.Errorf("exit %d: %s%s", code, out.String(), stderr.String())
+		t.Errorf("interrupted restore: exit code %d, output %s%s, want ExitFailed and topic c listed as possibly created", code, out.String(), stderr.String())
 	}
 }
 
@@ -214,16 +214,16 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 		{`--users must be add or none, not "all"`, []string{"restore", dir, "--users", "all"}},
 	} {
 		if r := c.run(nil, tt.args...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
-			t.Errorf("mrctl %v: %+v, want %q", tt.args, r, tt.wantStderr)
+			t.Errorf("mrctl %v = %+v, want ExitUsage, %q in stderr and empty stdout", tt.args, r, tt.wantStderr)
 		}
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "use https://HOST or http://HOST:PORT") {
-		t.Errorf("%+v", r)
+		t.Errorf("backup with no scheme in --s3-endpoint = %+v, want ExitUsage with the valid URL forms", r)
 	}
 	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 is unreachable") {
-		t.Errorf("%+v", r)
+		t.Errorf("backup to a closed S3 port = %+v, want ExitFailed with 'is unreachable'", r)
 	}
 	if _, err := os.Stat(dir); err != nil {
 		t.Error(err)
@@ -238,13 +238,13 @@ func TestBackupKeepsRestorePoints(t *testing.T) {
 		c.mustRun("", "backup", dir, "--keep", "2")
 	}
 	if out := strings.Join(strings.Fields(c.mustRun("", "backup", "show", dir)), " "); !strings.Contains(out, "POINT TOPICS RECORDS") || !strings.Contains(out, " 1 10 ") || !strings.Contains(out, " 1 15 ") {
-		t.Error(out)
+		t.Errorf("backup show printed %q, want restore points with 10 and 15 records", out)
 	}
 	if out := c.mustRun("", "backup", "verify", dir, "-o", "json"); !strings.Contains(out, `"points":2`) || !strings.Contains(out, `"ok":true`) {
-		t.Error(out)
+		t.Errorf("backup verify printed %s, want ok true and 2 restore points", out)
 	}
 	to := startCluster(t, 1)
 	if out := to.mustRun("", "restore", dir, "--replicas", "1", "-o", "json"); !strings.Contains(out, `"records":15`) {
-		t.Error(out)
+		t.Errorf("restore printed %s, want 15 records", out)
 	}
 }

@@ -22,39 +22,39 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 	from.runAsRoot("acl", "allow", "User:eve", "read", "topic:orders")
 	from.runAsRoot("backup", dir, "--keep", "3")
 	if shown := from.runAsRoot("backup", "show", dir, "-o", "json"); !strings.Contains(shown, `"name":"ada"`) || strings.Contains(shown, "stored_key") {
-		t.Errorf("shown: %s", shown)
+		t.Errorf("backup show printed %s, want user ada and no stored_key", shown)
 	}
 	manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
 	if err != nil || strings.Contains(string(manifest), "second") || !strings.Contains(string(manifest), "stored_key") {
-		t.Errorf("%v, %s", err, manifest)
+		t.Errorf("ReadFile(manifest.json) = %s, %v, want a stored_key and no plaintext password", manifest, err)
 	}
 
 	to := startAuthFixture(t)
 	r := to.runAs("root", to.rootPasswordFile, "", "restore", dir)
 	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "users restored: 1, ACLs restored: 2") {
-		t.Fatalf("%+v", r)
+		t.Fatalf("restore = %+v, want ExitOK with 1 user and 2 ACLs restored", r)
 	}
 	if r := to.runAs("ada", ada, "a chair\n", "append", "orders"); r.exitCode != cli.ExitOK {
-		t.Errorf("ada with her original password: %+v", r)
+		t.Errorf("append as a restored user with the original password = %+v, want ExitOK", r)
 	}
 	if want, got := from.runAsRoot("acl", "list"), to.runAsRoot("acl", "list"); want != got {
-		t.Errorf("ACLs were\n%sand are\n%s", want, got)
+		t.Errorf("acl list after the restore printed:\n%swant:\n%s", got, want)
 	}
 	if want, got := from.runAsRoot("user", "list"), to.runAsRoot("user", "list"); want != got {
-		t.Errorf("users were\n%sand are\n%s", want, got)
+		t.Errorf("user list after the restore printed:\n%swant:\n%s", got, want)
 	}
 
 	// By default, a restore does not bring back an ACL that was removed after the backup.
 	from.runAsRoot("acl", "remove", "User:eve", "read", "topic:orders")
 	from.runAsRoot("topic", "delete", "orders")
 	if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "the cluster already has users or ACLs") {
-		t.Errorf("%+v", r)
+		t.Errorf("restore into the source cluster = %+v, want ExitOK with 'already has users or ACLs'", r)
 	}
 	if rules := from.runAsRoot("acl", "list"); strings.Contains(rules, "eve") {
-		t.Errorf("a removed ACL was restored:\n%s", rules)
+		t.Errorf("acl list after a default restore printed:\n%s\nwant eve's ACL to stay removed", rules)
 	}
 	if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir, "--users", "add"); r.exitCode != cli.ExitOK || !strings.Contains(from.runAsRoot("acl", "list"), "eve") {
-		t.Errorf("%+v", r)
+		t.Errorf("restore --users add = %+v, want ExitOK and eve's ACL restored", r)
 	}
 }
 
@@ -69,16 +69,16 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 	}
 	r := g.runAs("keeper", keeper, "", "backup", dir)
 	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "without their SCRAM credentials") {
-		t.Fatalf("%+v", r)
+		t.Fatalf("backup as a non-admin = %+v, want ExitOK with 'without their SCRAM credentials'", r)
 	}
 	if b, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
-		t.Errorf("%v: %s", err, b)
+		t.Errorf("ReadFile(manifest.json) = %s, %v, want user keeper and no stored_key", b, err)
 	}
 	to := startAuthFixture(t)
 	if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "restored without a password") {
-		t.Errorf("%+v", r)
+		t.Errorf("restore of a backup without credentials = %+v, want ExitOK with 'restored without a password'", r)
 	}
 	if r := to.runAs("keeper", keeper, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("a user without a password logs in: %+v", r)
+		t.Errorf("topic list as a user restored without a password = %+v, want ExitAccessDenied", r)
 	}
 }

@@ -63,23 +63,23 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 		}
 		_, err := cert.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 		if err != nil || m.Cert != filepath.Join(dir, tc.name+".crt") || m.Key != filepath.Join(dir, tc.name+".key") || !m.Until.Equal(cert.NotAfter) {
-			t.Errorf("%s: %v, made %+v", tc.name, err, m)
+			t.Errorf("certificate %s: Verify() = %v, output %+v, want a valid certificate and its paths and expiry in the output", tc.name, err, m)
 		}
 		if days := int(time.Until(cert.NotAfter).Hours()+12) / 24; days != 365*tc.years {
-			t.Errorf("%s is valid for %d days", tc.name, days)
+			t.Errorf("certificate %s is valid for %d days, want %d", tc.name, days, 365*tc.years)
 		}
 		var uris []string
 		for _, u := range cert.URIs {
 			uris = append(uris, u.String())
 		}
 		if strings.Join(uris, " ") != tc.uris || !slices.Equal(cert.ExtKeyUsage, tc.usage) || len(cert.DNSNames)+len(cert.IPAddresses) != tc.hosts {
-			t.Errorf("%s: URIs %v, usage %v, names %v %v", tc.name, uris, cert.ExtKeyUsage, cert.DNSNames, cert.IPAddresses)
+			t.Errorf("certificate %s has URIs %v, usage %v, hosts %v %v, want %q, %v and %d hosts", tc.name, uris, cert.ExtKeyUsage, cert.DNSNames, cert.IPAddresses, tc.uris, tc.usage, tc.hosts)
 		}
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("%s: the key's file has mode %v: %v", tc.name, info.Mode(), err)
+			t.Errorf("Stat(%s.key) = mode %v, %v, want 0600", tc.name, info.Mode(), err)
 		}
 		if r := c.run(nil, args...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
-			t.Errorf("%s once more: %+v", tc.name, r)
+			t.Errorf("creating certificate %s again = %+v, want ExitFailed with 'already exists'", tc.name, r)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestCertErrorMessages(t *testing.T) {
 	c := &cliFixture{t, new(clienttest.Cluster)}
 	dir := t.TempDir()
 	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
-		t.Errorf("without a CA: %+v", r)
+		t.Errorf("cert node without a CA = %+v, want ExitFailed with 'create the CA first'", r)
 	}
 	c.mustRun("", "cert", "ca", dir, "--days", "400")
 	for want, args := range map[string][]string{
@@ -107,7 +107,7 @@ func TestCertErrorMessages(t *testing.T) {
 			code = cli.ExitFailed
 		}
 		if r := c.run(nil, append([]string{"cert"}, args...)...); r.exitCode != code || !strings.Contains(r.stderr, want) {
-			t.Errorf("%v: %+v, want %q", args, r, want)
+			t.Errorf("mrctl cert %v = %+v, want exit code %d and %q in stderr", args, r, code, want)
 		}
 	}
 }
@@ -117,10 +117,10 @@ func TestTLSMisconfigurationErrors(t *testing.T) {
 	dir := t.TempDir()
 	c.mustRun("", "cert", "ca", dir)
 	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
-		t.Errorf("certificate without key: %+v", r)
+		t.Errorf("cluster status with only --tls-cert = %+v, want ExitUsage with '--tls-key is missing'", r)
 	}
 	t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
 	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
-		t.Errorf("TLS to plaintext: %+v", r)
+		t.Errorf("cluster status over TLS to a plaintext node = %+v, want ExitUnreachable with 'does not use TLS'", r)
 	}
 }

@@ -13,7 +13,7 @@ func TestCompletionScriptsAreValid(t *testing.T) {
 	for shell, want := range map[string]string{"bash": "__start_mrctl", "zsh": "#compdef mrctl", "fish": "complete -c mrctl"} {
 		var out, errs bytes.Buffer
 		if code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs); code != cli.ExitOK || !strings.Contains(out.String(), want) || errs.Len() > 0 {
-			t.Errorf("%s: exit %d, %q is not in %d bytes, stderr %q", shell, code, want, out.Len(), errs.String())
+			t.Errorf("completion %s: exit code %d, %d bytes of script, stderr %q, want ExitOK, %q in the script and empty stderr", shell, code, out.Len(), errs.String(), want)
 		}
 		path, err := exec.LookPath(shell)
 		if err != nil {
@@ -22,7 +22,7 @@ func TestCompletionScriptsAreValid(t *testing.T) {
 		check := exec.CommandContext(t.Context(), path, "-n")
 		check.Stdin = &out
 		if text, err := check.CombinedOutput(); err != nil {
-			t.Errorf("%s does not understand its script: %v: %s", shell, err, text)
+			t.Errorf("syntax check of the %s completion script failed: %v: %s", shell, err, text)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestCompletionOffersCommandsAndFlags(t *testing.T) {
 		code := run(t.Context(), append([]string{"__complete"}, tt.args...), nil, &out, &errs)
 		for _, want := range tt.want {
 			if code != cli.ExitOK || !strings.Contains("\n"+out.String(), "\n"+want) {
-				t.Errorf("%q: exit %d, %q is not offered:\n%s%s", tt.args, code, want, out.String(), errs.String())
+				t.Errorf("completing %q: exit code %d, want ExitOK and candidate %q in:\n%s%s", tt.args, code, want, out.String(), errs.String())
 			}
 		}
 	}

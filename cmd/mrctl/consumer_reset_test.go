@@ -40,22 +40,22 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
 		if r.exitCode != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
-			t.Errorf("%s: %+v", step.args, r)
+			t.Errorf("consumer reset %s = %+v, want ExitOK, %q in stdout and warning %q", step.args, r, step.out, step.stderr)
 		}
 	}
 	if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") || !strings.Contains(out, "t 1 5") {
-		t.Error(out)
+		t.Errorf("consumer describe printed %q, want committed offsets 0 for t/0 and 5 for t/1", out)
 	}
 	if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
-		t.Errorf("a relative reset of an unknown consumer group: %+v", r)
+		t.Errorf("relative reset of an unknown consumer group = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP", r)
 	}
 	// Unlike "consumer reset --to +4", "read --from +4" means offset 4, because a read has no
 	// committed offset to be relative to.
 	if out := c.mustRun("", "read", "t", "--partition", "1", "--from", "+4"); out != "e\n" {
-		t.Errorf("read --from +4 prints %q", out)
+		t.Errorf("read --from +4 printed %q, want only record e at offset 4", out)
 	}
 	if r := c.run(nil, "read", "t", "--from", "9223372036854775808"); r.exitCode != cli.ExitUsage {
-		t.Errorf("read --from with an overflow: %+v", r)
+		t.Errorf("read --from with an offset above MaxInt64 = %+v, want ExitUsage", r)
 	}
 }
 
@@ -66,15 +66,15 @@ func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 	for _, args := range []string{"reset billing --topic orders --to end", "reset billing --topic orders --to end --dry-run", "delete billing"} {
 		r := c.run(nil, append([]string{"consumer"}, strings.Fields(args)...)...)
 		if r.exitCode != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
-			t.Errorf("%s: %+v", args, r)
+			t.Errorf("consumer %s = %+v, want ExitFailed with 'while it has members' and empty stdout", args, r)
 		}
 	}
 	c.mustRun("", "consumer", "reset", "g", "--topic", "orders", "--to", "end")
 	if out := collapseSpaces(c.mustRun("", "consumer", "delete", "g")); out != "GROUP STATUS g DELETED" {
-		t.Error(out)
+		t.Errorf("consumer delete printed %q, want 'GROUP STATUS g DELETED'", out)
 	}
 	if r := c.run(nil, "consumer", "delete", "g"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
-		t.Errorf("%+v", r)
+		t.Errorf("second consumer delete = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP", r)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestConsumerResetValidatesFlags(t *testing.T) {
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset"}, strings.Fields(args)...)...)
 		if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, want) {
-			t.Errorf("%s: %+v", args, r)
+			t.Errorf("consumer reset %s = %+v, want ExitUsage with %q", args, r, want)
 		}
 	}
 }

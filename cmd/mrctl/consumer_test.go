@@ -25,7 +25,7 @@ func sampleConsumerGroup() *multiraftv1.DescribeConsumerGroupResponse {
 func TestConsumerListAndDescribe(t *testing.T) {
 	c := startCluster(t, 1)
 	if out := c.mustRun("", "consumer", "list", "-o", "json"); out != "[]\n" {
-		t.Errorf("without groups: %s", out)
+		t.Errorf("consumer list -o json without groups printed %q, want []", out)
 	}
 	c.cluster.SetConsumerGroup(sampleConsumerGroup())
 	for args, want := range map[string]string{
@@ -38,7 +38,7 @@ func TestConsumerListAndDescribe(t *testing.T) {
 			`{"topic":"orders","partition":1,"committed":null,"end":null,"lag":null,"lag_seconds":null,"cause":"","member":"biller-1","catches_up_seconds":null}],"notes":[{"what":`,
 	} {
 		if out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " "); !strings.Contains(out, want) {
-			t.Errorf("mrctl %s: %s", args, out)
+			t.Errorf("mrctl %s printed %q, want it to contain %q", args, out, want)
 		}
 	}
 	var all map[string]any
@@ -47,12 +47,12 @@ func TestConsumerListAndDescribe(t *testing.T) {
 	}
 	for _, field := range []string{"group", "state", "coordinator", "members", "partitions"} {
 		if _, ok := all[field]; !ok {
-			t.Errorf("the description has no %s", field)
+			t.Errorf("consumer describe -o json lacks the field %q", field)
 		}
 	}
 	for _, field := range []string{"topic", "partition", "committed", "end", "lag", "lag_seconds", "cause", "member"} {
 		if _, ok := all["partitions"].([]any)[0].(map[string]any)[field]; !ok {
-			t.Errorf("a partition has no %s", field)
+			t.Errorf("consumer describe -o json lacks the field %q in partitions[0]", field)
 		}
 	}
 }
@@ -60,6 +60,6 @@ func TestConsumerListAndDescribe(t *testing.T) {
 func TestConsumerDescribeUnknownGroup(t *testing.T) {
 	c := startCluster(t, 1)
 	if r := c.run(nil, "consumer", "describe", "nobody"); r.exitCode != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, client.UnknownConsumerGroup.Error()) || !strings.Contains(r.stderr, "nobody") {
-		t.Errorf("%+v", r)
+		t.Errorf("consumer describe of an unknown group = %+v, want ExitFailed, UnknownConsumerGroup with the group name, and empty stdout", r)
 	}
 }

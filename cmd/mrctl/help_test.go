@@ -46,7 +46,7 @@ func validateExampleCommandLine(t *testing.T, line string) string {
 		err = cmd.ValidateFlagGroups()
 	}
 	if err != nil {
-		t.Errorf("%s: %v", line, err)
+		t.Errorf("parsing the example %q failed: %v", line, err)
 		return ""
 	}
 	return cmd.CommandPath()

@@ -55,7 +55,7 @@ func (c *cliFixture) mustRun(stdin string, args ...string) string {
 	c.Helper()
 	r := c.run(strings.NewReader(stdin), args...)
 	if r.exitCode != cli.ExitOK {
-		c.Fatalf("mrctl %v exits with %d: %s", args, r.exitCode, r.stderr)
+		c.Fatalf("mrctl %v exited with %d, want ExitOK; stderr: %s", args, r.exitCode, r.stderr)
 	}
 	return r.stdout
 }
@@ -67,12 +67,12 @@ func TestAppendAndReadPreserveBytes(t *testing.T) {
 	for _, in := range []string{"a\n\nb\r\n\x00\xff\n" + long + "\n\n", "last line without an end"} {
 		r := c.run(strings.NewReader(in), "append", "t")
 		if want := fmt.Sprintf("appended %d records\n", strings.Count(in, "\n")+boolToInt(!strings.HasSuffix(in, "\n"))); r.exitCode != 0 || !strings.HasSuffix(r.stderr, want) || r.stdout != "" {
-			t.Fatalf("append: %+v, want %q", r, want)
+			t.Fatalf("append = %+v, want ExitOK, empty stdout and stderr ending in %q", r, want)
 		}
 	}
 	want := "a\n\nb\r\n\x00\xff\n" + long + "\n\nlast line without an end\n"
 	if got := c.mustRun("", "read", "t", "--partition", "0", "--from", "start", "--to", "end"); got != want {
-		t.Fatalf("read %d bytes, want %d", len(got), len(want))
+		t.Fatalf("read printed %d bytes that differ from the input, want the %d appended bytes", len(got), len(want))
 	}
 }
 
@@ -103,10 +103,10 @@ func TestAppendKeepsOrderWithLostResponses(t *testing.T) {
 	c.mustRun(in, "append", "t", "--partition", "1", "--batch-bytes", "10000", "--rate", "1000000")
 	c.cluster.SetFault(nil)
 	if got := c.mustRun("", "read", "t", "--partition", "1"); got != in {
-		t.Fatalf("read back %d bytes of %d", len(got), len(in))
+		t.Fatalf("read --partition 1 printed %d bytes, want the %d appended bytes in order", len(got), len(in))
 	}
 	if got := c.mustRun("", "read", "t"); got != in {
-		t.Fatalf("all partitions: %d bytes of %d", len(got), len(in))
+		t.Fatalf("read of all partitions printed %d bytes, want the %d appended bytes in order", len(got), len(in))
 	}
 }
 
@@ -118,16 +118,16 @@ func TestAppendPrintsAckForEveryOffset(t *testing.T) {
 	for line := range strings.Lines(out) {
 		var partition, offset, count, term, index, fsynced int
 		if n, err := fmt.Sscanf(line, "%d\t%d\t%d\t%d\t%d\t%d\n", &partition, &offset, &count, &term, &index, &fsynced); n != 6 || offset != next || fsynced != 2 {
-			t.Fatalf("receipt %q at offset %d: %v", line, next, err)
+			t.Fatalf("append --receipt printed %q (parse error %v), want 6 fields with offset %d and 2 fsynced replicas", line, err, next)
 		}
 		next += count
 	}
 	if next != 3000 {
-		t.Fatalf("receipts for %d records", next)
+		t.Fatalf("append --receipt acknowledged %d records, want 3000", next)
 	}
 	var j records.AppendReceipt
 	if err := json.Unmarshal([]byte(c.mustRun("x", "append", "t", "--receipt", "-o", "json")), &j); err != nil || j.Offset != 3000 || j.RecordCount != 1 {
-		t.Fatalf("%+v, %v", j, err)
+		t.Fatalf("append --receipt -o json = %+v, %v, want 1 record at offset 3000", j, err)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestAppendKeyFromSeparatorOrFlag(t *testing.T) {
 	c.mustRun("x\n", "append", "t", "--key", "")
 	want := "0\tk\tv:w\n1\t\tplain\n2\t\tx\n"
 	if got := c.mustRun("", "read", "t", "--print", "offset,key,value"); got != want {
-		t.Errorf("got %q", got)
+		t.Errorf("read --print offset,key,value printed %q, want %q", got, want)
 	}
 	var got []map[string]any
 	for line := range strings.Lines(c.mustRun("", "read", "t", "-o", "json")) {
@@ -149,7 +149,7 @@ func TestAppendKeyFromSeparatorOrFlag(t *testing.T) {
 		got = append(got, m)
 	}
 	if len(got) != 3 || got[0]["key"] != "k" || got[1]["key"] != nil || got[2]["key"] != "" {
-		t.Errorf("json %v", got)
+		t.Errorf("read -o json = %v, want 3 records with key k, a null key and an empty key", got)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestReadJSONEncodesBinaryAsBase64(t *testing.T) {
 	c.mustRun("\xff\x00\n", "append", "t")
 	got := c.mustRun("", "read", "t", "--print", "json")
 	if !strings.Contains(got, `"value_base64":"/wA="`) || strings.Contains(got, `"value":`) {
-		t.Errorf("got %s", got)
+		t.Errorf("read of a binary value printed %s, want value_base64 /wA= and no value field", got)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestReadStopsAtRecordLimitOrEndOffset(t *testing.T) {
 		"0\t0\n1\t1\n": {"--from", "@2001-01-01T00:00:00Z", "--max", "2", "--print", "offset,value"},
 	} {
 		if got := c.mustRun("", append([]string{"read", "t"}, args...)...); got != want {
-			t.Errorf("read %v: %q, want %q", args, got, want)
+			t.Errorf("read %v printed %q, want %q", args, got, want)
 		}
 	}
 }
@@ -192,12 +192,12 @@ func TestReadSkipsPartitionsEndingBeforeStart(t *testing.T) {
 		"0\t2\n1\t2\n": {"--from", "2", "--to", "3"},
 	} {
 		if got := c.mustRun("", append([]string{"read", "t", "--print", "partition,offset"}, args...)...); got != want {
-			t.Errorf("read %v: %q, want %q", args, got, want)
+			t.Errorf("read %v printed %q, want %q", args, got, want)
 		}
 	}
 	for _, args := range [][]string{{"--from", "11"}, {"--from", "8", "--partition", "0"}} {
 		if r := c.run(nil, append([]string{"read", "t"}, args...)...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
-			t.Errorf("read %v: %+v", args, r)
+			t.Errorf("read %v = %+v, want ExitFailed with OFFSET_OUT_OF_RANGE", args, r)
 		}
 	}
 }
@@ -220,11 +220,11 @@ func TestReadFollowWaitsInEachPartition(t *testing.T) {
 			c.mustRun(numberedLines(7), "append", "t", "--partition", "0")
 		}
 		if !lines.Scan() || lines.Text() != want {
-			t.Errorf("line %d is %q, want %q", i, lines.Text(), want)
+			t.Errorf("read --follow line %d = %q, want %q", i, lines.Text(), want)
 		}
 	}
 	if code := <-ended; code != cli.ExitOK {
-		t.Errorf("exit %d: %s", code, stderr.String())
+		t.Errorf("read --follow --max 4 exited with %d, want ExitOK; stderr: %s", code, stderr.String())
 	}
 }
 
@@ -264,12 +264,12 @@ func TestExitCodes(t *testing.T) {
 		{cli.ExitOK, []string{"version"}},
 	} {
 		if r := c.run(strings.NewReader("x\n"), tt.args...); r.exitCode != tt.want || r.exitCode > 0 && (r.stderr == "" || r.stdout != "") {
-			t.Errorf("mrctl %v: exit %d, want %d: %s", tt.args, r.exitCode, tt.want, r.stderr)
+			t.Errorf("mrctl %v = %+v, want exit code %d and, on failure, output on stderr only", tt.args, r, tt.want)
 		}
 	}
 	c.cluster.StopNode(2)
 	if r := c.run(nil, "cluster", "health", "-o", "json"); r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
-		t.Errorf("unhealthy: %+v", r)
+		t.Errorf("cluster health with a stopped node = %+v, want ExitCheckFailed and healthy false with a reason", r)
 	}
 }
 
@@ -283,14 +283,14 @@ func TestAppendUnknownOutcomeExitCode(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
 	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
-		t.Errorf("%+v", r)
+		t.Errorf("append with an unknown outcome = %+v, want ExitOutcomeUnknown with 'appended 0 records'", r)
 	}
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
 	// Set a retry delay longer than --timeout. No retry is then in flight at the timeout, so the
 	// append is known to have failed.
 	c.cluster.SetRetryAfter(5 * time.Second)
 	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitFailed {
-		t.Errorf("%+v", r)
+		t.Errorf("append without a leader = %+v, want ExitFailed", r)
 	}
 }
 
@@ -303,7 +303,7 @@ func TestAppendStopsAtOversizedLine(t *testing.T) {
 	for _, size := range []int{1001, records.LineBufferBytes + 1, 3 * records.LineBufferBytes} {
 		r := c.run(strings.NewReader("ok\n"+strings.Repeat("x", size)+"\nnever\n"), "append", "t")
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 2") || !strings.Contains(r.stderr, "appended 1 records") {
-			t.Errorf("%d bytes: %+v", size, r)
+			t.Errorf("append with an oversized line of %d bytes = %+v, want ExitFailed at line 2 and 1 record appended", size, r)
 		}
 	}
 }
@@ -326,7 +326,7 @@ func TestReadSucceedsWithClosedStdout(t *testing.T) {
 	c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
 	for _, args := range [][]string{{"read", "t"}, {"read", "t", "--follow"}, {"read", "t", "--follow", "--partition", "0"}} {
 		if r := c.runWithClosedStdout(nil, args...); r.exitCode != cli.ExitOK || r.stderr != "" {
-			t.Errorf("mrctl %v: %+v", args, r)
+			t.Errorf("mrctl %v with stdout closed = %+v, want ExitOK and empty stderr", args, r)
 		}
 	}
 }
@@ -334,11 +334,11 @@ func TestReadSucceedsWithClosedStdout(t *testing.T) {
 func TestHealthExitCodeIgnoresClosedStdout(t *testing.T) {
 	c := startCluster(t, 2)
 	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitOK {
-		t.Errorf("healthy: %+v", r)
+		t.Errorf("cluster health with stdout closed = %+v, want ExitOK", r)
 	}
 	c.cluster.StopNode(2)
 	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitCheckFailed {
-		t.Errorf("unhealthy: %+v", r)
+		t.Errorf("cluster health with stdout closed and a stopped node = %+v, want ExitCheckFailed", r)
 	}
 }
 
@@ -356,13 +356,13 @@ func TestAppendExitCodeWhenStdoutIsClosed(t *testing.T) {
 		return clienttest.None
 	})
 	if r := c.runWithClosedStdout(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "appended 3000 records") {
-		t.Errorf("all of it: %+v", r)
+		t.Errorf("append --receipt with stdout closed and stdin fully read = %+v, want ExitOK and 3000 records appended", r)
 	}
 	in, feed := io.Pipe()
 	defer feed.Close()
 	go fmt.Fprintln(feed, "one") // stdin stays open after this line
 	if r := c.runWithClosedStdout(in, "append", "t", "--receipt"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
-		t.Errorf("a part of it: %+v", r)
+		t.Errorf("append --receipt with stdout closed and stdin open = %+v, want ExitFailed with 'before the end of stdin' and 1 record appended", r)
 	}
 }
 
@@ -379,7 +379,7 @@ func TestAppendInterruptWhileReadingStdin(t *testing.T) {
 	var out, stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", c.cluster.Addrs()[0], "append", "t"}, in, &out, &stderr)
 	if code != cli.ExitFailed && code != cli.ExitOutcomeUnknown {
-		t.Errorf("exit %d: %s", code, stderr.String())
+		t.Errorf("interrupted append exited with %d, want ExitFailed or ExitOutcomeUnknown; stderr: %s", code, stderr.String())
 	}
 }
 
@@ -397,12 +397,12 @@ func TestOutputColumnsAndJSONFields(t *testing.T) {
 		"9 2 appends 3 120 2023-11-14T22:13:20.000Z":                      "group describe 1",
 	} {
 		if out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " "); !strings.Contains(out, columns) {
-			t.Errorf("mrctl %s: %s", args, out)
+			t.Errorf("mrctl %s printed %q, want it to contain %q", args, out, columns)
 		}
 	}
 	var desc topic.Description
 	if err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "orders", "-o", "json")), &desc); err != nil || len(desc.Partitions) != 2 || len(desc.Partitions[1].Replicas) != 3 {
-		t.Errorf("describe: %+v, %v", desc, err)
+		t.Errorf("topic describe = %+v, %v, want 2 partitions with 3 replicas", desc, err)
 	}
 	for args, want := range map[string]string{
 		"cluster status":  `"leaderless":[],"under_replicated":[]`,
@@ -417,7 +417,7 @@ func TestOutputColumnsAndJSONFields(t *testing.T) {
 			fields = append(fields, "1")
 		}
 		if out := c.mustRun("", fields...); !strings.Contains(out, want) {
-			t.Errorf("mrctl %s: %s", args, out)
+			t.Errorf("mrctl %s -o json printed %s, want it to contain %s", args, out, want)
 		}
 	}
 }

@@ -17,7 +17,7 @@ func suggestedArgs(t *testing.T, text, prefix, suffix string) []string {
 	rest, _, _ = strings.Cut(rest, suffix)
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", `mrctl() { printf '%s\000' "$@"; }; `+prefix+rest).CombinedOutput()
 	if !found || err != nil {
-		t.Fatalf("no valid command %q in %q: %v: %s", prefix, text, err, out)
+		t.Fatalf("message %q lacks a valid shell command that starts with %q; sh returned %v: %s", text, prefix, err, out)
 	}
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
@@ -39,16 +39,16 @@ func TestSuggestedCommandsRunInShell(t *testing.T) {
 		describe := suggestedArgs(t, g.runAs("", "", "", "group", "describe", "--", group).stderr, "mrctl consumer describe", "\n")
 		denied := g.runAs(user, password, "", describe...)
 		if denied.exitCode != cli.ExitAccessDenied || describe[len(describe)-1] != group {
-			t.Fatalf("%q: %+v", describe, denied)
+			t.Fatalf("suggested command %q = %+v, want ExitAccessDenied and last argument %q", describe, denied, group)
 		}
 		g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", " (NOT_ALLOWED)")...)
 		if r := g.runAs(user, password, "", describe...); r.exitCode != cli.ExitOK {
-			t.Errorf("%q after the suggested ACL was added: %+v", describe, r)
+			t.Errorf("mrctl %q after adding the suggested ACL = %+v, want ExitOK", describe, r)
 		}
 	}
 	for line := range strings.Lines(g.runAsRoot("acl", "list")) {
 		if out := g.runAsRoot(suggestedArgs(t, line, "mrctl acl", "\n")...); !strings.Contains(out, "there already") {
-			t.Errorf("%s creates another ACL: %s", line, out)
+			t.Errorf("running the listed command %q printed %q, want it to report an existing ACL", line, out)
 		}
 	}
 }
@@ -70,13 +70,13 @@ func TestConsumerOutputEscapesControlCharacters(t *testing.T) {
 	} {
 		r := c.run(nil, tt.args...)
 		if out := r.stdout + r.stderr; strings.Count(out, escaped) != tt.wantCount || strings.ContainsAny(out, "\x1b\r") {
-			t.Errorf("%q prints %q", tt.args, out)
+			t.Errorf("mrctl %q printed %q, want the escaped name %d times and no raw ESC or CR", tt.args, out, tt.wantCount)
 		}
 	}
 	if r := c.run(nil, "topic", "list", "--\x1b[2J"); !strings.Contains(r.stderr, `--\x1b[2J`) {
-		t.Errorf("an error is not escaped: %q", r.stderr)
+		t.Errorf("topic list with ESC in a flag name printed %q, want the ESC escaped", r.stderr)
 	}
 	if out := c.mustRun("", "consumer", "list", "-o", "json"); !strings.Contains(out, `"a\nb\tc\u001b[2J\r"`) {
-		t.Errorf("JSON does not have the exact name: %s", out)
+		t.Errorf("consumer list -o json printed %s, want the exact group name %q", out, name)
 	}
 }

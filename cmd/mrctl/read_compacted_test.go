@@ -51,6 +51,6 @@ func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 	var stderr bytes.Buffer
 	code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t"}, nil, out, &stderr)
 	if rest := strings.TrimPrefix(out.written.String(), large); code != cli.ExitOK || rest != "\nnew\n" {
-		t.Errorf("exit code %d, output %.100q, %s", code, rest, &stderr)
+		t.Errorf("read during compaction: exit code %d, output after partition 0 %.100q, want ExitOK and the value 'new'; stderr: %s", code, rest, &stderr)
 	}
 }

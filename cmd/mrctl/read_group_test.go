@@ -37,14 +37,14 @@ func TestReadWithGroupResumesAtCommit(t *testing.T) {
 			c.mustRun("x", "append", "t")
 		}
 		if out := c.mustRun("", append([]string{"read", "t", "--group", "g"}, strings.Fields(step.args)...)...); out != step.out {
-			t.Errorf("%s: %q", step.args, out)
+			t.Errorf("read --group g %s printed %q, want %q", step.args, out, step.out)
 		}
 	}
 	if at := c.committedOffset(); at != "11" {
-		t.Errorf("committed: %s", at)
+		t.Errorf("committed offset after all reads = %s, want 11", at)
 	}
 	if out := c.mustRun("", "read", "t", "--group", "other", "--from", "end"); out != "" {
-		t.Errorf("from the end: %q", out)
+		t.Errorf("read --from end with a new group printed %q, want no output", out)
 	}
 }
 
@@ -72,7 +72,7 @@ func (c *cliFixture) runPipedToHead(n int, args ...string) string {
 	var stderr bytes.Buffer
 	code := run(context.WithoutCancel(c.Context()), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), nil, w, &stderr)
 	if err := w.Close(); code != cli.ExitOK || stderr.Len() > 0 || err != nil {
-		c.Errorf("mrctl %q exits with %d: %s%v", args, code, stderr.String(), err)
+		c.Errorf("mrctl %q: exit code %d, stderr %q, pipe Close() = %v, want ExitOK and no errors", args, code, stderr.String(), err)
 	}
 	return <-got
 }
@@ -92,7 +92,7 @@ func TestReadCommitsOnlyWhatPipeConsumed(t *testing.T) {
 		}
 		got := c.runPipedToHead(step.lines, args...)
 		if !strings.HasPrefix(got, step.first) || !strings.HasSuffix(got, step.last) || c.committedOffset() != step.after {
-			t.Errorf("%d lines: %q; committed %s", step.lines, got, c.committedOffset())
+			t.Errorf("read --group | head -%d printed %q and committed offset %s, want %q to %q and offset %s", step.lines, got, c.committedOffset(), step.first, step.last, step.after)
 		}
 	}
 }
@@ -108,7 +108,7 @@ func TestReadWithGroupRejectsConflictingFlags(t *testing.T) {
 		"--group=":                "needs a consumer group name",
 	} {
 		if r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, want) {
-			t.Errorf("%s: %+v", args, r)
+			t.Errorf("read %s = %+v, want ExitUsage with %q", args, r, want)
 		}
 	}
 }

@@ -30,11 +30,11 @@ func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 		lines := bufio.NewScanner(out)
 		for _, want := range []string{"2", "3"} {
 			if !lines.Scan() || lines.Text() != want {
-				t.Errorf("%v: %q, want %q", args, lines.Text(), want)
+				t.Errorf("read --from 5 --follow %v printed %q, want %q", args, lines.Text(), want)
 			}
 		}
 		if code := <-ended; code != cli.ExitOK || stderr.Len() > 0 {
-			t.Errorf("%v: exit %d: %s", args, code, stderr.String())
+			t.Errorf("read --follow %v: exit code %d, stderr %q, want ExitOK and empty stderr", args, code, stderr.String())
 		}
 	}
 }
@@ -76,7 +76,7 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 	}}
 	code := run(c.Context(), []string{"--addr", c.cluster.Addrs()[0], "read", "t"}, nil, &stdout, &stderr)
 	if want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"; code != cli.ExitOK || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
-		t.Errorf("exit %d, %d bytes, %q, want %q", code, stdout.Len(), stderr.String(), want)
+		t.Errorf("read overtaken by retention: exit code %d, %d bytes, stderr %q, want ExitOK, 2 records and %q", code, stdout.Len(), stderr.String(), want)
 	}
 }
 
@@ -96,13 +96,13 @@ func TestReadFollowExitsWhenStdoutCloses(t *testing.T) {
 		ended <- run(ctx, []string{"--addr", c.cluster.Addrs()[0], "read", "t", "--follow"}, nil, out, io.Discard)
 	}()
 	if line, err := bufio.NewReader(in).ReadString('\n'); err != nil || line != "one\n" {
-		t.Errorf("%q, %v", line, err)
+		t.Errorf("first line of read --follow = %q, %v, want %q", line, err, "one\n")
 	}
 	if err := in.Close(); err != nil { // close the pipe early, like "mrctl read | head -1"
 		t.Error(err)
 	}
 	if code := <-ended; code != cli.ExitOK {
-		t.Errorf("exit %d", code)
+		t.Errorf("read --follow exited with %d after stdout closed, want ExitOK", code)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestReadJSONDoesNotEscapeHTML(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	c.mustRun("<a&b>\n", "append", "t", "--key", "<k>")
 	if got := c.mustRun("", "read", "t", "--print", "json"); !strings.Contains(got, `"key":"<k>","value":"<a&b>"`) {
-		t.Errorf("got %s", got)
+		t.Errorf("read --print json printed %s, want key <k> and value <a&b> unescaped", got)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestReadPositionFlagsIgnoreCase(t *testing.T) {
 	c.mustRun("a\nb\n", "append", "t")
 	for _, args := range [][]string{{"--from", "start", "--to", "end"}, {"--from", "START", "--to", "End"}, {"--from", "1h"}} {
 		if out := c.mustRun("", append([]string{"read", "t"}, args...)...); out != "a\nb\n" {
-			t.Errorf("%q reads %q", args, out)
+			t.Errorf("read %q printed %q, want records a and b", args, out)
 		}
 	}
 }

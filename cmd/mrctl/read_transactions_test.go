@@ -38,11 +38,11 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 		var stdout, stderr bytes.Buffer
 		code := run(ctx, append([]string{"--addr", cluster.Configs[1].ClientAddr}, strings.Fields(tt.command)...), nil, &stdout, &stderr)
 		if got := collapseSpaces(stdout.String()); code != cli.ExitOK || got != tt.want {
-			t.Errorf("mrctl %s: exit code %d, output %q, want %q; %s", tt.command, code, got, tt.want, &stderr)
+			t.Errorf("mrctl %s: exit code %d, output %q, want ExitOK and %q; stderr: %s", tt.command, code, got, tt.want, &stderr)
 		}
 	}
 	var out bytes.Buffer
 	if code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t", "--group", "b", "--uncommitted"}, nil, &out, &out); code != cli.ExitUsage {
-		t.Errorf("--group with --uncommitted: exit code %d; %s", code, &out)
+		t.Errorf("read --group --uncommitted exited with %d, want ExitUsage; output: %s", code, &out)
 	}
 }

@@ -107,7 +107,7 @@ func TestRebalanceUsageErrors(t *testing.T) {
 	for _, args := range []string{"cluster rebalance --pause --resume", "node can-stop", "node can-stop 1 2", "node can-stop 1 --rack a", "node can-stop --rack=",
 		"partition unpin", "partition unpin t x", "partition unpin t 0 1"} {
 		if r := c.run(nil, strings.Fields(args)...); r.exitCode != cli.ExitUsage {
-			t.Errorf("mrctl %s: %+v", args, r)
+			t.Errorf("mrctl %s = %+v, want ExitUsage", args, r)
 		}
 	}
 }

@@ -17,12 +17,12 @@ func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
 		t.Helper()
 		var desc topic.Description
 		if err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "t", "-o", "json")), &desc); err != nil || fmt.Sprint(desc.Partitions[0].Replicas) != want {
-			t.Fatalf("replicas are not on %s: %+v, %v", want, desc, err)
+			t.Fatalf("topic describe = %+v, %v, want partition 0 on nodes %s", desc, err, want)
 		}
 	}
 	r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
 	if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
-		t.Fatalf("%+v", r)
+		t.Fatalf("partition move from 3 replicas to 1 = %+v, want ExitUsage with both replica counts and a --fewer-copies hint", r)
 	}
 	c.mustRun("", "partition", "move", "t", "0", "--to", "3,2,1")
 	on("[3 2 1]")
@@ -40,10 +40,10 @@ func TestTopicAlterReplicationFactor(t *testing.T) {
 	c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
 	r := c.run(nil, "topic", "alter", "t", "--replicas", "2", "--retention", "1h", "-o", "json")
 	if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.exitCode != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
-		t.Fatalf("%+v, want %s", r, want)
+		t.Fatalf("topic alter --replicas 2 = %+v, want ExitOK, '2 of 2 partitions have 2 replicas' and stdout %s", r, want)
 	}
 	if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
-		t.Fatalf("%+v", r)
+		t.Fatalf("topic alter --replicas 0 = %+v, want ExitUsage", r)
 	}
 	// Move the partition to 3 replicas, one more than the topic's replication factor.
 	c.mustRun("", "partition", "move", "t", "1", "--to", "3,2,1")
@@ -55,12 +55,12 @@ func TestTopicAlterCannotReducePartitions(t *testing.T) {
 	c := startCluster(t, 1)
 	c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "1", "--retention", "1h")
 	if out := c.mustRun("", "topic", "alter", "t", "--partitions", "5", "-o", "json"); out != `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"partitions":5}`+"\n" {
-		t.Error(out)
+		t.Errorf("topic alter --partitions 5 printed %s, want 5 partitions and the 1h retention unchanged", out)
 	}
 	c.mustRun("x\n", "append", "t", "--partition", "4")
 	for n, want := range map[string]int{"5": cli.ExitOK, "4": cli.ExitFailed, "0": cli.ExitUsage} {
 		if r := c.run(nil, "topic", "alter", "t", "--partitions", n); r.exitCode != want {
-			t.Errorf("%s partitions: %+v", n, r)
+			t.Errorf("topic alter --partitions %s with 5 partitions = %+v, want exit code %d", n, r, want)
 		}
 	}
 }
@@ -70,13 +70,13 @@ func TestMoveCancelRejectsOtherFlags(t *testing.T) {
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	for _, more := range [][]string{{"--to", "1"}, {"--fewer-copies"}} {
 		if r := c.run(nil, append([]string{"partition", "move", "t", "0", "--cancel"}, more...)...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--cancel") {
-			t.Errorf("with %v: %+v", more, r)
+			t.Errorf("partition move --cancel %v = %+v, want ExitUsage naming --cancel", more, r)
 		}
 	}
 	if r := c.run(nil, "partition", "move", "t", "0"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
-		t.Errorf("%+v", r)
+		t.Errorf("partition move without flags = %+v, want ExitUsage with 'needs --to or --cancel'", r)
 	}
 	if out := c.mustRun("", "partition", "move", "t", "0", "--cancel"); !strings.Contains(out, "NOT MOVING") || !strings.Contains(out, "[1 2 3]") {
-		t.Errorf("no move in progress: %s", out)
+		t.Errorf("partition move --cancel with no move in progress printed %q, want NOT MOVING and replicas [1 2 3]", out)
 	}
 }

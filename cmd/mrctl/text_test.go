@@ -30,10 +30,10 @@ func TestAppendTextConvertsToUTF8(t *testing.T) {
 		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
 		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.exitCode != cli.ExitOK || r.stderr != "appended 3 records\n" {
-			t.Errorf("%s: %+v", name, r)
+			t.Errorf("append --input text (%s) = %+v, want ExitOK and only 'appended 3 records' in stderr", name, r)
 		}
 		if got := c.mustRun("", "read", "t", "--print", "offset,key,value"); got != want {
-			t.Errorf("%s: %q, want %q", name, got, want)
+			t.Errorf("read after append --input text (%s) printed %q, want %q", name, got, want)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestAppendTextRejectsInvalidEncoding(t *testing.T) {
 	} {
 		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text")
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
-			t.Errorf("%s: %+v", name, r)
+			t.Errorf("append --input text (%s) = %+v, want ExitFailed with a line number and 'input must be UTF-8 text'", name, r)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 			r := c.run(strings.NewReader(tt.stdin), append([]string{"append", "t"}, args...)...)
 			warnings, _, _ := strings.Cut(r.stderr, "appended ")
 			if wants := tt.warning != "" && len(args) == 0; r.exitCode != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants || !wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
-				t.Errorf("%q %v: %+v, want %q", tt.stdin, args, r, tt.warning)
+				t.Errorf("append %v with stdin %q = %+v, want ExitOK and only the warning %q (none with --input bytes)", args, tt.stdin, r, tt.warning)
 			}
 		}
 		stored := tt.stdin
@@ -80,7 +80,7 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 			stored += "\n"
 		}
 		if got := c.mustRun("", "read", "t"); got != stored+stored {
-			t.Errorf("%q comes back as %q", tt.stdin, got)
+			t.Errorf("read after appending %q twice printed %q, want %q", tt.stdin, got, stored+stored)
 		}
 	}
 }
@@ -95,11 +95,11 @@ func TestAppendTextWarnsAboutCROnlyLineEndings(t *testing.T) {
 		{"a\rb\r", cli.ExitOK}, {encodeUTF16("a\rb", "\xff\xfe"), cli.ExitOK}, {strings.Repeat("a\r", 5<<20), cli.ExitFailed},
 	} {
 		if r := c.run(strings.NewReader(tt.stdin), "append", "t", "--input", "text"); r.exitCode != tt.exitCode || strings.Count(r.stderr, "CR-only line endings") != 1 {
-			t.Errorf("%.20q: %+v", tt.stdin, r)
+			t.Errorf("append --input text with stdin %.20q = %+v, want exit code %d and one CR-only warning", tt.stdin, r, tt.exitCode)
 		}
 	}
 	if got := c.mustRun("", "read", "t"); got != "a\rb\na\rb\n" {
-		t.Errorf("stored %q", got)
+		t.Errorf("read printed %q, want %q", got, "a\rb\na\rb\n")
 	}
 }
 
@@ -108,10 +108,10 @@ func TestAppendKeySeparatorRejectsUTF16(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	stdin := encodeUTF16("k:v\nk:w\n", "\xff\xfe")
 	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
-		t.Errorf("%+v", r)
+		t.Errorf("append --key-separator with UTF-16 input = %+v, want ExitFailed with 'cannot split UTF-16' and 0 records appended", r)
 	}
 	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.exitCode != cli.ExitOK {
-		t.Errorf("with --input bytes: %+v", r)
+		t.Errorf("append --key-separator --input bytes with UTF-16 input = %+v, want ExitOK", r)
 	}
 }
 
@@ -122,9 +122,9 @@ func TestAppendKeySeparatorAcceptsTab(t *testing.T) {
 		c.mustRun("k\tv\n", "append", "t", "--key-separator", separator)
 	}
 	if got := c.mustRun("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
-		t.Errorf("got %q", got)
+		t.Errorf("read --print key,value printed %q, want 3 records with key k and value v", got)
 	}
 	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
-		t.Errorf("another separator: %+v", r)
+		t.Errorf("append with a key separator absent from the input = %+v, want ExitOK and a warning about it", r)
 	}
 }

@@ -51,7 +51,7 @@ func TestTopicCompactionCommands(t *testing.T) {
 	}
 	// Only --tombstone makes an empty value null.
 	if _, output := mrctl("", "read t --print json"); !strings.Contains(output, `"key":"b","value":""`) || !strings.Contains(output, `"key":"c","value":null`) {
-		t.Errorf("want an empty value for b and a tombstone for c: %s", output)
+		t.Errorf("read printed %s, want an empty value for b and a tombstone for c", output)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestTopicSettingsFailOnOlderRelease(t *testing.T) {
 	c.cluster.SetPlainOnly(true)
 	for _, args := range []string{"create a --config segment.ms=1", "create b --config cleanup.policy=compact", "alter a --config segment.ms=1", "alter b --compaction on"} {
 		if r := c.run(nil, strings.Fields("topic "+args)...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "earlier release") {
-			t.Errorf("mrctl topic %s: %+v", args, r)
+			t.Errorf("mrctl topic %s on an old cluster = %+v, want ExitFailed with 'earlier release'", args, r)
 		}
 	}
 }

@@ -42,10 +42,10 @@ func TestTopicCreateDefaults(t *testing.T) {
 		r := c.run(nil, strings.Fields("topic create t "+tt.flags)...)
 		notice := fmt.Sprintf("partition count %d and replication factor %d\n", tt.partitions, tt.replicas)
 		if r.exitCode != cli.ExitOK || collapseSpaces(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
-			t.Errorf("%+v: %+v", tt, r)
+			t.Errorf("topic create %s on %d nodes = %+v, want ExitOK, status OK and the notice %q", tt.flags, tt.nodes, r, notice)
 		}
 		if got := c.mustRun("", "topic", "describe", "t", "-o", "json"); strings.Count(got, `"partition":`) != tt.partitions {
-			t.Errorf("%+v: %s", tt, got)
+			t.Errorf("case %+v: topic describe printed %s, want %d partitions", tt, got, tt.partitions)
 		}
 	}
 }
@@ -72,10 +72,10 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 			}
 			g := &authFixture{T: t, addr: cluster.Nodes[1].ClientAddr()}
 			if r := g.runAs("", "", "", "topic", "create", "manual"); r.exitCode != cli.ExitOK {
-				t.Fatalf("%+v", r)
+				t.Fatalf("topic create without flags = %+v, want ExitOK", r)
 			}
 			if got := parsePartitionsAndReplicas(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
-				t.Errorf("partitions x replicas: %v", got)
+				t.Errorf("topic list shows partitions x replicas %v, want the same for topics auto and manual", got)
 			}
 		})
 	}
@@ -90,10 +90,10 @@ func TestTopicCreateWithoutStatusPermission(t *testing.T) {
 	password := g.writeFile("app", g.runAsRoot("user", "create", "app", "--generate"))
 	g.runAsRoot("acl", "allow", "User:app", "create", "topic:t")
 	if r := g.runAs("app", password, "", "topic", "create", "t"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "set a lower one with --replicas") {
-		t.Errorf("without --replicas: %+v", r)
+		t.Errorf("topic create without permission to count nodes = %+v, want ExitAccessDenied with a --replicas hint", r)
 	}
 	if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.exitCode != cli.ExitOK {
-		t.Errorf("with --replicas: %+v", r)
+		t.Errorf("topic create --replicas 1 = %+v, want ExitOK", r)
 	}
 }
 
@@ -104,15 +104,15 @@ func TestCreateIfNotExists(t *testing.T) {
 	g.runAsRoot("topic", "create", "t", "--partitions=1", "--if-not-exists")
 	g.runAsRoot("user", "create", "app", "--new-password-file", first, "--read=t", "--if-not-exists")
 	if got := collapseSpaces(g.runAsRoot("topic", "create", "t", "--partitions=2", "--if-not-exists")); got != "TOPIC STATUS t EXISTS" {
-		t.Errorf("existing topic: %q", got)
+		t.Errorf("second topic create --if-not-exists printed %q, want 'TOPIC STATUS t EXISTS'", got)
 	}
 	if got := collapseSpaces(g.runAsRoot("user", "create", "app", "--new-password-file", second, "--if-not-exists")); got != "USER STATUS app exists" {
-		t.Errorf("existing user: %q", got)
+		t.Errorf("second user create --if-not-exists printed %q, want 'USER STATUS app exists'", got)
 	}
 	if got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout); !strings.HasPrefix(got["t"], "1") {
-		t.Errorf("partitions x replicas: %v", got)
+		t.Errorf("topic list shows partitions x replicas %v, want t to keep 1 partition", got)
 	}
 	if r := g.runAs("app", first, "", "topic", "create", "other", "--if-not-exists"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("--if-not-exists hid another error: %+v", r)
+		t.Errorf("topic create --if-not-exists without an ACL = %+v, want ExitAccessDenied", r)
 	}
 }

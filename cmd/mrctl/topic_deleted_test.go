@@ -15,18 +15,18 @@ func TestTopicUndeleteRestoresRecords(t *testing.T) {
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.mustRun("a\nb\n", "append", "t")
 	if r := c.run(nil, "topic", "delete", "t"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
-		t.Fatalf("%+v", r)
+		t.Fatalf("topic delete = %+v, want ExitOK, status DELETED and a hint to undelete within 24h", r)
 	}
 	var list []topic.DeletedTopicSummary
 	if err := json.Unmarshal([]byte(c.mustRun("", "topic", "list", "--deleted", "-o", "json")), &list); err != nil || len(list) != 1 || list[0].Name != "t" || list[0].UndeleteDeadline == "" {
-		t.Fatalf("%v %+v", err, list)
+		t.Fatalf("topic list --deleted = %+v, %v, want only t, with an undelete deadline", list, err)
 	}
 	c.mustRun("", "topic", "undelete", "t")
 	if got := c.mustRun("", "read", "t"); got != "a\nb\n" {
-		t.Errorf("read %q", got)
+		t.Errorf("read after undelete printed %q, want records a and b", got)
 	}
 	if r := c.run(nil, "topic", "undelete", "t"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
-		t.Errorf("again: %+v", r)
+		t.Errorf("second topic undelete = %+v, want ExitFailed with 'no deleted topic named t'", r)
 	}
 }
 
@@ -38,14 +38,14 @@ func TestTopicUndeleteUnderNewName(t *testing.T) {
 	}
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	if r := c.run(nil, "topic", "undelete", "t"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
-		t.Fatalf("%+v", r)
+		t.Fatalf("topic undelete with the name in use = %+v, want ExitFailed with TOPIC_EXISTS", r)
 	}
 	if out := c.mustRun("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(out, "u") {
-		t.Errorf("%s", out)
+		t.Errorf("topic undelete --as u printed %q, want the name u", out)
 	}
 	c.mustRun("", "topic", "undelete", "--id", "1", "--as", "first")
 	if out := c.mustRun("", "topic", "list"); !strings.Contains(out, "first") || !strings.Contains(out, "u") {
-		t.Errorf("%s", out)
+		t.Errorf("topic list printed %q, want the undeleted topics first and u", out)
 	}
 }
 
@@ -58,20 +58,20 @@ func TestTopicDeleteWithNowFlagIsPermanent(t *testing.T) {
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.mustRun("", "topic", "delete", "t", "--now")
 	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Count(out, "\nt ") != 2 {
-		t.Fatalf("there should be two left:\n%s", out)
+		t.Fatalf("topic list --deleted after delete --now printed:\n%s\nwant only the 2 topics deleted earlier", out)
 	}
 	c.mustRun("", "topic", "delete", "--now", "--id", "1")
 	// Permanently removes the remaining deleted topic.
 	c.mustRun("", "topic", "delete", "t", "--now")
 	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Contains(out, "\nt ") {
-		t.Errorf("left:\n%s", out)
+		t.Errorf("topic list --deleted after all permanent deletions printed:\n%s\nwant no topic t", out)
 	}
 	if r := c.run(nil, "topic", "delete", "t", "--now"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
-		t.Errorf("%+v", r)
+		t.Errorf("topic delete --now of a missing topic = %+v, want ExitFailed with UNKNOWN_TOPIC", r)
 	}
 	for _, args := range [][]string{{"topic", "delete"}, {"topic", "delete", "--id", "1"}, {"topic", "delete", "t", "--id", "1", "--now"}, {"topic", "undelete"}, {"cluster", "keep-deleted", "-1h"}, {"cluster", "keep-deleted", "never"}} {
 		if r := c.run(nil, args...); r.exitCode != cli.ExitUsage {
-			t.Errorf("%v: %+v", args, r)
+			t.Errorf("mrctl %v = %+v, want ExitUsage", args, r)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestTopicUnblockAllowsAutoCreationAgain(t *testing.T) {
 		var stdout, stderr bytes.Buffer
 		code := run(t.Context(), append([]string{"--addr", addr, "topic"}, strings.Fields(step.args)...), nil, &stdout, &stderr)
 		if code != step.exitCode || strings.Join(strings.Fields(stdout.String()), " ") != step.output {
-			t.Errorf("mrctl topic %s exits with %d:\n%s%s", step.args, code, &stdout, &stderr)
+			t.Errorf("mrctl topic %s: exit code %d, stdout %q, want %d and %q; stderr: %s", step.args, code, &stdout, step.exitCode, step.output, &stderr)
 		}
 	}
 }

@@ -36,32 +36,32 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 		return runResult{code, out.String(), errs.String()}
 	}
 	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.exitCode != cli.ExitOK {
-		t.Fatal(r)
+		t.Fatalf("topic create = %+v, want ExitOK", r)
 	}
 	if r := ctl("v\n", "append", "t"); strings.Contains(r.stderr, "trace") {
-		t.Errorf("traced without --trace: %+v", r)
+		t.Errorf("append without --trace = %+v, want no trace ID", r)
 	}
 	r := ctl("v\n", "append", "t", "--trace")
 	id := regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`).FindStringSubmatch(r.stderr)
 	if r.exitCode != cli.ExitOK || id == nil || r.stdout != "" {
-		t.Fatalf("%+v", r)
+		t.Fatalf("append --trace = %+v, want ExitOK, a trace ID in stderr and empty stdout", r)
 	}
 	r = ctl("", "trace", strings.ToUpper(id[1]))
 	for _, name := range []string{"append receive", "mailbox wait", "log write", "fsync", "commit", "quorum=1", "node 1"} {
 		if !strings.Contains(r.stdout, name) {
-			t.Errorf("no %q in\n%s", name, r.stdout)
+			t.Errorf("mrctl trace output lacks %q:\n%s", name, r.stdout)
 		}
 	}
 	var tree trace.SpanTree
 	if r = ctl("", "trace", id[1], "-o", "json"); json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
-		t.Errorf("as JSON %+v", r)
+		t.Errorf("trace -o json = %+v, want the requested trace with at least 9 spans", r)
 	}
 	for _, c := range []struct {
 		id   string
 		code int
 	}{{strings.Repeat("1", 32), cli.ExitFailed}, {"abc", cli.ExitUsage}, {strings.Repeat("0", 32), cli.ExitUsage}} {
 		if r := ctl("", "trace", c.id); r.exitCode != c.code || r.stdout != "" || r.stderr == "" {
-			t.Errorf("trace %s: %+v, want exit %d", c.id, r, c.code)
+			t.Errorf("trace %s = %+v, want exit code %d and output on stderr only", c.id, r, c.code)
 		}
 	}
 }
@@ -71,13 +71,13 @@ func TestAppendLimitsTracedBatches(t *testing.T) {
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
 	r := c.run(strings.NewReader(strings.Repeat("x\n", 200)), "append", "t", "--trace", "--batch-bytes", "70")
 	if n := strings.Count(r.stderr, "trace "); r.exitCode != cli.ExitOK || n != records.TracedBatchesMax {
-		t.Errorf("%d traces, want %d: %+v", n, records.TracedBatchesMax, r)
+		t.Errorf("append --trace printed %d trace IDs, want %d and ExitOK: %+v", n, records.TracedBatchesMax, r)
 	}
 	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.exitCode != cli.ExitUsage {
-		t.Errorf("--otlp-endpoint without --trace: %+v", r)
+		t.Errorf("append --otlp-endpoint without --trace = %+v, want ExitUsage", r)
 	}
 	if r := c.run(strings.NewReader(""), "append", "t", "--trace", "--otlp-endpoint", "nowhere"); r.exitCode != cli.ExitUsage {
-		t.Errorf("an endpoint without a port: %+v", r)
+		t.Errorf("append with no port in --otlp-endpoint = %+v, want ExitUsage", r)
 	}
 }
 
@@ -108,12 +108,12 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 	r := ask(id)
 	for _, want := range []string{"2 spans, mrctl, node 3", "append            mrctl", "└ append receive  node 3", "offset=7 see trace ee FAILED: broken"} {
 		if !strings.Contains(r.stdout, want) {
-			t.Errorf("no %q in\n%s%s", want, r.stdout, r.stderr)
+			t.Errorf("trace --jaeger output lacks %q:\n%s%s", want, r.stdout, r.stderr)
 		}
 	}
 	for _, id := range []string{strings.Repeat("1", 32), strings.Repeat("2", 32)} {
 		if r := ask(id); r.exitCode != cli.ExitFailed || r.stdout != "" {
-			t.Errorf("%+v", r)
+			t.Errorf("trace %s with an HTTP error from Jaeger = %+v, want ExitFailed and empty stdout", id, r)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestUsageErrorsNameTheProblem(t *testing.T) {
 	} {
 		r := c.run(strings.NewReader(""), strings.Fields(line)...)
 		if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, want) || !strings.Contains(r.stderr, `Try "mrctl `) {
-			t.Errorf("mrctl %s: %+v, want %q", line, r, want)
+			t.Errorf("mrctl %s = %+v, want ExitUsage with %q, a help hint and empty stdout", line, r, want)
 		}
 	}
 }
@@ -37,6 +37,6 @@ func TestUsageErrorsNameTheProblem(t *testing.T) {
 func TestVersionFlagAndCommandAgree(t *testing.T) {
 	c := startCluster(t, 1)
 	if flag, command := c.mustRun("", "--version"), c.mustRun("", "version"); flag != command || !strings.HasPrefix(flag, "mrctl ") {
-		t.Errorf("%q and %q", flag, command)
+		t.Errorf("--version printed %q and version printed %q, want the same text, starting with mrctl", flag, command)
 	}
 }

@@ -58,13 +58,13 @@ func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
 		placeholders := strings.NewReplacer("NAME", name, "ROOT", g.rootPasswordFile, "NEW", newFile, "COPY", g.writeFile("copy", "first\r\n"))
 		r := g.runAs("", "", "", strings.Fields(placeholders.Replace(tt.line))...)
 		if r.exitCode != tt.exitCode || !strings.Contains(r.stderr, tt.stderr) || tt.stderr == "" && r.stderr != "" {
-			t.Errorf("%s: %+v", tt.line, r)
+			t.Errorf("mrctl %s = %+v, want exit code %d and stderr message %q", tt.line, r, tt.exitCode, tt.stderr)
 		}
 		if tt.loginFile == "" {
 			continue
 		}
 		if r := g.runAs(name, tt.loginFile, "", "topic", "list"); r.exitCode != cli.ExitOK {
-			t.Errorf("%s: the user cannot log in: %+v", tt.line, r)
+			t.Errorf("after mrctl %s, topic list as the new user = %+v, want ExitOK", tt.line, r)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
 		})
 	})
 	if got := strings.Join(shadows, ", "); got != "mrctl user create --password-file, mrctl user password --password-file" {
-		t.Errorf("flags that shadow a global flag: %s", got)
+		t.Errorf("flags that shadow a global flag = %q, want only --password-file of user create and user password", got)
 	}
 }
 
@@ -98,13 +98,13 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 	g := &authFixture{T: t, addr: c.Nodes[1].ClientAddr()}
 	lost := g.writeFile("lost", "lost")
 	if r := g.runAs("root", lost, "", "user", "delete", "root"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "last administrator") {
-		t.Fatalf("the only administrator deletes itself: %+v", r)
+		t.Fatalf("user delete of the only administrator = %+v, want ExitAccessDenied with 'last administrator'", r)
 	}
 	mustRun := func(args ...string) string {
 		t.Helper()
 		r := g.runAs("", "", "", args...)
 		if r.exitCode != cli.ExitOK {
-			t.Fatalf("mrctl %v: %+v", args, r)
+			t.Fatalf("mrctl %v = %+v, want ExitOK", args, r)
 		}
 		return r.stdout
 	}
@@ -122,12 +122,12 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 	tls := tlsfiles.Paths{CA: filepath.Join(dir, "ca.crt"), Cert: filepath.Join(dir, "node-1.crt"), Key: filepath.Join(dir, "node-1.key")}
 	restart(tls)
 	if r := g.runAs("", "", "", "user", "password", "root", "--generate"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("a client without the certificate during the recovery: %+v", r)
+		t.Errorf("password reset without the node certificate = %+v, want ExitAccessDenied", r)
 	}
 	g.rootPasswordFile = g.writeFile("new", mustRun("--tls-ca", tls.CA, "--tls-cert", tls.Cert, "--tls-key", tls.Key, "user", "password", "root", "--generate"))
 	restart(tlsfiles.Paths{})
 	g.runAsRoot("acl", "list")
 	if r := g.runAs("root", lost, "", "acl", "list"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("the lost password still works: %+v", r)
+		t.Errorf("acl list with the old password = %+v, want ExitAccessDenied", r)
 	}
 }

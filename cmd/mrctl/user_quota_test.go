@@ -23,17 +23,17 @@ func TestUserQuotaSetsAppendAndReadSeparately(t *testing.T) {
 	} {
 		out := g.runAsRoot(append([]string{"user", "quota"}, strings.Fields(c.args)...)...)
 		if got := strings.Join(strings.Fields(out)[2:], " "); got != c.want {
-			t.Errorf("mrctl user quota %s: %s, want %s", c.args, got, c.want)
+			t.Errorf("mrctl user quota %s printed %q, want %q", c.args, got, c.want)
 		}
 	}
 	list := strings.Join(strings.Fields(g.runAsRoot("user", "list")), " ")
 	if want := "billing password 0 10MB/s 1MB/s (default) root password 0 unlimited 1MB/s (default)"; !strings.HasSuffix(list, want) {
-		t.Errorf("listed: %s, want %s", list, want)
+		t.Errorf("user list printed %q, want suffix %q", list, want)
 	}
 	// The cases are independent, so their order does not matter.
 	for args, want := range map[string]int{"": cli.ExitUsage, "billing --all": cli.ExitUsage, "--all --read default": cli.ExitUsage, "billing --append 0 --read x": cli.ExitUsage, "nobody --append 1MB": cli.ExitFailed} {
 		if r := g.runAs("root", g.rootPasswordFile, "", append([]string{"user", "quota"}, strings.Fields(args)...)...); r.exitCode != want {
-			t.Errorf("mrctl user quota %s: %+v, want %d", args, r, want)
+			t.Errorf("mrctl user quota %s = %+v, want exit code %d", args, r, want)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestS3FlagsOverrideEnvironment(t *testing.T) {
 		}
 		c, err := f.bucketConfig("s3://logs")
 		if (err != nil) != tt.invalid || c.AccessKey != tt.key || c.CredentialsFile != tt.file || c.UseRole != tt.useRole || c.Addressing != tt.addressing {
-			t.Errorf("%s: key %q, file %q, role %v, addressing %v, %v", tt.arg, c.AccessKey, c.CredentialsFile, c.UseRole, c.Addressing, err)
+			t.Errorf("bucketConfig() with %s = key %q, file %q, role %v, addressing %v, %v, want %+v", tt.arg, c.AccessKey, c.CredentialsFile, c.UseRole, c.Addressing, err, tt)
 		}
 	}
 }
@@ -49,6 +49,6 @@ func TestUntilFlagIsNeverZeroTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	if until, err := parseUntilFlag(cmd, earliest); err == nil && until.IsZero() {
-		t.Error("--until is ignored")
+		t.Errorf("parseUntilFlag(%q) = the zero time (no limit), want a nonzero time or an error", earliest)
 	}
 }

@@ -91,17 +91,17 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 		t.Fatal(err)
 	}
 	if fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
-		t.Errorf("waits: %v\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
+		t.Errorf("the scheduler waited %v, want 0s then 5 times 1h, and 6 output lines including a backup of 10 new records:\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
 	}
 	m, err := backup.Load(dir)
 	if err != nil || len(m.Points) != 4 {
-		t.Errorf("%+v, %v", m, err)
+		t.Errorf("backup.Load() = %+v, %v, want 4 restore points", m, err)
 	}
 	// After a restart, the scheduler must wait until the next hourly backup is due instead of
 	// making a backup immediately.
 	n = newTestScheduler(t, c, dir, 1)
 	if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
-		t.Errorf("%v, waits: %v\n%s", err, n.waitDurations, n.stderr.String())
+		t.Errorf("run() after a restart = %v with waits %v, want nil, one 1h wait and the next due time in stderr:\n%s", err, n.waitDurations, n.stderr.String())
 	}
 }
 
@@ -118,7 +118,7 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 	n := newTestScheduler(t, c, dir, 5)
 	n.Timeout = 50 * time.Millisecond
 	if err := n.backupScheduler.run(n.cmd.Context()); err == nil || len(n.waitDurations) != 1 {
-		t.Fatalf("the first: %v, waits: %v", err, n.waitDurations)
+		t.Fatalf("run() with a failing first backup = %v with waits %v, want an error after one wait", err, n.waitDurations)
 	}
 	leaderless = false
 	n = newTestScheduler(t, c, dir, 5)
@@ -131,9 +131,9 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 		}
 	}
 	if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
-		t.Errorf("%v, waits: %v\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
+		t.Errorf("run() with two failing backups = %v with waits %v, want nil and waits 0s, 1h, 1m, 2m, then 57m or 1h:\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
 	}
 	if stderr := n.stderr.String(); strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
-		t.Error(stderr)
+		t.Errorf("the scheduler logged %q, want 2 failed backups and a retry time", stderr)
 	}
 }

@@ -20,13 +20,13 @@ func FuzzAddrFlag(f *testing.F) {
 		if err != nil {
 			var u usageError
 			if !errors.As(err, &u) {
-				t.Errorf("%q: %v", s, err)
+				t.Errorf("OpenClient(--addr %q) = %v, want nil or a usageError", s, err)
 			}
 			return
 		}
 		for part := range strings.SplitSeq(s, ",") {
 			if part = strings.TrimSpace(part); part == "" || !strings.Contains(part, ":") {
-				t.Errorf("%q has address %q", s, part)
+				t.Errorf("OpenClient(--addr %q) accepted %q, want an error because it is not host:port", s, part)
 			}
 		}
 		if err := c.Close(); err != nil {
@@ -41,7 +41,7 @@ func TestLoggerFormatsClientMessages(t *testing.T) {
 	o.newClientLogger().Warn("multiraftd: no node is reachable; retrying", "call", "read t/0", "for", 3*time.Second)
 	o.newClientLogger().Info("multiraftd: the cluster is reachable again")
 	if want := "mrctl: no node is reachable; retrying: call read t/0, for 3s\nmrctl: the cluster is reachable again\n"; stderr.String() != want {
-		t.Errorf("%q, want %q", stderr.String(), want)
+		t.Errorf("the client logger wrote %q, want %q", stderr.String(), want)
 	}
 }
 
@@ -50,10 +50,10 @@ func TestPasswordPromptsAtTerminal(t *testing.T) {
 	o := &Options{OutputFormat: "text", PromptPassword: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
 	o.Login.User = "ada"
 	if password, err := o.resolvePassword(t.Context()); password != "y" || err != nil {
-		t.Errorf("%q, %v", password, err)
+		t.Errorf("resolvePassword() = %q, %v, want the typed password y", password, err)
 	}
 	o.PromptPassword = func(context.Context, string) (string, error) { return "", ErrNoTerminal }
 	if _, err := o.resolvePassword(t.Context()); ExitCode(err) != ExitUsage {
-		t.Errorf("without a terminal: %v", err)
+		t.Errorf("resolvePassword() without a terminal = %v, want a usage error", err)
 	}
 }

@@ -18,7 +18,7 @@ func TestRebalanceTextTruncatesLongLists(t *testing.T) {
 	newRebalanceStatus(resp).writeText(&out)
 	for _, want := range []string{"Planned moves:\t5000 (7000.0 MB)\n", " p/19 and 1980 more\n", "t\t19\t1\t4\t1.4 MB\treplica_count\tplanned\nand 4980 more planned\n"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("no %q in:\n%s", want, &out)
+			t.Errorf("writeText() output lacks %q:\n%s", want, &out)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestRebalanceDescribesEachState(t *testing.T) {
 		{func() { s.WaitingForNodes = []uint64{2} }, "waiting for nodes [2]"},
 	} {
 		if step.change(); !strings.HasPrefix(s.describeState(), step.want) {
-			t.Errorf("got %q, want %q", s.describeState(), step.want)
+			t.Errorf("describeState() = %q, want prefix %q", s.describeState(), step.want)
 		}
 	}
 }

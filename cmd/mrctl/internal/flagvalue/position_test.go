@@ -27,7 +27,7 @@ func FuzzParsePosition(f *testing.F) {
 		case word == "start" || word == "earliest":
 			checkPosition(t, s, from, errFrom, client.Start())
 			if errTo == nil {
-				t.Error("--to start")
+				t.Errorf("ParseEndPosition(%q) accepted the log start, want an error", s)
 			}
 		case word == "end" || word == "latest":
 			checkPosition(t, s, from, errFrom, client.End())
@@ -38,16 +38,16 @@ func FuzzParsePosition(f *testing.F) {
 		case strings.HasPrefix(s, "@") && errTime == nil:
 			checkPosition(t, s, from, errFrom, client.Time(at))
 			if errTo == nil {
-				t.Errorf("--to %q", s)
+				t.Errorf("ParseEndPosition(%q) accepted a timestamp, want an error", s)
 			}
 		case errFrom == nil:
 			// The remaining values that --from accepts are durations and times in other formats.
 			// --to must reject them.
 			if errTo == nil {
-				t.Errorf("--to %q", s)
+				t.Errorf("ParseEndPosition(%q) accepted a duration or time, want an error", s)
 			}
 		case errTo == nil || !strings.Contains(errFrom.Error(), "--from") || !strings.Contains(errTo.Error(), "--to"):
-			t.Errorf("%q: %v, %v", s, errFrom, errTo)
+			t.Errorf("parsing %q returned %v for --from and %v for --to, want errors that name each flag", s, errFrom, errTo)
 		}
 	})
 }
@@ -55,7 +55,7 @@ func FuzzParsePosition(f *testing.F) {
 func checkPosition(t *testing.T, s string, got client.Position, err error, want client.Position) {
 	t.Helper()
 	if err != nil || got != want {
-		t.Errorf("%q is %+v, %v, want %+v", s, got, err, want)
+		t.Errorf("parsing position %q = %+v, %v, want %+v", s, got, err, want)
 	}
 }
 
@@ -74,12 +74,12 @@ func FuzzResetTarget(f *testing.F) {
 		switch {
 		case errNumber == nil && strings.ContainsAny(s, "+-"):
 			if err != nil || target != (ResetTarget{OffsetOrDelta: n, IsRelative: true}) {
-				t.Errorf("%q is %+v, %v", s, target, err)
+				t.Errorf("ParseResetTarget(%q) = %+v, %v, want relative offset %d", s, target, err, n)
 			}
 		case errNumber == nil:
 			checkPosition(t, s, target.Position, err, client.Offset(target.OffsetOrDelta))
 		case target.IsRelative || (err == nil) != (errPosition == nil):
-			t.Errorf("%q is %+v, %v; as a position: %v", s, target, err, errPosition)
+			t.Errorf("ParseResetTarget(%q) = %+v, %v, want an absolute target that fails exactly when ParsePosition does (%v)", s, target, err, errPosition)
 		}
 	})
 }

@@ -22,12 +22,12 @@ func TestParseTimeFormats(t *testing.T) {
 		" 2026-12-24 ":              "2026-12-23T23:00:00Z",
 	} {
 		if got, err := ParseTime(typed, loc); err != nil || got.UTC().Format(time.RFC3339) != want {
-			t.Errorf("%q is %v, %v; want %s", typed, got, err, want)
+			t.Errorf("ParseTime(%q) = %v, %v, want %s", typed, got, err, want)
 		}
 	}
 	for _, typed := range []string{"", "yesterday", "10:00", "24.12.2026", "2026-13-01", "2026-12-24 10:00 CET"} {
 		if got, err := ParseTime(typed, loc); err == nil || !strings.Contains(err.Error(), "Z") {
-			t.Errorf("%q is %v, %v", typed, got, err)
+			t.Errorf("ParseTime(%q) = %v, %v, want an error that shows the Z suffix", typed, got, err)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func FuzzParseTime(f *testing.F) {
 			return
 		}
 		if again, err := ParseTime(at.Format(time.RFC3339Nano), time.UTC); at.Year() > 0 && (err != nil || !again.Equal(at)) {
-			t.Errorf("%q is %v, and that is %v, %v", s, at, again, err)
+			t.Errorf("ParseTime(%q) = %v, which reparses as %v, %v, want the same time", s, at, again, err)
 		}
 	})
 }
@@ -49,12 +49,12 @@ func FuzzParseTime(f *testing.F) {
 func TestParseIntervalFormats(t *testing.T) {
 	for typed, want := range map[string]time.Duration{"1h": time.Hour, "1H": time.Hour, "90 m": 90 * time.Minute, "1d": 24 * time.Hour, "1h30m": 90 * time.Minute, "10s": 10 * time.Second} {
 		if got, err := ParseInterval(typed); err != nil || got != want {
-			t.Errorf("%q is %v, %v", typed, got, err)
+			t.Errorf("ParseInterval(%q) = %v, %v, want %v", typed, got, err, want)
 		}
 	}
 	for _, typed := range []string{"", "1", "0h", "-1h", "hourly", "1ms", "99999999d", "d"} {
 		if got, err := ParseInterval(typed); err == nil {
-			t.Errorf("%q is %v", typed, got)
+			t.Errorf("ParseInterval(%q) = %v, want an error", typed, got)
 		}
 	}
 }

@@ -35,17 +35,17 @@ func FuzzLineReader(f *testing.F) {
 			line, err := in.next()
 			if len(part) > int(bytesMax) {
 				if err == nil || !strings.HasPrefix(err.Error(), "line "+strconv.Itoa(i+1)+" has") {
-					t.Fatalf("line %d of %d bytes: %v", i+1, len(part), err)
+					t.Fatalf("next() at oversized line %d (%d bytes) = %v, want a size error with the line number", i+1, len(part), err)
 				}
 				return
 			}
 			if err != nil || !bytes.Equal(line, part) {
-				t.Fatalf("line %d is %q, %v, want %q", i+1, line, err, part)
+				t.Fatalf("next() at line %d = %q, %v, want %q", i+1, line, err, part)
 			}
 			checkKeyValueSplit(t, line, separator)
 		}
 		if _, err := in.next(); !errors.Is(err, io.EOF) {
-			t.Fatalf("after the last line: %v", err)
+			t.Fatalf("next() after the last line = %v, want io.EOF", err)
 		}
 	})
 }
@@ -71,10 +71,10 @@ func checkKeyValueSplit(t *testing.T, line []byte, separator string) {
 	switch {
 	case separator == "" || !bytes.Contains(line, []byte(separator)):
 		if r.Key != nil || !bytes.Equal(r.Value, line) {
-			t.Fatalf("%q without a key is %q and %q", line, r.Key, r.Value)
+			t.Fatalf("recordFromLine(%q) = key %q, value %q, want a nil key and the whole line as value", line, r.Key, r.Value)
 		}
 	case r.Key == nil || bytes.Contains(r.Key, []byte(separator)) || string(r.Key)+separator+string(r.Value) != string(line):
-		t.Fatalf("%q at %q is %q and %q", line, separator, r.Key, r.Value)
+		t.Fatalf("recordFromLine(%q) = key %q, value %q, want a split at the first %q", line, r.Key, r.Value, separator)
 	}
 }
 
@@ -93,7 +93,7 @@ func FuzzPrintRecord(f *testing.F) {
 		if write, err := parsePrintFormat(format); err == nil && format != "json" {
 			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") + bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")
 			if line := printRecord(t, write, &r); bytes.Count(line, []byte("\t")) != strings.Count(format, ",")+tabs {
-				t.Errorf("%s prints %q", format, line)
+				t.Errorf("--print %s printed %q, want one tab between fields", format, line)
 			}
 		}
 		checkJSONMatchesRecord(t, &r, printRecord(t, writeJSON, &r))
@@ -110,7 +110,7 @@ func printRecord(t *testing.T, write recordPrintFunc, r *client.Record) []byte {
 	}
 	line, ended := bytes.CutSuffix(b.Bytes(), []byte("\n"))
 	if !ended {
-		t.Fatalf("no line: %q", line)
+		t.Fatalf("the record was printed as %q, want a final newline", line)
 	}
 	return line
 }
@@ -130,13 +130,13 @@ func checkJSONMatchesRecord(t *testing.T, r *client.Record, line []byte) {
 		Timestamp int64 `json:"timestamp_ms"`
 	}
 	if err := json.Unmarshal(line, &got); err != nil || bytes.Contains(line, []byte("\n")) {
-		t.Fatalf("%q: %v", line, err)
+		t.Fatalf("Unmarshal(%q) = %v, want valid JSON on one line", line, err)
 	}
 	header := r.Headers[0]
 	h := got.Headers[0]
 	if got.Offset != r.Offset || got.Timestamp != r.TimestampMillis || !jsonFieldEquals(got.Key, got.KeyBase64, r.Key) || !jsonFieldEquals(got.Value, got.ValueBase64, r.Value) ||
 		!jsonFieldEquals(h.Key, h.KeyBase64, []byte(header.Key)) || !jsonFieldEquals(h.Value, h.ValueBase64, header.Value) {
-		t.Errorf("%+v is printed as %s", r, line)
+		t.Errorf("writeJSON(%+v) = %s, want every field preserved", r, line)
 	}
 }
 

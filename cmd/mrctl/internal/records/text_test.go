@@ -21,9 +21,9 @@ func FuzzParseSeparator(f *testing.F) {
 		got, err := parseSeparator(s)
 		switch {
 		case err != nil && got != "", err == nil && (got == "" || strings.Contains(got, "\n")):
-			t.Errorf("%q is %q, %v", s, got, err)
+			t.Errorf("parseSeparator(%q) = %q, %v, want either an error or a nonempty separator without a newline", s, got, err)
 		case err == nil && !strings.Contains(s, `\`) && got != s:
-			t.Errorf("%q is %q", s, got)
+			t.Errorf("parseSeparator(%q) = %q, want it unchanged", s, got)
 		}
 	})
 }
@@ -31,7 +31,7 @@ func FuzzParseSeparator(f *testing.F) {
 func TestParseSeparatorEscapes(t *testing.T) {
 	for typed, want := range map[string]string{`\t`: "\t", `\\t`: `\t`, `\`: `\`, `\\`: `\\`, `\|`: `\|`, `\x1F`: "\x1f", `\x1`: `\x1`, `a\tb`: "a\tb", `\\n`: `\n`} {
 		if got, err := parseSeparator(typed); err != nil || got != want {
-			t.Errorf("%s is %q, %v, want %q", typed, got, err, want)
+			t.Errorf("parseSeparator(%q) = %q, %v, want %q", typed, got, err, want)
 		}
 	}
 }
@@ -51,14 +51,14 @@ func FuzzUTF8DecodingReader(f *testing.F) {
 			t.Fatal(err)
 		}
 		if want := bytes.TrimPrefix(input, bomUTF8); !r.inputIsUTF16 && !bytes.Equal(got, want) {
-			t.Errorf("%q is read as %q", input, got)
+			t.Errorf("decoding %q = %q, want %q", input, got, want)
 		}
 		if r.inputIsUTF16 && !utf8.Valid(got) {
-			t.Errorf("%q is recoded as %q", input, got)
+			t.Errorf("decoding UTF-16 input %q = %q, want valid UTF-8", input, got)
 		}
 		line, err := r.validateAndTrimLine(got)
 		if err == nil && (!utf8.Valid(line) || len(line) < len(got)-1) || err != nil && !errors.Is(err, errNotText) {
-			t.Errorf("%q: %q, %v", got, line, err)
+			t.Errorf("validateAndTrimLine(%q) = %q, %v, want errNotText or valid UTF-8 with at most 1 byte trimmed", got, line, err)
 		}
 	})
 }
@@ -68,7 +68,7 @@ func TestTextInputDoesNotDelayShortLine(t *testing.T) {
 	s := newStdinRecordReader(in, 100, inputFormatText, "", io.Discard)
 	go fmt.Fprint(typist, "a\n")
 	if line, err := s.next(); err != nil || string(line) != "a" {
-		t.Errorf("%q, %v", line, err)
+		t.Errorf("next() with stdin still open = %q, %v, want %q", line, err, "a")
 	}
 	typist.Close()
 }

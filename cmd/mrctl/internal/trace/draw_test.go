@@ -32,6 +32,6 @@ circle          node 1     1ns |              ▏     |
 └ circle        node 1     1ns |              ▏     |
 `
 	if out.String() != want {
-		t.Errorf("got\n%s\nwant\n%s", &out, want)
+		t.Errorf("draw() wrote:\n%s\nwant:\n%s", &out, want)
 	}
 }
