@@ -137,7 +137,7 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 		// Map order does not matter.
 		for who, cl := range map[string]*kgo.Client{"nobody": anonymous, "a user without rules": ada} {
 			if got := denied(cl, sampleRequestsByAPI(t, name)[key]); got != (len(need) > 0) {
-				t.Errorf("%s: %s is refused: %v", key.Name(), who, got)
+				t.Errorf("%s as %q: denied = %v, want %v", key.Name(), who, got, len(need) > 0)
 			}
 		}
 		for _, rules := range sufficientACLSets(need, name) {

@@ -29,13 +29,13 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 	}
 	for i, r := range sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, root, 1, create).Results {
 		if want := cases[i].wantError; (r.ErrorCode == kerr.InvalidRequest.Code) != (want != "") || !strings.Contains(*r.ErrorMessage, want) {
-			t.Errorf("%+v: error %d, %s", cases[i], r.ErrorCode, *r.ErrorMessage)
+			t.Errorf("CreateACLs(%+v) = code %d, %q, want INVALID_REQUEST with wantError only if that is set", cases[i], r.ErrorCode, *r.ErrorMessage)
 		}
 	}
 	for user, want := range map[string]bool{"ada": true, "eve": false} { // order does not matter
 		resp, err := g.accessClient.ExplainAccess(g.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:" + user, Operation: "read", Kind: "topic", Name: "t", Host: "127.1.2.3"})
 		if err != nil || resp.GetAllowed() != want {
-			t.Errorf("%s: %v, %v", user, resp, err)
+			t.Errorf("ExplainAccess(%s) = %v, %v, want allowed = %v", user, resp, err, want)
 		}
 	}
 	// Delete the ACLs by the host strings that created them, which may differ from the stored
@@ -46,6 +46,6 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 		must(t, kerr.ErrorForCode(resp.Results[0].ErrorCode))
 	}
 	if left, err := g.accessClient.ListRules(g.ctx, &multiraftv1.ListRulesRequest{}); err != nil || len(left.GetRules()) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("ListRules() after deleting by host = %v, %v, want no ACLs", left, err)
 	}
 }

@@ -80,7 +80,7 @@ func TestACLFiltersMatch(t *testing.T) {
 		"":                                 filter(text("order"), kmsg.ACLResourcePatternTypeLiteral),
 	} { // order does not matter
 		if got := listACLs(c, cl, f); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("DescribeACLs(pattern type %v) = %q, want %q", f.ResourcePatternType, got, want)
 		}
 	}
 	gone := sendRequestToNode[*kmsg.DeleteACLsResponse](c, cl, 1, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{
@@ -89,10 +89,10 @@ func TestACLFiltersMatch(t *testing.T) {
 		{ResourceType: 99, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
 	}})
 	if n := []int{len(gone.Results[0].MatchingACLs), len(gone.Results[1].MatchingACLs)}; !slices.Equal(n, []int{1, 3}) || gone.Results[2].ErrorCode != kerr.InvalidRequest.Code {
-		t.Errorf("the filters have matched %v, and one that is unknown got %d", n, gone.Results[2].ErrorCode)
+		t.Errorf("DeleteACLs matched %v ACLs and returned code %d for an unknown resource type, want [1 3] and INVALID_REQUEST", n, gone.Results[2].ErrorCode)
 	}
 	if got := listACLs(c, cl, filter(nil, kmsg.ACLResourcePatternTypeAny)); got != "" {
-		t.Errorf("after all were deleted there are %s", got)
+		t.Errorf("DescribeACLs after deleting all ACLs = %q, want none", got)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 		corrupt(&bad)
 		got := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{bad, right}}).Results
 		if got[0].ErrorCode != kerr.InvalidRequest.Code || !strings.Contains(*got[0].ErrorMessage, wantMessage) || got[1].ErrorCode != 0 {
-			t.Errorf("want %q, got %d %q, and %d for a right one beside it", wantMessage, got[0].ErrorCode, *got[0].ErrorMessage, got[1].ErrorCode)
+			t.Errorf("CreateACLs(invalid, valid) = code %d %q and code %d, want INVALID_REQUEST with %q and 0", got[0].ErrorCode, *got[0].ErrorMessage, got[1].ErrorCode, wantMessage)
 		}
 	}
 }
@@ -139,22 +139,22 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 		sha256 := g.kafkaClient(saslPasswordOption("ada", "ada's")).Ping(g.ctx)
 		sha512 := g.kafkaClient(kgo.SASL(scram.Auth{User: "ada", Pass: "ada's"}.AsSha512Mechanism())).Ping(g.ctx)
 		if got := []bool{sha256 == nil, sha512 == nil}; !slices.Equal(got, want) {
-			t.Errorf("ada logs in by 256 and 512: %v, want %v (%v, %v)", got, want, sha256, sha512)
+			t.Errorf("logins with SCRAM-SHA-256 and SCRAM-SHA-512 succeeded = %v (%v, %v), want %v", got, sha256, sha512, want)
 		}
 	}
 	both := kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "ada", "ada's", 1), scramUpsertion(t, "ada", "ada's", 2)}}
 	if codes := alter(both); !slices.Equal(codes, []int16{0}) {
-		t.Fatalf("two passwords for one user: %v", codes)
+		t.Fatalf("upserting two SCRAM mechanisms for one user returned codes %v, want [0]", codes)
 	}
 	logsIn(true, true)
 	if codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}, {Name: "eve", Mechanism: 1}}}); !slices.Equal(codes, []int16{0, kerr.ResourceNotFound.Code}) {
-		t.Errorf("a password goes, and one that is not there: %v", codes)
+		t.Errorf("deleting an existing and a missing SCRAM credential returned codes %v, want 0 and RESOURCE_NOT_FOUND", codes)
 	}
 	logsIn(false, true)
 	described := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}, {Name: "eve"}, {Name: "root"}, {Name: "root"}}})
 	got := fmt.Sprint(described.Results[0].CredentialInfos[0].Mechanism, described.Results[0].CredentialInfos[0].Iterations, described.Results[1].ErrorCode, described.Results[2].ErrorCode, len(described.Results))
 	if want := fmt.Sprint(2, 4096, kerr.ResourceNotFound.Code, kerr.DuplicateResource.Code, 3); got != want {
-		t.Errorf("described as %s, want %s", got, want)
+		t.Errorf("DescribeUserSCRAMCredentials: mechanism, iterations, unknown user's code, duplicate's code, result count = %s, want %s", got, want)
 	}
 
 	few, many, short, unknown := scramUpsertion(t, "few", "x", 1), scramUpsertion(t, "many", "x", 1), scramUpsertion(t, "short", "x", 1), scramUpsertion(t, "unknown", "x", 1)
@@ -163,10 +163,10 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 	bad := kerr.UnacceptableCredential.Code
 	if codes, want := alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{few, many, short, unknown, twice, twice, scramUpsertion(t, "", "x", 1)}}),
 		[]int16{bad, bad, bad, kerr.UnsupportedSaslMechanism.Code, kerr.DuplicateResource.Code, bad}; !slices.Equal(codes, want) {
-		t.Errorf("wrong ones are refused with %v, want %v", codes, want)
+		t.Errorf("upserting invalid SCRAM credentials returned codes %v, want %v", codes, want)
 	}
 	if all := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{}); len(all.Results) != 2 {
-		t.Errorf("there are %d users: %v", len(all.Results), all.Results)
+		t.Errorf("DescribeUserSCRAMCredentials(all) = %d users %v, want 2", len(all.Results), all.Results)
 	}
 }
 
@@ -188,10 +188,10 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	none := kerr.ResourceNotFound.Code
 	got := []int16{described(), alter(gone), alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "ada", "x", 1)}}), described(), alter(gone), described()}
 	if want := []int16{none, none, 0, 0, 0, none}; !slices.Equal(got, want) {
-		t.Errorf("without a password, one taken away, given, with it, taken away, without: %v, want %v", got, want)
+		t.Errorf("SCRAM describe, delete, upsert, describe, delete, describe returned codes %v, want %v", got, want)
 	}
 	if rules := listACLs(g.cluster, root, kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Principal: kmsg.StringPtr("User:ada"), Operation: 1, PermissionType: 1}); rules != "ada:t:LITERAL" {
-		t.Errorf("its rules are %q", rules)
+		t.Errorf("ACLs after adding and removing a password = %q, want ada:t:LITERAL", rules)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestLastAdminCannotLoseAllCredentials(t *testing.T) {
 	must(t, kerr.ErrorForCode(first.ErrorCode))
 	for _, r := range []kmsg.AlterUserSCRAMCredentialsResponseResult{both, last} {
 		if r.ErrorCode != kerr.ClusterAuthorizationFailed.Code || !strings.Contains(*r.ErrorMessage, "last administrator") {
-			t.Errorf("%+v", r)
+			t.Errorf("deleting the last administrator's last credential = %+v, want CLUSTER_AUTHORIZATION_FAILED with that reason", r)
 		}
 	}
 	g.createUser("ops", allowRule("ops", acl.Alter, acl.Cluster, ""))
@@ -244,7 +244,7 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 			}
 		}
 		if strings.Join(got, " ") != want || resp.Entries == nil {
-			t.Errorf("got %s, want %s; a list: %v", got, want, resp.Entries != nil)
+			t.Errorf("DescribeClientQuotas = %s (non-null: %v), want the non-null list [%s]", got, resp.Entries != nil, want)
 		}
 	}
 	must(t, kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "producer_byte_rate", 1000), quotaChange(nil, "consumer_byte_rate", 2000)))))
@@ -262,7 +262,7 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 		quotaChange(ada, "consumer_byte_rate", 1.5), quotaChange(ada, "consumer_byte_rate", math.NaN()), quotaChange(ada, "consumer_byte_rate", math.Inf(1)), quotaChange(kmsg.StringPtr("a*b"), "consumer_byte_rate", 1)}
 	for _, entry := range refused {
 		if codes := alter(entry); !slices.Equal(codes, []int16{kerr.InvalidRequest.Code}) {
-			t.Errorf("%+v: error codes %v", entry, codes)
+			t.Errorf("AlterClientQuotas(%+v) = codes %v, want INVALID_REQUEST", entry, codes)
 		}
 	}
 	shown("ada:c=3000")
@@ -283,7 +283,7 @@ func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 	resp, err := g.kafkaClient(saslLoginAs("ada")).Broker(1).Request(g.ctx, g.withProduceTopicID(sampleRequestsByAPI(t, "t")[kmsg.Produce]))
 	must(t, err)
 	if p := resp.(*kmsg.ProduceResponse); p.Topics[0].Partitions[0].ErrorCode != 0 || p.ThrottleMillis == 0 {
-		t.Errorf("a byte a second for all, and ada's append is answered by %+v", p)
+		t.Errorf("Produce under a default quota of 1 byte/s = %+v, want success with a throttle time", p)
 	}
 }
 
@@ -302,7 +302,7 @@ func TestAnyNodeAltersUsersAndACLs(t *testing.T) {
 		at, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...), saslPasswordOption(name, "x"))
 		must(t, err)
 		if err := at.Ping(c.ctx); err != nil {
-			t.Errorf("node %d has made %s, who can't log in there: %v", id+1, name, err)
+			t.Errorf("login on node %d as its newly created user %s = %v, want success", id+1, name, err)
 		}
 		at.Close()
 	}

@@ -112,15 +112,15 @@ func (c *auditedCluster) checkAuditedOutcomes(want []string, format func(auditLi
 		}
 		got = append(got, format(l))
 		if succeeded := l.Decision == "done" || l.Decision == "unchanged"; l.From != "127.0.0.1" || !succeeded && l.Why == "" {
-			c.t.Errorf("the line lacks the address or the error: %#v", l)
+			c.t.Errorf("audit line = %#v, want address 127.0.0.1, and a reason if the request failed", l)
 		}
 	}
 	missing, extra := diffIgnoringOrder(want, got)
 	for _, line := range missing {
-		c.t.Errorf("missing line: %q", line)
+		c.t.Errorf("the audit log lacks the expected line %q", line)
 	}
 	for _, line := range extra {
-		c.t.Errorf("unexpected line: %q", line)
+		c.t.Errorf("the audit log has the unexpected line %q", line)
 	}
 	for _, id := range c.IDs() {
 		text, err := os.ReadFile(c.Configs[id].AuditLog)
@@ -142,7 +142,7 @@ func TestAuditLogHasEveryAdminRequest(t *testing.T) {
 	c.postForm(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
 	c.checkAuditedOutcomes(c.sendAll(cases), auditLine.String)
 	if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
-		t.Error("the form from another host has no line")
+		t.Error("the audit log has no line for a form posted from another host, want \"refused submit-form /create\"")
 	}
 }
 
@@ -158,7 +158,7 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 	}
 	c.checkAuditedOutcomes(want, func(l auditLine) string {
 		if permission, _, _ := strings.Cut(l.What, " "); !strings.Contains(l.Why, "is not authorized to "+permission) {
-			t.Errorf("the line does not name the missing permission: %#v", l)
+			t.Errorf("audit line = %#v, want it to name the missing permission %q", l, permission)
 		}
 		return l.Decision + " " + l.Operation
 	})
@@ -214,7 +214,7 @@ func TestAuditLogHasUnknownOutcomes(t *testing.T) {
 			cancel()
 			c.kafka.Close() // a Kafka client gives up by disconnecting
 			if <-result == nil {
-				t.Errorf("%s has received a response without the disk", requestName(req))
+				t.Errorf("%s succeeded while the disk was blocked, want an error", requestName(req))
 			}
 			c.awaitAuditLines("unknown", i+1)
 		}

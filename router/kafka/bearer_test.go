@@ -76,10 +76,10 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 	must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
 	cl := g.kafkaClient(i.oauthLoginAs(subject, time.Now().Add(time.Hour)))
 	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
-		t.Errorf("with a rule: %v", err)
+		t.Errorf("Produce with a token and a write ACL = %v, want success", err)
 	}
 	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "else"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
-		t.Errorf("without one: %v", err)
+		t.Errorf("Produce with a token but no ACL = %v, want TOPIC_AUTHORIZATION_FAILED", err)
 	}
 	for wantMessage, opt := range map[string]kgo.Opt{
 		"the token has expired":  i.oauthLoginAs("ada", time.Now().Add(-time.Second)),
@@ -87,7 +87,7 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 		"not a valid user name:": i.oauthLoginAs("a*b", time.Now().Add(time.Hour)),
 	} { // order does not matter
 		if err := g.kafkaClient(opt).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), wantMessage) {
-			t.Errorf("want %q, got %v", wantMessage, err)
+			t.Errorf("login with a bad token = %v, want SASL_AUTHENTICATION_FAILED with invalid_token and %q", err, wantMessage)
 		}
 	}
 }
@@ -115,20 +115,20 @@ func TestOAuthExpiryClosesConnection(t *testing.T) {
 	ends, stays, switchesUser := g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0])
 	for _, w := range []*rawConn{ends, stays, switchesUser} {
 		if lifetime, code := w.authenticateBearer(i.signToken("ada", soon)); code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
-			t.Fatalf("it holds for %v, code %d", lifetime, code)
+			t.Fatalf("login with a 3s token = session lifetime %v, code %d, want a lifetime in (0, 3s] and code 0", lifetime, code)
 		}
 	}
 	if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 || lifetime < 50*time.Minute {
-		t.Errorf("the next token holds for %v, code %d", lifetime, code)
+		t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0", lifetime, code)
 	}
 	if _, code := switchesUser.authenticateBearer(i.signToken("eve", later)); code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
-		t.Errorf("reauthentication as another user: code %d", code)
+		t.Errorf("reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a closed connection", code)
 	}
 	if !ends.isClosedByNode() || time.Now().Before(soon.Truncate(time.Second)) {
-		t.Error("an expired token is still good")
+		t.Error("the connection stayed open or closed early, want it closed when its token expires")
 	}
 	if got := stays.roundTrip(3, &kmsg.ApiVersionsRequest{}); len(got) == 0 {
-		t.Error("no response after reauthenticating with a new token")
+		t.Error("ApiVersions after reauthentication returned no bytes, want a response")
 	}
 }
 
@@ -144,13 +144,13 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	must(t, kerr.ErrorForCode(groupRoundTrip[*kmsg.SASLHandshakeResponse](w, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "OAUTHBEARER"}).ErrorCode))
 	w.startRequest(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.signToken("ada", time.Now().Add(time.Hour)) + "\x01\x01")})
 	if _, err := w.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("reading the response: %v, want EOF", err)
+		t.Errorf("reading the SaslAuthenticate response of a node without OAuth keys = %v, want EOF", err)
 	}
 	resp, err := http.Get("http://" + c.Nodes[1].HTTPAddr() + "/readyz")
 	must(t, err)
 	body, err := io.ReadAll(resp.Body)
 	must(t, errors.Join(err, resp.Body.Close()))
 	if resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(body), "--oauth-keys") {
-		t.Errorf("/readyz: status %d, %s", resp.StatusCode, body)
+		t.Errorf("GET /readyz without OAuth keys = %d %q, want 503 naming --oauth-keys", resp.StatusCode, body)
 	}
 }

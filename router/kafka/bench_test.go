@@ -54,7 +54,7 @@ func BenchmarkRead(b *testing.B) {
 		for b.Loop() {
 			w.send(fetch)
 			if n := w.discardResponse(); n < bytes {
-				b.Fatalf("%d bytes", n)
+				b.Fatalf("Fetch returned %d bytes, want at least %d", n, bytes)
 			}
 		}
 	})
@@ -74,7 +74,7 @@ func BenchmarkRead(b *testing.B) {
 				_, err = rpc.Recv()
 			}
 			if !errors.Is(err, io.EOF) || got.receivedBytes < bytes {
-				b.Fatalf("%d bytes, %v", got.receivedBytes, err)
+				b.Fatalf("Read() = %d bytes, %v, want at least %d bytes and EOF", got.receivedBytes, err, bytes)
 			}
 		}
 	})

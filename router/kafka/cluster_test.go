@@ -51,7 +51,7 @@ func (w *rawConn) listedBrokers() (ids []int32, resp *kmsg.MetadataResponse) {
 		}
 	}
 	if resp.ErrorCode != 0 || slices.ContainsFunc(named, func(id int32) bool { return id != -1 && !slices.Contains(ids, id) }) {
-		w.t.Fatalf("error %d; the controller and leaders are %v, but the brokers are %v", resp.ErrorCode, named, ids)
+		w.t.Fatalf("Metadata = code %d, controller and leaders %v, want code 0 and only -1 or the listed brokers %v", resp.ErrorCode, named, ids)
 	}
 	return ids, resp
 }
@@ -82,7 +82,7 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 	checkFailedNodeIsOfflineReplica(t, w, down)
 	brokers := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
 	if got := roundTripAtVersion[*kmsg.ListConfigResourcesResponse](w, 1, brokers).ConfigResources; len(got) != 3 {
-		t.Errorf("ListConfigResources with node %d down returned %+v", down, got)
+		t.Errorf("ListConfigResources with node %d down = %+v, want 3 brokers", down, got)
 	}
 	for _, id := range []int32{survivor, other} {
 		checkQuorumReportsFailedNode(t, c.dial(c.Configs[raftcore.NodeID(id)].KafkaAddrs[0]), down)
@@ -97,7 +97,7 @@ func TestMetadataListsAvailableBrokers(t *testing.T) {
 		t.Errorf("a node without a majority lists the brokers %v, want all three", ids)
 	}
 	if q := w.metadataQuorum(); q.ErrorCode != kerr.NotLeaderForPartition.Code {
-		t.Errorf("DescribeQuorum without a leader returned %+v", q)
+		t.Errorf("DescribeQuorum without a leader = %+v, want NOT_LEADER_FOR_PARTITION", q)
 	}
 
 	c.Start(raftcore.NodeID(down), raftcore.NodeID(other))
@@ -117,7 +117,7 @@ func checkFailedNodeIsFenced(t *testing.T, w *rawConn, down int32) {
 			wantBrokers = 3
 		}
 		if len(resp.Brokers) != wantBrokers || slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.IsFenced != (b.NodeID == down) }) {
-			t.Errorf("DescribeCluster with node %d down and IncludeFencedBrokers=%v returned %+v", down, includeFenced, resp.Brokers)
+			t.Errorf("DescribeCluster with node %d down and IncludeFencedBrokers=%v = %+v, want %d brokers, fenced exactly if down", down, includeFenced, resp.Brokers, wantBrokers)
 		}
 	}
 }
@@ -125,11 +125,11 @@ func checkFailedNodeIsFenced(t *testing.T, w *rawConn, down int32) {
 func checkFailedNodeIsOfflineReplica(t *testing.T, w *rawConn, down int32) {
 	old := roundTripAtVersion[*kmsg.MetadataResponse](w, 0, kmsg.NewPtrMetadataRequest()).Topics[0].Partitions[0]
 	if old.ErrorCode != kerr.ReplicaNotAvailable.Code || len(old.Replicas) != 2 || slices.Contains(old.Replicas, down) {
-		t.Errorf("Metadata version 0 with node %d down returned %+v", down, old)
+		t.Errorf("Metadata v0 with node %d down = %+v, want REPLICA_NOT_AVAILABLE and the other 2 replicas", down, old)
 	}
 	p := roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, kmsg.NewPtrDescribeTopicPartitionsRequest()).Topics[0].Partitions[0]
 	if len(p.Replicas) != 3 || len(p.ISR) != 2 || !slices.Equal(p.OfflineReplicas, []int32{down}) {
-		t.Errorf("DescribeTopicPartitions with node %d down returned %+v", down, p)
+		t.Errorf("DescribeTopicPartitions with node %d down = %+v, want 3 replicas, 2 in sync and that node offline", down, p)
 	}
 }
 
@@ -142,11 +142,11 @@ func checkQuorumReportsFailedNode(t *testing.T, w *rawConn, down int32) {
 		})
 	})
 	if q.LeaderID == down || q.LeaderEpoch < 2 || q.HighWatermark < 1 || len(q.CurrentVoters) != 3 || len(q.Observers) != 0 {
-		t.Errorf("DescribeQuorum with node %d down returned %+v", down, q)
+		t.Errorf("DescribeQuorum with node %d down = %+v, want another leader, epoch >= 2, high watermark >= 1, 3 voters and no observers", down, q)
 	}
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaDirectoryID == [16]byte{} || (v.LogEndOffset < q.HighWatermark) != (v.ReplicaID == down) {
-			t.Errorf("DescribeQuorum with node %d down and high watermark %d returned the voter %+v", down, q.HighWatermark, v)
+			t.Errorf("DescribeQuorum with node %d down and high watermark %d has voter %+v, want a directory ID, and lag exactly if down", down, q.HighWatermark, v)
 		}
 	}
 }
@@ -197,15 +197,15 @@ func testMetadataByTopicID(t *testing.T, w *rawConn) {
 	id := lookUp(13, kmsg.StringPtr("a"), [16]byte{}).TopicID
 	for _, name := range []*string{nil, kmsg.StringPtr(""), kmsg.StringPtr("b")} {
 		if got := lookUp(12, name, id); got.ErrorCode != 0 || *got.Topic != "a" {
-			t.Errorf("lookup by ID returned %+v, want topic a", got)
+			t.Errorf("Metadata v12 by topic ID = %+v, want topic a", got)
 		}
 		if got := lookUp(12, name, [16]byte{1}); got.ErrorCode != kerr.UnknownTopicID.Code || got.Topic != nil {
-			t.Errorf("lookup of an unknown ID returned %+v", got)
+			t.Errorf("Metadata v12 for an unknown topic ID = %+v, want UNKNOWN_TOPIC_ID and a null name", got)
 		}
 	}
 	for _, name := range []*string{nil, kmsg.StringPtr("a")} {
 		if got := lookUp(11, name, id); got.ErrorCode != 0 || got.TopicID != id {
-			t.Errorf("lookup by ID in version 11 returned %+v", got)
+			t.Errorf("Metadata v11 by topic ID = %+v, want code 0 and ID %v", got, id)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func testMetadataOfMissingTopics(t *testing.T, w *rawConn) {
 		req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &x.name}}, IncludeTopicAuthorizedOperations: true}
 		got := roundTripAtVersion[*kmsg.MetadataResponse](w, 13, req).Topics[0]
 		if got.ErrorCode != x.want.Code || got.IsInternal != x.internal || got.AuthorizedOperations&(1<<acl.Create) == 0 {
-			t.Errorf("topic %q: got %+v, want %v", x.name, got, x.want)
+			t.Errorf("Metadata(%q) = %+v, want %v, IsInternal = %v and Create authorized", x.name, got, x.want, x.internal)
 		}
 	}
 }
@@ -254,7 +254,7 @@ func testTopicPartitionsPaging(t *testing.T, w *rawConn) {
 			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 		}
 		if got := formatPartitionPage(t, roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, req)); got != x.want {
-			t.Errorf("topics %q, limit %d, cursor %v: got %q, want %q", x.topics, x.limit, x.cursor, got, x.want)
+			t.Errorf("DescribeTopicPartitions(%q, limit %d, cursor %v) = %q, want %q", x.topics, x.limit, x.cursor, got, x.want)
 		}
 	}
 }
@@ -265,7 +265,7 @@ func formatPartitionPage(t *testing.T, resp *kmsg.DescribeTopicPartitionsRespons
 		var numbers []int32
 		for _, p := range topic.Partitions {
 			if numbers = append(numbers, p.Partition); p.LeaderID != 1 || p.EligibleLeaderReplicas == nil || p.LastKnownELR == nil {
-				t.Errorf("topic %s has the partition %+v", *topic.Topic, p)
+				t.Errorf("DescribeTopicPartitions(%s) has partition %+v, want leader 1 and non-null ELR lists", *topic.Topic, p)
 			}
 		}
 		if topic.ErrorCode != 0 {
@@ -285,7 +285,7 @@ func testAPIVersionsFeatures(t *testing.T, w *rawConn) {
 		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
 		if f := resp.FinalizedFeatures; len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" || f[0].MaxVersionLevel != 1 ||
 			f[1].Name != "transaction.version" || f[1].MaxVersionLevel != 2 || resp.FinalizedFeaturesEpoch < 0 {
-			t.Errorf("version %d returned the features %+v and %+v in epoch %d", version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
+			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 2 supported, group.version 1, transaction.version 2, epoch >= 0", version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
 		}
 	}
 }
@@ -306,7 +306,7 @@ func testAPIVersionsIntendedBroker(t *testing.T, w *rawConn) {
 	} {
 		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, 5, &kmsg.ApiVersionsRequest{ClusterID: x.cluster, NodeID: x.node})
 		if got := kerr.ErrorForCode(resp.ErrorCode); got != x.want || (len(resp.ApiKeys) > 0) != (x.want == nil) {
-			t.Errorf("case %d: got %v and %d requests, want %v", i, got, len(resp.ApiKeys), x.want)
+			t.Errorf("case %d: ApiVersions = %v with %d API keys, want %v, with keys only on success", i, got, len(resp.ApiKeys), x.want)
 		}
 	}
 }
@@ -324,7 +324,7 @@ func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 		if len(resp.Coordinators) != 3 || slices.ContainsFunc(resp.Coordinators, func(c kmsg.FindCoordinatorResponseCoordinator) bool {
 			return c.ErrorCode != wantCode || c.NodeID != wantNode
 		}) {
-			t.Errorf("key type %d: got %+v", keyType, resp.Coordinators)
+			t.Errorf("FindCoordinator(key type %d) = %+v, want 3 results with code %d and node %d", keyType, resp.Coordinators, wantCode, wantNode)
 		}
 	}
 }
@@ -333,7 +333,7 @@ func testDescribeClusterEndpointTypes(t *testing.T, w *rawConn) {
 	for endpointType, want := range []error{kerr.UnsupportedEndpointType, nil, kerr.MismatchedEndpointType, kerr.UnsupportedEndpointType} {
 		resp := roundTripAtVersion[*kmsg.DescribeClusterResponse](w, 2, &kmsg.DescribeClusterRequest{EndpointType: int8(endpointType)})
 		if kerr.ErrorForCode(resp.ErrorCode) != want || resp.EndpointType != 1 || (resp.ClusterID != "") != (want == nil) {
-			t.Errorf("endpoint type %d: got %+v, want %v", endpointType, resp, want)
+			t.Errorf("DescribeCluster(endpoint type %d) = %+v, want error %v, endpoint type 1, and a cluster ID only on success", endpointType, resp, want)
 		}
 	}
 }
@@ -341,12 +341,12 @@ func testDescribeClusterEndpointTypes(t *testing.T, w *rawConn) {
 func testDescribeQuorumPartitions(t *testing.T, w *rawConn) {
 	for _, req := range []*kmsg.DescribeQuorumRequest{quorumRequest("a", 0), quorumRequest("__cluster_metadata", 1)} {
 		if p := roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 0, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
-			t.Errorf("%+v: got %+v", req.Topics, p)
+			t.Errorf("DescribeQuorum(%+v) = %+v, want UNKNOWN_TOPIC_OR_PARTITION", req.Topics, p)
 		}
 	}
 	resp := roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 2, quorumRequest("__cluster_metadata", 0))
 	if len(resp.Nodes) != 1 || len(resp.Nodes[0].Listeners) != 1 || resp.Nodes[0].Listeners[0].Port == 0 {
-		t.Errorf("the voters' addresses are %+v", resp.Nodes)
+		t.Errorf("DescribeQuorum nodes = %+v, want 1 node with 1 listener that has a port", resp.Nodes)
 	}
 }
 
@@ -354,7 +354,7 @@ func testDescribeLogDirsDuplicates(t *testing.T, w *rawConn) {
 	req := &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "a", Partitions: []int32{1, 0, 1}}, {Topic: "a", Partitions: []int32{0}}, {Topic: "b"}}}
 	dir := roundTripAtVersion[*kmsg.DescribeLogDirsResponse](w, 5, req).Dirs[0]
 	if len(dir.Topics) != 1 || len(dir.Topics[0].Partitions) != 2 || dir.IsCordoned {
-		t.Errorf("got %+v, want two partitions of topic a", dir)
+		t.Errorf("DescribeLogDirs with duplicate partitions = %+v, want 2 partitions of topic a, not cordoned", dir)
 	}
 }
 
@@ -366,10 +366,10 @@ func TestDescribeOmitsUnauthorizedResources(t *testing.T) {
 	g.createUser("ada", allowRule("ada", acl.Describe, acl.Topic, "visible"), allowRule("ada", acl.Create, acl.Cluster, ""))
 	ada, all := g.kafkaClient(saslLoginAs("ada")), kmsg.NewPtrDescribeTopicPartitionsRequest()
 	if got := formatPartitionPage(t, sendRequestToNode[*kmsg.DescribeTopicPartitionsResponse](g.cluster, ada, 1, all)); got != "visible[0] " {
-		t.Errorf("DescribeTopicPartitions of all topics returned %q", got)
+		t.Errorf("DescribeTopicPartitions(all topics) = %q, want only the authorized visible[0]", got)
 	}
 	req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}
 	if got := sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, ada, 1, req).ClusterAuthorizedOperations; got != 0 {
-		t.Errorf("a user who may not describe the cluster received the operations %b", got)
+		t.Errorf("DescribeCluster without the Describe permission = authorized operations %b, want 0", got)
 	}
 }

@@ -55,7 +55,7 @@ func batchWithKeys(t testing.TB, codec recordbatch.Codec, firstMillis int64, key
 func (s configTestTopic) mustAlter(changes string) {
 	s.t.Helper()
 	if code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name, changes, false); code != 0 {
-		s.t.Fatalf("%s: %s", changes, text)
+		s.t.Fatalf("altering configs %q = code %d, %q, want success", changes, code, text)
 	}
 }
 
@@ -74,11 +74,11 @@ func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 				indexes = append(indexes, r.RelativeOffset)
 			}
 			if p.ErrorCode != kerr.InvalidRecord.Code || version >= firstVersionWithErrorRecords && !slices.Equal(indexes, []int32{1, 3}) {
-				t.Errorf("%v, version %d: %v for the records %v", codec, version, kerr.ErrorForCode(p.ErrorCode), indexes)
+				t.Errorf("Produce v%d of keyless records (%v) = %v for records %v, want INVALID_RECORD, from v8 for records [1 3]", version, codec, kerr.ErrorForCode(p.ErrorCode), indexes)
 			}
 		}
 		if p := s.mustProduce(batchWithKeys(t, codec, 0, "")); p.BaseOffset != int64(codec) {
-			t.Errorf("%v: a record with an empty key has offset %d", codec, p.BaseOffset)
+			t.Errorf("Produce with an empty key (%v) = offset %d, want %d", codec, p.BaseOffset, int64(codec))
 		}
 	}
 }
@@ -105,7 +105,7 @@ func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 
 	s.mustAlter("cleanup.policy+=delete")
 	if code := s.produce(keyless).ErrorCode; code != kerr.InvalidRecord.Code {
-		t.Errorf("after the policy change, a record without a key gets %v", kerr.ErrorForCode(code))
+		t.Errorf("Produce without a key after the policy change = %v, want INVALID_RECORD", kerr.ErrorForCode(code))
 	}
 	// Adding "delete" a second time changes nothing, and must not block.
 	s.mustAlter("cleanup.policy+=delete")
@@ -117,7 +117,7 @@ func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 	hour := time.Hour
 	topic := client.NewTopic{Name: "ignoring", Partitions: 1, Replicas: 1, Retention: client.Retention{Age: hour}, Settings: map[string]string{"cleanup.policy": "compact"}}
 	if _, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), topic); !errors.Is(err, client.InvalidArgument) {
-		t.Errorf("creating a compacted topic with a retention: %v", err)
+		t.Errorf("creating a compacted topic with a retention = %v, want InvalidArgument", err)
 	}
 	s := c.newConfigTestTopic(t, topic.Name, "")
 	_, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour})
@@ -126,7 +126,7 @@ func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 		s.mustAlter("cleanup.policy=compact retention.bytes=5")
 	}
 	if _, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour}); !errors.Is(err, client.InvalidArgument) {
-		t.Errorf("setting the retention of a compacted topic: %v", err)
+		t.Errorf("setting the retention of a compacted topic = %v, want InvalidArgument", err)
 	}
 
 	dir := filepath.Join(t.TempDir(), "backup")
@@ -137,11 +137,11 @@ func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 	must(t, err)
 	for _, s := range []configTestTopic{s, restored} {
 		if r := s.topicSummary(s.name).GetRetention(); r.GetRetentionMs() != 0 || r.GetRetentionBytes() != 0 {
-			t.Errorf("%s reports the ignored limits %v", s.name, r)
+			t.Errorf("retention of compacted topic %s = %v, want none", s.name, r)
 		}
 		s.mustAlter("cleanup.policy+=delete")
 		if r := s.topicSummary(s.name).GetRetention(); r.GetRetentionMs() != hour.Milliseconds() || r.GetRetentionBytes() != 5 {
-			t.Errorf("with the delete policy, %s has the limits %v", s.name, r)
+			t.Errorf("retention of %s after adding the delete policy = %v, want 1h and 5 bytes", s.name, r)
 		}
 	}
 }
@@ -199,10 +199,10 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 		}
 	}
 	if got := s.offsetForLeaderEpoch(4, s.name, epoch, epoch); got.EndOffset != 9 || got.LeaderEpoch != epoch {
-		t.Errorf("OffsetForLeaderEpoch returns %+v", got)
+		t.Errorf("OffsetForLeaderEpoch = %+v, want end offset 9 in epoch %d", got, epoch)
 	}
 	if got := s.deleteRecords(2, s.name, 5); got.ErrorCode != 0 || got.LowWatermark != 5 {
-		t.Errorf("DeleteRecords in a gap returns %+v", got)
+		t.Errorf("DeleteRecords in a compaction gap = %+v, want low watermark 5", got)
 	}
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 4)), "0:OFFSET_OUT_OF_RANGE")
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 5)), "0:[5,9)++")

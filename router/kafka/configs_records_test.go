@@ -108,7 +108,7 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 	began := time.Now().UnixMilli()
 	at := s.mustProduce(batch).LogAppendTime
 	if at < began || at > time.Now().UnixMilli() {
-		t.Fatalf("the append began at %d, and has the time %d", began, at)
+		t.Fatalf("Produce returned LogAppendTime %d, want between %d and now", at, began)
 	}
 	testkit.Eventually(t, "the clock has advanced", func() bool { return time.Now().UnixMilli() > at })
 	if retry := s.mustProduce(batch); retry.BaseOffset != 0 || retry.LogAppendTime != at {
@@ -119,7 +119,7 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 		t.Errorf("a Kafka client read %q, want %q", got, want)
 	}
 	if got := s.listOffset(7, s.name, at+1); got.Offset != 2 || got.Timestamp != later {
-		t.Errorf("ListOffsets returned %+v", got)
+		t.Errorf("ListOffsets(timestamp %d) = %+v, want offset 2 and timestamp %d", at+1, got, later)
 	}
 	r, err := c.goClient.NewReader(c.ctx, s.name, client.ReadConfig{From: client.Offset(1)})
 	must(t, err)
@@ -135,7 +135,7 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 	}
 	recordbatch.SetLogAppendTime(batch, 9)
 	if got := s.produce(batch); got.ErrorCode != kerr.InvalidTimestamp.Code {
-		t.Errorf("a batch that sets its own append time: %+v", got)
+		t.Errorf("Produce of a batch that sets its own LogAppendTime = %+v, want INVALID_TIMESTAMP", got)
 	}
 }
 
@@ -144,19 +144,19 @@ func testTimestampBounds(t *testing.T, c *cluster) {
 	now, hour := time.Now().UnixMilli(), time.Hour.Milliseconds()
 	got := s.produce(batchWithTimestamps(t, recordbatch.None, recordbatch.LZ4, now, now+2*hour, now, now-25*hour))
 	if got.ErrorCode != kerr.InvalidTimestamp.Code || len(got.ErrorRecords) != 2 || got.ErrorRecords[0].RelativeOffset != 1 || got.ErrorRecords[1].RelativeOffset != 3 {
-		t.Errorf("records 1 and 3 are out of range: %+v", got)
+		t.Errorf("Produce with out-of-range timestamps = %+v, want INVALID_TIMESTAMP for records 1 and 3", got)
 	}
 	if got := s.produce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, make([]int64, 200)...)); len(got.ErrorRecords) != 100 {
 		t.Errorf("%d of 200 invalid records are reported, want 100", len(got.ErrorRecords))
 	}
 	if got := s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, now-23*hour, recordbatch.NoTimestamp, now+hour/2)); got.BaseOffset != 0 || got.LogAppendTime != -1 {
-		t.Errorf("all records are in range: %+v", got)
+		t.Errorf("Produce with in-range timestamps = %+v, want offset 0 and LogAppendTime -1", got)
 	}
 	p, err := c.goClient.NewProducer(c.ctx, s.name, client.ProducerConfig{})
 	must(t, err)
 	_, err = p.Append(c.ctx, 0, client.Record{TimestampMillis: 1})
 	if err = errors.Join(err, p.Close(c.ctx)); !errors.Is(err, client.InvalidTimestamp) {
-		t.Errorf("the Go client: %v", err)
+		t.Errorf("Append() with an out-of-range timestamp = %v, want InvalidTimestamp", err)
 	}
 }
 
@@ -167,12 +167,12 @@ func testCompressionType(t *testing.T, c *cluster) {
 		for sent := recordbatch.Plain; sent <= recordbatch.Zstd; sent++ {
 			batch := batchWithTimestamps(t, recordbatch.Producer{ID: 5, Sequence: int32(sent)}, sent, int64(sent))
 			if first, retry := s.mustProduce(batch), s.mustProduce(batch); first.BaseOffset != int64(sent) || retry.BaseOffset != int64(sent) {
-				t.Errorf("%v to %s: offset %d, and %d for the retry", sent, codec, first.BaseOffset, retry.BaseOffset)
+				t.Errorf("Produce(%v) with compression.type=%s = offset %d, and %d on retry, want %d for both", sent, codec, first.BaseOffset, retry.BaseOffset, int64(sent))
 			}
 			want = append(want, fmt.Sprintf("%d 0 %s", sent, strings.Replace(codec, "uncompressed", "none", 1)))
 		}
 		if got := s.consume(len(want)); !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("consumed %q with compression.type=%s, want %q", got, codec, want)
 		}
 	}
 }
@@ -195,13 +195,13 @@ func testSizeSettings(t *testing.T, c *cluster) {
 	} {
 		got := c.newConfigTestTopic(t, fmt.Sprint("sized", i), x.settings).produce(x.batch)
 		if got.ErrorCode != x.want.Code || !strings.Contains(*got.ErrorMessage, x.text) {
-			t.Errorf("%s: %+v, want %v", x.settings, got, x.want)
+			t.Errorf("Produce with %s = %+v, want %v with %q", x.settings, got, x.want, x.text)
 		}
 	}
 	s := c.newConfigTestTopic(t, "left-plain", "max.decompressed.message.bytes=500 compression.type=zstd")
 	s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, 1))
 	if got := s.consume(1)[0]; got != "1 0 none" {
-		t.Errorf("a record that is too large for a compressed batch was stored as %q", got)
+		t.Errorf("a record too large for a compressed batch was stored as %q, want uncompressed (1 0 none)", got)
 	}
 }
 
@@ -215,7 +215,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, i))
 		}
 		if code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, name, change, false); code != 0 {
-			t.Fatal(text)
+			t.Fatalf("altering configs %q = code %d, %q, want success", change, code, text)
 		}
 		for range 2 {
 			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, time.Now().UnixMilli(), time.Now().UnixMilli()+1))
@@ -223,7 +223,7 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 		want, dir := s.consume(8), filepath.Join(t.TempDir(), "backup")
 		result, err := backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{name}})
 		if must(t, err); (result.Manifest.Version == 6) != (name == "switched") {
-			t.Errorf("%s: the backup has format version %d", name, result.Manifest.Version)
+			t.Errorf("Backup(%s) wrote format version %d, want 6 exactly if the topic uses LogAppendTime", name, result.Manifest.Version)
 		}
 		for _, noSettings := range []bool{false, true} {
 			restored := configTestTopic{s.cluster, fmt.Sprint(name, "-", noSettings)}
@@ -254,7 +254,7 @@ func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 	must(t, err)
 	s.mustProduce(compressed)
 	if code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name, "message.timestamp.type=CreateTime", false); code != 0 {
-		t.Fatal(text)
+		t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
 	}
 	dir := filepath.Join(t.TempDir(), "backup")
 	_, err = backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{s.name}})
@@ -286,10 +286,10 @@ func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
 	})
 	must(t, appendAs("writer"))
 	if code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t", "message.timestamp.type=LogAppendTime", false); code != 0 {
-		t.Fatal(text)
+		t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
 	}
 	if err := appendAs("writer"); !errors.Is(err, client.NotAllowed) {
-		t.Errorf("without alter-configs: %v", err)
+		t.Errorf("Append() with KeepTimestamps but no AlterConfigs permission = %v, want NotAllowed", err)
 	}
 	must(t, appendAs("owner"))
 }

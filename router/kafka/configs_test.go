@@ -25,7 +25,7 @@ func (c *cluster) describeConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, 
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: names}}
 	r := sendRequestToNode[*kmsg.DescribeConfigsResponse](c, cl, 1, req).Resources[0]
 	if r.ErrorCode != 0 {
-		c.t.Fatalf("%s: %v: %s", name, kerr.ErrorForCode(r.ErrorCode), *r.ErrorMessage)
+		c.t.Fatalf("DescribeConfigs(%q) = %v, %q, want success", name, kerr.ErrorForCode(r.ErrorCode), *r.ErrorMessage)
 	}
 	all := map[string]kmsg.DescribeConfigsResponseResourceConfig{}
 	for _, s := range r.Configs {
@@ -109,7 +109,7 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 	} {
 		code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", x.change, x.validateOnly)
 		if want := x.want; want == nil && code != 0 || want != nil && (code != want.Code || text == "") {
-			t.Errorf("%s: %v %s, want %v", x.change, kerr.ErrorForCode(code), text, x.want)
+			t.Errorf("altering configs %q = %v, %q, want %v, with a message on error", x.change, kerr.ErrorForCode(code), text, x.want)
 		}
 		got := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", x.name)
 		source := kmsg.ConfigSourceDefaultConfig
@@ -117,7 +117,7 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 			source = kmsg.ConfigSourceDynamicTopicConfig
 		}
 		if s := got[x.name]; len(got) != 1 || s.Value == nil || *s.Value != x.value || s.Source != source || x.set && s.ConfigSynonyms[0].Source != source || s.ReadOnly || s.Documentation == nil {
-			t.Errorf("after %q there is %s=%s from %v with %+v", x.change, x.name, *s.Value, s.Source, s.ConfigSynonyms)
+			t.Errorf("after %q, config %s = %q from %v with synonyms %+v, want %q from %v, writable and documented", x.change, x.name, *s.Value, s.Source, s.ConfigSynonyms, x.value, source)
 		}
 	}
 	checkRetentionChangeUpdatesConfig(t, c, cl)
@@ -127,7 +127,7 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 // retention.ms config of topic "t".
 func checkRetentionChangeUpdatesConfig(t *testing.T, c *cluster, cl *kgo.Client) {
 	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.ms=5000", false); code != 0 {
-		t.Error(text)
+		t.Errorf("setting retention.ms = code %d, %q, want success", code, text)
 	}
 	day := 24 * time.Hour
 	_, _, err := c.goClient.AlterTopic(c.ctx, "t", client.RetentionChange{Age: &day})
@@ -165,16 +165,16 @@ func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 		return codes
 	}
 	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.bytes=1000 flush.ms=1", false); code != 0 {
-		t.Fatal(text)
+		t.Fatalf("setting retention.bytes and flush.ms = code %d, %q, want success", code, text)
 	}
 	want := []int16{0, kerr.InvalidRequest.Code, kerr.InvalidRequest.Code, kerr.UnknownTopicOrPartition.Code, kerr.InvalidRequest.Code, kerr.InvalidTopicException.Code}
 	if codes := alter("t", "twice", "twice", "missing", "", "a b"); !slices.Equal(codes, want) {
-		t.Errorf("codes %v, want %v", codes, want)
+		t.Errorf("AlterConfigs = codes %v, want %v", codes, want)
 	}
 	for name, want := range map[string]string{"segment.ms": "5000", "retention.bytes": "-1", "flush.ms": "0", "retention.ms": "604800000"} {
 		s := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t")[name]
 		if set := s.Source == kmsg.ConfigSourceDynamicTopicConfig; *s.Value != want || set != (name == "segment.ms") {
-			t.Errorf("%s=%s, set: %v", name, *s.Value, set)
+			t.Errorf("after AlterConfigs, %s = %s (overridden: %v), want %s, with only segment.ms overridden", name, *s.Value, set, want)
 		}
 	}
 }
@@ -187,11 +187,11 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 	for name, want := range map[string]string{"broker.id": "1", "auto.create.topics.enable": "true", "num.partitions": "4", "default.replication.factor": "3",
 		"min.insync.replicas": "2", "log.retention.ms": "604800000", "delete.topic.enable": "true", "message.max.bytes": strconv.Itoa(4 << 20)} {
 		if s, ok := all[name]; !ok || *s.Value != want || !s.ReadOnly {
-			t.Errorf("%s: %+v", name, s)
+			t.Errorf("broker config %s = %+v, want read-only %q", name, s, want)
 		}
 	}
 	if all := c.describeConfigs(cl, kmsg.ConfigResourceTypeBroker, ""); len(all) != 0 {
-		t.Errorf("of all nodes together: %v", all)
+		t.Errorf("cluster-wide broker configs = %v, want none", all)
 	}
 	for _, x := range []struct {
 		kind         kmsg.ConfigResourceType
@@ -208,7 +208,7 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 		{kmsg.ConfigResourceTypeTopic, "nobody", "retention.ms=soon", kerr.InvalidConfig},
 	} {
 		if code, text := c.alterConfigs(cl, x.kind, x.name, x.change, false); x.want == nil && code != 0 || x.want != nil && code != x.want.Code {
-			t.Errorf("%v %s %s: %v %s", x.kind, x.name, x.change, kerr.ErrorForCode(code), text)
+			t.Errorf("altering %v %q with %q = %v, %q, want %v", x.kind, x.name, x.change, kerr.ErrorForCode(code), text, x.want)
 		}
 	}
 }
@@ -228,7 +228,7 @@ func TestConfigResourcesListAndDescribe(t *testing.T) {
 			listed = append(listed, fmt.Sprint(r.Type, ":", r.Name))
 		}
 		if got := fmt.Sprint(resp.ErrorCode, listed); got != x.want {
-			t.Errorf("version %d with types %v: got %s, want %s", x.version, x.types, got, x.want)
+			t.Errorf("ListConfigResources v%d with types %v = %s, want %s", x.version, x.types, got, x.want)
 		}
 	}
 	type resource = kmsg.DescribeConfigsRequestResource
@@ -247,7 +247,7 @@ func TestConfigResourcesListAndDescribe(t *testing.T) {
 	} {
 		for i, r := range requestAtVersion[*kmsg.DescribeConfigsResponse](c, 4, &kmsg.DescribeConfigsRequest{Resources: x.resources}).Resources {
 			if r.ErrorCode != x.want[i] || (len(r.Configs) == 0) != (r.ErrorCode != 0) {
-				t.Errorf("resource %d (%q): code %d with %d configs, want code %d", i, r.ResourceName, r.ErrorCode, len(r.Configs), x.want[i])
+				t.Errorf("DescribeConfigs resource %d (%q) = code %d with %d configs, want code %d, with configs only on success", i, r.ResourceName, r.ErrorCode, len(r.Configs), x.want[i])
 			}
 		}
 	}
@@ -259,11 +259,11 @@ func TestProduceEnforcesMaxMessageBytes(t *testing.T) {
 	c.createTopic("t", 1)
 	cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "max.message.bytes=2000", false); code != 0 {
-		t.Fatal(text)
+		t.Fatalf("setting max.message.bytes = code %d, %q, want success", code, text)
 	}
 	err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 2000)}).FirstErr()
 	if !errors.Is(err, kerr.MessageTooLarge) {
-		t.Errorf("a record of 2000 bytes: %v", err)
+		t.Errorf("Produce of a 2000-byte value with max.message.bytes=2000 = %v, want MESSAGE_TOO_LARGE", err)
 	}
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 1800)}).FirstErr())
 	// max.message.bytes also applies over gRPC. The Go producer must learn the limit, and a record
@@ -277,6 +277,6 @@ func TestProduceEnforcesMaxMessageBytes(t *testing.T) {
 	must(t, p.Flush(c.ctx))
 	must(t, p.Close(c.ctx))
 	if n := p.RecordBytesMax(); n < 1800 || n >= 2000 {
-		t.Errorf("the producer reports a limit of %d bytes", n)
+		t.Errorf("RecordBytesMax() = %d, want 1800 to 1999", n)
 	}
 }

@@ -28,7 +28,7 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 		reads := 0
 		g := mustSendRequest[*kmsg.ConsumerGroupDescribeResponse](c, cl, describe).Groups[0]
 		if g.ErrorCode != 0 || g.AssignorName != "uniform" {
-			t.Fatalf("described %+v", g)
+			t.Fatalf("ConsumerGroupDescribe = %+v, want code 0 and the uniform assignor", g)
 		}
 		for _, m := range g.Members {
 			if n := len(m.Assignment.TopicPartitions); n > 0 && len(g.Members) == 2 && m.MemberType == 1 && g.State == "Stable" {
@@ -51,7 +51,7 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 	second.mu.Lock()
 	defer second.mu.Unlock()
 	if len(second.readCountByValue) != 10 {
-		t.Errorf("the next member has read %v", second.readCountByValue)
+		t.Errorf("a new member read %v, want only the 10 records after the committed offsets", second.readCountByValue)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestConsumerGroupMigratesBetweenProtocols(t *testing.T) {
 	select {
 	case <-r.allValuesRead:
 	case <-c.ctx.Done():
-		t.Errorf("%d of %d records were read", len(r.readCountByValue), produced)
+		t.Errorf("the group read %d records before the timeout, want %d", len(r.readCountByValue), produced)
 	}
 	for _, stop := range members {
 		stop()
@@ -113,7 +113,7 @@ func TestConsumerGroupMigratesBetweenProtocols(t *testing.T) {
 	defer r.mu.Unlock()
 	for v, n := range r.readCountByValue { // order does not matter
 		if n != 1 {
-			t.Errorf("%s was read %d times", v, n)
+			t.Errorf("record %s was read %d times, want once", v, n)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (c *cluster) runConsumer(ctx context.Context, k *client.Consumer, r *consum
 			r.add(&kgo.Record{Value: rec.Value})
 		}
 		if err := errors.Join(context.Cause(ctx), k.Close()); !errors.Is(err, context.Canceled) {
-			c.t.Error(err)
+			c.t.Errorf("the consumer stopped with %v, want context.Canceled", err)
 		}
 	}()
 	return ended
@@ -85,7 +85,7 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 	must(t, err)
 	must(t, conns.Close())
 	if err := killed.Close(); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("a Consumer without its Client ends with %v", err)
+		t.Errorf("Consumer.Close() after Client.Close() = %v, want ErrClosed", err)
 	}
 
 	rest := newConsumedValueCounter(2000 - len(committed))
@@ -101,7 +101,7 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 	<-second
 	for v, n := range rest.readCountByValue {
 		if committed[v] || n != 1 {
-			t.Errorf("%s came %d times, and was committed before: %v", v, n, committed[v])
+			t.Errorf("record %s (committed: %v) was read %d times after the crash, want only uncommitted records, once each", v, committed[v], n)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func testMixedGroup(t *testing.T, balancer kgo.GroupOpt) {
 	<-ended
 	for v, n := range r.readCountByValue {
 		if n != 1 {
-			t.Errorf("%s came %d times", v, n)
+			t.Errorf("record %s was read %d times, want once", v, n)
 		}
 	}
 }
@@ -161,11 +161,11 @@ func TestConsumerSurvivesCoordinatorFailover(t *testing.T) {
 	must(t, k.Commit(c.ctx))
 	must(t, k.Close())
 	if len(r.readCountByValue) != 1000 {
-		t.Errorf("%d records came, of 1000", len(r.readCountByValue))
+		t.Errorf("read %d distinct records across the coordinator failover, want 1000", len(r.readCountByValue))
 	}
 	next, _ := c.newConsumer(client.ConsumerConfig{ToEnd: true})
 	for rec, err := range next.All(c.ctx) {
-		t.Errorf("%q comes again, %v", rec.Value, err)
+		t.Errorf("a new consumer read %q, %v, want no records after the final commit", rec.Value, err)
 	}
 	must(t, next.Close())
 }

@@ -21,13 +21,13 @@ func TestTemporaryDenialIsRetriable(t *testing.T) {
 		{Resource: acl.Resource{Kind: acl.Group}, ACLsMayBeStale: true},
 	} {
 		if code := groupErrorCode(denial); code != kerr.CoordinatorNotAvailable.Code {
-			t.Errorf("%v: error code %d", denial, code)
+			t.Errorf("groupErrorCode(%v) = %d, want COORDINATOR_NOT_AVAILABLE", denial, code)
 		}
 		if g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 2}, req, denial); g.ErrorCode != kerr.NotCoordinator.Code || len(g.Topics) > 0 {
-			t.Errorf("%v: OffsetFetch 2 returns %+v", denial, g)
+			t.Errorf("offsetFetchGroupError(v2, %v) = %+v, want NOT_COORDINATOR and no topics", denial, g)
 		}
 		if g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 1}, req, denial); g.Topics[0].Partitions[0].ErrorCode != kerr.NotCoordinator.Code {
-			t.Errorf("%v: OffsetFetch 1 returns %+v", denial, g)
+			t.Errorf("offsetFetchGroupError(v1, %v) = %+v, want NOT_COORDINATOR in the partition", denial, g)
 		}
 	}
 }
@@ -38,6 +38,6 @@ func TestWaitingFetchReleasesReservation(t *testing.T) {
 	size := len(req.AppendTo(nil))
 	retained, waits := waitingRequestBytes(req, size)
 	if !waits || retained < size+1000*waitingRequestElementBytes || retained > size*decodeMemoryMultiplier/3 {
-		t.Errorf("a Fetch of %d bytes retains %d bytes; waits: %v", size, retained, waits)
+		t.Errorf("waitingRequestBytes(Fetch of %d bytes) = %d, %v, want %d to %d, true", size, retained, waits, size+1000*waitingRequestElementBytes, size*decodeMemoryMultiplier/3)
 	}
 }

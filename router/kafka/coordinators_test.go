@@ -49,7 +49,7 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 	c.produceRecords("t", 10)
 	member := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 	if got := member.PollRecords(c.ctx, 7); got.NumRecords() == 0 {
-		t.Fatalf("read %v", got.Errors())
+		t.Fatalf("PollRecords() returned no records and errors %v, want records", got.Errors())
 	}
 	must(t, member.CommitUncommittedOffsets(c.ctx))
 	want := member.CommittedOffsets()["t"][0].Offset
@@ -61,12 +61,12 @@ func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
 	must(t, err)
 	for _, r := range h.GetReasons() {
 		if strings.Contains(r.GetWhat(), "__consumer_offsets") {
-			t.Errorf("with as many copies as there are nodes: %v", r)
+			t.Errorf("ClusterHealth() reports %v, want no problem with a fully replicated __consumer_offsets", r)
 		}
 	}
 	c.Stop(1)
 	if got := c.committedOffset("g", "t", c.Nodes[2].KafkaAddrs()); got != want {
-		t.Errorf("committed is %d, was %d", got, want)
+		t.Errorf("committed offset after stopping node 1 = %d, want %d", got, want)
 	}
 }
 

@@ -30,7 +30,7 @@ func TestCountersCountNestedErrorCodes(t *testing.T) {
 	// Map order does not matter.
 	for label, want := range map[string]uint64{"message_too_large": 4, "rebalance_in_progress": 1, "other": 1, "not_coordinator": 0} {
 		if got := c.counterValue("kafka_errors_total", label); got != want {
-			t.Errorf("%s: %d, want %d", label, got, want)
+			t.Errorf("kafka_errors_total{%s} = %d, want %d", label, got, want)
 		}
 	}
 }
@@ -41,6 +41,6 @@ func TestAdminRequestsCountedAsOther(t *testing.T) {
 		c.countRequest(o.key)
 	}
 	if one, others := c.counterValue("kafka_requests_total", "fetch"), c.counterValue("kafka_requests_total", "other"); one != 1 || others != uint64(len(supportedAPIs(new(listener)))-len(countedAPIs)) {
-		t.Errorf("fetch %d, others %d", one, others)
+		t.Errorf("kafka_requests_total = %d for fetch and %d for other, want 1 and the number of APIs without their own label", one, others)
 	}
 }

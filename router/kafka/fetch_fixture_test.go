@@ -120,7 +120,7 @@ func (f *fetchTestTopic) fetchAndCheck(req *kmsg.FetchRequest, want string) *kms
 func (f *fetchTestTopic) checkFetchResponse(resp kmsg.Response, want string) *kmsg.FetchResponse {
 	f.t.Helper()
 	if got := summarizeFetch(resp.(*kmsg.FetchResponse)); got != want {
-		f.t.Errorf("got %q, want %q", got, want)
+		f.t.Errorf("Fetch response = %q, want %q", got, want)
 	}
 	return resp.(*kmsg.FetchResponse)
 }
@@ -182,7 +182,7 @@ func (f *fetchTestTopic) openSession(want string, partitions ...kmsg.FetchReques
 	req.SessionEpoch = 0
 	resp := f.fetchAndCheck(req, want)
 	if resp.SessionID == 0 {
-		f.t.Fatal("the node created no session")
+		f.t.Fatal("Fetch with session epoch 0 returned session ID 0, want a new session")
 	}
 	return &fetchSession{fetchTestTopic: f, sessionID: resp.SessionID}
 }

@@ -117,7 +117,7 @@ func TestFetchFromFollower(t *testing.T) {
 		bytes += c.metricSums(id)["kafka_rack_fetched_bytes_total"]
 	}
 	if bytes == 0 {
-		t.Error("no fetched bytes were counted")
+		t.Error("kafka_rack_fetched_bytes_total = 0 after fetching from followers, want > 0")
 	}
 }
 
@@ -202,7 +202,7 @@ func TestFetchWaitingOnFollowerIsWoken(t *testing.T) {
 			f.awaitWaitingReaders(follower, 0, 1)
 			must(t, tc.event(f, uint64(p.Leader), uint64(follower)))
 			if got := summarizeFetchWithRedirect(response()); !strings.HasPrefix(got, tc.want) {
-				t.Errorf("got %q, want %q", got, tc.want)
+				t.Errorf("the Fetch waiting on the follower returned %q, want prefix %q", got, tc.want)
 			}
 		})
 	}

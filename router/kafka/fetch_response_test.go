@@ -31,7 +31,7 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 				m := outgoing.NewMessage(f.batches())
 				f.encodeInto(m)
 				if got, want := bytes.Join(m.NetBuffers(), nil), f.FetchResponse.AppendTo(nil); !bytes.Equal(got, want) {
-					t.Fatalf("version %d: %+v\n%x, want\n%x", version, f.FetchResponse, got, want)
+					t.Fatalf("v%d encoding of %+v =\n%x, want kmsg's\n%x", version, f.FetchResponse, got, want)
 				}
 			}
 		}
@@ -80,7 +80,7 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 func TestFetchResponseReleaseDropsRecords(t *testing.T) {
 	f := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: []*broker.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}}}
 	if f.releaseRecordBuffers(); len(f.batches()) != 0 || len(f.records) != 1 {
-		t.Errorf("%+v", f.records)
+		t.Errorf("records after releaseRecordBuffers() = %+v, want 1 entry without batches", f.records)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestFetchErrorCodesAreExpectedByJava(t *testing.T) {
 		{reason.Errorf(reason.ReplicaFailed, "failed"), 5, kerr.NotLeaderForPartition},
 	} {
 		if got := fetchErrorCode(c.err, c.version); got != c.want.Code {
-			t.Errorf("%v in version %d: code %d, want %s", c.err, c.version, got, c.want.Message)
+			t.Errorf("fetchErrorCode(%v, v%d) = %d, want %s", c.err, c.version, got, c.want.Message)
 		}
 	}
 }

@@ -91,7 +91,7 @@ func testFetchVersions(f *fetchTestTopic) {
 		f.appendBatch(0, 1)
 		topic := f.fetchAndCheck(req, want).Topics[0]
 		if (topic.TopicID == f.id) != (version >= 13) || (topic.Topic == f.name) != (version < 13) || (topic.Partitions[0].AbortedTransactions != nil) != (req.IsolationLevel == 1) {
-			f.t.Errorf("version %d: %+v", version, topic)
+			f.t.Errorf("Fetch v%d = %+v, want the topic name before v13, its ID from v13, and an aborted list only for read_committed", version, topic)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func testFetchRecreatedTopic(f *fetchTestTopic) {
 	namesake := f.createFetchTestTopic(f.t.(*testing.T), f.name, 1)
 	namesake.appendBatch(0, 1)
 	if f.fetchAndCheck(s.nextRequest(), "0:INCONSISTENT_TOPIC_ID").Topics[0].Partitions[0].AbortedTransactions != nil {
-		f.t.Error("the list of aborted transactions is not null")
+		f.t.Error("Fetch of a recreated topic returned a list of aborted transactions, want null")
 	}
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:UNKNOWN_TOPIC_ID")
 	req := s.nextRequest()
@@ -261,7 +261,7 @@ func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCounting
 		f.fetchAndCheck(withLongWait(s.nextRequest(partitionAtOffset(7, offset))), fmt.Sprintf("7:[0,%d)+", offset+1))
 	}
 	if views := kv.viewCount.Load() - before; views >= int64(partitions) {
-		f.t.Errorf("4 requests for %d partitions opened %d views", partitions, views)
+		f.t.Errorf("4 Fetch requests for %d partitions opened %d read views, want fewer views than partitions", partitions, views)
 	}
 }
 
@@ -294,7 +294,7 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		hint := resp.Topics[0].Partitions[0].CurrentLeader
 		if hint.LeaderID != leader || hint.LeaderEpoch != epoch || len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != leader ||
 			net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port))) != f.Nodes[raftcore.NodeID(leader)].KafkaAddrs()[0] {
-			t.Errorf("node %d, epoch %d: hint %+v and addresses %+v, want node %d in epoch %d", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
+			t.Errorf("Fetch(node %d, epoch %d) = leader hint %+v and brokers %+v, want node %d in epoch %d with its address", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
 		}
 	}
 	// The Fetch must succeed although no record has been written in the new leader epoch.

@@ -59,10 +59,10 @@ func TestDecodeAcceptsValidProduce(t *testing.T) {
 		got := kmsg.NewPtrProduceRequest()
 		got.Version = v
 		if _, err := decodeRequest(got, b); err != nil || len(got.Topics) != 2 || len(got.Topics[1].Partitions[2].Records) != 661 {
-			t.Errorf("version %d: %v, %+v", v, err, got)
+			t.Errorf("decodeRequest(Produce v%d) = %+v, %v, want 2 topics and 661 bytes in the last partition", v, got, err)
 		}
 		if _, err := decodeRequest(got, b[:len(b)-1]); err == nil {
-			t.Errorf("version %d passes without its last byte", v)
+			t.Errorf("decodeRequest(Produce v%d without its last byte) succeeded, want an error", v)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestDecodeLimitsEmptyProduceEntries(t *testing.T) {
 		}
 		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
 		if _, err := decodeRequest(&kmsg.ProduceRequest{Version: 13}, b); !errors.Is(err, want) {
-			t.Errorf("%d topics: %v, want %v", topics, err, want)
+			t.Errorf("decodeRequest(Produce with %d topics without records) = %v, want %v", topics, err, want)
 		}
 	}
 }

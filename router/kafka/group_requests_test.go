@@ -123,7 +123,7 @@ func regexJoinRequest(group, member, pattern string) *kmsg.ConsumerGroupHeartbea
 func wantErrors(t *testing.T, what string, got []error, want ...error) {
 	t.Helper()
 	if !slices.Equal(got, want) {
-		t.Errorf("%s: got %v, want %v", what, got, want)
+		t.Errorf("%s returned errors %v, want %v", what, got, want)
 	}
 }
 
@@ -158,18 +158,18 @@ func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
 	}
 	wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", old, 0, 2), offsetsToCommit("", [16]byte{}, 0)), nil, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID)
 	if all := w.fetchOffsets(10, name); formatOffsets(all) != "0=7/0" || all.Topics[0].TopicID != old {
-		t.Errorf("all offsets: %+v", all)
+		t.Errorf("OffsetFetch(all topics) = %+v, want only offset 7 for partition 0 of topic ID %v", all, old)
 	}
 	_, err := c.goClient.DeleteTopic(c.ctx, name)
 	must(t, err)
 	if got := formatOffsets(w.fetchOffsets(10, name, partitions(old))); got != "0=7/0 1=-1/0" {
-		t.Errorf("offsets of a topic that can be undeleted: %s", got)
+		t.Errorf("OffsetFetch(deleted topic) = %s, want 0=7/0 1=-1/0 (partition=offset/code)", got)
 	}
 	c.createTopic(name, 2)
 	testkit.Eventually(t, "the node knows the new topic", func() bool { return w.topicID(name) != old })
 	wantErrors(t, "commit with the old ID", w.commitOffsets(byID, offsetsToCommit("", old, 1)), kerr.UnknownTopicID)
 	if got := formatOffsets(w.fetchOffsets(10, name, partitions(old), partitions(w.topicID(name)))); got != "0=-1/0 1=-1/0 0=-1/100 1=-1/100" {
-		t.Errorf("offsets of the new and the old topic: %s", got)
+		t.Errorf("OffsetFetch(old and new topic ID) = %s, want 0=-1/0 1=-1/0 0=-1/100 1=-1/100 (partition=offset/code)", got)
 	}
 }
 
@@ -178,7 +178,7 @@ func testPartialCommit(t *testing.T, _ *cluster, w groupConn, name string) {
 	topic.Partitions[0].Metadata = kmsg.StringPtr(strings.Repeat("x", coordinator.OffsetMetadataBytesMax+1))
 	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 8, Group: name, Generation: -1}, topic), kerr.OffsetMetadataTooLarge, nil)
 	if got := formatOffsets(w.fetchOffsets(8, name)); got != "1=7/0" {
-		t.Errorf("stored offsets: %s", got)
+		t.Errorf("OffsetFetch after a partial commit = %s, want 1=7/0 (partition=offset/code)", got)
 	}
 	wantErrors(t, "commit by a member of the empty group", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.UnknownMemberID, kerr.UnknownMemberID)
 }
@@ -192,7 +192,7 @@ func testCommitOfUnownedPartition(t *testing.T, c *cluster, w groupConn, name st
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, regexJoinRequest(name, "me", name)).MemberEpoch
 	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign, own), kerr.StaleMemberEpoch, nil)
 	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
-		t.Errorf("stored offsets: %s", got)
+		t.Errorf("OffsetFetch = %s, want only the member's own partition, 1=7/0 (partition=offset/code)", got)
 	}
 	wantErrorCode(t, "DescribeGroups 6", w.describeGroups(6, name)[0].ErrorCode, nil)
 }
@@ -203,23 +203,23 @@ func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	wantErrors(t, "OffsetCommit 9", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: 1, MemberID: "m"}, topic), kerr.IllegalGeneration)
 	for version, want := range map[int16]int16{5: 0, 6: kerr.GroupIDNotFound.Code} { // order does not matter
 		if g := w.describeGroups(version, name)[0]; g.State != "Dead" || g.ErrorCode != want {
-			t.Errorf("DescribeGroups %d: %+v", version, g)
+			t.Errorf("DescribeGroups v%d of an unknown group = %+v, want state Dead and code %d", version, g, want)
 		}
 	}
 	left := groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 3, Group: name, Members: []kmsg.LeaveGroupRequestMember{{MemberID: "m"}}})
 	if left.ErrorCode != 0 || len(left.Members) != 1 || left.Members[0].ErrorCode != kerr.UnknownMemberID.Code {
-		t.Errorf("LeaveGroup 3: %+v", left)
+		t.Errorf("LeaveGroup v3 of an unknown group = %+v, want code 0 and one member with UNKNOWN_MEMBER_ID", left)
 	}
 	wantErrorCode(t, "LeaveGroup 2", groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 2, Group: name, MemberID: "m"}).ErrorCode, kerr.UnknownMemberID)
 	// A client that has received a member ID but has not joined does not prevent the deletion of
 	// the consumer group.
 	if joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(7, name, "", nil)); joined.ErrorCode != kerr.MemberIDRequired.Code || joined.Protocol != nil {
-		t.Errorf("JoinGroup 7: %+v", joined)
+		t.Errorf("JoinGroup v7 without a member ID = %+v, want MEMBER_ID_REQUIRED and a null protocol", joined)
 	}
 	for _, want := range []error{nil, kerr.GroupIDNotFound} {
 		deleted := groupRoundTrip[*kmsg.DeleteGroupsResponse](w, &kmsg.DeleteGroupsRequest{Version: 3, Groups: []string{name, name}}).Groups
 		if len(deleted) != 1 || kerr.ErrorForCode(deleted[0].ErrorCode) != want || (deleted[0].ErrorMessage == nil) != (want == nil) {
-			t.Errorf("DeleteGroups 3: %+v, want %v", deleted, want)
+			t.Errorf("DeleteGroups v3 naming a group twice = %+v, want one result with error %v, and a message only on error", deleted, want)
 		}
 	}
 }
@@ -237,11 +237,11 @@ func testEmptyGroupID(t *testing.T, _ *cluster, w groupConn, _ string) {
 func testRebalancingGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(3, name, "", []byte("metadata")))
 	if g := w.describeGroups(6, name)[0]; g.State != "CompletingRebalance" || g.Protocol != "" || len(g.Members) != 1 || len(g.Members[0].ProtocolMetadata) > 0 {
-		t.Errorf("DescribeGroups: %+v", g)
+		t.Errorf("DescribeGroups before SyncGroup = %+v, want CompletingRebalance, no protocol and one member without metadata", g)
 	}
 	listed := groupRoundTrip[*kmsg.ListGroupsResponse](w, &kmsg.ListGroupsRequest{Version: 5, StatesFilter: []string{" completingREBALANCE "}}).Groups
 	if !slices.ContainsFunc(listed, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == name }) {
-		t.Errorf("ListGroups: %+v", listed)
+		t.Errorf("ListGroups(CompletingRebalance) = %+v, want it to include %s", listed, name)
 	}
 	sync := &kmsg.SyncGroupRequest{Version: 5, Group: name, Generation: joined.Generation, MemberID: joined.MemberID}
 	wantErrorCode(t, "SyncGroup 5 without a protocol", groupRoundTrip[*kmsg.SyncGroupResponse](w, sync).ErrorCode, kerr.InconsistentGroupProtocol)
@@ -259,7 +259,7 @@ func testStaticMemberRejoin(t *testing.T, _ *cluster, w groupConn, name string) 
 	groupRoundTrip[kmsg.Response](w, joinGroupRequest(4, name, joined.MemberID, nil))
 	g := w.describeGroups(6, name)[0]
 	if g.State != "CompletingRebalance" || len(g.Members) != 1 || g.Members[0].InstanceID == nil || string(g.Members[0].MemberAssignment) != "assignment" {
-		t.Errorf("DescribeGroups: %+v", g)
+		t.Errorf("DescribeGroups after the rejoin = %+v, want CompletingRebalance and one static member with its assignment", g)
 	}
 }
 
@@ -279,12 +279,12 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 	heartbeat("first", epoch) // this heartbeat revokes one of the member's two partitions
 	first := describe().Members[0]
 	if assigned := first.Assignment.TopicPartitions; len(first.SubscribedTopics) != 1 || len(assigned) != 1 || len(assigned[0].Partitions) != 2 {
-		t.Errorf("a member that has not released its revoked partition: %+v", first)
+		t.Errorf("ConsumerGroupDescribe during a revocation has member %+v, want 1 subscribed topic with both partitions still assigned", first)
 	}
 	heartbeat("first", -1)
 	heartbeat("second", -1)
 	if g := describe(); g.State != "Empty" || g.AssignorName != "uniform" {
-		t.Errorf("a consumer group without members: %+v", g)
+		t.Errorf("ConsumerGroupDescribe after all members left = %+v, want state Empty and the uniform assignor", g)
 	}
 }
 
@@ -295,7 +295,7 @@ func testLimitOnRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string
 	wantErrorCode(t, "9th mention of a group", described[8].ErrorCode, kerr.InvalidRequest)
 	wantErrorCode(t, "8 mentions of a partition", w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 8)}).ErrorCode, nil)
 	if g := w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 9)}); g.ErrorCode != kerr.InvalidRequest.Code || len(g.Topics) > 0 {
-		t.Errorf("9 mentions of a partition: %+v", g)
+		t.Errorf("OffsetFetch naming a partition 9 times = %+v, want INVALID_REQUEST and no topics", g)
 	}
 }
 
@@ -315,7 +315,7 @@ func testOffsetDeleteWithRegex(t *testing.T, c *cluster, w groupConn, name strin
 	}
 	wantErrors(t, "OffsetDelete", errs, kerr.GroupSubscribedToTopic, kerr.UnknownTopicOrPartition, nil, kerr.UnknownTopicOrPartition)
 	if got := formatOffsets(w.fetchOffsets(9, name)); got != "1=7/0" {
-		t.Errorf("remaining offsets: %s", got)
+		t.Errorf("OffsetFetch after OffsetDelete = %s, want 1=7/0 (partition=offset/code)", got)
 	}
 }
 
@@ -416,7 +416,7 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 	altered := groupRoundTrip[*kmsg.AlterClientQuotasResponse](w, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
 		quotaChange(ada, "producer_byte_rate", 1), quotaChange(nil, "request_percentage", 0), quotaChange(ada, "consumer_byte_rate", 1)}}).Entries
 	if len(altered) != 2 || altered[0].ErrorCode != kerr.InvalidRequest.Code || altered[1].ErrorCode != 0 {
-		t.Errorf("a repeated entity, and the removal of an unsupported quota: %+v", altered)
+		t.Errorf("AlterClientQuotas(repeated entity, removal of an unsupported quota) = %+v, want INVALID_REQUEST and success", altered)
 	}
 	for _, types := range [][]string{{""}, {"user", "ip"}} {
 		req := &kmsg.DescribeClientQuotasRequest{}
@@ -432,7 +432,7 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 	handshakes, handshake := c.dialGroupConn(t), &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
 	groupRoundTrip[kmsg.Response](handshakes, handshake)
 	if second := groupRoundTrip[*kmsg.SASLHandshakeResponse](handshakes, handshake); second.ErrorCode != kerr.IllegalSaslState.Code || len(second.SupportedMechanisms) > 0 {
-		t.Errorf("a second SaslHandshake: %+v", second)
+		t.Errorf("second SaslHandshake = %+v, want ILLEGAL_SASL_STATE and no mechanisms", second)
 	}
 	wantErrorCode(t, "SaslAuthenticate without a handshake", groupRoundTrip[*kmsg.SASLAuthenticateResponse](w, &kmsg.SASLAuthenticateRequest{}).ErrorCode, kerr.IllegalSaslState)
 }

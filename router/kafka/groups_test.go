@@ -69,7 +69,7 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 	b.Close()
 	for v, n := range first.readCountByValue {
 		if n != 1 {
-			t.Errorf("%s was read %d times", v, n)
+			t.Errorf("record %s was read %d times, want once", v, n)
 		}
 	}
 	c.produceRecords("t", 10)
@@ -81,7 +81,7 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 	second.mu.Lock()
 	defer second.mu.Unlock()
 	if len(second.readCountByValue) != 10 {
-		t.Errorf("the next member has read %v", second.readCountByValue)
+		t.Errorf("a new member read %v, want only the 10 records after the committed offsets", second.readCountByValue)
 	}
 }
 
@@ -104,21 +104,21 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 	cl := c.kafkaClient()
 	list := mustSendRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())
 	if len(list.Groups) != 1 || list.Groups[0].Group != "readers" || list.Groups[0].ProtocolType != "consumer" || list.Groups[0].GroupState != "Stable" {
-		t.Errorf("listed %+v", list.Groups)
+		t.Errorf("ListGroups = %+v, want only the Stable consumer group readers", list.Groups)
 	}
 	describe := kmsg.NewPtrDescribeGroupsRequest()
 	describe.Groups = []string{"readers", "nobody"}
 	described := mustSendRequest[*kmsg.DescribeGroupsResponse](c, cl, describe)
 	if g := described.Groups[0]; g.State != "Stable" || len(g.Members) != 1 || g.Members[0].ClientID != "me" || g.Members[0].ClientHost != "/127.0.0.1" || len(g.Members[0].MemberAssignment) == 0 {
-		t.Errorf("described %+v", g)
+		t.Errorf("DescribeGroups = %+v, want Stable with one assigned member, client ID \"me\" at /127.0.0.1", g)
 	}
 	if g := described.Groups[1]; g.State != "Dead" || g.ErrorCode != kerr.GroupIDNotFound.Code {
-		t.Errorf("unknown group: %+v", g)
+		t.Errorf("DescribeGroups(unknown group) = %+v, want state Dead and GROUP_ID_NOT_FOUND", g)
 	}
 	drop := kmsg.NewPtrDeleteGroupsRequest()
 	drop.Groups = []string{"readers"}
 	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
-		t.Errorf("with a member: %v", kerr.ErrorForCode(code))
+		t.Errorf("DeleteGroups(group with a member) = %v, want NON_EMPTY_GROUP", kerr.ErrorForCode(code))
 	}
 	must(t, member.CommitUncommittedOffsets(c.ctx))
 	cancel()
@@ -126,12 +126,12 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Group, fetch.Groups = "readers", []kmsg.OffsetFetchRequestGroup{{Group: "readers"}}
 	if got := mustSendRequest[*kmsg.OffsetFetchResponse](c, cl, fetch); len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
-		t.Errorf("committed %+v", got)
+		t.Errorf("OffsetFetch = %+v, want one group with offsets for topic t only", got)
 	}
 	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != 0 {
-		t.Errorf("without members: %v", kerr.ErrorForCode(code))
+		t.Errorf("DeleteGroups(empty group) = %v, want success", kerr.ErrorForCode(code))
 	}
 	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.GroupIDNotFound.Code {
-		t.Errorf("once more: %v", kerr.ErrorForCode(code))
+		t.Errorf("DeleteGroups(deleted group) = %v, want GROUP_ID_NOT_FOUND", kerr.ErrorForCode(code))
 	}
 }

@@ -138,7 +138,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 	check := func(what, got string) {
 		want, there := rows[what]
 		if !there || !strings.Contains(got, want) {
-			t.Errorf("%s is answered with %q; the page has %q", what, got, want)
+			t.Errorf("input %q caused the error %q, want %q (documented: %v)", what, got, want, there)
 		}
 		delete(rows, what)
 		must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("after "+what)).FirstErr())
@@ -148,7 +148,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 		w := c.dial(addr)
 		w.send(b)
 		if !w.isClosedByNode() {
-			t.Errorf("%s: the connection stayed open", what)
+			t.Errorf("the connection stayed open after input %q, want it closed", what)
 		}
 		check(what, disconnects.awaitNextReason(c.ctx))
 	}
@@ -164,7 +164,7 @@ func TestMalformedInputHandledAsDocumented(t *testing.T) {
 		check(what, kerr.ErrorForCode(resp.ErrorCode).Error())
 	}
 	if len(rows) > 0 {
-		t.Errorf("nothing tests these rows: %v", rows)
+		t.Errorf("the documented malformed inputs %v have no test case, want one each", rows)
 	}
 }
 

@@ -47,7 +47,7 @@ func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.Co
 		fetches.EachRecord(func(r *kgo.Record) {
 			theirs = append(theirs, string(r.Value))
 			if len(r.Key) != 1 || len(r.Headers) != 1 || r.Headers[0].Key != "h" {
-				t.Errorf("%q came with key %q and headers %v", r.Value, r.Key, r.Headers)
+				t.Errorf("consumed record %q has key %q and headers %v, want a 1-byte key and one header h", r.Value, r.Key, r.Headers)
 			}
 		})
 	}
@@ -55,7 +55,7 @@ func checkProduceAndConsume(t *testing.T, c *cluster, topic string, codec kgo.Co
 	slices.Sort(theirs)
 	slices.Sort(ours)
 	if !slices.Equal(theirs, want) || !slices.Equal(ours, want) {
-		t.Errorf("of %d records a Kafka client read %d and ours %d", len(want), len(theirs), len(ours))
+		t.Errorf("the Kafka client read %d records and the Go client %d, want exactly the %d produced values", len(theirs), len(ours), len(want))
 	}
 }
 
@@ -85,13 +85,13 @@ func TestFetchWaitsForNextRecord(t *testing.T) {
 	}()
 	select {
 	case v := <-got:
-		t.Fatalf("read %q from an empty topic", v)
+		t.Fatalf("Fetch of an empty topic returned %q, want it to wait", v)
 	case <-time.After(300 * time.Millisecond):
 	}
 	_, err := c.goClient.AppendOnce(c.ctx, "t", 0, client.Record{Value: []byte("late")})
 	must(t, err)
 	if v := <-got; v != "late" {
-		t.Errorf("read %q", v)
+		t.Errorf("the waiting Fetch returned %q, want \"late\"", v)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestProduceReturnsErrorCodes(t *testing.T) {
 	} {
 		err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: x.topic, Value: make([]byte, x.bytes)}).FirstErr()
 		if !errors.Is(err, x.want) {
-			t.Errorf("%d bytes to %s: %v, want %v", x.bytes, x.topic, err, x.want)
+			t.Errorf("Produce(%d bytes to topic %s) = %v, want %v", x.bytes, x.topic, err, x.want)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func TestResponsesFollowRequestOrder(t *testing.T) {
 	w.send(all)
 	for id := range int32(100) {
 		if got := w.readResponse()[:4]; got[3] != byte(id) {
-			t.Fatalf("answer %d is for request %v", id, got)
+			t.Fatalf("pipelined response has correlation ID bytes %v, want ID %d", got, id)
 		}
 	}
 }
@@ -169,11 +169,11 @@ func TestAPIVersionsRejectsUnknownVersion(t *testing.T) {
 	resp := kmsg.NewPtrApiVersionsResponse() // the response uses version 0
 	must(t, resp.ReadFrom(w.readResponse()[4:]))
 	if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 || resp.ApiKeys[0].ApiKey != req.Key() {
-		t.Errorf("an ApiVersions request of version 99 is answered by %+v", resp)
+		t.Errorf("ApiVersions v99 = %+v, want UNSUPPORTED_VERSION and only the ApiVersions key", resp)
 	}
 	for _, k := range roundTripAtVersion[*kmsg.ApiVersionsResponse](w, resp.ApiKeys[0].MaxVersion, req).ApiKeys {
 		if most := kmsg.RequestForKey(k.ApiKey).MaxVersion(); k.MinVersion < 0 || k.MaxVersion < k.MinVersion || k.MaxVersion > most {
-			t.Errorf("%s is offered from %d to %d; %d is the latest", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, most)
+			t.Errorf("ApiVersions lists %s v%d to v%d, want a range within 0 to %d", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, most)
 		}
 	}
 }
@@ -189,6 +189,6 @@ func TestProduceAcksZeroErrorClosesConnection(t *testing.T) {
 	req.Version, req.Acks, req.TimeoutMillis, req.Topics = 7, 0, 10_000, []kmsg.ProduceRequestTopic{topic}
 	w.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
 	if !w.isClosedByNode() {
-		t.Error("the client believes that its records were taken")
+		t.Error("the connection stayed open after a failed Produce with acks=0, want it closed")
 	}
 }

@@ -109,16 +109,16 @@ func hasLagCause(c *cluster, group string, appendTimeRange [2]time.Time) bool {
 	p := d.GetPositions()[0]
 	lag := time.Duration(p.GetLagMs()) * time.Millisecond
 	if p.GetLag() > 0 && (lag < before.Sub(appendTimeRange[1])-time.Second || lag > time.Since(appendTimeRange[0])+time.Second) || p.LagMs == nil {
-		c.t.Errorf("group %s lacks %d records for %v: the first was stored %v ago, the others %v", group, p.GetLag(), lag, time.Since(appendTimeRange[0]), time.Since(appendTimeRange[1]))
+		c.t.Errorf("lag of group %s = %d records, %v, want LagMs set and within 1s of %v to %v", group, p.GetLag(), lag, before.Sub(appendTimeRange[1]), time.Since(appendTimeRange[0]))
 	}
 	if cause := p.GetCause(); cause != 0 && cause != wantLagCauses[group] {
-		c.t.Errorf("group %s: %v", group, d)
+		c.t.Errorf("DescribeConsumerGroup(%s) = %v, want lag cause %v", group, d, wantLagCauses[group])
 	}
 	if p.GetCause() == 0 {
 		return false
 	}
 	if len(d.GetNotes()) != 1 || d.GetNotes()[0].GetTry() == "" || (group == "nobody") != (p.GetMemberId() == "") {
-		c.t.Errorf("group %s: %v", group, d)
+		c.t.Errorf("DescribeConsumerGroup(%s) = %v, want one note with a remedy, and a member ID unless the group is empty", group, d)
 	}
 	return true
 }
@@ -138,14 +138,14 @@ func checkLagMetrics(c *cluster, appendTimeRanges map[string][2]time.Time) {
 	var leastSum, mostSum time.Duration
 	for _, g := range groups {
 		if g.LagMs == nil {
-			c.t.Errorf("the list has no lag for %v", g)
+			c.t.Errorf("ListConsumerGroups() has %v, want LagMs set", g)
 		}
 		if g.GetGroup() == "well" {
 			continue
 		}
 		least, most := began.Sub(appendTimeRanges[g.GetGroup()][1])-tolerance, time.Since(appendTimeRanges[g.GetGroup()][0])+tolerance
 		if lag := time.Duration(g.GetLagMs()) * time.Millisecond; lag < least || lag > most {
-			c.t.Errorf("the list has %v, want a lag of %v to %v", g, least, most)
+			c.t.Errorf("ListConsumerGroups() has %v, want a lag of %v to %v", g, least, most)
 		}
 		leastSum, mostSum = leastSum+least, mostSum+most
 	}
@@ -153,6 +153,6 @@ func checkLagMetrics(c *cluster, appendTimeRanges map[string][2]time.Time) {
 		c.t.Errorf("the metrics report %v s of lag in total, want %v to %v", s, leastSum, mostSum)
 	}
 	if n := sums["consumer_lag_records"]; n < 1000+2*1005 || n > 1000+3*1005 {
-		c.t.Errorf("the metrics report a lag of %v records: %s", n, fmt.Sprint(sums))
+		c.t.Errorf("consumer_lag_records = %v, want 3010 to 4015; all metrics: %s", n, fmt.Sprint(sums))
 	}
 }

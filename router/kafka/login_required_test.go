@@ -30,10 +30,10 @@ func TestRequiringLoginClosesAnonymousConns(t *testing.T) {
 	late.roundTrip(1, &kmsg.ApiVersionsRequest{})
 	late.send(kmsg.NewRequestFormatter().AppendRequest(nil, metadata, 2))
 	if !late.isClosedByNode() {
-		t.Error("a new anonymous connection received metadata")
+		t.Error("an anonymous connection stayed open after Metadata with authentication required, want it closed")
 	}
 	if _, err := anonymous.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the idle anonymous connection: %v, want EOF", err)
+		t.Errorf("Read() on an idle anonymous connection after requiring authentication = %v, want EOF", err)
 	}
 	loggingIn.roundTrip(2, authenticate)
 	loggingIn.roundTrip(3, metadata)

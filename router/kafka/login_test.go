@@ -33,15 +33,15 @@ func TestSASLPasswordMechanisms(t *testing.T) {
 		"PLAIN":         func(p string) kgo.Opt { return kgo.SASL(plain.Auth{User: "ada", Pass: p}.AsMechanism()) },
 	} { // order does not matter
 		if err := g.kafkaClient(opt("ada")).ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Produce with a %s login = %v, want success", name, err)
 		}
 		err := g.kafkaClient(opt("adam")).Ping(g.ctx)
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "user or password is wrong") {
-			t.Errorf("%s with a wrong password: %v", name, err)
+			t.Errorf("%s login with a wrong password = %v, want SASL_AUTHENTICATION_FAILED: user or password is wrong", name, err)
 		}
 	}
 	if err := g.kafkaClient(saslPasswordOption("eve", "eve")).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) {
-		t.Errorf("unknown user: %v", err)
+		t.Errorf("login as an unknown user = %v, want SASL_AUTHENTICATION_FAILED", err)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestSASLWithoutKafkaHeader(t *testing.T) {
 	handshake(w)
 	w.send(token(rootPassword))
 	if n := w.readSize(); n != 0 {
-		t.Errorf("the log-in is answered with %d bytes", n)
+		t.Errorf("the response to a headerless PLAIN login has %d bytes, want 0", n)
 	}
 	made := kmsg.NewPtrCreateTopicsResponse()
 	must(t, made.ReadFrom(w.roundTrip(2, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: 1}}})[4:]))
@@ -73,7 +73,7 @@ func TestSASLWithoutKafkaHeader(t *testing.T) {
 	handshake(w)
 	w.send(token("wrong"))
 	if !w.isClosedByNode() {
-		t.Error("a wrong password is answered")
+		t.Error("the connection stayed open after a wrong password, want it closed")
 	}
 }
 
@@ -85,10 +85,10 @@ func TestSASLFailureDelaysClose(t *testing.T) {
 	sent := time.Now()
 	must(t, resp.ReadFrom(w.roundTrip(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00" + rootPassword)})[4:]))
 	if resp.ErrorCode != kerr.IllegalSaslState.Code || resp.ErrorMessage == nil {
-		t.Errorf("without a handshake: %+v", resp)
+		t.Errorf("SaslAuthenticate without a handshake = %+v, want ILLEGAL_SASL_STATE with a message", resp)
 	}
 	if !w.isClosedByNode() || time.Since(sent) < 100*time.Millisecond {
-		t.Errorf("the connection ends after %v", time.Since(sent))
+		t.Errorf("the connection is still open or closed too early %v after a failed login, want it closed after at least 100ms", time.Since(sent))
 	}
 }
 
@@ -127,10 +127,10 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 		select {
 		case err := <-ended:
 			if err == nil {
-				t.Errorf("%s: the answer comes", name)
+				t.Errorf("the waiting Fetch succeeded after %s's password was revoked, want a connection error", name)
 			}
 		case <-ctx.Done():
-			t.Errorf("%s: the connection stayed open", name)
+			t.Errorf("the connection stayed open for 5s after %s's password was revoked, want it closed", name)
 		}
 		cancel()
 		testkit.Eventually(t, "the fetch has ended on the server", func() bool { return !anyFetchAwaitsRecords() })
@@ -154,7 +154,7 @@ func TestSASLWorksWithAuthorizationOff(t *testing.T) {
 	g.createUser("ada")
 	for name, want := range map[string]bool{"ada": true, "eve": false} { // order does not matter
 		if err := c.kafkaClient(saslLoginAs(name)).Ping(c.ctx); (err == nil) != want {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("login as %s with authorization off = %v, want success = %v", name, err, want)
 		}
 	}
 	c.createTopic("t", 1)

@@ -14,6 +14,6 @@ func TestOwnPasswordChangeClosesConnectionLater(t *testing.T) {
 	logins := loginRegistry{bySession: map[*authSession]activeLogin{session: {userAtLogin: &metav1.User{Name: "ada"}}}}
 	logins.postponeRevalidation(session, time.Hour)
 	if during, after := logins.expiredSessions(users, time.Now()), logins.expiredSessions(users, time.Now().Add(2*time.Hour)); len(during) != 0 || len(after) != 1 {
-		t.Errorf("got the expired sessions %v during the change and %v after it", during, after)
+		t.Errorf("expiredSessions() = %v during the password change and %v after it, want 0 and 1 sessions", during, after)
 	}
 }

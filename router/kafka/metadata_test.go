@@ -49,7 +49,7 @@ func TestMetadataHasLeaderDuringTransfer(t *testing.T) {
 			// Tolerate a few responses without a leader, because the node waits only briefly for a
 			// new leader before it responds to Metadata.
 			if leaderless > handovers {
-				t.Errorf("of %d answers during %d handovers, %d name no leader", asked, handovers, leaderless)
+				t.Errorf("%d of %d Metadata responses had no leader during %d leader transfers, want at most one per transfer", leaderless, asked, handovers)
 			}
 			return
 		default:

@@ -39,19 +39,19 @@ func TestMetricsCountKafkaActivity(t *testing.T) {
 	before := c.metricSums(1)
 	for _, name := range names {
 		if v, there := before[name]; !there || v != 0 {
-			t.Errorf("%s is %v before there is a client, there: %v", name, v, there)
+			t.Errorf("metric %s before any client connects = %v (present: %v), want present and 0", name, v, there)
 		}
 	}
 	cl := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.UnknownTopicRetries(1))
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "other"}).FirstErr(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
-		t.Errorf("a topic that is not there: %v", err)
+		t.Errorf("Produce to a missing topic = %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 	}
 	must(t, cl.PollFetches(c.ctx).Err())
 	during := c.metricSums(1)
 	for _, name := range names {
 		if during[name] == 0 {
-			t.Errorf("%s has not moved", name)
+			t.Errorf("metric %s = 0 after producing and consuming, want nonzero", name)
 		}
 	}
 }

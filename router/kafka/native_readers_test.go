@@ -109,7 +109,7 @@ func (p *transactionalTopic) checkReadRecords(topic string, cfg client.ReadConfi
 		got = append(got, fmt.Sprintf("%d:%s", record.Offset, record.Value))
 	}
 	if !slices.Equal(got, want) || r.Offset() != wantEnd {
-		p.t.Errorf("%s, %+v: got %q up to offset %d, want %q up to offset %d", topic, cfg, got, r.Offset(), want, wantEnd)
+		p.t.Errorf("reading %s with %+v returned %q up to offset %d, want %q up to offset %d", topic, cfg, got, r.Offset(), want, wantEnd)
 	}
 }
 
@@ -172,12 +172,12 @@ func testReadCommittedOnReplicas(p *transactionalTopic) {
 		addr := p.Configs[id].ClientAddr
 		stream, first := p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{}, TakesGaps: true})
 		if got, err := p.receiveBatches(stream, 6); !slices.Equal(got, []int64{0, 1}) || !errors.Is(err, io.EOF) || first.GetEndOffset() != 5 {
-			p.t.Errorf("node %d: got the batches %v, %v and the end offset %d", id, got, err, first.GetEndOffset())
+			p.t.Errorf("Read() on node %d = batches %v, %v, end offset %d, want [0 1], EOF, 5", id, got, err, first.GetEndOffset())
 		}
 		for from, want := range map[int64][]int64{0: {0}, 2: nil, 3: nil} { // the order does not matter
 			stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{Offset: from}})
 			if got, err := p.receiveBatches(stream, 6); !slices.Equal(got, want) || status.Code(err) != codes.FailedPrecondition {
-				p.t.Errorf("node %d, without takes_gaps from offset %d: got the batches %v, %v", id, from, got, err)
+				p.t.Errorf("Read() on node %d from offset %d without takes_gaps = batches %v, %v, want %v, FailedPrecondition", id, from, got, err, want)
 			}
 		}
 		stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, TakesGaps: true, Follow: true})
@@ -186,7 +186,7 @@ func testReadCommittedOnReplicas(p *transactionalTopic) {
 	p.endTransaction(kgo.TryCommit)
 	for _, stream := range tails {
 		if got, err := p.receiveBatches(stream, 7); !slices.Equal(got, []int64{5}) || err != nil {
-			p.t.Errorf("after the commit: got the batches %v, %v", got, err)
+			p.t.Errorf("tailing Read() after the commit = batches %v, %v, want [5]", got, err)
 		}
 	}
 }
@@ -199,7 +199,7 @@ func (p *transactionalTopic) httpGet(path string) string {
 	must(p.t, err)
 	body, err := io.ReadAll(resp.Body)
 	if must(p.t, errors.Join(err, resp.Body.Close())); resp.StatusCode != http.StatusOK {
-		p.t.Fatalf("%s: status %d: %s", path, resp.StatusCode, body)
+		p.t.Fatalf("GET %s = %d %s, want 200", path, resp.StatusCode, body)
 	}
 	return string(body)
 }
@@ -214,7 +214,7 @@ func testReadCommittedOverHTTP(p *transactionalTopic) {
 			got += m[1]
 		}
 		if got != want {
-			p.t.Errorf("%q: got the offsets %q, want %q", query, got, want)
+			p.t.Errorf("GET records?%s = offsets %q, want %q", query, got, want)
 		}
 	}
 }
@@ -227,7 +227,7 @@ func testReadCommittedInConsole(p *transactionalTopic) {
 		return strings.Contains(page, "after=5")
 	})
 	if !strings.Contains(page, "committedcommitted") || strings.Contains(page, "aborted") || strings.Contains(page, "in-flight") {
-		p.t.Errorf("the live tail shows the wrong records: %s", page)
+		p.t.Errorf("the console's live tail = %s, want exactly the committed records", page)
 	}
 	p.endTransaction(kgo.TryCommit)
 	next := html.UnescapeString(regexp.MustCompile(`data-next="([^"]+)"`).FindStringSubmatch(page)[1])
@@ -277,11 +277,11 @@ func testConsumerReachesEnd(p *transactionalTopic) {
 	testkit.Eventually(p.t, "the consumer has committed the offset after the last marker", func() bool { return p.consumerPosition().GetCommitted() == 5 })
 	p.appendWithoutTransaction("last")
 	if got := wait(); !slices.Equal(got, []int64{0, 1, 5}) {
-		p.t.Errorf("got the offsets %v", got)
+		p.t.Errorf("consumed offsets %v, want [0 1 5]", got)
 	}
 	p.beginTransaction("open")
 	if got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")(); !slices.Equal(got, []int64{5}) || p.consumerPosition().GetCommitted() != 6 {
-		p.t.Errorf("up to an open transaction: got the offsets %v and the position %v", got, p.consumerPosition())
+		p.t.Errorf("consuming up to an open transaction = offsets %v, position %v, want [5] and committed offset 6", got, p.consumerPosition())
 	}
 }
 
@@ -293,15 +293,15 @@ func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
 	resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: p.name, Group: p.name, ProducerID: id, ProducerEpoch: epoch, Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}}}}).RequestWith(p.ctx, p.producer)
 	if must(p.t, err); resp.Topics[0].Partitions[0].ErrorCode != 0 {
-		p.t.Fatalf("TxnOffsetCommit: %+v", resp)
+		p.t.Fatalf("TxnOffsetCommit = %+v, want success", resp)
 	}
 	wait := p.consume(client.ConsumerConfig{ToEnd: true}, "none")
 	if at := p.consumerPosition(); at.Committed == nil || at.GetCommitted() != 0 {
-		p.t.Errorf("during the transaction, the position is %v", at)
+		p.t.Errorf("consumer position during the transaction = %v, want committed offset 0", at)
 	}
 	p.endTransaction(kgo.TryCommit)
 	if got := wait(); !slices.Equal(got, []int64{1}) {
-		p.t.Errorf("got the offsets %v, want only the record at the transaction's offset", got)
+		p.t.Errorf("consumed offsets %v, want [1], the offset that the transaction committed", got)
 	}
 }
 
@@ -340,7 +340,7 @@ func (p *transactionalTopic) backUp(runs map[string]backup.Options) {
 		must(p.t, err)
 		_, problems, err := backup.Verify(p.ctx, o.Dir, nil)
 		if must(p.t, errors.Join(append(problems, err)...)); len(result.Notes) > 0 {
-			p.t.Errorf("%s: unexpected warnings: %q", name, result.Notes)
+			p.t.Errorf("Backup(%s) returned warnings %q, want none", name, result.Notes)
 		}
 	}
 }
@@ -355,7 +355,7 @@ func (p *transactionalTopic) restore(name string, o backup.Options) string {
 		must(p.t, err)
 		t := restored[0]
 		if isRepeated && (t.Records > 0 || t.WereThere != t.Topic.Records()) || slices.ContainsFunc(t.Groups, func(g backup.RestoredGroup) bool { return g.Left != "" }) {
-			p.t.Errorf("%s: the restore is incomplete: %+v", name, t)
+			p.t.Errorf("Restore(%s, repeated: %v) = %+v, want all groups restored, and all records already present if repeated", name, isRepeated, t)
 		}
 	}
 	return as
@@ -389,7 +389,7 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	o := p.backupOptions()["incremental"]
 	o.Timeout = 2 * time.Second
 	if _, err := backup.Backup(p.ctx, p.goClient, o); !errors.Is(err, backup.ErrOpenTransaction) || !strings.Contains(err.Error(), p.name+"/0") {
-		p.t.Fatalf("got %v, want a timeout that names the partition", err)
+		p.t.Fatalf("Backup() during an open transaction = %v, want ErrOpenTransaction naming the partition", err)
 	}
 	o.Timeout, o.Progress = 0, new(backup.Progress)
 	done := make(chan error, 1)
@@ -412,7 +412,7 @@ func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	resp, err := (&kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: p.name,
 		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 5}}}}}).RequestWith(p.ctx, p.producer)
 	if must(p.t, err); resp.Topics[0].Partitions[0].LowWatermark != 5 {
-		p.t.Fatalf("DeleteRecords: %+v", resp)
+		p.t.Fatalf("DeleteRecords = %+v, want low watermark 5", resp)
 	}
 	p.runTransaction(kgo.TryCommit, "second")
 	p.backUp(runs)

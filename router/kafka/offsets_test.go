@@ -29,7 +29,7 @@ func TestProduceAcceptsSequenceResetToZero(t *testing.T) {
 		}
 		r, err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).First()
 		if err != nil || r.Offset != int64(i) {
-			t.Fatalf("record %d: offset %d, %v", i, r.Offset, err)
+			t.Fatalf("Produce = offset %d, %v, want offset %d", r.Offset, err, i)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestFetchAtEndWithStaleStoreView(t *testing.T) {
 		req.Topics[0].Partitions[0].FetchOffset = offset
 		got := requestAtVersion[*kmsg.FetchResponse](c, 12, req).Topics[0].Partitions[0]
 		if err := kerr.ErrorForCode(got.ErrorCode); !errors.Is(err, want) || want == nil && got.HighWatermark != 2 {
-			t.Errorf("offset %d: %v, high watermark %d", offset, err, got.HighWatermark)
+			t.Errorf("Fetch(offset %d) = %v, high watermark %d, want %v, and high watermark 2 on success", offset, err, got.HighWatermark, want)
 		}
 	}
 }
@@ -100,6 +100,6 @@ func TestOffsetFetchOfDeletedTopic(t *testing.T) {
 	})
 	got := sendRequestToNode[*kmsg.OffsetFetchResponse](c, cl, 1, sampleRequestsByAPI(t, "t")[kmsg.OffsetFetch]).Groups[0].Topics[0].Partitions[0]
 	if got.ErrorCode != 0 || got.Offset != 40 {
-		t.Errorf("offset %d, error code %d", got.Offset, got.ErrorCode)
+		t.Errorf("OffsetFetch(deleted topic) = offset %d, code %d, want offset 40, code 0", got.Offset, got.ErrorCode)
 	}
 }

@@ -74,11 +74,11 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 	must(t, err)
 	c.awaitLeader(cl, preferred%3+1)
 	if codes := elect(0); len(codes) != 1 || codes["t"] != 0 {
-		t.Errorf("of all partitions: %v", codes)
+		t.Errorf("ElectLeaders(all partitions) = codes %v, want only t:0", codes)
 	}
 	c.awaitLeader(cl, preferred)
 	if codes := elect(0); len(codes) != 0 {
-		t.Errorf("where nothing is to do: %v", codes)
+		t.Errorf("ElectLeaders(all partitions) with the preferred leader in place = codes %v, want none", codes)
 	}
 	named := kmsg.ElectLeadersRequestTopic{Topic: "t", Partitions: []int32{0}}
 	for _, x := range []struct {
@@ -93,7 +93,7 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 		{0, kmsg.ElectLeadersRequestTopic{Topic: "nobody", Partitions: []int32{0}}, kerr.UnknownTopicOrPartition},
 	} {
 		if codes := elect(x.kind, x.topic); codes[x.topic.Topic] != x.want.Code {
-			t.Errorf("%v of %+v: %v", x.kind, x.topic, codes)
+			t.Errorf("ElectLeaders(type %v, %+v) = codes %v, want %v", x.kind, x.topic, codes, x.want)
 		}
 	}
 	c.Stop(raftcore.NodeID(preferred))
@@ -104,7 +104,7 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Topics, req.TimeoutMillis = []kmsg.ElectLeadersRequestTopic{named}, 20_000
 	if p := sendRequestToNode[*kmsg.ElectLeadersResponse](c, cl, other, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code || p.ErrorMessage == nil {
-		t.Errorf("its node is gone: %+v", p)
+		t.Errorf("ElectLeaders with the preferred replica down = %+v, want PREFERRED_LEADER_NOT_AVAILABLE with a message", p)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestReassignmentMovesPartition(t *testing.T) {
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}}}}
 		p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, 1, req).Topics[0].Partitions[0]
 		if (p.ErrorCode == 0) != (p.ErrorMessage == nil) {
-			t.Errorf("code %d without a word", p.ErrorCode)
+			t.Errorf("reassignment = code %d, has message: %v, want a message exactly on error", p.ErrorCode, p.ErrorMessage != nil)
 		}
 		return p.ErrorCode
 	}
@@ -133,11 +133,11 @@ func TestReassignmentMovesPartition(t *testing.T) {
 	// sum to 6.
 	to := []int32{6 - before[0] - before[1], before[1]}
 	if code := move("t", 0, to); code != 0 {
-		t.Fatalf("code %d", code)
+		t.Fatalf("reassignment to %v = code %d, want 0", to, code)
 	}
 	testkit.Eventually(t, "the move has ended", func() bool { return len(inProgress()) == 0 })
 	if p := c.partitionMetadata(cl, 1, "t"); !slices.Equal(p.Replicas, to) {
-		t.Errorf("moved to %v, want %v", p.Replicas, to)
+		t.Errorf("replicas after the reassignment = %v, want %v", p.Replicas, to)
 	}
 	for _, x := range []struct {
 		topic     string
@@ -155,15 +155,15 @@ func TestReassignmentMovesPartition(t *testing.T) {
 		{"nobody", 0, []int32{1}, kerr.UnknownTopicOrPartition},
 	} {
 		if code := move(x.topic, x.partition, x.to); code != x.want.Code {
-			t.Errorf("%s %d to %v: %v, want %v", x.topic, x.partition, x.to, kerr.ErrorForCode(code), x.want)
+			t.Errorf("reassignment of %s/%d to %v = %v, want %v", x.topic, x.partition, x.to, kerr.ErrorForCode(code), x.want)
 		}
 	}
 	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "min.insync.replicas=2", false); code != 0 {
-		t.Fatal(text)
+		t.Fatalf("setting min.insync.replicas = code %d, %q, want success", code, text)
 	}
 	allowFactorChange = true
 	if code := move("t", 0, []int32{1}); code != kerr.InvalidReplicaAssignment.Code {
-		t.Errorf("one replica, where two are promised: code %d", code)
+		t.Errorf("reassignment to 1 replica with min.insync.replicas=2 = code %d, want INVALID_REPLICA_ASSIGNMENT", code)
 	}
 }
 
@@ -190,7 +190,7 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: x.to}}}}
 		p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, by, req).Topics[0].Partitions[0]
 		if p.ErrorCode != 0 {
-			t.Fatalf("to %v: %s", x.to, *p.ErrorMessage)
+			t.Fatalf("reassignment to %v = code %d, %q, want success", x.to, p.ErrorCode, *p.ErrorMessage)
 		}
 		moves := func() []kmsg.ListPartitionReassignmentsResponseTopic {
 			return sendRequestToNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
@@ -201,11 +201,11 @@ func TestReassignmentCanBeCanceled(t *testing.T) {
 		list := moves()
 		if x.moving && (len(list) != 1 || !slices.Equal(list[0].Partitions[0].AddingReplicas, x.to) || !slices.Equal(list[0].Partitions[0].RemovingReplicas, home) ||
 			!slices.Equal(list[0].Partitions[0].Replicas, slices.Concat(x.to, home))) {
-			t.Errorf("on its way to %v: %+v", x.to, list)
+			t.Errorf("ListPartitionReassignments = %+v, want one that adds %v, removes %v and lists both as replicas", list, x.to, home)
 		}
 	}
 	if p := c.partitionMetadata(cl, by, "t"); !slices.Equal(p.Replicas, home) {
-		t.Errorf("back on %v, want %v", p.Replicas, home)
+		t.Errorf("replicas after canceling the reassignment = %v, want %v", p.Replicas, home)
 	}
 }
 
@@ -219,10 +219,10 @@ func TestDescribeClusterAndLogDirs(t *testing.T) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	resp := sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req)
 	if len(resp.Brokers) != 3 || resp.ControllerID < 1 || resp.ClusterID == "" || resp.ErrorCode != 0 {
-		t.Errorf("%+v", resp)
+		t.Errorf("DescribeCluster = %+v, want code 0, 3 brokers, a controller and a cluster ID", resp)
 	}
 	if req.EndpointType = 2; sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
-		t.Error("there are no controllers to be described")
+		t.Error("DescribeCluster(controller endpoints) returned the wrong code, want MISMATCHED_ENDPOINT_TYPE")
 	}
 	// Wait, because the replica publishes the size that DescribeLogDirs reports only after it has
 	// acknowledged the append.
@@ -239,7 +239,7 @@ func TestDescribeClusterAndLogDirs(t *testing.T) {
 			req.Topics = topics
 			resp := sendRequestToNode[*kmsg.DescribeLogDirsResponse](c, cl, node, req)
 			if len(resp.Dirs) != 1 || resp.Dirs[0].Dir == "" || resp.Dirs[0].TotalBytes <= 0 || resp.Dirs[0].UsableBytes > resp.Dirs[0].TotalBytes || len(resp.Dirs[0].Topics) != 1 {
-				t.Fatalf("%+v", resp)
+				t.Fatalf("DescribeLogDirs on node %d = %+v, want one named directory with one topic, TotalBytes > 0 and UsableBytes <= TotalBytes", node, resp)
 			}
 			for _, p := range resp.Dirs[0].Topics[0].Partitions {
 				partitions, bytes = partitions+1, bytes+p.Size
@@ -247,6 +247,6 @@ func TestDescribeClusterAndLogDirs(t *testing.T) {
 		}
 	}
 	if partitions != 6 || bytes < 2*5000 || bytes > 2*6000 {
-		t.Errorf("asked twice, the nodes have %d partitions of %d bytes", partitions, bytes)
+		t.Errorf("two DescribeLogDirs per node sum to %d partitions and %d bytes, want 6 and 10000 to 12000", partitions, bytes)
 	}
 }

@@ -101,7 +101,7 @@ func wantProduceResults(t *testing.T, resp *kmsg.ProduceResponse, want ...string
 		}
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("Produce (code, base offset, log start) = %q, want %q", got, want)
 	}
 }
 
@@ -167,7 +167,7 @@ func testProduceLogStart(t *testing.T, c *cluster, topic string) {
 	}
 	produce(recordbatch.Producer{ID: 1, Epoch: 1}, "OK 0 0")
 	if got := c.deleteRecords(2, topic, 1); got.ErrorCode != 0 {
-		t.Fatalf("DeleteRecords: %+v", got)
+		t.Fatalf("DeleteRecords = %+v, want success", got)
 	}
 	produce(recordbatch.None, "OK 1 1")
 	produce(recordbatch.Producer{ID: 1, Epoch: 1}, "OK 0 1")
@@ -207,7 +207,7 @@ func testProduceRepeatedPartition(t *testing.T, c *cluster, topic string) {
 	req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Records: batch("b")})
 	wantProduceResults(t, c.dialAsLibrary("test").sendProduce(req), "OK 0 0", "OK 1 0")
 	if got := c.readTopic(topic, 2); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("the topic holds %q", got)
+		t.Errorf("the topic holds %q after a Produce that repeats a partition, want [a b]", got)
 	}
 }
 
@@ -247,7 +247,7 @@ func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 	}
 	produce(w, 8, "OK 1 0")
 	if got := c.readTopic(topic, 1); !slices.Equal(got, []string{"7", "8"}) {
-		t.Errorf("the topic holds %q", got)
+		t.Errorf("the topic holds %q after the resends, want [7 8]", got)
 	}
 }
 
@@ -278,7 +278,7 @@ func TestProduceReturnsLeaderHint(t *testing.T) {
 		old := produceRequestFor("t", batch)
 		old.Version = 9
 		if resp := w.sendProduce(old); len(resp.Brokers) > 0 || resp.Topics[0].Partitions[0].CurrentLeader.LeaderID != -1 {
-			t.Errorf("version 9 has a leader hint: %+v", resp)
+			t.Errorf("Produce v9 = %+v, want no leader hint", resp)
 		}
 	}
 }
@@ -290,7 +290,7 @@ func TestInitProducerID(t *testing.T) {
 	for version := range int16(6) {
 		got := requestAtVersion[*kmsg.InitProducerIDResponse](c, version, kmsg.NewPtrInitProducerIDRequest())
 		if got.ErrorCode != 0 || got.ProducerID < 0 || got.ProducerEpoch != 0 || seen[got.ProducerID] {
-			t.Errorf("version %d: %+v", version, got)
+			t.Errorf("InitProducerId v%d = %+v, want a new producer ID in epoch 0", version, got)
 		}
 		seen[got.ProducerID] = true
 	}
@@ -303,7 +303,7 @@ func TestInitProducerID(t *testing.T) {
 		{kmsg.InitProducerIDRequest{TransactionalID: kmsg.StringPtr("")}, kerr.InvalidRequest},
 	} {
 		if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, &x.req); got.ErrorCode != x.want.Code || got.ProducerID != -1 || got.ProducerEpoch != -1 {
-			t.Errorf("%+v: got %+v, want %s", x.req, got, x.want.Message)
+			t.Errorf("InitProducerId(%+v) = %+v, want %s with ID and epoch -1", x.req, got, x.want.Message)
 		}
 	}
 }
@@ -316,6 +316,6 @@ func TestInitProducerIDWithoutQuorum(t *testing.T) {
 	c := startCluster(t, 2)
 	c.Stop(2)
 	if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, kmsg.NewPtrInitProducerIDRequest()); got.ErrorCode != kerr.CoordinatorLoadInProgress.Code {
-		t.Errorf("got %+v, want COORDINATOR_LOAD_IN_PROGRESS", got)
+		t.Errorf("InitProducerId without a quorum = %+v, want COORDINATOR_LOAD_IN_PROGRESS", got)
 	}
 }

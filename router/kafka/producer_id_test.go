@@ -30,7 +30,7 @@ func TestResendTrackerFindsOldestBatch(t *testing.T) {
 		for i, s := range steps {
 			batch := recordbatch.Producer{ID: 1, Epoch: s.epoch, Sequence: s.sequence}
 			if got := tracker.recordArrival(1, batch); got != s.oldest {
-				t.Errorf("%s, step %d: oldest is %v, want %v", name, i, got, s.oldest)
+				t.Errorf("%s, step %d: recordArrival(%+v) = %v, want %v", name, i, batch, got, s.oldest)
 			}
 			tracker.recordResult(1, batch, s.stored)
 		}
@@ -44,10 +44,10 @@ func TestResendTrackerIsBounded(t *testing.T) {
 	for partition := range int32(2 * resendTrackerPartitionsMax) {
 		key := newResendKey(produceTopicKey{name: "t"}, partition)
 		if tracker.recordArrival(key, batch) {
-			t.Fatalf("partition %d: the first attempt counts as a resend", partition)
+			t.Fatalf("partition %d: recordArrival(first attempt) = true, want false", partition)
 		}
 		if tracker.recordResult(key, batch, false); !tracker.recordArrival(key, batch) {
-			t.Fatalf("partition %d: the resend is not detected", partition)
+			t.Fatalf("partition %d: recordArrival(resend) = false, want true", partition)
 		}
 	}
 	if len(tracker.failingPartitions) != resendTrackerPartitionsMax {
@@ -59,10 +59,10 @@ func TestRecordRequestTimeoutIsClamped(t *testing.T) {
 	t.Parallel()
 	for millis, want := range map[int32]time.Duration{-1: time.Second, 0: time.Second, 2500: 2500 * time.Millisecond, math.MaxInt32: 30 * time.Second} { // order does not matter
 		if got := recordRequestTimeout(millis); got != want {
-			t.Errorf("%d ms: got %v, want %v", millis, got, want)
+			t.Errorf("recordRequestTimeout(%d ms) = %v, want %v", millis, got, want)
 		}
 		if got := produceTimeout(&kmsg.ProduceRequest{Acks: 1, TimeoutMillis: millis}); got != 30*time.Second {
-			t.Errorf("%d ms with acks=1: got %v, want 30s", millis, got)
+			t.Errorf("produceTimeout(%d ms, acks=1) = %v, want 30s", millis, got)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestIdentifyClientLibrary(t *testing.T) {
 		var c conn
 		c.identifyClientLibrary(&kmsg.ApiVersionsRequest{ClientSoftwareName: x.name, ClientSoftwareVersion: x.version})
 		if c.clientLibrary != x.want {
-			t.Errorf("%s %s is library %d, want %d", x.name, x.version, c.clientLibrary, x.want)
+			t.Errorf("identifyClientLibrary(%q, %q) chose library %d, want %d", x.name, x.version, c.clientLibrary, x.want)
 		}
 	}
 }

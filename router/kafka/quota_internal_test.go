@@ -13,7 +13,7 @@ func TestFetchQuotaThrottleExpires(t *testing.T) {
 		c, began := new(conn), time.Now()
 		c.pendingRequestsChanged.L = &c.mu
 		if c.throttleForFetchQuota(0) != (time.Time{}) {
-			t.Error("a client without quota debt is muted")
+			t.Error("throttleForFetchQuota(0) returned a deadline, want the zero time")
 		}
 		c.throttleForFetchQuota(2 * time.Second)
 		c.throttleForFetchQuota(time.Second)
@@ -22,7 +22,7 @@ func TestFetchQuotaThrottleExpires(t *testing.T) {
 			c.throttleForFetchQuota(time.Hour) // simulates a second Fetch that exceeds the quota
 		}()
 		if err := c.awaitProduceAndFetchQuotas(t.Context()); err != nil || time.Since(began) != 1500*time.Millisecond+access.ThrottleWaitMax {
-			t.Errorf("it is read from after %v, %v", time.Since(began), err)
+			t.Errorf("awaitProduceAndFetchQuotas() = %v after %v, want nil after %v", err, time.Since(began), 1500*time.Millisecond+access.ThrottleWaitMax)
 		}
 	})
 }

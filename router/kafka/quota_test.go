@@ -54,7 +54,7 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 		{"bob's", fetch("bob"), answer{records: true}},
 	} {
 		if c.got != c.want {
-			t.Errorf("%s: %+v, want %+v", c.name, c.got, c.want)
+			t.Errorf("with a 1 byte/s quota for ada, the response to %q = %+v, want %+v", c.name, c.got, c.want)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func readWithGoClient(c *cluster, partition, records int, bytes uint32) {
 	for o := range records {
 		got, err := r.Next(c.ctx)
 		if err != nil || got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
-			c.t.Errorf("partition %d, offset %d: %d bytes at %d, %v", partition, o, len(got.Value), got.Offset, err)
+			c.t.Errorf("Next() on partition %d = %d bytes at offset %d, %v, want the value produced at offset %d", partition, len(got.Value), got.Offset, err, o)
 			break
 		}
 	}
@@ -88,12 +88,12 @@ func readWithKafkaClient(c *cluster, partition, records int, bytes int32) {
 	for o := 0; o < records; {
 		fetches := cl.PollRecords(c.ctx, records)
 		if err := fetches.Err(); err != nil {
-			c.t.Errorf("partition %d, offset %d: %v", partition, o, err)
+			c.t.Errorf("Fetch(partition %d, offset %d) = %v, want success", partition, o, err)
 			return
 		}
 		for _, got := range fetches.Records() {
 			if got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
-				c.t.Errorf("partition %d, offset %d: %d bytes at %d", partition, o, len(got.Value), got.Offset)
+				c.t.Errorf("Fetch(partition %d) = %d bytes at offset %d, want the value produced at offset %d", partition, len(got.Value), got.Offset, o)
 				return
 			}
 			o++
@@ -128,6 +128,6 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 	_, err := io.ReadFull(slow, answer)
 	must(t, err)
 	if a, b := bytes.Count(answer, []byte("aaaa")), bytes.Count(answer, []byte("bbbb")); a < batches*batchBytes/4 || b > 0 {
-		t.Errorf("%d times four bytes of its own partition, %d of the other one", a, b)
+		t.Errorf("the slowly read Fetch response has %d 4-byte runs from its partition and %d from the other, want at least %d and 0", a, b, batches*batchBytes/4)
 	}
 }

@@ -78,7 +78,7 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 			{0, 0, 1000}, {1000, 0, 1000}, {1001, 1, 5000}, {5000, 1, 5000}, {5001, -1, -1}, {-1, 5, -1}, {-2, 0, -1},
 		} {
 			if got := c.listOffset(version, "t", want.millis); got.ErrorCode != 0 || got.Offset != want.offset || got.Timestamp != want.found {
-				t.Errorf("version %d, time %d: %+v", version, want.millis, got)
+				t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d", version, want.millis, got, want.offset, want.found)
 			}
 		}
 	}
@@ -87,14 +87,14 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 		millis, offset, found int64
 	}{{7, -3, 1, 5000}, {8, -4, 0, -1}, {9, -5, -1, -1}, {11, -6, -1, -1}} {
 		if got := c.listOffset(want.minVersion, "t", want.millis); got.ErrorCode != 0 || got.Offset != want.offset || got.Timestamp != want.found {
-			t.Errorf("version %d, time %d: %+v", want.minVersion, want.millis, got)
+			t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d", want.minVersion, want.millis, got, want.offset, want.found)
 		}
 		if got := c.listOffset(want.minVersion-1, "t", want.millis); got.ErrorCode != kerr.UnsupportedVersion.Code {
-			t.Errorf("version %d, time %d: %+v", want.minVersion-1, want.millis, got)
+			t.Errorf("ListOffsets v%d for timestamp %d = %+v, want UNSUPPORTED_VERSION", want.minVersion-1, want.millis, got)
 		}
 	}
 	if got := c.listOffset(11, "unknown", -7); got.ErrorCode != kerr.UnsupportedVersion.Code {
-		t.Errorf("an undefined negative time: %+v", got)
+		t.Errorf("ListOffsets for the undefined timestamp -7 = %+v, want UNSUPPORTED_VERSION", got)
 	}
 }
 
@@ -125,7 +125,7 @@ func TestListOffsetsChecksEachPartition(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got, x.want) {
-			t.Errorf("%+v: got %v, want %v", x.topics, got, x.want)
+			t.Errorf("ListOffsets(%+v) = errors %v, want %v", x.topics, got, x.want)
 		}
 	}
 }
@@ -151,7 +151,7 @@ func TestDeleteRecordsChecksEachPartition(t *testing.T) {
 		}
 	}
 	if want := []string{"t 0 1", fmt.Sprint("compacted ", kerr.PolicyViolation.Code, " -1"), fmt.Sprint("unknown ", kerr.UnknownTopicOrPartition.Code, " -1")}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("DeleteRecords (topic, code, low watermark) = %q, want %q", got, want)
 	}
 }
 
@@ -165,29 +165,29 @@ func TestDeleteRecordsAdvancesLogStart(t *testing.T) {
 	// move the log start offset backwards.
 	for version, want := range []int64{2, 1, 3} {
 		if got := c.deleteRecords(int16(version), "t", want); got.ErrorCode != 0 || got.LowWatermark != max(2, want) {
-			t.Fatalf("before %d: %+v", want, got)
+			t.Fatalf("DeleteRecords(before %d) = %+v, want low watermark %d", want, got, max(2, want))
 		}
 		if got := c.listOffset(7, "t", -2); got.Offset != max(2, want) {
-			t.Errorf("the first offset, after those before %d have been deleted: %+v", want, got)
+			t.Errorf("ListOffsets(earliest) after DeleteRecords(before %d) = %+v, want offset %d", want, got, max(2, want))
 		}
 	}
 	if got := c.readTopic("t", 1); !slices.Equal(got, []string{"3", "4"}) {
-		t.Errorf("our client reads %q", got)
+		t.Errorf("the Go client read %q after DeleteRecords, want [3 4]", got)
 	}
 	theirs := c.kafkaClient(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if got := theirs.PollRecords(c.ctx, 1).Records(); len(got) != 1 || got[0].Offset != 3 {
-		t.Errorf("a Kafka client reads %+v", got)
+		t.Errorf("a Kafka client read %+v after DeleteRecords, want one record at offset 3", got)
 	}
 	for before, code := range map[int64]int16{6: kerr.OffsetOutOfRange.Code, -2: kerr.OffsetOutOfRange.Code} {
 		if got := c.deleteRecords(2, "t", before); got.ErrorCode != code {
-			t.Errorf("before %d: %+v", before, got)
+			t.Errorf("DeleteRecords(before %d) = %+v, want OFFSET_OUT_OF_RANGE", before, got)
 		}
 	}
 	if got := c.deleteRecords(2, "t", -1); got.ErrorCode != 0 || got.LowWatermark != 5 {
-		t.Errorf("all: %+v", got)
+		t.Errorf("DeleteRecords(all) = %+v, want low watermark 5", got)
 	}
 	if got := c.listOffset(7, "t", 0); got.ErrorCode != 0 || got.Offset != -1 {
-		t.Errorf("any time: %+v", got)
+		t.Errorf("ListOffsets(timestamp 0) after deleting all records = %+v, want code 0 and offset -1", got)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestOffsetForLeaderEpochReturnsEnd(t *testing.T) {
 			{term + 1, term, -1, -1, kerr.UnknownLeaderEpoch.Code}, {term - 1, term, -1, -1, kerr.FencedLeaderEpoch.Code}, {term, -2, -2, 0, 0},
 		} {
 			if got := c.offsetForLeaderEpoch(version, "t", want.current, want.epoch); got.ErrorCode != want.code || got.LeaderEpoch != want.last || got.EndOffset != want.end {
-				t.Errorf("version %d, epoch %d of %d: %+v", version, want.epoch, want.current, got)
+				t.Errorf("OffsetForLeaderEpoch v%d (epoch %d, current %d) = %+v, want code %d, epoch %d, end offset %d", version, want.epoch, want.current, got, want.code, want.last, want.end)
 			}
 		}
 	}
@@ -230,7 +230,7 @@ func TestOffsetForLeaderEpochOfNewLeader(t *testing.T) {
 	})
 	for _, epoch := range []int32{oldTerm, term} {
 		if got := c.offsetForLeaderEpoch(4, "t", term, epoch); got.ErrorCode != 0 || got.LeaderEpoch != epoch || got.EndOffset != 3 {
-			t.Errorf("epoch %d of %d: %+v", epoch, term, got)
+			t.Errorf("OffsetForLeaderEpoch(epoch %d, current %d) = %+v, want that epoch with end offset 3", epoch, term, got)
 		}
 	}
 }
@@ -262,7 +262,7 @@ func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 			must(t, fetches.Err())
 			fetches.EachRecord(func(r *kgo.Record) {
 				if r.Offset != next {
-					t.Errorf("offset %d follows %d", r.Offset, next-1)
+					t.Errorf("consumed offset %d, want %d", r.Offset, next)
 				}
 				next = r.Offset + 1
 			})
@@ -274,7 +274,7 @@ func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 	c.produceWithTimestamps(cl, "t", 4, 5)
 	consume(5)
 	if asked.Load() == 0 {
-		t.Error("the consumer has never asked where the old leader's epoch ends")
+		t.Error("the consumer sent no OffsetForLeaderEpoch after the failover, want at least one")
 	}
 }
 

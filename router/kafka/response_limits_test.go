@@ -17,10 +17,10 @@ func TestRequestsWithManyFailingPartitionsAreBounded(t *testing.T) {
 	describe := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "missing", Partitions: partitions[:1001]}}}
 	described := roundTripAtVersion[*kmsg.DescribeProducersResponse](w, 0, describe).Topics[0].Partitions
 	if within, beyond := described[999], described[1000]; within.ErrorMessage == nil || beyond.ErrorMessage != nil || beyond.ErrorCode == 0 {
-		t.Errorf("got %+v within the limit on messages and %+v beyond it", within, beyond)
+		t.Errorf("DescribeProducers results 1000 and 1001 = %+v and %+v, want an error with a message and an error without", within, beyond)
 	}
 	aborted := roundTripAtVersion[*kmsg.WriteTxnMarkersResponse](w, 1, abortMarkerRequest("missing", 1, 0, partitions...)).Markers[0].Topics[0].Partitions
 	if within, beyond := aborted[19_999].ErrorCode, aborted[20_000].ErrorCode; within == kerr.InvalidRequest.Code || beyond != kerr.InvalidRequest.Code {
-		t.Errorf("got code %d within the limit on partitions and %d beyond it", within, beyond)
+		t.Errorf("WriteTxnMarkers results 20000 and 20001 = codes %d and %d, want INVALID_REQUEST only for the second", within, beyond)
 	}
 }

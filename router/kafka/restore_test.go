@@ -65,7 +65,7 @@ func (j *consumedRecordHistory) consumeUntilOffsets(ctx context.Context, c *clus
 		}
 		j.mu.Unlock()
 		if err := cl.CommitRecords(ctx, records...); err != nil && ctx.Err() == nil {
-			c.t.Error(err)
+			c.t.Errorf("CommitRecords() = %v, want success", err)
 		}
 		cl.AllowRebalance()
 	}
@@ -84,7 +84,7 @@ func (j *consumedRecordHistory) verifyRemainingRecords(c *cluster, values map[st
 	select {
 	case <-j.allRecordsRead:
 	case <-c.ctx.Done():
-		c.t.Errorf("%d records were read in time", len(j.valuesByPartitionOffset))
+		c.t.Errorf("the group read %d records before the timeout, want %d", len(j.valuesByPartitionOffset), ordersRecordCount)
 	}
 	cancel()
 	members.Wait()
@@ -100,7 +100,7 @@ func (j *consumedRecordHistory) verifyRemainingRecords(c *cluster, values map[st
 		}
 	}
 	if c.t.Logf("committed %v before; records read twice %d, skipped %d, others than at that offset before %d", committed, twice, skipped, other); twice+skipped+other > 0 {
-		c.t.Error("consumers did not resume at their committed offsets")
+		c.t.Errorf("the resumed consumers saw %d duplicate, %d skipped and %d changed records, want none", twice, skipped, other)
 	}
 }
 
@@ -127,7 +127,7 @@ func deleteTestRecordsBefore(c *cluster, partition int32, before int64) {
 	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "orders", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: before}}}}
 	if got := requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics[0].Partitions[0]; got.LowWatermark != before {
-		c.t.Fatalf("partition %d begins at %d after those before %d were deleted", partition, got.LowWatermark, before)
+		c.t.Fatalf("DeleteRecords(partition %d) = low watermark %d, want %d", partition, got.LowWatermark, before)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 	restored, err := backup.Restore(to.ctx, to.goClient, backup.RestoreOptions{Dir: dir, Replicas: 3})
 	must(t, err)
 	if len(restored) != 1 || len(restored[0].Groups) != 1 || restored[0].Groups[0].Left != "" || len(restored[0].Renumbered) > 0 {
-		t.Fatalf("%+v", restored)
+		t.Fatalf("Restore() = %+v, want one topic with its original offsets and one restored consumer group", restored)
 	}
 	j.verifyRemainingRecords(to, values, committed)
 	// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
@@ -186,7 +186,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 	must(t, err)
 	for _, p := range desc.GetPartitions() {
 		if want := starts[int32(p.GetPartition())]; p.GetLogStart() != want || p.GetHighWatermark() != ordersRecordCount/ordersPartitionCount {
-			t.Errorf("partition %d is [%d, %d), want it from %d", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want)
+			t.Errorf("restored partition %d has offsets [%d, %d), want [%d, %d)", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want, ordersRecordCount/ordersPartitionCount)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func writeCertificates(t *testing.T) (tlsfiles.Paths, *tls.Config) {
 	paths := tlsfiles.Paths{Cert: file("node.crt"), Key: file("node.key"), CA: file("ca.crt")}
 	clientTLS, faults := tlsfiles.ForClient(paths, "")
 	if faults != nil {
-		t.Fatal(faults)
+		t.Fatalf("tlsfiles.ForClient() returned faults %v, want none", faults)
 	}
 	return paths, clientTLS
 }
@@ -46,7 +46,7 @@ func TestTLSRequiresClientCertificate(t *testing.T) {
 	for what, opts := range map[string][]kgo.Opt{"without a certificate": {kgo.DialTLSConfig(none)}, "in plaintext": nil} {
 		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 		if c.kafkaClient(opts...).Ping(ctx) == nil {
-			t.Errorf("a client %s is served", what)
+			t.Errorf("Ping() %s succeeded, want an error", what)
 		}
 		cancel()
 	}
@@ -65,15 +65,15 @@ func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
 	for name, opts := range map[string][]kgo.Opt{"TLS": {kgo.DialTLSConfig(clientTLS)}, "plaintext": nil} {
 		cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 		if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}).FirstErr(); err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("Produce over %s = %v, want success", name, err)
 		}
 		if got := cl.PollRecords(c.ctx, 1).Records(); len(got) != 1 || len(got[0].Value) != len(value) {
-			t.Errorf("%s: read are %d records", name, len(got))
+			t.Errorf("Fetch over %s = %d records, want 1 of %d bytes", name, len(got), len(value))
 		}
 	}
 	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	w.send([]byte("GET / HTTP/1.1\r\n\r\n"))
 	if !w.isClosedByNode() {
-		t.Error("another protocol is answered")
+		t.Error("the Kafka connection stayed open after an HTTP request, want it closed")
 	}
 }

@@ -48,7 +48,7 @@ func wantAutoCreateBlockedFor(c *cluster, want ...string) {
 		got = append(got, b.GetName())
 	}
 	if !slices.Equal(got, want) {
-		c.t.Errorf("blocked names are %q, want %q", got, want)
+		c.t.Errorf("ListAutoCreateBlocks() = %q, want %q", got, want)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestAutoCreateErrorsAreRetriable(t *testing.T) {
 		resp := &kmsg.MetadataResponse{Version: 12}
 		must(t, resp.ReadFrom(w.readResponse()[5:]))
 		if code := resp.Topics[0].ErrorCode; code != 0 && code != kerr.LeaderNotAvailable.Code {
-			t.Errorf("concurrent auto-creation: %v", kerr.ErrorForCode(code))
+			t.Errorf("concurrent auto-creation = %v, want success or LEADER_NOT_AVAILABLE", kerr.ErrorForCode(code))
 		}
 	}
 
@@ -109,7 +109,7 @@ func TestInternalTopicNamesAreReserved(t *testing.T) {
 		c.wantAutoCreateResult(1, name, kerr.UnknownTopicOrPartition)
 		c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate(name, 1, 1)), kerr.InvalidRequest)
 		if c.topicSummary(name) != nil {
-			t.Errorf("topic %s was created", name)
+			t.Errorf("topic %s was created, want its reserved name rejected", name)
 		}
 	}
 	// A topic with a reserved name can exist: an earlier release may have created it, or a backup
@@ -164,7 +164,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	health, err := c.goClient.ClusterHealth(c.ctx)
 	must(t, err)
 	if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool { return r.GetWhat() == "auto-creation of topic t2 is blocked" }) {
-		t.Errorf("health notes: %v", health.GetNotes())
+		t.Errorf("ClusterHealth() notes = %v, want a note that auto-creation of t2 is blocked", health.GetNotes())
 	}
 
 	c.Stop(c.IDs()...)
@@ -182,7 +182,7 @@ func TestRejectedSettingsBlockAutoCreate(t *testing.T) {
 	c.Stop(2, 3)
 	got := sendRawRequestToNode[*kmsg.CreateTopicsResponse](c, 1, createTopicsRequest(topicWithUnknownSetting("t4"))).Topics[0]
 	if !kerr.IsRetriable(kerr.ErrorForCode(got.ErrorCode)) {
-		t.Errorf("without a quorum: %v", kerr.ErrorForCode(got.ErrorCode))
+		t.Errorf("CreateTopics with an invalid config and no quorum = %v, want a retriable error", kerr.ErrorForCode(got.ErrorCode))
 	}
 }
 
@@ -200,12 +200,12 @@ func TestAutoCreateBlockListOverflows(t *testing.T) {
 	health, err := c.goClient.ClusterHealth(c.ctx)
 	must(t, err)
 	if !slices.ContainsFunc(health.GetNotes(), func(r *multiraftv1.HealthReason) bool { return r.GetWhat() == "auto-creation of all topics is blocked" }) {
-		t.Errorf("health notes: %v", health.GetNotes())
+		t.Errorf("ClusterHealth() notes = %v, want a note that auto-creation of all topics is blocked", health.GetNotes())
 	}
 	resp, err := c.goClient.UnblockAutoCreate(c.ctx, client.Unblock{All: true})
 	must(t, err)
 	if resp.GetRemoved() != metadata.AutoCreateBlocksMax || resp.GetOverflowed() {
-		t.Errorf("unblocked all: %v", resp)
+		t.Errorf("UnblockAutoCreate(all) = %v, want %d removed and no overflow", resp, metadata.AutoCreateBlocksMax)
 	}
 	c.wantAutoCreateResult(1, "unlisted", nil)
 }
@@ -226,14 +226,14 @@ func TestCreateTopicsChecksPermissions(t *testing.T) {
 	req := createTopicsRequest(topicWithUnknownSetting("denied"), topicWithUnknownSetting("blocked"), topicToCreate("created", 1, 1))
 	got := sendRequestToNode[*kmsg.CreateTopicsResponse](g.cluster, g.kafkaClient(saslLoginAs("ada")), 1, req).Topics
 	if got[0].ErrorCode != kerr.TopicAuthorizationFailed.Code || got[1].ErrorCode != kerr.InvalidConfig.Code {
-		t.Errorf("rejected topics: %+v", got[:2])
+		t.Errorf("CreateTopics with invalid configs = %+v, want TOPIC_AUTHORIZATION_FAILED and INVALID_CONFIG", got[:2])
 	}
 	if created := got[2]; created.ErrorCode != 0 || created.ConfigErrorCode != kerr.TopicAuthorizationFailed.Code || len(created.Configs) > 0 {
-		t.Errorf("created topic: %+v", created)
+		t.Errorf("CreateTopics with only the Create permission = %+v, want success, no configs and config error TOPIC_AUTHORIZATION_FAILED", created)
 	}
 	list, err := g.adminClient.ListAutoCreateBlocks(g.ctx, &multiraftv1.ListAutoCreateBlocksRequest{})
 	must(t, err)
 	if blocks := list.GetBlocks(); len(blocks) != 1 || blocks[0].GetName() != "blocked" {
-		t.Errorf("blocks: %v", blocks)
+		t.Errorf("ListAutoCreateBlocks() = %v, want only the topic \"blocked\"", blocks)
 	}
 }

@@ -46,7 +46,7 @@ func wantErrorPerItem[T any](t testing.TB, items []T, code func(T) int16, want .
 		got = append(got, kerr.TypedErrorForCode(code(item)))
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("errors are %v, want %v", got, want)
+		t.Fatalf("errors in %T = %v, want %v", items, got, want)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestTopicAdminResponses(t *testing.T) {
 func checkCreateTopicsResponses(c *cluster) {
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("a.b", 1, 1, "retention.ms", "bad", "retention.ms", "5000")), nil)
 	if ms := c.topicSummary("a.b").GetRetention().GetRetentionMs(); ms != 5000 {
-		c.t.Errorf("of a repeated setting, the value %d applies", ms)
+		c.t.Errorf("retention.ms after CreateTopics set it twice = %d, want the last value, 5000", ms)
 	}
 	nullValue, assigned := topicToCreate("null", 1, 1), topicToCreate("assigned", 1, -1)
 	nullValue.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms"}}
@@ -90,7 +90,7 @@ func checkCreateTopicsResponses(c *cluster) {
 		got := c.wantCreateTopicsResult(1, req, kerr.TopicAlreadyExists, nil, nil, kerr.InvalidRequest,
 			kerr.InvalidConfig, kerr.InvalidReplicationFactor, kerr.InvalidPartitions, kerr.InvalidReplicationFactor, nil)
 		if failed, valid := got[0], got[len(got)-1]; failed.Configs == nil || failed.NumPartitions != -1 || failed.TopicID != [16]byte{} || valid.TopicID == [16]byte{} {
-			c.t.Errorf("validate only %v: %+v and %+v", validateOnly, failed, valid)
+			c.t.Errorf("CreateTopics(validate only: %v) = failed %+v and valid %+v, want non-null configs and -1 partitions in the first, an ID only in the second", validateOnly, failed, valid)
 		}
 	}
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("small", 1, 1), topicToCreate("huge", math.MaxInt32, 1)), nil, kerr.InvalidPartitions)
@@ -111,7 +111,7 @@ func checkDeleteTopicsResponses(c *cluster) {
 	}
 	got := remove([]ref{xByName, {TopicID: created[1].TopicID}, {Topic: new("missing")}}, nil, nil, kerr.UnknownTopicOrPartition)
 	if got[0].TopicID != xByID.TopicID || got[1].Topic == nil || *got[1].Topic != "y" {
-		c.t.Errorf("the results lack an ID or a name: %+v", got)
+		c.t.Errorf("DeleteTopics(x by name, y by ID) = %+v, want the ID of x and the name y", got)
 	}
 	c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("x", 1, 1)), nil)
 	remove([]ref{xByID}, kerr.UnknownTopicID)
@@ -146,7 +146,7 @@ func checkCreatePartitionsResponses(c *cluster) {
 		}
 	}
 	if successes != 1 {
-		c.t.Errorf("%d concurrent requests succeeded, want 1", successes)
+		c.t.Errorf("%d concurrent CreatePartitions requests succeeded, want 1", successes)
 	}
 }
 
@@ -155,11 +155,11 @@ func checkZeroTimeoutResponses(c *cluster) {
 	req.TimeoutMillis = 0
 	c.wantCreateTopicsResult(1, req, kerr.RequestTimedOut, kerr.InvalidPartitions)
 	if c.topicSummary("zero") == nil {
-		c.t.Fatal("the topic was not created")
+		c.t.Fatal("the topic is missing after CreateTopics with timeout 0, want it created")
 	}
 	deleted := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: -1, TopicNames: []string{"zero"}}).Topics[0]
 	if deleted.ErrorCode != kerr.RequestTimedOut.Code || c.topicSummary("zero") != nil {
-		c.t.Errorf("deletion: %+v", deleted)
+		c.t.Errorf("DeleteTopics with timeout -1 = %+v, want REQUEST_TIMED_OUT and the topic deleted", deleted)
 	}
 }
 
@@ -172,12 +172,12 @@ func checkElectLeadersResponses(c *cluster) {
 	} {
 		got := sendRawRequestToNode[*kmsg.ElectLeadersResponse](c, 1, req)
 		if got.ErrorCode != want.Code || len(got.Topics) != 2 || got.Topics[0].Partitions[0].ErrorCode != want.Code {
-			c.t.Errorf("got %+v, want %v", got, want)
+			c.t.Errorf("ElectLeaders = %+v, want 2 topics, and %v at the top level and in the partition", got, want)
 		}
 	}
 	all := sendRawRequestToNode[*kmsg.ElectLeadersResponse](c, 1, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 20_000}).Topics
 	if !slices.ContainsFunc(all, func(t kmsg.ElectLeadersResponseTopic) bool { return t.Topic == "e" && len(t.Partitions) == 0 }) {
-		c.t.Errorf("an election for all partitions returned %+v", all)
+		c.t.Errorf("ElectLeaders(all partitions) = %+v, want topic e listed without partitions", all)
 	}
 }
 
@@ -190,12 +190,12 @@ func checkReassignmentResponses(c *cluster) {
 	got := sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
 	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, slices.Repeat([]*kerr.Error{kerr.TypedErrorForCode(got.ErrorCode)}, 4)...)
 	if got.ErrorCode != kerr.RequestTimedOut.Code {
-		c.t.Errorf("with a timeout of 0: %+v", got)
+		c.t.Errorf("reassignment with timeout 0 = %+v, want REQUEST_TIMED_OUT", got)
 	}
 	req.TimeoutMillis = 20_000
 	got = sendRawRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, 1, req)
 	wantErrorPerItem(c.t, got.Topics[0].Partitions, code, kerr.UnknownTopicOrPartition, kerr.InvalidReplicaAssignment, kerr.InvalidReplicaAssignment, nil)
 	if got.AllowReplicationFactorChange {
-		c.t.Error("the response does not repeat the request's AllowReplicationFactorChange")
+		c.t.Error("the reassignment response has AllowReplicationFactorChange = true, want false as in the request")
 	}
 }

@@ -65,22 +65,22 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 		got := resp.Topics[0]
 		if want := int16(0); x.want != nil {
 			if want = x.want.Code; got.ErrorCode != want || got.ErrorMessage == nil || *got.ErrorMessage == "" {
-				t.Errorf("%s: code %d, want %v", x.name, got.ErrorCode, x.want)
+				t.Errorf("CreateTopics(%q) = code %d, want %v with a message", x.name, got.ErrorCode, x.want)
 			}
 		} else if got.ErrorCode != want {
-			t.Errorf("%s: code %d: %s", x.name, got.ErrorCode, *got.ErrorMessage)
+			t.Errorf("CreateTopics(%q) = code %d, %q, want success", x.name, got.ErrorCode, *got.ErrorMessage)
 		} else if len(got.Configs) < 30 || got.Configs[0].Name != "cleanup.policy" || got.Configs[0].Value == nil {
-			t.Errorf("%s: returned configs %+v", x.name, got.Configs)
+			t.Errorf("CreateTopics(%q) = configs %+v, want at least 30, starting with a cleanup.policy value", x.name, got.Configs)
 		}
 	}
 	if s := c.topicSummary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 || s.GetRetention().GetRetentionMs() != 7*day {
-		t.Errorf("by default a topic has %+v", s)
+		t.Errorf("topic created with defaults = %+v, want 4 partitions, 3 replicas and 7 days of retention", s)
 	}
 	if compact, both := c.topicSummary("compact"), c.topicSummary("both"); compact.GetRetention().GetRetentionMs() != 0 || both.GetRetention().GetRetentionMs() != 7*day {
-		t.Errorf("only the delete policy should have the default retention: %+v and %+v", compact, both)
+		t.Errorf("topics with policies compact and compact,delete = %+v and %+v, want no retention limit and 7 days", compact, both)
 	}
 	if s := c.topicSummary("kept"); s.GetPartitions() != 2 || s.GetRetention().GetRetentionMs() != day {
-		t.Errorf("kept for a day: %+v", s)
+		t.Errorf("topic created with retention.ms = %+v, want 2 partitions and 1 day of retention", s)
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames, req.TimeoutMillis = []string{"plain", "no-such"}, 20_000
@@ -88,10 +88,10 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 	resp, err := req.RequestWith(c.ctx, cl)
 	must(t, err)
 	if resp.Topics[0].ErrorCode != 0 || resp.Topics[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
-		t.Errorf("deleted: %+v", resp.Topics)
+		t.Errorf("DeleteTopics(existing, missing) = %+v, want success and UNKNOWN_TOPIC_OR_PARTITION", resp.Topics)
 	}
 	if s := c.topicSummary("plain"); s != nil {
-		t.Errorf("after its deletion there is %+v", s)
+		t.Errorf("topic after DeleteTopics = %+v, want nil", s)
 	}
 }
 
@@ -125,10 +125,10 @@ func TestCreatePartitionsIncreasesCount(t *testing.T) {
 		req.Topics, req.ValidateOnly, req.TimeoutMillis = []kmsg.CreatePartitionsRequestTopic{topic}, x.validateOnly, 20_000
 		got := sendRequestToNode[*kmsg.CreatePartitionsResponse](c, cl, 1, req).Topics[0]
 		if x.want == nil && got.ErrorCode != 0 || x.want != nil && (got.ErrorCode != x.want.Code || got.ErrorMessage == nil) {
-			t.Errorf("%s with %d: %v, want %v", x.topic, x.count, kerr.ErrorForCode(got.ErrorCode), x.want)
+			t.Errorf("CreatePartitions(%s, count %d) = %v, want %v, with a message on error", x.topic, x.count, kerr.ErrorForCode(got.ErrorCode), x.want)
 		}
 		if n := c.topicSummary("t").GetPartitions(); n != x.have {
-			t.Errorf("after %d there are %d partitions, want %d", x.count, n, x.have)
+			t.Errorf("after CreatePartitions(count %d) the topic has %d partitions, want %d", x.count, n, x.have)
 		}
 	}
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Partition: 4, Value: []byte("x")}).FirstErr())
@@ -142,7 +142,7 @@ func TestAutoCreateTopicUnlessDisabled(t *testing.T) {
 		err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "new", Value: []byte("x")}).FirstErr()
 		s := c.topicSummary("new")
 		if (err != nil) != off || (s == nil) != off || !off && (s.GetPartitions() != 4 || s.GetReplicas() != 1) {
-			t.Errorf("switched off: %v; %v, and there is %+v", off, err, s)
+			t.Errorf("Produce to a new topic (auto-creation off: %v) = %v, topic %+v, want an error and no topic if off, else 4 partitions and 1 replica", off, err, s)
 		}
 	}
 }
@@ -164,10 +164,10 @@ func TestCreateTopicsRejectsDuplicates(t *testing.T) {
 		codes[topic.Topic] = topic.ErrorCode
 	}
 	if len(resp.Topics) != 2 || codes["once"] != 0 || codes["twice"] != kerr.InvalidRequest.Code {
-		t.Errorf("%+v", resp.Topics)
+		t.Errorf("CreateTopics(twice, once, twice) = %+v, want 2 results, with INVALID_REQUEST for the duplicate and success for the other", resp.Topics)
 	}
 	if c.topicSummary("once") == nil || c.topicSummary("twice") != nil {
-		t.Error("the created topics do not match the response")
+		t.Error("CreateTopics(twice, once, twice) created the wrong topics, want only \"once\"")
 	}
 }
 
@@ -185,7 +185,7 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 	name, other := "t", "other"
 	first := ask(kmsg.MetadataRequestTopic{Topic: &name})
 	if len(first) != 1 || len(first[0].Partitions) != 2 || first[0].TopicID == [16]byte{} {
-		t.Fatalf("by its name: %+v", first)
+		t.Fatalf("Metadata by name = %+v, want one topic with an ID and 2 partitions", first)
 	}
 	id, foreign := first[0].TopicID, first[0].TopicID
 	foreign[0]++ // a topic ID from another cluster
@@ -196,7 +196,7 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 		codes[topic.ErrorCode]++
 	}
 	if len(got) != 3 || codes[0] != 1 || codes[kerr.UnknownTopicOrPartition.Code] != 1 || codes[kerr.UnknownTopicID.Code] != 1 {
-		t.Errorf("%+v", got)
+		t.Errorf("Metadata with duplicate topics = %+v, want one each of success, UNKNOWN_TOPIC_OR_PARTITION and UNKNOWN_TOPIC_ID", got)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestMetadataReportsRemoteLeaders(t *testing.T) {
 			leaders := map[int32]int{}
 			for _, p := range sendRequestToNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions {
 				if leaders[p.Leader]++; p.Leader != -1 && (len(p.Replicas) != 1 || p.Leader != p.Replicas[0]) {
-					t.Fatalf("node %d: %+v", node, p)
+					t.Fatalf("Metadata on node %d has partition %+v, want a single replica that is the leader", node, p)
 				}
 			}
 			return len(leaders) == 3 && leaders[-1] == 0

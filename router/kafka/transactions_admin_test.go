@@ -97,28 +97,28 @@ func TestTransactionAdmin(t *testing.T) {
 	}{{commit, kerr.InvalidRequest}, {abortMarkerRequest("t", producerID, epoch+1, 0), kerr.InvalidProducerEpoch}, {abortMarkerRequest("t", producerID, epoch, 0, 0), nil}} {
 		for _, p := range sendRequestToNode[*kmsg.WriteTxnMarkersResponse](c, admin, leader, tc.req).Markers[0].Topics[0].Partitions {
 			if got := kerr.ErrorForCode(p.ErrorCode); !errors.Is(got, tc.want) {
-				t.Errorf("%+v: got %v, want %v", tc.req.Markers, got, tc.want)
+				t.Errorf("WriteTxnMarkers(%+v) = %v, want %v", tc.req.Markers, got, tc.want)
 			}
 		}
 	}
 	if producer.EndTransaction(c.ctx, kgo.TryCommit) == nil {
-		t.Error("the aborted transaction has committed")
+		t.Error("committing a transaction that an administrator aborted succeeded, want an error")
 	}
 
 	c.writeTransaction(newProducer("second"), "t", "aborted")
 	_, err = multiraftv1.NewTransactionAdminServiceClient(audited.conn).AbortTransaction(c.ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: "second", Sequence: 2})
 	if err == nil {
-		t.Error("a request for a later transaction has aborted the first")
+		t.Error("AbortTransaction() with a later transaction's sequence succeeded, want an error")
 	}
 	must(t, c.goClient.AbortTransaction(c.ctx, "second"))
 	if err := c.goClient.AbortTransaction(c.ctx, "second"); !errors.Is(err, client.InvalidTransactionState) {
-		t.Errorf("aborting twice: %v", err)
+		t.Errorf("second AbortTransaction() = %v, want InvalidTransactionState", err)
 	}
 	last := newProducer("last")
 	c.writeTransaction(last, "t", "last")
 	must(t, last.EndTransaction(c.ctx, kgo.TryCommit))
 	if got := c.readUntilValue("t", 1, kgo.ReadCommitted(), "last"); strings.Contains(fmt.Sprint(got), "aborted") {
-		t.Errorf("partition 1, which no request named, has %q", got)
+		t.Errorf("read_committed of partition 1 = %q, want no aborted records, although the abort named only partition 0", got)
 	}
 	audited.awaitAbortAuditLines("transactional-id:"+id, "transactional-id:second")
 	c.awaitClusterMetric("transactions_ended_total", 3)
@@ -159,7 +159,7 @@ func checkTransactionFilters(c *cluster, admin *kgo.Client, id string, producerI
 		"invalid pattern": {func(r *request) { r.TransactionalIDPattern = new("(") }, "INVALID_REGULAR_EXPRESSION"},
 	} {
 		if got := c.listTransactions(admin, tc.change); got != tc.want {
-			c.t.Errorf("filter %s: got %q, want %q", name, got, tc.want)
+			c.t.Errorf("ListTransactions(filter %s) = %q, want %q", name, got, tc.want)
 		}
 	}
 	testkit.Eventually(c.t, "the transaction has a duration", func() bool {
@@ -175,24 +175,24 @@ func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, p
 	})
 	if s := described.TransactionStates; s[0].State != "Ongoing" || s[0].ProducerID != producerID || s[0].StartTimestamp <= 0 ||
 		len(s[0].Topics) != 1 || !slices.Equal(s[0].Topics[0].Partitions, []int32{0, 1}) || s[1].ErrorCode != kerr.TransactionalIDNotFound.Code {
-		c.t.Errorf("DescribeTransactions: %+v", s)
+		c.t.Errorf("DescribeTransactions(open, unknown) = %+v, want Ongoing for producer %d on partitions [0 1] with a start time, and TRANSACTIONAL_ID_NOT_FOUND", s, producerID)
 	}
 	producers, err := (&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{1}}}}).RequestWith(c.ctx, admin)
 	must(c.t, err)
 	if p := producers.Topics[0].Partitions[0].ActiveProducers; len(p) != 1 || p[0].ProducerID != producerID || p[0].CurrentTxnStartOffset != 0 || p[0].LastSequence != 0 || p[0].LastTimestamp <= 0 {
-		c.t.Errorf("DescribeProducers: %+v", producers.Topics)
+		c.t.Errorf("DescribeProducers = %+v, want only producer %d, with a transaction from offset 0, sequence 0 and a timestamp", producers.Topics, producerID)
 	}
 	topic, err := c.goClient.Describe(c.ctx, "t", true)
 	must(c.t, err)
 	for _, p := range topic.GetPartitions() {
 		if p.LastStableOffset == nil || p.GetLastStableOffset() != 0 || p.GetHighWatermark() != 1 {
-			c.t.Errorf("Describe: %v", p)
+			c.t.Errorf("Describe() during the transaction has partition %v, want last stable offset 0 and high watermark 1", p)
 		}
 	}
 	for includeIdle, want := range map[bool]int{false: 1, true: 2} { // order does not matter
 		listed, err := c.goClient.ListTransactions(c.ctx, "", includeIdle)
 		if all := listed.GetTransactions(); err != nil || len(all) != want || all[0].GetTransactionalId() != id {
-			c.t.Errorf("ListTransactions with idle IDs %v: %v, %v", includeIdle, listed, err)
+			c.t.Errorf("ListTransactions(includeIdle %v) = %v, %v, want %d transactions, starting with %q", includeIdle, listed, err, want, id)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 			c.writeTransaction(first, name, "fenced")
 			c.writeTransaction(second, name, "last")
 			if err := first.EndTransaction(c.ctx, kgo.TryCommit); err == nil {
-				t.Error("a fenced producer has committed")
+				t.Error("the commit of a fenced producer succeeded, want an error")
 			}
 			must(t, second.EndTransaction(c.ctx, kgo.TryCommit))
 			for partition := range int32(2) {
@@ -83,7 +83,7 @@ func checkTransactionalOffsetCommit(c *cluster, topic string, versions []kgo.Opt
 		n += fetches.NumRecords()
 	}
 	if committed, err := s.End(c.ctx, kgo.TryCommit); !committed || err != nil {
-		c.t.Fatalf("committed %v, error %v", committed, err)
+		c.t.Fatalf("End(TryCommit) = %v, %v, want true, nil", committed, err)
 	}
 	// Initialize a new producer with the same transactional ID. That call returns only after the
 	// previous transaction has ended everywhere, including at the consumer group's coordinator.
@@ -92,6 +92,6 @@ func checkTransactionalOffsetCommit(c *cluster, topic string, versions []kgo.Opt
 	resp, err := (&kmsg.OffsetFetchRequest{Group: topic, RequireStable: true}).RequestWith(c.ctx, s.Client())
 	must(c.t, err)
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || resp.Topics[0].Partitions[0].Offset < 7 || resp.Topics[0].Partitions[1].Offset < 7 {
-		c.t.Errorf("got the offsets %+v, want at least 7 in two partitions", resp.Topics)
+		c.t.Errorf("OffsetFetch after the transaction = %+v, want offsets of at least 7 in two partitions", resp.Topics)
 	}
 }

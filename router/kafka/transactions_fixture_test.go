@@ -205,7 +205,7 @@ func describeBatches(t testing.TB, resp kmsg.Response) string {
 	for _, topic := range resp.(*kmsg.FetchResponse).Topics {
 		for _, p := range topic.Partitions {
 			if must(t, kerr.ErrorForCode(p.ErrorCode)); len(p.AbortedTransactions) > 0 {
-				t.Errorf("got the aborted transactions %v, want none", p.AbortedTransactions)
+				t.Errorf("Fetch returned aborted transactions %v, want none", p.AbortedTransactions)
 			}
 			all = append(all, fmt.Sprintf("%d/%d", p.LastStableOffset, p.HighWatermark))
 			for rest := p.RecordBatches; len(rest) > 0; rest = rest[12+binary.BigEndian.Uint32(rest[8:]):] {

@@ -42,7 +42,7 @@ func testTxnInit(p *txnProducer) {
 	wantText(p.t, fmt.Sprint(p.epoch), "0")
 	for range 2 {
 		if p.sendAndWantErrors(retry, nil); p.producerID != first || p.epoch != 1 {
-			p.t.Errorf("got producer %d in epoch %d, want %d in epoch 1", p.producerID, p.epoch, first)
+			p.t.Errorf("InitProducerId = producer %d in epoch %d, want %d in epoch 1", p.producerID, p.epoch, first)
 		}
 	}
 	for _, x := range []struct {
@@ -323,11 +323,11 @@ func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 	for _, req := range []kmsg.Request{p.initProducerIDRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endTxnRequest(true)} {
 		resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
 		if got := responseErrors(reflect.ValueOf(resp).Elem()); len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
-			t.Errorf("%s: got %v", kmsg.NameForKey(req.Key()), got)
+			t.Errorf("%s without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", kmsg.NameForKey(req.Key()), got)
 		}
 	}
 	found := sendRequestToNode[*kmsg.FindCoordinatorResponse](g.cluster, ada, 1, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{"t"}})
 	if got := kerr.ErrorForCode(found.Coordinators[0].ErrorCode); got != kerr.TransactionalIDAuthorizationFailed {
-		t.Errorf("FindCoordinator: got %v", got)
+		t.Errorf("FindCoordinator without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", got)
 	}
 }

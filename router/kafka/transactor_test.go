@@ -74,7 +74,7 @@ func (f *transactorFixture) wantTransactionError(err, want error) {
 	f.t.Helper()
 	for _, result := range []error{client.ErrAborted, client.ProducerFenced, client.OutcomeUnknown} {
 		if errors.Is(err, result) != (result == want) {
-			f.t.Fatalf("got %v, want only %v", err, want)
+			f.t.Fatalf("the transaction returned %v, want an error that matches only %v", err, want)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (f *transactorFixture) committedValues(t *client.Transactor) (byPartition [
 func (f *transactorFixture) wantCommitted(t *client.Transactor, want ...string) {
 	f.t.Helper()
 	if got := f.committedValues(t); !slices.Equal(got[0], want) || !slices.Equal(got[1], want) {
-		f.t.Errorf("the partitions have %q, want %q in each", got, want)
+		f.t.Errorf("committed values per partition = %q, want %q in each", got, want)
 	}
 }
 
@@ -175,7 +175,7 @@ func testTransactorAborts(f *transactorFixture) {
 	var ended *client.Tx
 	must(f.t, f.runTransaction(t, "first", func(tx *client.Tx) error { ended = tx; return nil }))
 	if err := f.write(ended, "late"); !errors.Is(err, client.ErrClosed) {
-		f.t.Errorf("an append after the transaction returned %v", err)
+		f.t.Errorf("Append() after the transaction ended = %v, want ErrClosed", err)
 	}
 	f.wantTransactionError(f.runTransaction(t, "error", func(*client.Tx) error { return errRejectedByTest }), client.ErrAborted)
 	f.wantTransactionError(f.runTransaction(t, "ignored error", func(tx *client.Tx) error {
@@ -187,7 +187,7 @@ func testTransactorAborts(f *transactorFixture) {
 	func() {
 		defer func() {
 			if r := recover(); r != errRejectedByTest {
-				f.t.Errorf("recovered %v", r)
+				f.t.Errorf("recover() after a panic in the transaction = %v, want %v", r, errRejectedByTest)
 			}
 		}()
 		must(f.t, f.runTransaction(t, "panic", func(*client.Tx) error { panic(errRejectedByTest) }))
@@ -233,7 +233,7 @@ func testTransactorTimeout(f *transactorFixture) {
 			return err
 		})
 		if f.wantTransactionError(err, client.ErrAborted); !strings.Contains(err.Error(), "timed out") {
-			f.t.Errorf("the error does not name the timeout: %v", err)
+			f.t.Errorf("Do() past the transaction timeout = %v, want an error containing \"timed out\"", err)
 		}
 	}
 	f.wantCommitted(f.newTransactor(f.goClient, client.TransactorConfig{}))
@@ -265,7 +265,7 @@ func testTransactorRecreatedTopic(f *transactorFixture) {
 		return err
 	})
 	if f.wantTransactionError(err, client.ErrAborted); !errors.Is(err, client.UnknownTopic) {
-		f.t.Errorf("the cause is %v", err)
+		f.t.Errorf("transaction on a recreated topic = %v, want UnknownTopic", err)
 	}
 	f.wantCommitted(t)
 }
@@ -293,7 +293,7 @@ func testTransactorConcurrentUse(f *transactorFixture) {
 	callers.Wait()
 	got := f.committedValues(t)[0]
 	if len(got) != 2*transactions*records {
-		f.t.Fatalf("%d records are committed: %q", len(got), got)
+		f.t.Fatalf("the transactions committed %d records, want %d: %q", len(got), 2*transactions*records, got)
 	}
 	for i, value := range got {
 		if want := fmt.Sprint(strings.TrimSuffix(got[i-i%records], "0"), i%records); value != want {
@@ -313,7 +313,7 @@ func testTransactorRewindsConsumer(f *transactorFixture) {
 			f.wantNextValue(k, "b")
 			f.wantNextValue(k, "c")
 			if _, err := k.Next(f.ctx); !errors.Is(err, io.EOF) {
-				f.t.Fatalf("got %v, want io.EOF", err)
+				f.t.Fatalf("Next() after the last record = %v, want io.EOF", err)
 			}
 			return result
 		})
@@ -323,7 +323,7 @@ func testTransactorRewindsConsumer(f *transactorFixture) {
 	must(f.t, readRest(nil))
 	f.wantCommittedOffset(3)
 	if k.Commit(f.ctx) == nil {
-		f.t.Error("the Consumer has committed outside a transaction")
+		f.t.Error("Consumer.Commit() outside a transaction succeeded, want an error")
 	}
 	f.wantCommitted(t, "a", "bc")
 }
@@ -397,7 +397,7 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	must(f.t, err)
 	err = f.runTransaction(t, "removed", nil)
 	if f.wantTransactionError(err, client.ErrAborted); !errors.Is(err, client.ConsumerReplaced) {
-		f.t.Errorf("the cause is %v", err)
+		f.t.Errorf("transaction of a removed group member = %v, want ConsumerReplaced", err)
 	}
 	f.wantNextValue(k, "a")
 	must(f.t, f.runTransaction(t, "a", nil))

@@ -45,11 +45,11 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 	after, err := c.goClient.Describe(c.ctx, "orders", true)
 	must(t, err)
 	if !back.GetReady() || after.GetTopicId() != before.GetTopicId() {
-		t.Fatalf("%v, it was %v", back, before)
+		t.Fatalf("UndeleteTopic() = %v with topic ID %v, want ready and the ID of %v", back, after.GetTopicId(), before)
 	}
 	for i, p := range after.GetPartitions() {
 		if was := before.GetPartitions()[i]; p.GetHighWatermark() != was.GetHighWatermark() || p.GetTerm() <= was.GetTerm() {
-			t.Errorf("partition %d ends at %d in term %d, it was %d in term %d", i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
+			t.Errorf("undeleted partition %d has high watermark %d in term %d, want %d in a term above %d", i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
 		}
 	}
 	j.verifyRemainingRecords(c, values, committed)
@@ -106,7 +106,7 @@ func TestRunningConsumerSurvivesUndelete(t *testing.T) {
 	}
 	for v, n := range seen {
 		if n != 1 {
-			t.Errorf("%s was read %d times", v, n)
+			t.Errorf("record %s was read %d times, want once", v, n)
 		}
 	}
 }
