@@ -51,7 +51,7 @@ func startAuthCluster(t *testing.T) *authCluster {
 	nobody := admin.Clone()
 	nobody.Certificates = nil
 	for id := range raftcore.NodeID(3) {
-		testkit.Eventually(g.t, "rules are asked everywhere", l.Nodes[id+1].authorizer.On)
+		testkit.Eventually(g.t, "every node enforces ACLs", l.Nodes[id+1].authorizer.On)
 		g.conns[id+1] = g.connect(l.clientAddr(id+1), nobody)
 	}
 	return g
@@ -167,12 +167,12 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 	}
 	wg.Wait()
 	if (errs[0] == nil) == (errs[1] == nil) {
-		t.Fatalf("exactly one deletion must succeed: %v", errs)
+		t.Fatalf("concurrent DeleteUser() of the last 2 administrators = %v, want exactly 1 success", errs)
 	}
 	last := names[1-slices.Index(errs, nil)]
 	for id := range raftcore.NodeID(3) {
 		if err := deleteSelf(last, id+1); status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "last administrator") {
-			t.Errorf("node %d: %v", id+1, err)
+			t.Errorf(`node %d: DeleteUser(%s) = %v, want PermissionDenied with "last administrator"`, id+1, last, err)
 		}
 	}
 	// The last administrator cannot delete itself, but a super user (Config.Admins) may delete it.
@@ -200,7 +200,7 @@ func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
 	go func() {
 		for ctx.Err() == nil {
 			if code := g.describeTopicAsTestUser(down); code == codes.OK {
-				asked <- fmt.Errorf("it is allowed on a node that has just started")
+				asked <- fmt.Errorf("the request succeeded on a node that has just started, want it denied")
 				return
 			}
 		}

@@ -58,16 +58,16 @@ func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
 	must(t, err)
 	for i, wait := range streams {
 		if err := wait(); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("open stream %d ended with %v", i, err)
+			t.Errorf("anonymous stream %d ended with %v after authentication became required, want Unauthenticated", i, err)
 		}
 	}
 	g.Start(down)
 	g.awaitStatusCodeOnAllNodes("authentication is required", codes.OK)
 	for _, id := range g.IDs() {
-		testkit.Eventually(t, "the node has the setting", g.Nodes[id].authorizer.RequiresAuthentication)
+		testkit.Eventually(t, "the node requires authentication", g.Nodes[id].authorizer.RequiresAuthentication)
 		// ListTopics needs no ACL, so only the missing authentication can make it fail.
 		if _, err := multiraftv1.NewAdminServiceClient(g.conns[id]).ListTopics(g.ctx, &multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("node %d: anonymous ListTopics: %v", id, err)
+			t.Errorf("node %d: anonymous ListTopics() = %v, want Unauthenticated", id, err)
 		}
 		_, err = healthv1.NewHealthClient(g.conns[id]).Check(g.ctx, &healthv1.HealthCheckRequest{})
 		must(t, err)

@@ -99,14 +99,14 @@ func TestEnableTLSAndAuthByRollingRestart(t *testing.T) {
 	}
 	l.enableAuthorization(admin, l.Configs[1].ClientAddr)
 	for _, n := range l.Nodes {
-		testkit.Eventually(l.t, "rules are asked everywhere", n.authorizer.On)
+		testkit.Eventually(l.t, "every node enforces ACLs", n.authorizer.On)
 	}
 	l.appendRecord()
 	stranger, err := client.Open(client.Config{Addrs: addrs, TLS: o.clientTLS("stranger")})
 	must(t, err)
 	defer stranger.Close()
 	if _, err := stranger.Describe(l.ctx, "t", false); !errors.Is(err, client.NotAllowed) {
-		t.Errorf("unauthorized client: got %v, want NotAllowed", err)
+		t.Errorf("unauthorized Describe() = %v, want NotAllowed", err)
 	}
 	l.assertAppendedRecordsStored()
 }
@@ -148,11 +148,11 @@ func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
 	n := startNode(t, withAuthorization)
 	c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
-		t.Errorf("anonymous client: got %v, want NotAllowed", err)
+		t.Errorf("anonymous CreateTopic() = %v, want NotAllowed for User:ANONYMOUS on topic:t", err)
 	}
 	awaitFirstUser(t, n)
 	if _, err := n.passwordVerifier.Check("root", "secret"); err != nil {
-		t.Errorf("the first user: %v", err)
+		t.Errorf("checking the first user's password failed: %v", err)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
 	must(t, err)
 	defer c.Close()
 	if _, _, err := c.CreateTopic(t.Context(), "t", 1, 1); !errors.Is(err, client.NotAllowed) {
-		t.Errorf("what it passes on, without a proof that it is a node, ends with %v", err)
+		t.Errorf("CreateTopic() forwarded by a node without a node certificate = %v, want NotAllowed", err)
 	}
 	bound, err := o.ca.Node(2, []string{"127.0.0.1"}, o.ca.Until())
 	must(t, errors.Join(err, os.Remove(own.Cert), os.Remove(own.Key), bound.Write(own.Cert, own.Key)))

@@ -22,15 +22,15 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 	a.close()
 	lines := awaitAuditLines(t, file, 2)
 	if l := lines[0]; len(lines) != 2 || l.Target != name || l.Reason != name || l.Decision != access.Failed {
-		t.Errorf("got %+v", lines)
+		t.Errorf("audit log = %+v, want 2 lines, the first a failure with target and reason %q", lines, name)
 	}
 	if want := "a" + strings.Repeat("é", auditFieldBytesMax/2-1) + "..."; lines[1].Target != want {
-		t.Errorf("the long target is logged as %q", lines[1].Target)
+		t.Errorf("long target was logged as %q, want %q", lines[1].Target, want)
 	}
 	text, err := os.ReadFile(file)
 	must(t, err)
 	if strings.ContainsFunc(string(text), func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
-		t.Errorf("the file has an invisible character: %q", text)
+		t.Errorf("audit log = %q, want all unprintable characters escaped", text)
 	}
 }
 
@@ -44,6 +44,6 @@ func TestAuditQueueReservesSpaceForAdminActions(t *testing.T) {
 	}
 	queued := string(a.queuedText[auditQueueBytesMax/2:])
 	if a.droppedLines.Load() != 2 || !strings.Contains(queued, `"done"`) || !strings.Contains(queued, `"unknown"`) {
-		t.Errorf("dropped %d lines and queued %s", a.droppedLines.Load(), queued)
+		t.Errorf(`half-full audit queue dropped %d lines and queued %s, want 2 dropped, and "done" and "unknown" queued`, a.droppedLines.Load(), queued)
 	}
 }

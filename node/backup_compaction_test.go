@@ -69,7 +69,7 @@ func (f *compactedBackupFixture) testRestoreOmitsDeletedKey() {
 		f.wantTopic(name, true, want...)
 		group, err := f.client.DescribeConsumerGroup(f.ctx, "g")
 		if must(f, err); len(group.GetPositions()) != 1 || group.GetPositions()[0].GetCommitted() != 1 {
-			f.Errorf("%s: the committed offset in the gap was restored as %v", name, group.GetPositions())
+			f.Errorf("%s: restored consumer offsets = %v, want only the committed offset 1", name, group.GetPositions())
 		}
 		must(f, f.client.DeleteConsumerGroup(f.ctx, "g"))
 	}
@@ -128,6 +128,6 @@ func (f *compactedBackupFixture) wantTopic(topic string, isCompacting bool, reco
 	if !slices.ContainsFunc(topics, func(t *multiraftv1.TopicSummary) bool {
 		return t.GetName() == topic && t.GetCompacting() == isCompacting
 	}) {
-		f.Errorf("topic %s: compacting is not %v: %v", topic, isCompacting, topics)
+		f.Errorf("ListTopics() = %v, want topic %s with compacting = %v", topics, topic, isCompacting)
 	}
 }

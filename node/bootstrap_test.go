@@ -85,7 +85,7 @@ func (f *bootstrapFixture) runToCompletion() {
 	for range 20 {
 		for _, id := range []raftcore.NodeID{3, 1, 2} {
 			if _, err := f.runProbeRound(id); err != nil {
-				f.t.Fatalf("node %d: %v", id, err)
+				f.t.Fatalf("probe round on node %d failed: %v", id, err)
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func (f *bootstrapFixture) wantSameClusterID() {
 	f.t.Helper()
 	for id := range f.peerAddrs {
 		if !f.isBootstrapComplete(id) || f.nodes[id].self.Cluster != f.nodes[1].self.Cluster {
-			f.t.Fatalf("node %d: %+v", id, f.nodes[id].self)
+			f.t.Fatalf("identity of node %d = %+v, want a completed bootstrap with node 1's cluster ID", id, f.nodes[id].self)
 		}
 		v, err := f.kvs[id].View()
 		if err != nil {
@@ -108,7 +108,7 @@ func (f *bootstrapFixture) wantSameClusterID() {
 		}
 		groups, err := store.LoadReplicas(v)
 		if err != nil || len(groups) != 1 || groups[0].Group != raftcore.MetadataGroup || uint64(groups[0].Replica) != uint64(id) {
-			f.t.Fatalf("node %d: groups %+v, %v", id, groups, err)
+			f.t.Fatalf("node %d: LoadReplicas() = %+v, %v, want only metadata replica %[1]d", id, groups, err)
 		}
 		v.Close()
 	}
@@ -119,7 +119,7 @@ func TestBootstrapFormsOneCluster(t *testing.T) {
 	f.runToCompletion()
 	f.wantSameClusterID()
 	if f.clusterIDsGenerated != 1 {
-		t.Fatalf("%d cluster ids drawn", f.clusterIDsGenerated)
+		t.Fatalf("bootstrap generated %d cluster IDs, want 1", f.clusterIDsGenerated)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestBootstrapResumesAfterLostWrite(t *testing.T) {
 	for _, id := range []raftcore.NodeID{1, 2, 3, 1, 2, 3} {
 		f.nodes[id].kv = powerLossKV{f.kvs[id]}
 		if _, err := f.runProbeRound(id); !errors.Is(err, errPowerLost) {
-			t.Fatalf("node %d: %v: it wrote nothing, so nothing was interrupted", id, err)
+			t.Fatalf("probe round on node %d = %v, want errPowerLost from an interrupted write", id, err)
 		}
 		f.restartFromStore(id)
 		if _, err := f.runProbeRound(id); err != nil {
@@ -175,14 +175,14 @@ func TestBootstrapRejectsWipedNode(t *testing.T) {
 			_, err := f.runProbeRound(id)
 			var data *DataError
 			if !errors.As(err, &data) {
-				t.Fatalf("wiped %v: node %d: %v, want a refusal", wiped, id, err)
+				t.Fatalf("after wiping nodes %v, probe round on node %d = %v, want a DataError", wiped, id, err)
 			}
 			if f.nodes[id].self.State != raftv1.StoreState_STORE_STATE_EMPTY {
-				t.Fatalf("wiped %v: node %d wrote %+v", wiped, id, f.nodes[id].self)
+				t.Fatalf("after wiping nodes %v, identity of node %d = %+v, want STORE_STATE_EMPTY", wiped, id, f.nodes[id].self)
 			}
 		}
 		if f.clusterIDsGenerated != 1 {
-			t.Fatalf("a second cluster beside %s", first)
+			t.Fatalf("bootstrap generated %d cluster IDs, want only %s", f.clusterIDsGenerated, first)
 		}
 	}
 }
@@ -196,13 +196,13 @@ func TestWipedNodesDoNotBootstrapNewCluster(t *testing.T) {
 	for range 10 {
 		for _, id := range []raftcore.NodeID{2, 3} {
 			if waitReason, err := f.runProbeRound(id); err != nil || waitReason == "" {
-				t.Fatalf("node %d: waiting %q, %v", id, waitReason, err)
+				t.Fatalf("probe round on wiped node %d with node 1 down = %q, %v, want a wait reason and no error", id, waitReason, err)
 			}
 		}
 	}
 	f.isDown[1] = false
 	if _, err := f.runProbeRound(2); err == nil {
-		t.Fatal("node 2 was not refused after node 1 came back")
+		t.Fatal("probe round on wiped node 2 succeeded with node 1 reachable, want an error")
 	}
 }
 
@@ -215,16 +215,16 @@ func TestWipedNodeCannotRejoinViaLaggingPeer(t *testing.T) {
 		}
 	}
 	if f.isBootstrapComplete(1) || !f.isBootstrapComplete(2) || !f.isBootstrapComplete(3) {
-		t.Fatal("not the state that this test is about")
+		t.Fatal("setup: wrong nodes completed the bootstrap, want nodes 2 and 3 but not node 1")
 	}
 	f.wipeStore(3)
 	f.isDown[2] = true
 	if waitReason, err := f.runProbeRound(3); err != nil || waitReason == "" {
-		t.Fatalf("waiting %q, %v", waitReason, err)
+		t.Fatalf("probe round on wiped node 3 with node 2 down = %q, %v, want a wait reason and no error", waitReason, err)
 	}
 	f.isDown[2] = false
 	if _, err := f.runProbeRound(3); err == nil {
-		t.Fatal("node 3 came back under its old id")
+		t.Fatal("probe round on wiped node 3 succeeded under its old ID, want an error")
 	}
 }
 
@@ -233,12 +233,12 @@ func TestBootstrapRejectsDifferentNodeLists(t *testing.T) {
 	f.nodes[2].self.Bootstrap = "1=a:1,2=b:1"
 	var data *DataError
 	if _, err := f.runProbeRound(1); !errors.As(err, &data) {
-		t.Fatalf("%v", err)
+		t.Fatalf("probe round with different node lists = %v, want a DataError", err)
 	}
 	f = newBootstrapFixture(t)
 	f.peerAddrs[2], f.peerAddrs[3] = f.peerAddrs[3], f.peerAddrs[2]
 	if _, err := f.runProbeRound(1); !errors.As(err, &data) {
-		t.Fatalf("swapped addresses: %v", err)
+		t.Fatalf("probe round with swapped addresses = %v, want a DataError", err)
 	}
 }
 
@@ -254,7 +254,7 @@ func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
 	waits := slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", cancel}, nil))
 	_, err := Start(ctx, Config{ID: 1, KV: kv, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Logger: waits})
 	if !errors.Is(err, context.Canceled) {
-		t.Fatalf("%v: it did not wait for the nodes that it founds the cluster with", err)
+		t.Fatalf("Start() = %v, want context.Canceled while waiting for the other bootstrap nodes", err)
 	}
 	v, err := kv.View()
 	if err != nil {
@@ -262,7 +262,7 @@ func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
 	}
 	defer v.Close()
 	if groups, err := store.LoadReplicas(v); err != nil || len(groups) != 0 {
-		t.Fatalf("it formed groups %+v alone, %v", groups, err)
+		t.Fatalf("LoadReplicas() = %+v, %v, want no replicas before the bootstrap completes", groups, err)
 	}
 }
 
@@ -288,33 +288,33 @@ func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
 	f.nodes[1].mayJoinExistingCluster = true
 	f.isDown[2], f.isDown[3] = true, true
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
-		t.Errorf("without a reachable member: %q, %v", waitReason, err)
+		t.Errorf("probe round without a reachable member = %q, %v, want a wait reason and no error", waitReason, err)
 	}
 	f.isDown[2], f.nodes[2].self = false, store.Node{State: raftv1.StoreState_STORE_STATE_EMPTY}
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
-		t.Errorf("beside a joining node: %q, %v", waitReason, err)
+		t.Errorf("probe round that reaches only a joining node = %q, %v, want a wait reason and no error", waitReason, err)
 	}
 	f.isDown[2], f.isDown[3] = true, false
 	if _, err := f.runProbeRound(1); !errors.Is(err, errClusterExists) || f.clusterIDsGenerated != 1 {
-		t.Errorf("with a reachable member: %v, %d cluster IDs", err, f.clusterIDsGenerated)
+		t.Errorf("probe round with a reachable member = %v with %d cluster IDs generated, want errClusterExists and 1", err, f.clusterIDsGenerated)
 	}
 }
 
 func TestBootstrapOrJoinChoosesNodeID(t *testing.T) {
 	cfg := Config{BootstrapOrJoin: true, Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "b:1"}, AdvertisePeer: "b:1"}
 	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 2 || self.Bootstrap != "1=a:1,2=b:1" {
-		t.Errorf("listed node: %+v, %v", self, err)
+		t.Errorf("resolveIdentity(listed node) = %+v, %v, want node 2 with the list 1=a:1,2=b:1", self, err)
 	}
 	if self, err := resolveIdentity(store.Node{NodeID: 7, Bootstrap: "7=c:1"}, true, cfg); err != nil || self.NodeID != 7 {
-		t.Errorf("member: %+v, %v", self, err)
+		t.Errorf("resolveIdentity(existing member) = %+v, %v, want node 7", self, err)
 	}
 	cfg.AdvertisePeer = "c:1"
 	if self, err := resolveIdentity(store.Node{}, false, cfg); err != nil || self.NodeID != 0 || self.Bootstrap != "" {
-		t.Errorf("unlisted node: %+v, %v", self, err)
+		t.Errorf("resolveIdentity(unlisted node) = %+v, %v, want no node ID and no bootstrap list", self, err)
 	}
 	for _, invalid := range []Config{{BootstrapOrJoin: true}, {BootstrapOrJoin: true, ID: 1, Bootstrap: cfg.Bootstrap}} {
 		if err := invalid.Validate(); err == nil || !strings.Contains(err.Error(), "--bootstrap-or-join requires") {
-			t.Errorf("ID %d, list %v: %v", invalid.ID, invalid.Bootstrap, err)
+			t.Errorf(`Validate(ID %d, list %v) = %v, want "--bootstrap-or-join requires"`, invalid.ID, invalid.Bootstrap, err)
 		}
 	}
 }

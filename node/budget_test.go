@@ -12,21 +12,21 @@ import (
 func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 	const mib = 1 << 20
 	if got := memoryBudgetFor(0); got != (memoryBudget{}) {
-		t.Errorf("without a limit: %+v, want what each room has by default", got)
+		t.Errorf("memoryBudgetFor(0) = %+v, want the zero value (default sizes)", got)
 	}
 	if got := memoryBudgetFor(memoryBytesForFullBuffers); got != (memoryBudget{}) {
-		t.Errorf("with %d bytes: %+v, want what each room has by default", memoryBytesForFullBuffers, got)
+		t.Errorf("memoryBudgetFor(%d) = %+v, want the zero value (default sizes)", memoryBytesForFullBuffers, got)
 	}
 	frame := new(transport.Config)
 	frame.EnvelopeBytesMax = 16 * mib
 	for _, size := range []int64{256, 512, 1024, 2047} {
 		b := memoryBudgetFor(size * mib)
 		if b.partitionInFlightBytesMax < appendBytesMax || b.nodeInFlightBytesMax < b.partitionInFlightBytesMax || b.unreadResponseBytesMax/2 < appendBytesMax || b.peerSendQueueBytes < frame.EnvelopeBytesMax || b.receiveBufferBytesMax/2 < frame.FrameBytesMax() {
-			t.Errorf("with %d MiB the largest message finds no room: %+v", size, b)
+			t.Errorf("memoryBudgetFor(%d MiB) = %+v, want every buffer to fit the largest message", size, b)
 		}
 		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + b.unreadResponseBytesMax + 2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.sharedEntryCacheBytes
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {
-			t.Errorf("with %d MiB up to %d MiB are held, want at most %d", size, held/mib, most/mib)
+			t.Errorf("buffers of memoryBudgetFor(%d MiB) total %d MiB, want at most %d", size, held/mib, most/mib)
 		}
 	}
 }

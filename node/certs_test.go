@@ -54,7 +54,7 @@ func TestPublicPeerAddrNeedsTLSOrInsecureFlag(t *testing.T) {
 			tc.change(&cfg)
 			err := cfg.Validate()
 			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("got %v, want %q", err, tc.want)
+				t.Errorf("Validate() = %v, want error %q", err, tc.want)
 			}
 		})
 	}
@@ -82,10 +82,10 @@ func TestJoinWithTLSFallsBackToClientAddr(t *testing.T) {
 				}}
 			_, err := j.tryJoin(t.Context(), "here")
 			if asked != tc.asked || (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("asked %q, got %v, want %q", asked, err, tc.want)
+				t.Errorf("tryJoin() = %v with JoinNode sent to %q, want error %q and %q", err, asked, tc.want, tc.asked)
 			}
 			if final := j.fatalJoinError(err) != nil; err != nil && final != (name == "refused") {
-				t.Errorf("final: %v", final)
+				t.Errorf("join error %q is fatal = %v, want %v", err, final, !final)
 			}
 		})
 	}

@@ -130,7 +130,7 @@ func testRepairOfCompactedRecords(t *testing.T, c *proxiedCluster) {
 	l.awaitRaftLogTruncation(id)
 	before, disk := l.mustLoadReplica(id), c.Configs[id].KV.(*rot.KV)
 	if n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstCompactedEntryIndex)); n != 1 || err != nil {
-		t.Fatalf("corrupted %d entries: %v", n, err)
+		t.Fatalf("CorruptMatchingValues(first compacted entry) = %d, %v, want 1 entry", n, err)
 	}
 	l.wantCompactedRecordsReadable()
 	testkit.Eventually(t, "the pack is repaired", func() bool { return disk.ReportAllCorruption() == 0 })
@@ -173,7 +173,7 @@ func testCompactionOfLargestBatch(t *testing.T, c *proxiedCluster) {
 	l.appendKeyValues(changes...)
 	l.awaitCompacted(3)
 	if s := l.mustLoadReplica(1); s.PackBytes != appendBytesMax {
-		t.Errorf("the pack has %d bytes, want %d", s.PackBytes, appendBytesMax)
+		t.Errorf("PackBytes after compacting the largest batch = %d, want %d", s.PackBytes, appendBytesMax)
 	}
 	l.wantCompactedRecordsReadable()
 }
@@ -223,6 +223,6 @@ func testDeletePolicyStopsCompaction(t *testing.T, c *proxiedCluster) {
 	l.appendKeyValues("a=5", "a=6")
 	awaitTwoCompactions(t, c, "to-delete-control")
 	if after := l.mustLoadReplica(1).CompactionState; after != before {
-		t.Errorf("compaction continued after the change: %+v became %+v", before, after)
+		t.Errorf("compaction state after cleanup.policy=delete = %+v, want unchanged %+v", after, before)
 	}
 }

@@ -62,7 +62,7 @@ func testReaderOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 		}}
 	})
 	if got := l.read(broken, client.ReadConfig{}); got != l.expectedCompactedRecords() || between.IsZero() {
-		t.Errorf("after reconnecting: %s, want %s", got, l.expectedCompactedRecords())
+		t.Errorf("read %s (reconnected: %t), want %s after a reconnect", got, !between.IsZero(), l.expectedCompactedRecords())
 	}
 	for _, x := range []struct {
 		cfg  client.ReadConfig
@@ -80,7 +80,7 @@ func testReaderOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 			want = append(want, l.latestByKey[string(key)])
 		}
 		if got := l.read(c.client, x.cfg); got != formatKeyValueRecords(want) {
-			t.Errorf("%+v: %s, want the keys %s", x.cfg, got, x.keys)
+			t.Errorf("read(%+v) = %s, want the latest records of keys %q", x.cfg, got, x.keys)
 		}
 	}
 }
@@ -123,12 +123,12 @@ func testConsumerOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 	}
 	p := position()
 	if p.GetCommitted() != 4 || p.GetLag() != 0 {
-		t.Errorf("at the end: %v", p)
+		t.Errorf("consumer position after reading all records = %v, want committed offset 4 and lag 0", p)
 	}
 	// A consumer group may commit an offset whose record was compacted away. Its lag in
 	// milliseconds is then measured from the next remaining record.
 	must(t, c.client.CommitOffsets(c.ctx, "g", &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Offset: 0}))
 	if p = position(); p.GetLag() != 4 || p.GetLagMs() <= 0 {
-		t.Errorf("in a gap: %v", p)
+		t.Errorf("consumer position at a compacted offset = %v, want lag 4 and a positive time lag", p)
 	}
 }

@@ -152,9 +152,9 @@ func (l *compactedTestTopic) awaitCompacted(replicas int) {
 		var problems []error
 		for id := range l.cluster.Nodes { // the order does not matter
 			if l.cluster.replicaStatus(id, l.group).CleanEnd != raftcore.Offset(l.endOffset) {
-				problems = append(problems, fmt.Errorf("node %d: %+v", id, *l.cluster.replicaStatus(id, l.group)))
+				problems = append(problems, fmt.Errorf("node %d has not compacted its whole log: %+v", id, *l.cluster.replicaStatus(id, l.group)))
 			} else if s, err := l.loadReplica(id); err != nil || s.records != want || int64(s.CleanEnd) != l.endOffset {
-				problems = append(problems, fmt.Errorf("node %d: %+v, %v", id, s, err))
+				problems = append(problems, fmt.Errorf("node %d does not store the expected compacted records: %+v, %v", id, s, err))
 			}
 		}
 		if len(l.cluster.Nodes)-len(problems) >= replicas {

@@ -43,7 +43,7 @@ func TestProposalsFailAfterClose(t *testing.T) {
 				proposeToMetadataGroup(n)
 				<-n.Done()
 				if !errors.Is(n.Err(), errDiskBroken) {
-					t.Errorf("Err() = %v, want errBroken", n.Err())
+					t.Errorf("Err() = %v, want errDiskBroken", n.Err())
 				}
 			}
 			if err := n.Close(); err != nil {
@@ -54,10 +54,10 @@ func TestProposalsFailAfterClose(t *testing.T) {
 			select {
 			case res := <-proposeToMetadataGroup(n):
 				if !errors.Is(res.Err, actors.ErrStopped) {
-					t.Fatalf("after Close a proposal ends with %+v", res)
+					t.Fatalf("proposal after Close() = %+v, want ErrStopped", res)
 				}
 			case <-ctx.Done():
-				t.Fatal("after Close a proposal does not end")
+				t.Fatal("proposal after Close() timed out, want ErrStopped")
 			}
 		})
 	}

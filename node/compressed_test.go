@@ -36,12 +36,12 @@ func TestGzipClientAppendsAndReads(t *testing.T) {
 		rec, err := r.Next(t.Context())
 		if errors.Is(err, io.EOF) {
 			if i != records {
-				t.Errorf("%d records, want %d", i, records)
+				t.Errorf("read %d records, want %d", i, records)
 			}
 			return
 		}
 		if must(t, err); string(rec.Value) != fmt.Sprintf("record %d", i) {
-			t.Fatalf("offset %d holds %q", i, rec.Value)
+			t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
 		}
 	}
 }
@@ -56,6 +56,6 @@ func TestRegisteredGzipCompressorRoundTrip(t *testing.T) {
 	r, err := c.Decompress(&squeezed)
 	must(t, err)
 	if b, err := io.ReadAll(r); err != nil || len(b) != 1000 {
-		t.Errorf("%d bytes come back, %v", len(b), err)
+		t.Errorf("gzip round trip = %d bytes, %v, want 1000 bytes", len(b), err)
 	}
 }

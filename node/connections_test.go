@@ -16,7 +16,7 @@ func TestConnectionLimitFromMemoryAndFiles(t *testing.T) {
 		{1, 1, 1}, {0, 1024, 0}, {8 << 30, 0, 0},
 	} {
 		if got := connectionLimitFor(c.memory, c.files); got != c.want {
-			t.Errorf("%d MiB and %d files: %d, want %d", c.memory>>20, c.files, got, c.want)
+			t.Errorf("connectionLimitFor(%d MiB, %d files) = %d, want %d", c.memory>>20, c.files, got, c.want)
 		}
 	}
 	own := Config{ClientConnectionsMax: 7}
@@ -32,6 +32,6 @@ func TestStartRejectsConnectionsOverFileLimit(t *testing.T) {
 	_, err := Start(t.Context(), Config{ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", DataDir: t.TempDir(), ClientConnectionsMax: 1 << 40})
 	var usage *UsageError
 	if !errors.As(err, &usage) || !strings.Contains(err.Error(), "LimitNOFILE") {
-		t.Errorf("got %v", err)
+		t.Errorf("Start(connection limit above the file limit) = %v, want a UsageError that names LimitNOFILE", err)
 	}
 }

@@ -71,7 +71,7 @@ func (r *corruptibleCluster) appendInBackground(topic string) {
 				_, err = ticket.Wait(r.ctx)
 			}
 			if err != nil {
-				r.t.Errorf("record %d: %v", r.appendedRecordCount, err)
+				r.t.Errorf("appending record %d failed: %v", r.appendedRecordCount, err)
 				return
 			}
 			r.appendedRecordCount++
@@ -92,11 +92,11 @@ func (r *corruptibleCluster) stopProducerAndVerify(topic string) {
 		rec, err := reader.Next(r.ctx)
 		must(r.t, err)
 		if rec.Offset != int64(i) || !slices.Equal(rec.Value, recordValue(i, 100)) {
-			r.t.Fatalf("record %d is another one, at offset %d", i, rec.Offset)
+			r.t.Fatalf("read record %d at offset %d, want offset %[1]d and the appended value", i, rec.Offset)
 		}
 	}
 	if _, high := reader.Bounds(); high != int64(r.appendedRecordCount) {
-		r.t.Errorf("%d records where %d were appended", high, r.appendedRecordCount)
+		r.t.Errorf("high watermark = %d, want %d (the number of appended records)", high, r.appendedRecordCount)
 	}
 }
 
@@ -108,10 +108,10 @@ func (r *corruptibleCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g ra
 	testkit.Eventually(r.t, "appends continue", func() bool { return r.replicaStatus(id, g).HighWatermark >= high+50 })
 	old := r.replicaStatus(id, g).Replica
 	if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.IsEntryKey); n == 0 || err != nil {
-		r.t.Fatalf("%d entries are lost: %v", n, err)
+		r.t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 1 entry", n, err)
 	}
 	detect()
-	testkit.Eventually(r.t, fmt.Sprintf("node %d has another replica than %d of group %d", id, old, g), func() bool {
+	testkit.Eventually(r.t, fmt.Sprintf("node %d has replaced replica %d of group %d", id, old, g), func() bool {
 		now := r.replicaStatus(id, g)
 		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) && len(now.VoterIDs) == 3 && !now.Joint
 	})
@@ -139,7 +139,7 @@ func (r *corruptibleCluster) readFromNode(id raftcore.NodeID, topic string) {
 	// corruption, another node serves the read. Otherwise the read fails with Unavailable, and a
 	// real client would retry on another node.
 	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unavailable {
-		r.t.Errorf("a read of damaged records ended with %v", err)
+		r.t.Errorf("Read(corrupt records) = %v, want EOF or Unavailable", err)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 	last := r.replicaStatus(1, g).Applied
 	for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
 		if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.MatchEntryAt(index)); n != 1 || err != nil {
-			t.Fatalf("%d entries are lost: %v", n, err)
+			t.Fatalf("CorruptMatchingValues(entry %d) = %d, %v, want 1 entry", index, n, err)
 		}
 	}
 	r.startNodes(3)
@@ -215,7 +215,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 	r.stopProducerAndVerify("t")
 	for id := raftcore.NodeID(1); id <= 2; id++ {
 		if repaired, replaced := r.metricValue(id, "replica_entries_repaired_total"), r.metricValue(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
-			t.Errorf("node %d repaired %v entries and replaced %v replicas", id, repaired, replaced)
+			t.Errorf("node %d repaired %v entries and replaced %v replicas, want 1 and 0", id, repaired, replaced)
 		}
 	}
 }
@@ -235,7 +235,7 @@ func TestRepairMetadataEntries(t *testing.T) {
 	t.Parallel()
 	r := newCorruptibleCluster(t)
 	if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.MatchEntryAt(2)); n == 0 || err != nil {
-		t.Fatalf("%d entries are lost: %v", n, err)
+		t.Fatalf("CorruptMatchingValues(metadata entry 2) = %d, %v, want at least 1 entry", n, err)
 	}
 	testkit.Eventually(t, "the entry is repaired", func() bool { return r.corruptibleStores[2].ReportAllCorruption() == 0 })
 	must(t, r.Nodes[2].Err())
@@ -247,19 +247,19 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	r := newCorruptibleCluster(t)
 	r.Stop(2)
 	if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.IsAppliedStateKey); n == 0 || err != nil {
-		t.Fatalf("%d values are lost: %v", n, err)
+		t.Fatalf("CorruptMatchingValues(applied state) = %d, %v, want at least 1 value", n, err)
 	}
 	r.StartWithoutWaiting(2)
 	select {
 	case <-r.Nodes[2].Done():
 	case <-r.ctx.Done():
-		t.Fatal("the node did not stop")
+		t.Fatal("node 2 kept running with corrupt metadata, want it to stop")
 	}
 	wantOut := func(err error) {
 		t.Helper()
 		var storage *StorageError
 		if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.CorruptFileName) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
-			t.Errorf("got %v, want a StorageError with the file name and the remedy", err)
+			t.Errorf("node error with corrupt metadata = %v, want a StorageError with the file name and the remedy", err)
 		}
 	}
 	wantOut(r.Nodes[2].Err())
@@ -282,10 +282,10 @@ func TestOnlyReplicaKeepsServingWhenCorrupt(t *testing.T) {
 		id++
 	}
 	if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.IsEntryKey); n == 0 || err != nil {
-		t.Fatalf("%d entries are lost: %v", n, err)
+		t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 1 entry", n, err)
 	}
 	r.corruptibleStores[id].ReportAllCorruption()
-	testkit.Eventually(r.t, "the metric has it", func() bool { return r.metricValue(id, "replicas_damaged") == 1 })
+	testkit.Eventually(r.t, "replicas_damaged is 1", func() bool { return r.metricValue(id, "replicas_damaged") == 1 })
 	r.appendRecords("t", 10, 20, 10)
 	health, err := r.client.ClusterHealth(r.ctx)
 	must(t, err)

@@ -45,7 +45,7 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 	must(t, err)
 	g := a.raftGroupOf("orders")
 	a.appendRecords("orders", 0, 20, 100)
-	testkit.Eventually(a.t, "all have all", func() bool {
+	testkit.Eventually(a.t, "all replicas have all 20 records", func() bool {
 		return a.isNode3CaughtUp(g) && a.replicaStatus(2, g).Hash == a.replicaStatus(1, g).Hash && a.replicaStatus(1, g).HighWatermark == 20
 	})
 	led := 0
@@ -53,7 +53,7 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 		st := a.replicaStatus(id, g)
 		_, list := httpGetFromNode(t, n, "/debug/groups")
 		if want := fmt.Sprintf("%d orders/0 %s", g, st.Role); !strings.Contains(collapseSpaces(list), want) || !strings.Contains(collapseSpaces(list), "1 metadata ") {
-			t.Errorf("node %d: %q is not in\n%s", id, want, list)
+			t.Errorf("node %d: /debug/groups lacks %q or the metadata group:\n%s", id, want, list)
 		}
 		_, text := httpGetFromNode(t, n, fmt.Sprintf("/debug/groups/%d", g))
 		wants := []string{
@@ -69,16 +69,16 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 		}
 		for _, want := range wants {
 			if !strings.Contains(collapseSpaces(text), collapseSpaces(want)) {
-				t.Errorf("node %d: %q is not in\n%s", id, want, text)
+				t.Errorf("node %d: /debug/groups/%d lacks %q:\n%s", id, g, want, text)
 			}
 		}
 		_, data := httpGetFromNode(t, n, fmt.Sprintf("/debug/groups/%d?format=json", g))
 		if want := `"high_watermark":"20"`; !strings.Contains(compactJSON(t, data), want) || !strings.Contains(data, "mailbox_messages") || !strings.Contains(data, "MEMBER_STATE") {
-			t.Errorf("node %d: %q is not in %s", id, want, data)
+			t.Errorf("node %d: /debug/groups/%d as JSON = %s, want %s, mailbox_messages and MEMBER_STATE", id, g, data, want)
 		}
 	}
 	if led != 1 {
-		t.Errorf("%d leaders", led)
+		t.Errorf("the partition has %d leaders, want 1", led)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestDebugGroupsRejectsUnknownGroup(t *testing.T) {
 		"/debug/groups/1": http.StatusOK, "/debug/groups": http.StatusOK, "/debug/pprof/": http.StatusOK, "/debug/pprof/goroutine?debug=1": http.StatusOK,
 	} {
 		if got, body := httpGetFromNode(t, n, path); got != want {
-			t.Errorf("%s: %d, want %d: %s", path, got, want, body)
+			t.Errorf("GET %s = status %d, want %d: %s", path, got, want, body)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	dir := filepath.Join(disk, "data")
 	n, c := startWithFakeFreeSpace(ctx, t, dir, peer)
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); err != nil {
-		t.Fatal(errors.Join(err, n.Close()))
+		t.Fatalf("CreateTopic() failed: %v", errors.Join(err, n.Close()))
 	}
 	acked := appendUntilFailure(ctx, t, n, c)
 	var failed *StorageError
@@ -51,7 +51,7 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 		t.Error(err)
 	}
 	if acked < 32 {
-		t.Fatalf("only %d records were stored: %v", acked, failed)
+		t.Fatalf("%d records were acknowledged before the node failed with %v, want at least 32", acked, failed)
 	}
 	// The failed store keeps its directory locked until the process exits, so restart from a copy.
 	copied := filepath.Join(t.TempDir(), "data")
@@ -72,7 +72,7 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 		read++
 	}
 	if read < acked {
-		t.Errorf("%d records are left of %d that were acknowledged", read, acked)
+		t.Errorf("read %d records after the restart, want at least the %d acknowledged records", read, acked)
 	}
 	if err := errors.Join(r.Close(), c.Close(), n.Close()); err != nil {
 		t.Error(err)
@@ -91,11 +91,11 @@ func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string)
 		t.Fatal(err)
 	}
 	if err := n.Ready(ctx); err != nil {
-		t.Fatal(errors.Join(err, n.Close()))
+		t.Fatalf("Ready() failed: %v", errors.Join(err, n.Close()))
 	}
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, UnreachableTimeout: time.Second})
 	if err != nil {
-		t.Fatal(errors.Join(err, n.Close()))
+		t.Fatalf("client.Open() failed: %v", errors.Join(err, n.Close()))
 	}
 	return n, c
 }
@@ -109,7 +109,7 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 		cancel()
 		if err == nil {
 			if receipt.Offset != int64(acked) {
-				t.Fatalf("record %d has offset %d", acked, receipt.Offset)
+				t.Fatalf("AppendOnce() = offset %d, want %d", receipt.Offset, acked)
 			}
 			acked++
 		} else if n.Err() == nil {

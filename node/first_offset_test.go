@@ -17,7 +17,7 @@ func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 	a := newProxiedCluster(t, nil)
 	_, ready, err := a.client.CreateTopicOf(a.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 1, Replicas: 1, FirstOffsets: []int64{first}})
 	if err != nil || !ready {
-		t.Fatalf("ready %v, %v", ready, err)
+		t.Fatalf("CreateTopicOf() = ready %v, %v, want a ready topic", ready, err)
 	}
 	g := a.raftGroupOf("t")
 	all := func(high raftcore.Offset) func() bool {
@@ -39,24 +39,24 @@ func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 	}
 	_, err = a.client.AlterReplicas(a.ctx, "t", 3)
 	must(t, err)
-	testkit.Eventually(a.t, "all three nodes have an empty replica that begins there", all(first))
+	testkit.Eventually(a.t, "all replicas are empty and start at the first offset", all(first))
 	installed := uint64(0)
 	for _, n := range a.Nodes {
 		installed += n.counters.actors.SnapshotsInstalled.Load()
 	}
 	if installed != 2 {
-		t.Errorf("%d replicas were filled by a snapshot", installed)
+		t.Errorf("adding 2 replicas installed %d snapshots, want 2", installed)
 	}
 	restart()
-	testkit.Eventually(a.t, "they do so after a restart", all(first))
+	testkit.Eventually(a.t, "all replicas start at the first offset after a restart", all(first))
 	r, err := a.client.AppendOnce(a.ctx, "t", 0, client.Record{Value: []byte("x")})
 	if err != nil || r.Offset != first {
-		t.Fatalf("the first record got %+v, %v", r, err)
+		t.Fatalf("first AppendOnce() = %+v, %v, want offset %d", r, err, int64(first))
 	}
-	testkit.Eventually(a.t, "all have the first record", all(first+1))
+	testkit.Eventually(a.t, "all replicas have the first record", all(first+1))
 	restart()
-	testkit.Eventually(a.t, "they have it after a restart", all(first+1))
+	testkit.Eventually(a.t, "all replicas have the first record after a restart", all(first+1))
 	if start, high := a.readOffsetRangeFromStore(3, g); start != first || high != first+1 {
-		t.Errorf("node 3 reads [%d, %d)", start, high)
+		t.Errorf("node 3 stores offsets [%d, %d), want only offset %d", start, high, int64(first))
 	}
 }

@@ -49,12 +49,12 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		go func() { i.Frame(12, frameWithEntryBytes(1)); through.Add(10) }()
 		synctest.Wait()
 		if through.Load() != 0 || len(done[1]) != 1 || len(done[2]) != 2 || len(done[11]) != 1 {
-			t.Fatalf("%d frames too many went through: %v", through.Load(), done)
+			t.Fatalf("over-limit counter = %d, frames by peer = %v, want 0, and 1, 2 and 1 frames from peers 1, 2 and 11", through.Load(), done)
 		}
 		done[1][0]()
 		synctest.Wait()
 		if n := through.Load(); n != 3 {
-			t.Fatalf("%d went through when node 1's frame was done with, want 3", n)
+			t.Fatalf("%d blocked frames were delivered after peer 1's frame was released, want 3", n)
 		}
 		done[11][0]()
 		// Advance synctest's fake clock, so that the rate limit for unknown peers admits the next
@@ -62,7 +62,7 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		<-time.After(time.Second)
 		synctest.Wait()
 		if through.Load() != 13 {
-			t.Fatal("the frame of the other unknown peer did not go through")
+			t.Fatal("unknown peer 12's frame is still blocked after peer 11's was released, want it delivered")
 		}
 		for _, all := range [][]func(){done[1][1:], done[2], done[12]} {
 			for _, f := range all {
@@ -70,7 +70,7 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 			}
 		}
 		if len(i.queuedBytesByPeer) != 0 {
-			t.Errorf("%v is held in the end", i.queuedBytesByPeer)
+			t.Errorf("queued bytes after all frames were released = %v, want none", i.queuedBytesByPeer)
 		}
 	})
 }
@@ -85,7 +85,7 @@ func TestFrameLimiterUnblocksOnStop(t *testing.T) {
 		stop()
 		synctest.Wait() // synctest.Test fails if the goroutine is still blocked
 		if len(done[1]) != 1 {
-			t.Error("it was handed over")
+			t.Errorf("%d frames were delivered, want 1: stopping must drop the blocked frame", len(done[1]))
 		}
 	})
 }
@@ -97,16 +97,16 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 	hand := i.deliverFrame
 	i.deliverFrame = func(from uint64, f *raftv1.Frame, then func()) {
 		if n := len(f.GetHeartbeats()) + len(f.GetEnvelopes()) + len(f.GetControls()); n > messagesPerSubframeMax {
-			t.Errorf("a piece of %d messages", n)
+			t.Errorf("subframe has %d messages, want at most %d", n, messagesPerSubframeMax)
 		}
 		if len(got.GetEnvelopes()) > 0 && len(f.GetHeartbeats()) > 0 || len(got.GetControls()) > 0 && len(f.GetEnvelopes()) > 0 {
-			t.Error("the order is another")
+			t.Error("subframes are out of order, want heartbeats, then envelopes, then controls")
 		}
 		got.Heartbeats, got.Envelopes = append(got.Heartbeats, f.GetHeartbeats()...), append(got.Envelopes, f.GetEnvelopes()...)
 		got.Controls, got.Traces = append(got.Controls, f.GetControls()...), append(got.Traces, f.GetTraces()...)
 		for _, tr := range f.GetTraces() {
 			if !slices.ContainsFunc(f.GetEnvelopes(), func(e *raftv1.Envelope) bool { return e.GetGroupId() == tr.GetGroupId() }) {
-				t.Errorf("the trace of group %d is not where its envelope is", tr.GetGroupId())
+				t.Errorf("trace context of group %d is not in the same subframe as its envelope", tr.GetGroupId())
 			}
 		}
 		if rep := f.GetReport(); rep != nil {
@@ -124,17 +124,17 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 	f.Traces = []*raftv1.TraceContext{{GroupId: 1}, {GroupId: 1000}, {GroupId: 1001}, {GroupId: 2999}}
 	i.Frame(1, f)
 	if !slices.Equal(got.GetHeartbeats(), f.GetHeartbeats()) || !slices.Equal(got.GetEnvelopes(), f.GetEnvelopes()) || !slices.Equal(got.GetControls(), f.GetControls()) || !slices.Equal(got.GetTraces(), f.GetTraces()) {
-		t.Error("something was lost, doubled or changed places")
+		t.Error("splitting a frame lost, duplicated or reordered messages")
 	}
 	if len(reports) != 1 || reports[0] != f.GetReport() {
-		t.Errorf("%d reports of 1", len(reports))
+		t.Errorf("subframes carry %d node reports, want the original report once", len(reports))
 	}
 	if len(done[1]) != 3*12 {
-		t.Errorf("%d pieces", len(done[1]))
+		t.Errorf("frame was split into %d subframes, want 36", len(done[1]))
 	}
 	small := &raftv1.Frame{Controls: f.GetControls()[:1], Traces: []*raftv1.TraceContext{{GroupId: 1}}}
 	if all := splitFrame(small); len(all) != 1 || all[0] != small {
-		t.Error("a small frame was cut")
+		t.Errorf("splitFrame(small frame) = %d frames, want only the original frame", len(all))
 	}
 }
 
@@ -147,7 +147,7 @@ func TestFrameLimiterThrottlesUnknownPeers(t *testing.T) {
 			i.Frame(1, frameWithEntryBytes(unknownPeersBytesPerSecond/10))
 		}
 		if d := time.Since(began); d != 0 {
-			t.Errorf("a node that is known waits for %v", d)
+			t.Errorf("frames from a known peer were delayed by %v, want 0", d)
 		}
 		// Unknown peers send 21 frames. The first is not delayed, and the rate limit delays each of
 		// the others by 0.1 s.

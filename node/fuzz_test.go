@@ -24,17 +24,17 @@ func FuzzParseBootstrap(f *testing.F) {
 		set, err := ParseBootstrap(s)
 		if err != nil {
 			if set != nil || err.Error() == "" {
-				t.Errorf("%q: %v with %v", s, err, set)
+				t.Errorf("ParseBootstrap(%q) = %v, %v, want a nil list and an error with text", s, set, err)
 			}
 			return
 		}
 		canonical := FormatBootstrap(set)
 		again, err := ParseBootstrap(canonical)
 		if err != nil || !maps.Equal(again, set) || FormatBootstrap(again) != canonical {
-			t.Errorf("%q is %v, written as %q is %v, %v", s, set, canonical, again, err)
+			t.Errorf("ParseBootstrap(%q) = %v, but its canonical form %q parses as %v, %v, want the same list", s, set, canonical, again, err)
 		}
 		if len(set) == 0 || set[0] != "" {
-			t.Errorf("%q is %v", s, set)
+			t.Errorf("ParseBootstrap(%q) = %v, want a non-empty list without node 0", s, set)
 		}
 		for id, addr := range set {
 			checkBootstrapConfig(t, Config{ID: id, DataDir: "d", ClientAddr: "127.0.0.1:0", PeerAddr: addr, Insecure: true, Bootstrap: set})
@@ -49,21 +49,21 @@ func checkBootstrapConfig(t *testing.T, c Config) {
 	if err := c.Validate(); err != nil {
 		var usage *UsageError
 		if !errors.As(err, &usage) || len(usage.Faults) == 0 {
-			t.Errorf("%v: %v", c.Bootstrap, err)
+			t.Errorf("Validate(bootstrap list %v) = %v, want a UsageError that lists the faults", c.Bootstrap, err)
 		}
 		return
 	}
 	if len(c.Bootstrap) > bootstrapNodesMax {
-		t.Errorf("%d nodes found a cluster", len(c.Bootstrap))
+		t.Errorf("Validate() accepted %d bootstrap nodes, want at most %d", len(c.Bootstrap), bootstrapNodesMax)
 	}
 	byAddr := map[string]raftcore.NodeID{}
 	for id, addr := range c.Bootstrap {
 		_, port, err := net.SplitHostPort(addr)
 		if n, bad := strconv.Atoi(port); err != nil || bad != nil || n > 65535 {
-			t.Errorf("node %d is at %q", id, addr)
+			t.Errorf("Validate() accepted node %d at the invalid address %q, want an error", id, addr)
 		}
 		if other, twice := byAddr[addr]; twice {
-			t.Errorf("nodes %d and %d are at %q", id, other, addr)
+			t.Errorf("Validate() accepted nodes %d and %d at the same address %q, want an error", id, other, addr)
 		}
 		byAddr[addr] = id
 	}

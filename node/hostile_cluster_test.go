@@ -59,13 +59,13 @@ func startInProcessCluster(t *testing.T, options ...func(*Config)) *inProcessClu
 	var ready bool
 	l.topicID, ready, err = l.client.CreateTopic(ctx, "t", 1, 3)
 	if l.must(err); !ready {
-		t.Fatal("the topic is not ready")
+		t.Fatal("CreateTopic() = ready false, want true")
 	}
 	topic, err := l.client.Describe(ctx, "t", false)
 	l.must(err)
 	l.partitionRaftGroup = raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
 	l.appendRecord()
-	testkit.Eventually(l.t, "the controller has recorded who votes in the metadata group, and made the coordinators, and every node has applied that", func() bool {
+	testkit.Eventually(l.t, "every node has applied the metadata voters and the coordinator groups", func() bool {
 		told := false
 		for _, n := range l.Nodes {
 			h, ok := n.core.Table().Hosted(raftcore.MetadataGroup)
@@ -91,7 +91,7 @@ func (l *inProcessCluster) appendRecord() {
 	l.t.Helper()
 	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.appendedRecordCount)})
 	if l.must(err); receipt.Offset != int64(l.appendedRecordCount) {
-		l.t.Fatalf("record %d is at offset %d", l.appendedRecordCount, receipt.Offset)
+		l.t.Fatalf("AppendOnce() = offset %d, want %d", receipt.Offset, l.appendedRecordCount)
 	}
 	l.appendedRecordCount++
 }
@@ -107,12 +107,12 @@ func (l *inProcessCluster) assertAppendedRecordsStored() {
 		rec, err := r.Next(l.ctx)
 		if errors.Is(err, io.EOF) {
 			if i != l.appendedRecordCount {
-				l.t.Fatalf("%d records, want %d", i, l.appendedRecordCount)
+				l.t.Fatalf("read %d records, want %d", i, l.appendedRecordCount)
 			}
 			return
 		}
 		if l.must(err); string(rec.Value) != fmt.Sprintf("record %d", i) {
-			l.t.Fatalf("offset %d holds %q", i, rec.Value)
+			l.t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
 		}
 	}
 }
@@ -156,7 +156,7 @@ func (l *inProcessCluster) awaitReplicasInSync() raftGroupStatuses {
 		})
 		for id := range l.Nodes {
 			if r := l.replicaStatus(id, g); r.Applied == s[g].Applied && r.Hash != s[g].Hash {
-				l.t.Fatalf("group %d at %d: node %d has another hash", g, r.Applied, id)
+				l.t.Fatalf("group %d at index %d: log hash on node %d = %x, want %x", g, r.Applied, id, r.Hash, s[g].Hash)
 			}
 		}
 	}
@@ -173,7 +173,7 @@ func (l *inProcessCluster) assertNoEntriesApplied(before, after raftGroupStatuse
 			hash = raftcore.AddEntryToLogHash(hash, l.entryPosition(g, i), 0, nil)
 		}
 		if after[g].Applied < b.Applied || hash != after[g].Hash {
-			l.t.Fatalf("group %d has changed: from %+v to %+v", g, b, after[g])
+			l.t.Fatalf("status of group %d changed from %+v to %+v, want only empty entries applied", g, b, after[g])
 		}
 	}
 }
@@ -203,7 +203,7 @@ func (l *inProcessCluster) leaderAndFollower() (leader, follower raftcore.NodeID
 			return leader, id
 		}
 	}
-	l.t.Fatal("nobody follows")
+	l.t.Fatal("the partition has no running follower, want at least 1")
 	return 0, 0
 }
 
@@ -260,7 +260,7 @@ func (l *inProcessCluster) counterValue(id raftcore.NodeID, name, label string) 
 		})
 	}
 	if !known {
-		l.t.Fatalf("no counter %s %s", name, label)
+		l.t.Fatalf("node %d has no counter %s with label %q", id, name, label)
 	}
 	return v
 }

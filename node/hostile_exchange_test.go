@@ -157,7 +157,7 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 		_, err = stream.Recv()
 	}
 	if up {
-		testkit.Eventually(s.t, "the node has its Exchange back", func() bool { return s.Nodes[from].peerTransport.Connected(uint64(to)) })
+		testkit.Eventually(s.t, "the real node has reconnected its Exchange stream", func() bool { return s.Nodes[from].peerTransport.Connected(uint64(to)) })
 	}
 	return nil
 }

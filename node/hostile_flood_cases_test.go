@@ -100,11 +100,11 @@ func floodIncompleteHandshakes(l *inProcessCluster, atPeak func()) {
 	}
 	for range cap(ended) {
 		if err := <-ended; status.Code(err) != codes.DeadlineExceeded {
-			l.t.Errorf("an Exchange without handshake ended with %v", err)
+			l.t.Errorf("Exchange() without a handshake = %v, want DeadlineExceeded", err)
 		}
 	}
 	if n := l.counterValue(1, "transport_refused_total", "handshake_timeout") - late; n != uint64(cap(ended)) {
-		l.t.Errorf("%d of %d counted", n, cap(ended))
+		l.t.Errorf("node counted %d handshake timeouts, want %d", n, cap(ended))
 	}
 }
 
@@ -120,11 +120,11 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	for n := 0; n < groups; n += perFrame {
 		l.must(x.SendMsg(x.encodeHeartbeatFrame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
 	}
-	testkit.Eventually(l.t, "all of them are counted", func() bool { return l.counterValue(1, "router_messages_unknown_group_total", "") == counted+groups })
+	testkit.Eventually(l.t, "all messages for unknown groups are counted", func() bool { return l.counterValue(1, "router_messages_unknown_group_total", "") == counted+groups })
 	// The flooding peer never reads the node's "unknown group" replies. The node's send queue
 	// therefore fills, and most replies are dropped.
 	if d := l.counterValue(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
-		l.t.Errorf("%d controls were dropped", d)
+		l.t.Errorf("node dropped %d control messages to a peer that never reads, want at least %d", d, groups/2)
 	}
 	more := x.encodeHeartbeatFrame(perFrame, func(i int) uint64 { return uint64(5_000_000 + i) })
 	end := repeatInBackground(ctx, func(context.Context) { l.must(x.SendMsg(more)) })
@@ -134,7 +134,7 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	after, err := countStoredRaftGroups(l.Nodes[1])
 	l.must(err)
 	if now := len(l.Nodes[1].core.Table().Groups()); now != table || after != stored {
-		l.t.Errorf("%d groups here were %d, %d stored were %d", now, table, after, stored)
+		l.t.Errorf("after the flood, node has %d hosted and %d stored groups, want unchanged %d and %d", now, after, table, stored)
 	}
 }
 
@@ -161,7 +161,7 @@ func floodInvalidHeartbeats(l *inProcessCluster, atPeak func()) {
 	}
 	atPeak()
 	sent.Wait()
-	testkit.Eventually(l.t, "all of them are refused", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
+	testkit.Eventually(l.t, "all flood messages are rejected", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
 }
 
 func floodStreamsOnOneConn(l *inProcessCluster, atPeak func()) {
@@ -180,7 +180,7 @@ func floodStreamsOnOneConn(l *inProcessCluster, atPeak func()) {
 	l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		for id, how := range seen.StreamOutcomes {
 			if how != "RST REFUSED_STREAM" {
-				l.t.Errorf("stream %d ended with %q", id, how)
+				l.t.Errorf("excess stream %d ended with %q, want RST REFUSED_STREAM", id, how)
 			}
 		}
 		return len(seen.StreamOutcomes) == 9000 && !seen.Closed
@@ -200,12 +200,12 @@ func floodStreamsOnManyConns(l *inProcessCluster, atPeak func()) {
 		}
 	})
 	want := uint64(len(cs)*900 - 4096 - 8*len(cs))
-	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counterValue(1, "router_shed_total", "call") >= shed+want })
+	testkit.Eventually(l.t, "the excess calls are rejected", func() bool { return l.counterValue(1, "router_shed_total", "call") >= shed+want })
 	atPeak()
 	l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		for id, how := range seen.StreamOutcomes {
 			if !strings.HasPrefix(how, "8 too many calls") {
-				l.t.Errorf("stream %d ended with %q", id, how)
+				l.t.Errorf(`excess stream %d ended with %q, want "8 too many calls"`, id, how)
 			}
 		}
 		return true
@@ -231,7 +231,7 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 			_ = c.Ping() // fails on connections that the node has closed
 		}
 	}
-	testkit.Eventually(l.t, "those too many are refused", func() bool {
+	testkit.Eventually(l.t, "the excess connections are rejected", func() bool {
 		clients, peers := shed()
 		return clients >= clientsBefore+clientConnectionLimit/4 && peers == peersBefore+200-128
 	})
@@ -240,7 +240,7 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 		for i, c := range all {
 			l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 				if seen.Closed {
-					l.t.Errorf("%s connection %d was closed", what, i)
+					l.t.Errorf("%s connection %d within the limit was closed, want it open", what, i)
 				}
 				return seen.Closed || seen.PingAckCount == 1
 			}))
@@ -253,7 +253,7 @@ func floodConnections(l *inProcessCluster, atPeak func()) {
 	l.must(err)
 	_, err = multiraftv1.NewLogServiceClient(operator).Describe(l.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
 	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "--client-connections-max") {
-		l.t.Errorf("a client's call above the limit was answered %v", err)
+		l.t.Errorf("Describe() over the connection limit = %v, want ResourceExhausted that names --client-connections-max", err)
 	}
 }
 
@@ -276,7 +276,7 @@ func floodStreamResets(l *inProcessCluster, atPeak func()) {
 		}
 	}
 	flood(l.ctx)
-	testkit.Eventually(l.t, "it is counted", func() bool { return l.counterValue(1, "router_shed_total", "resets") > shed })
+	testkit.Eventually(l.t, "the stream reset flood is counted", func() bool { return l.counterValue(1, "router_shed_total", "resets") > shed })
 	stop := repeatInBackground(l.ctx, flood)
 	defer stop()
 	atPeak()
@@ -293,7 +293,7 @@ func floodIncompleteRequests(l *inProcessCluster, atPeak func()) {
 		cs, end := l.dialManyRawHTTP2(chooseFloodSize(40, 3), at.addr)
 		defer end()
 		forEachConn(cs, func(c *guardtest.Client) { l.sendIncompleteRequests(c, at.path) })
-		testkit.Eventually(l.t, "some are closed", func() bool { return l.counterValue(1, at.shed, "upload") > before })
+		testkit.Eventually(l.t, "an upload is shed", func() bool { return l.counterValue(1, at.shed, "upload") > before })
 	}
 	atPeak()
 }
@@ -337,7 +337,7 @@ func floodWithEmptyAppends(l *inProcessCluster, atPeak func()) {
 		// size of the requests that it is still receiving, and these concurrent large requests may
 		// exceed that limit.
 		if code := status.Code(err); code != codes.Internal && code != codes.Unavailable && ctx.Err() == nil {
-			l.t.Errorf("a request of empty elements was answered %v", err)
+			l.t.Errorf("Append(flood of empty items) = %v, want Internal or Unavailable", err)
 		}
 	}
 	var ends []func()
@@ -369,7 +369,7 @@ func floodCompressionBombs(l *inProcessCluster, atPeak func()) {
 			l.must(c.Send(id, append(guardtest.GRPCLengthPrefix(true, len(small)), small...), true))
 		}
 	})
-	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counterValue(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
+	testkit.Eventually(l.t, "the excess compressed requests are rejected", func() bool { return l.counterValue(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
 	atPeak()
 }
 
@@ -391,10 +391,10 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 	severed := l.counterValue(1, "router_shed_total", "stalled_reader")
 	_, end := connect()
 	defer end()
-	testkit.Eventually(l.t, "those who took nothing made room", func() bool { return l.counterValue(1, "router_shed_total", "stalled_reader") > severed })
+	testkit.Eventually(l.t, "a stalled reader is disconnected", func() bool { return l.counterValue(1, "router_shed_total", "stalled_reader") > severed })
 	_, endMore := connect()
 	defer endMore()
-	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].grpcServices.HeldBytes() > 24<<20 })
+	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool { return l.Nodes[1].grpcServices.HeldBytes() > 24<<20 })
 	atPeak()
 	// During the flood, the node must still serve a client that reads its responses.
 	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.slowReaderTopicID, From: &multiraftv1.ReadRequest_Offset{}})
@@ -403,7 +403,7 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 		resp, err := rpc.Recv()
 		if errors.Is(err, io.EOF) {
 			if next != 20 {
-				l.t.Errorf("read %d records of 20", next)
+				l.t.Errorf("read %d records during the flood, want 20", next)
 			}
 			return
 		}
@@ -430,7 +430,7 @@ func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 			}
 		}
 	})
-	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].grpcServices.HeldBytes() > 24<<20 })
+	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool { return l.Nodes[1].grpcServices.HeldBytes() > 24<<20 })
 	atPeak()
 }
 

@@ -79,7 +79,7 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 			outer := l.t
 			l.t = t
 			defer func() { l.t = outer }()
-			testkit.Eventually(l.t, "what the one before cost is given back", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
+			testkit.Eventually(l.t, "the previous flood's memory is freed", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
 			began := time.Now()
 			var cost int64
 			held := false
@@ -88,15 +88,15 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 				l.runNormalClient(func() { cost, held = max(cost, (liveHeapBytes()-before)>>20), true })
 			})
 			if !held {
-				t.Fatal("the flood was never at its worst")
+				t.Fatal("the flood ended without a heap measurement at its peak")
 			}
 			if cost > f.heapGrowthMiBMax {
-				t.Errorf("it cost %d MiB, at most %d are allowed", cost, f.heapGrowthMiBMax)
+				t.Errorf("the flood grew the heap by %d MiB, want at most %d", cost, f.heapGrowthMiBMax)
 			}
 			t.Logf("%v; at its worst %d MiB; others went on", time.Since(began).Round(time.Millisecond), cost)
 		})
 	}
-	testkit.Eventually(l.t, "what they cost is given back", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
+	testkit.Eventually(l.t, "the memory of all floods is freed", func() bool { return liveHeapBytes()-before < retainedHeapBytesMax })
 	t.Logf("%d MiB before the floods, %d after them", before>>20, liveHeapBytes()>>20)
 	l.awaitReplicasInSync()
 	l.assertAppendedRecordsStored()
@@ -110,7 +110,7 @@ func (l *inProcessCluster) assertNormalClientIsServed() {
 	for range 10 {
 		_, err := log.Describe(l.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: l.topicID}})
 		if code := status.Code(err); code == codes.ResourceExhausted || code == codes.Internal {
-			l.t.Errorf("a client that means well was refused: %v", err)
+			l.t.Errorf("Describe() by a normal client during the flood = %v, want neither ResourceExhausted nor Internal", err)
 		}
 	}
 }

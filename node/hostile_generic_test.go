@@ -158,7 +158,7 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 	number, text, _ := strings.Cut(end, " ")
 	var code codes.Code
 	if err := code.UnmarshalJSON([]byte(number)); err != nil {
-		return fmt.Errorf("it ended with %q: %w", end, err)
+		return fmt.Errorf("parsing the gRPC code of stream outcome %q: %w", end, err)
 	}
 	return status.Error(code, text)
 }

@@ -14,7 +14,7 @@ func (s *hostileClient) invalidMeasureLagCases() (all []invalidInputCase) {
 		all = append(all, invalidInputCase{"ConsumerService.MeasureLag", input, s.leaderID, func() error {
 			resp, err := multiraftv1.NewConsumerServiceClient(s.cachedConn(s.clientAddr(s.leader))).MeasureLag(s.ctx, &multiraftv1.MeasureLagRequest{Questions: questions})
 			if err == nil && !want(resp.GetAnswers()) {
-				return fmt.Errorf("it answers %v", resp)
+				return fmt.Errorf("MeasureLag() returned the unexpected response %v", resp)
 			}
 			return err
 		}})

@@ -33,7 +33,7 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 			}
 			for id, v := range want {
 				if seen.Settings[id] != v {
-					t.Errorf("%s: %v is %d, want %d", addr, id, seen.Settings[id], v)
+					t.Errorf("listener %s: HTTP/2 setting %v = %d, want %d", addr, id, seen.Settings[id], v)
 				}
 			}
 			return true
@@ -73,12 +73,12 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 		l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 			end := seen.StreamOutcomes[id]
 			if end != "" && end[:2] != "8 " {
-				t.Errorf("%s ended with %q", path, end)
+				t.Errorf("compression bomb to %s ended with %q, want code 8 (ResourceExhausted)", path, end)
 			}
 			return end != ""
 		}))
 		if n := registeredZerosCompressor.decompressedBytes.Load() - before; n < 16<<20 || n > 32<<20 {
-			t.Errorf("%s: %d MiB were inflated", path, n>>20)
+			t.Errorf("compression bomb to %s was decompressed to %d MiB, want 16 to 32", path, n>>20)
 		}
 	}
 	l.appendRecord()
@@ -105,18 +105,18 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 		s.sendTooHighCommitIndex(victim)
 	}
 	if shown(raftcore.MetadataGroup).Failure != "" {
-		t.Error("the metadata group's replica has failed too")
+		t.Error("an invalid commit index also stopped the metadata replica, want only the partition replica stopped")
 	}
 	for range 20 {
 		l.appendRecord()
 	}
-	testkit.Eventually(l.t, "another replica votes in its place", func() bool {
+	testkit.Eventually(l.t, "a replacement replica is a voter", func() bool {
 		now := shown(group)
 		return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
 	})
 	after := l.awaitReplicasInSync()
 	if after[group].Applied < before[group].Applied+20 {
-		t.Errorf("from %+v to %+v", before[group], after[group])
+		t.Errorf("20 appends changed the status from %+v to %+v, want at least 20 more entries applied", before[group], after[group])
 	}
 	l.assertAppendedRecordsStored()
 }

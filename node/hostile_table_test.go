@@ -128,9 +128,9 @@ func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 		err := c.send()
 		code, reason := codeAndReason(err)
 		if !strings.EqualFold(strings.ReplaceAll(row.code, "_", ""), code) || reason != row.reason {
-			return fmt.Errorf("%s %s (%v), want %s %s", code, reason, err, row.code, row.reason)
+			return fmt.Errorf("got %s %s (%v), want %s %s", code, reason, err, row.code, row.reason)
 		}
-		testkit.Eventually(s.t, "it is counted, or another term has begun", func() bool { return goesUp() || s.partitionTerm() != term })
+		testkit.Eventually(s.t, "the rejection is counted or the term changes", func() bool { return goesUp() || s.partitionTerm() != term })
 	case row.counterName == "":
 		return errors.New("the row promises nothing")
 	default:
@@ -140,7 +140,7 @@ func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 		for !goesUp() && s.partitionTerm() == term {
 			s.must(c.send())
 			tries := 0
-			testkit.Eventually(s.t, "it is counted, or gone", func() bool { tries++; return goesUp() || tries > 100 })
+			testkit.Eventually(s.t, "the rejection is counted or 100 polls have passed", func() bool { tries++; return goesUp() || tries > 100 })
 		}
 	}
 	if !goesUp() {
@@ -159,7 +159,7 @@ func (s caseRunner) runAllCases(t *testing.T, cases []invalidInputCase, rows map
 			counted := s.rejectionCounters(c.targetNode())
 			err := c.send()
 			code, reason := codeAndReason(err)
-			t.Errorf("testdata/hostile.md has no row for %s, which was answered %s %s (%v), and counted as %s", c.name(), code, reason, err, s.increasedRejectionCounters(c.targetNode(), counted))
+			t.Errorf("testdata/hostile.md has no row for %s, which returned %s %s (%v) and was counted as %s", c.name(), code, reason, err, s.increasedRejectionCounters(c.targetNode(), counted))
 			continue
 		}
 		delete(rows, c.name())
@@ -191,7 +191,7 @@ func (s caseRunner) runCaseRetryingOnElection(c invalidInputCase, row expectedRe
 			return before, after
 		}
 		if after[s.partitionRaftGroup].Term == before[s.partitionRaftGroup].Term {
-			s.t.Fatal(err)
+			s.t.Fatalf("the request was not handled as testdata/hostile.md documents: %v", err)
 		}
 		s.t.Logf("again, since another term has begun: %v", err)
 	}
@@ -273,7 +273,7 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 	l.assertAppendedRecordsStored()
 	for id := range l.Nodes {
 		if n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", ""); n != 0 {
-			t.Errorf("node %d: %d replicas have failed", id, n)
+			t.Errorf("node %d has %d failed replicas after the invalid requests, want 0", id, n)
 		}
 	}
 	t.Logf("%d rows, %d with the documented response, hash chains unchanged after %d", total, refused+more, unchanged+moreUnchanged)

@@ -81,14 +81,14 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 	} {
 		for path, want := range tc.want { // map order does not matter
 			if got := httpGetStatus(t, tc.tlsConfig, "https://"+n.HTTPAddr()+path, tc.login); got != want {
-				t.Errorf("%s gets %d for %s, want %d", tc.who, got, path, want)
+				t.Errorf("GET %s as %q = status %d, want %d", path, tc.who, got, want)
 			}
 		}
 	}
 	// Map order does not matter.
 	for path, want := range map[string]int{"/livez": 200, "/metrics": 401} {
 		if got := httpGetStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
-			t.Errorf("in plaintext %s is answered with %d, want %d", path, got, want)
+			t.Errorf("plaintext GET %s = status %d, want %d", path, got, want)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestMetricsOpenFlagSkipsAuthentication(t *testing.T) {
 	// Map order does not matter.
 	for path, want := range map[string]int{"/metrics": 200, "/debug/groups": 401} {
 		if got := httpGetStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
-			t.Errorf("%s is answered with %d, want %d", path, got, want)
+			t.Errorf("anonymous GET %s = status %d, want %d", path, got, want)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func awaitAuditLines(t *testing.T, file string, count int) (lines []auditLine) {
 	var text []byte
 	testkit.Eventually(t, fmt.Sprintf("the audit log has %d lines", count), func() (err error) {
 		if text, err = os.ReadFile(file); err == nil && bytes.Count(text, []byte("\n")) < count {
-			err = fmt.Errorf("it has %q", text)
+			err = fmt.Errorf("the audit log contains %q", text)
 		}
 		return err
 	})
@@ -129,7 +129,7 @@ func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 	nobody := o.clientTLS("nobody").Clone()
 	nobody.Certificates = nil
 	if first := awaitAuditLines(t, file, 2); first[0].Principal != "node 1" || first[0].Action != "put user root" {
-		t.Errorf("it begins with %+v", first)
+		t.Errorf(`audit log = %+v, want "put user root" by node 1 first`, first)
 	}
 	must(t, os.Rename(file, file+".1"))
 	httpGetStatus(t, nobody, "https://"+n.HTTPAddr()+"/metrics", "root:wrong")
@@ -146,7 +146,7 @@ func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 	}
 	for i, l := range awaitAuditLines(t, file, len(want)) {
 		if got := fmt.Sprintf("%s %s %s: %s, %s", l.Principal, l.RemoteHost, l.Action, l.Decision, l.Reason); got != want[i] || l.Node != 1 {
-			t.Errorf("got  %s\nwant %s", got, want[i])
+			t.Errorf("audit line %d = %q from node %d, want %q from node 1", i, got, l.Node, want[i])
 		}
 	}
 }
@@ -161,7 +161,7 @@ func TestAuditLogCountsLostLines(t *testing.T) {
 	a.close()
 	a.Each(func(name, _, _, _ string, lost uint64) {
 		if name != "audit_lines_lost_total" || lost != 1 {
-			t.Errorf("%d lines are lost, want 1", lost)
+			t.Errorf("after a failed write, %s = %d, want audit_lines_lost_total = 1", name, lost)
 		}
 	})
 }

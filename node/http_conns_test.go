@@ -26,7 +26,7 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := c.Read(make([]byte, 1000)); n == 0 || err != nil {
-			t.Fatalf("connection %d gets no answer: %v", len(all), err)
+			t.Fatalf("GET /livez on connection %d read %d bytes, %v, want a response", len(all), n, err)
 		}
 	}
 	held := 0
@@ -37,6 +37,6 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 		}
 	}
 	if held != httpConnectionsMax {
-		t.Errorf("%d connections are held, want %d", held, httpConnectionsMax)
+		t.Errorf("%d HTTP connections stayed open, want the limit of %d", held, httpConnectionsMax)
 	}
 }

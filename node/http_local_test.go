@@ -53,7 +53,7 @@ func TestHTTPAdmitsOnlyLocalClients(t *testing.T) {
 		// Map order does not matter.
 		for path, want := range map[string]int{"/v1/topics": tc.api, "/debug/groups": tc.debug, "/%64ebug/pprof/cmdline": tc.debug, "/livez": 200} {
 			if got := statusOfRawHTTPRequest(t, n, path, tc.version, tc.headers...); got != want {
-				t.Errorf("%s gets %d for %s, want %d", tc.client, got, path, want)
+				t.Errorf("%s: GET %s = status %d, want %d", tc.client, path, got, want)
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func TestDebugEndpointsAcceptNodeHostNames(t *testing.T) {
 		p := &httpHandlers{sharedNodeState: &sharedNodeState{cfg: tc.cfg}}
 		r := httptest.NewRequestWithContext(contextWithConn(t.Context(), remoteAddrConn{ip: tc.client}), http.MethodGet, "http://"+tc.host+":7091/debug/groups", nil)
 		if err := p.checkDebugHostHeader(r); (err == nil) != tc.allowed {
-			t.Errorf("%+v: %v", tc, err)
+			t.Errorf("checkDebugHostHeader(%+v) = %v, want allowed = %t", tc, err, tc.allowed)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestHTTPAcceptsPasswordFromLocalProxy(t *testing.T) {
 	login := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte("root:secret"))
 	for _, path := range []string{"/v1/topics", "/debug/groups"} {
 		if got := statusOfRawHTTPRequest(t, n, path, "1.0", "Host: www.example", "Connection: close", "X-Forwarded-For: 192.0.2.1", login); got != 200 {
-			t.Errorf("%s: got status %d", path, got)
+			t.Errorf("GET %s with a password through a local proxy = status %d, want 200", path, got)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestStartRejectsNewerStoreFormat(t *testing.T) {
 		_, err := Start(t.Context(), singleNodeConfig(t, dir))
 		var data *DataError
 		if !errors.As(err, &data) || !strings.Contains(err.Error(), fmt.Sprintf("format %d", raftcore.LatestSupportedVersion+1)) {
-			t.Fatalf("%v, want a refusal that names the format", err)
+			t.Fatalf("Start(newer store format) = %v, want a DataError that names the format", err)
 		}
 	}
 }
@@ -61,10 +61,10 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 			_, err := Start(t.Context(), cfg)
 			var data *DataError
 			if !errors.As(err, &data) || !strings.Contains(err.Error(), "thesis.txt") {
-				t.Errorf("%v, want a refusal that names what is there", err)
+				t.Errorf("Start(unrelated directory) = %v, want a DataError that names thesis.txt", err)
 			}
 			if mine, err := os.ReadFile(filepath.Join(dir, reserveFileName)); err != nil || string(mine) != "mine" {
-				t.Errorf("an unrelated file was changed: %d bytes, %v", len(mine), err)
+				t.Errorf("unrelated file after Start() has %d bytes, %v, want its 4 bytes unchanged", len(mine), err)
 			}
 		})
 	}
@@ -88,7 +88,7 @@ func TestStartIncrementsRestartCounter(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n.self.Start != want || n.self.NodeID != 1 {
-			t.Errorf("start %d of node %d, want start %d", n.self.Start, n.self.NodeID, want)
+			t.Errorf("start counter = %d with node ID %d, want %d with node ID 1", n.self.Start, n.self.NodeID, want)
 		}
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
@@ -101,11 +101,11 @@ func TestValidateReportsAllProblems(t *testing.T) {
 		Bootstrap: map[raftcore.NodeID]string{1: "a:1", 2: "a:1"}})
 	var usage *UsageError
 	if !errors.As(err, &usage) {
-		t.Fatal(err)
+		t.Fatalf("Start(invalid config) = %v, want a UsageError", err)
 	}
 	for _, want := range []string{"--data-dir", "--client-addr", "--peer-addr", "--insecure", "--election-timeout", "--record-bytes-max", "--node-id", "same address", "ConsumerSessionTimeout 1s is out of range: the timeout must be between 6s and 30m0s"} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("nothing about %s in: %v", want, err)
+			t.Errorf("Start(invalid config) = %v, want the error to mention %q", err, want)
 		}
 	}
 }
@@ -128,11 +128,11 @@ func TestValidateRejectsAdvertisedWildcardAddr(t *testing.T) {
 		cfg := Config{DataDir: "d", ClientAddr: addr, PeerAddr: addr, Insecure: true, Join: []string{"a:1"}}
 		err := cfg.Validate()
 		if err == nil || !strings.Contains(err.Error(), "--advertise-client must") || !strings.Contains(err.Error(), "--advertise-peer must") {
-			t.Errorf("%s: %v", addr, err)
+			t.Errorf("Validate(wildcard address %s) = %v, want an error that requires --advertise-client and --advertise-peer", addr, err)
 		}
 		cfg.AdvertiseClient, cfg.AdvertisePeer = "a:7070", "a:7080"
 		if err := cfg.Validate(); err != nil {
-			t.Errorf("%s: %v", addr, err)
+			t.Errorf("Validate(wildcard address %s with advertised addresses) = %v, want nil", addr, err)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestValidateRejectsInvalidRack(t *testing.T) {
 	} {
 		cfg.Rack = rack
 		if err := cfg.Validate(); (err == nil) != (want == "") || err != nil && err.Error() != want {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("Validate(rack %.20q) = %v, want error %q", rack, err, want)
 		}
 	}
 }
@@ -159,12 +159,12 @@ func TestStartFailureReleasesResources(t *testing.T) {
 	cfg := singleNodeConfig(t, t.TempDir())
 	cfg.HTTPAddr = first.ClientAddr() // already in use
 	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--http-addr") {
-		t.Fatalf("%v", err)
+		t.Fatalf("Start(HTTP address in use) = %v, want an error that names --http-addr", err)
 	}
 	cfg.HTTPAddr = ""
 	second, err := Start(t.Context(), cfg)
 	if err != nil {
-		t.Fatalf("what the first attempt left: %v", err)
+		t.Fatalf("Start() after a failed start = %v, want nil", err)
 	}
 	if err := second.Close(); err != nil {
 		t.Fatal(err)
@@ -182,7 +182,7 @@ func TestStartReportsCorruptStore(t *testing.T) {
 	}
 	manifests, err := filepath.Glob(filepath.Join(dir, storeDir, "MANIFEST-*"))
 	if err != nil || len(manifests) == 0 {
-		t.Fatalf("manifests %v, %v", manifests, err)
+		t.Fatalf("Glob(MANIFEST-*) = %v, %v, want at least 1 file", manifests, err)
 	}
 	for _, m := range manifests {
 		if err := os.WriteFile(m, []byte("garbage"), 0o600); err != nil {
@@ -191,7 +191,7 @@ func TestStartReportsCorruptStore(t *testing.T) {
 	}
 	var storage *StorageError
 	if _, err := Start(t.Context(), singleNodeConfig(t, dir)); !errors.As(err, &storage) {
-		t.Fatalf("%v, want a storage failure", err)
+		t.Fatalf("Start(corrupt manifest) = %v, want a StorageError", err)
 	}
 }
 
@@ -209,17 +209,17 @@ func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
 			}
 			resp.Body.Close()
 			if resp.StatusCode != want {
-				t.Errorf("%s: %d, want %d", path, resp.StatusCode, want)
+				t.Errorf("GET %s during bootstrap = status %d, want %d", path, resp.StatusCode, want)
 			}
 		}
 		if conn, err := net.Dial("tcp", cfg.ClientAddr); err == nil {
 			conn.Close()
-			t.Error("the client port accepts connections that are never served")
+			t.Error("dialing the client port succeeded during bootstrap, want an error")
 		}
 		cancel()
 	}}, nil))
 	if _, err := Start(ctx, cfg); !errors.Is(err, context.Canceled) {
-		t.Fatal(err)
+		t.Fatalf("Start() canceled during bootstrap = %v, want context.Canceled", err)
 	}
 }
 
@@ -228,7 +228,7 @@ func TestDataDirVersionIsNeverLowered(t *testing.T) {
 	for _, step := range [][2]raftcore.Version{{raftcore.Version6, raftcore.Version6}, {raftcore.Version7, raftcore.Version7}, {raftcore.Version6, raftcore.Version7}} {
 		must(t, RaiseOffline(dir, step[0]))
 		if has, err := readVersionFile(dir); err != nil || has != step[1] {
-			t.Errorf("raised to %d, it has version %d, want %d (%v)", step[0], has, step[1], err)
+			t.Errorf("readVersionFile() after RaiseOffline(%d) = %d, %v, want %d", step[0], has, err, step[1])
 		}
 	}
 }

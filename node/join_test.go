@@ -13,7 +13,7 @@ func TestAdminClientAcceptsIPv6Zone(t *testing.T) {
 	asked := false
 	err := newNode().withAdminClient("[fe80::1%eth0]:7070", func(multiraftv1.AdminServiceClient) error { asked = true; return nil })
 	if err != nil || !asked {
-		t.Errorf("asked: %v, %v", asked, err)
+		t.Errorf("withAdminClient(address with IPv6 zone) = %v, callback ran = %v, want nil and true", err, asked)
 	}
 }
 
@@ -28,7 +28,7 @@ func TestJoinRejectsExplicitNodeID(t *testing.T) {
 		t.Helper()
 		var usage *UsageError
 		if _, err := loadIdentity(kv, cfg); !errors.As(err, &usage) || !strings.Contains(err.Error(), "remove --node-id") {
-			t.Errorf("%s: %v", when, err)
+			t.Errorf(`%s: loadIdentity(--join with --node-id) = %v, want a UsageError with "remove --node-id"`, when, err)
 		}
 	}
 	refused("at first")
@@ -36,6 +36,6 @@ func TestJoinRejectsExplicitNodeID(t *testing.T) {
 	refused("when it had begun to join")
 	put(store.Node{Format: store.FormatVersion, StoreID: "s", NodeID: 7})
 	if n, err := loadIdentity(kv, cfg); err != nil || n.NodeID != 7 {
-		t.Errorf("with the id that the cluster gave it: node %d, %v", n.NodeID, err)
+		t.Errorf("loadIdentity(--node-id equal to the assigned ID) = node %d, %v, want node 7", n.NodeID, err)
 	}
 }

@@ -54,7 +54,7 @@ func (l *maxRecordSizeFixture) maxSizeBatch(extraBytes int) (batch []byte, value
 	// Shorten the first value by the encoding overhead, so that the batch has the exact size.
 	values[0] = values[0][len(encode())-appendBytesMax-extraBytes:]
 	if batch = encode(); len(batch) != appendBytesMax+extraBytes {
-		l.t.Fatalf("a batch of %d bytes, not %d", len(batch), appendBytesMax+extraBytes)
+		l.t.Fatalf("encoded batch has %d bytes, want %d", len(batch), appendBytesMax+extraBytes)
 	}
 	return batch, values
 }
@@ -81,7 +81,7 @@ func (l *maxRecordSizeFixture) assertAckAtNextOffset(ticket client.Ticket, value
 	l.t.Helper()
 	at, err := ticket.Wait(l.ctx)
 	if err != nil || at != int64(len(l.valueHashes)) {
-		l.t.Fatalf("stored at offset %d, want %d: %v", at, len(l.valueHashes), err)
+		l.t.Fatalf("Ticket.Wait() = offset %d, %v, want offset %d", at, err, len(l.valueHashes))
 	}
 	for _, v := range values {
 		l.valueHashes = append(l.valueHashes, sha256.Sum256(v))
@@ -92,13 +92,13 @@ func (l *maxRecordSizeFixture) assertOversizedAppendsFail() {
 	l.t.Helper()
 	p := l.newProducer()
 	if _, err := p.Append(l.ctx, 0, client.Record{Value: l.maxSizeRecord(1)}); !errors.Is(err, client.RecordTooLarge) {
-		l.t.Errorf("a record that is one byte too large: %v", err)
+		l.t.Errorf("Append(record 1 byte over the limit) = %v, want RecordTooLarge", err)
 	}
 	batch, _ := l.maxSizeBatch(1)
 	_, err := p.AppendBatch(l.ctx, 0, batch)
 	must(l.t, err)
 	if err := p.Close(l.ctx); !errors.Is(err, client.BatchTooLarge) {
-		l.t.Errorf("a batch that is one byte too large: %v", err)
+		l.t.Errorf("Close() after a batch 1 byte over the limit = %v, want BatchTooLarge", err)
 	}
 }
 
@@ -119,7 +119,7 @@ func (l *maxRecordSizeFixture) assertRecordsReadable(topic string, offsetShift i
 			next = rec.Offset
 		}
 		if at := rec.Offset + offsetShift; rec.Offset != next || sha256.Sum256(rec.Value) != l.valueHashes[at] {
-			l.t.Fatalf("%s: offset %d, which follows %d, is not what was appended at %d", topic, rec.Offset, next-1, at)
+			l.t.Fatalf("topic %s: read offset %d, want offset %d with the value appended at %d", topic, rec.Offset, next, at)
 		}
 		next++
 	}
@@ -140,12 +140,12 @@ func (l *maxRecordSizeFixture) forceSnapshotCatchUp(g raftcore.GroupID) {
 	for range 3 {
 		l.appendMaxSizeBatchAndRecord()
 	}
-	testkit.Eventually(l.t, "both others have discarded what node 3 needs", func() bool {
+	testkit.Eventually(l.t, "nodes 1 and 2 have truncated the entries that node 3 needs", func() bool {
 		return l.replicaStatus(1, g).FirstIndex > last+1 && l.replicaStatus(2, g).FirstIndex > last+1
 	})
 	l.restartNode3AndCatchUp(g)
 	if l.Nodes[3].counters.actors.SnapshotsInstalled.Load() == 0 {
-		l.t.Fatal("node 3 is back without a snapshot")
+		l.t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
 	}
 }
 
@@ -160,12 +160,12 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 			l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(c *Config) { c.RecordBytesMax = most } })
 			_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
 			if err != nil || !ready {
-				t.Fatalf("ready %v, %v", ready, err)
+				t.Fatalf("CreateTopicWith() = ready %v, %v, want a ready topic", ready, err)
 			}
 			g := l.raftGroupOf("t")
 			l.producer = l.newProducer()
 			l.appendMaxSizeBatchAndRecord()
-			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.isNode3CaughtUp(g) })
+			testkit.Eventually(l.t, "node 3 has replicated the batch and the record", func() bool { return l.isNode3CaughtUp(g) })
 			l.assertOversizedAppendsFail()
 			l.forceSnapshotCatchUp(g)
 			must(t, l.producer.Close(l.ctx))
@@ -190,7 +190,7 @@ func (l *maxRecordSizeFixture) backupAndRestore(ctx context.Context, topic, rest
 	topics, err := backup.Restore(ctx, l.client, backup.RestoreOptions{Dir: dir, As: restoredName, Renumber: true})
 	must(l.t, err)
 	if len(topics) != 1 || len(topics[0].Renumbered) != 1 {
-		l.t.Fatalf("restored %+v", topics)
+		l.t.Fatalf("Restore() = %+v, want 1 topic with 1 renumbered partition", topics)
 	}
 	return topics[0].Renumbered[0].By
 }

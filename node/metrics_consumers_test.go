@@ -16,9 +16,9 @@ func TestCountGroupsMissingLagMetrics(t *testing.T) {
 		all = append(all, api.TopicLag{Group: fmt.Sprint("g", i/2), Topic: fmt.Sprint("t", i%2)})
 	}
 	if n := countGroupsMissingLagMetrics(all[:consumerLagSeriesMax], 0); n != 0 {
-		t.Errorf("%d are missing where there is room for all", n)
+		t.Errorf("countGroupsMissingLagMetrics(within the series limit) = %d, want 0", n)
 	}
 	if n := countGroupsMissingLagMetrics(all, 7); n != 3+7 {
-		t.Errorf("got %d groups without lag, want 3 over the limit and 7 not yet surveyed", n)
+		t.Errorf("countGroupsMissingLagMetrics(3 over the limit, 7 unmeasured) = %d, want 10", n)
 	}
 }

@@ -196,11 +196,11 @@ func (m *metricsFixture) runScenario(what string, scenario func(), names ...stri
 	began := time.Now()
 	scenario()
 	m.t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
-	testkit.Eventually(m.t, what+" has moved its metrics", func() error {
+	testkit.Eventually(m.t, what+" has changed its metrics", func() error {
 		if m.metricsChangedCondition(names...)() {
 			return nil
 		}
-		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changedMetrics[n] }))
+		return fmt.Errorf("unchanged metrics: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changedMetrics[n] }))
 	}, testkit.WaitTimeout(metricChangeTimeout))
 }
 
@@ -245,7 +245,7 @@ func (m *metricsFixture) assertAllMetricsChanged(t *testing.T) {
 	must(t, err)
 	for name := range m.seenMetrics {
 		if !strings.Contains(string(page), "| `"+metricPrefix+name+"` | ") {
-			t.Errorf("%s is not on the page", name)
+			t.Errorf("metric %s is not documented in %s", name, metricsDocPath)
 		}
 	}
 	for line := range strings.Lines(string(page)) {
@@ -259,7 +259,7 @@ func (m *metricsFixture) assertAllMetricsChanged(t *testing.T) {
 		case elsewhere:
 			assertMetricTestExists(t, name, where)
 		case !m.changedMetrics[name] && !slices.Contains(constantMetrics, name):
-			t.Errorf("%s has never moved", name)
+			t.Errorf("metric %s never changed, want a scenario that changes it", name)
 		}
 	}
 }
@@ -270,7 +270,7 @@ func assertMetricTestExists(t *testing.T, name, where string) {
 	file, test, _ := strings.Cut(where, " ")
 	data, err := os.ReadFile(file)
 	if err != nil || !strings.Contains(string(data), "func "+test+"(") || !strings.Contains(string(data), name) {
-		t.Errorf("%s: there is no %s in %s that names it: %v", name, test, file, err)
+		t.Errorf("metricsTestedElsewhere[%s]: %s must define %s and mention the metric, but does not (read error: %v)", name, file, test, err)
 	}
 }
 
@@ -308,7 +308,7 @@ func (m *metricsFixture) runThrottledCompaction() {
 	}
 	setFreeSpace(fakeDiskBytes/8, actors.DiskSpaceLow)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
-	testkit.Eventually(m.t, "a pass has failed", m.metricsChangedCondition("compaction_failures_total"))
+	testkit.Eventually(m.t, "a compaction has failed", m.metricsChangedCondition("compaction_failures_total"))
 	// Turn compaction off and on, so that the failed compaction is retried without a delay.
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
 	setFreeSpace(fakeDiskBytes, actors.DiskSpaceEnough)

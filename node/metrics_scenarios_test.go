@@ -29,7 +29,7 @@ func (m *metricsFixture) createTopic(name string, partitions uint32, keep client
 	m.t.Helper()
 	_, ready, err := m.client.CreateTopicWith(m.ctx, name, partitions, 3, keep)
 	if err != nil || !ready {
-		m.t.Fatalf("topic %s: ready %v, %v", name, ready, err)
+		m.t.Fatalf("CreateTopicWith(%q) = ready %v, %v, want a ready topic", name, ready, err)
 	}
 	return m.raftGroupOf(name)
 }
@@ -98,7 +98,7 @@ func (m *metricsFixture) exceedQuota() {
 		_, err := m.client.AppendOnce(m.ctx, "orders", 0, client.Record{Value: recordValue(i, 600)})
 		must(m.t, err)
 	}
-	testkit.Eventually(m.t, "it shows who is over its quota", m.metricsChangedCondition("quota_owed_seconds"))
+	testkit.Eventually(m.t, "quota_owed_seconds changes", m.metricsChangedCondition("quota_owed_seconds"))
 	must(m.t, m.client.SetQuota(m.ctx, "", &multiraftv1.UserQuota{}))
 }
 
@@ -111,7 +111,7 @@ func (m *metricsFixture) catchUpFromSnapshot() {
 	m.scrape()
 	m.startNodes(3)
 	m.scrape()
-	testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
+	testkit.Eventually(m.t, "node 3 has caught up", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
 }
 
 // createManyTopics creates and deletes 12 topics. This lengthens the log of the metadata Raft
@@ -145,7 +145,7 @@ func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 	}
 	for i, g := range groups {
 		m.moveLeader(name(i), 1)
-		testkit.Eventually(m.t, "node 1 has discarded the beginning", func() bool { return m.replicaStatus(1, g).LogStart > 0 && m.replicaStatus(1, g).FirstIndex > 5 })
+		testkit.Eventually(m.t, "node 1 has truncated its log", func() bool { return m.replicaStatus(1, g).LogStart > 0 && m.replicaStatus(1, g).FirstIndex > 5 })
 	}
 	gate := make(chan struct{})
 	m.proxy.unblockSnapshots.Store(&gate)
@@ -158,7 +158,7 @@ func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 	close(gate)
 	m.startNodes(1)
 	for _, g := range groups {
-		testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
+		testkit.Eventually(m.t, "node 3 has caught up", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
 	}
 }
 
@@ -170,7 +170,7 @@ func (m *metricsFixture) fillDisks() {
 	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() != actors.DiskSpaceEnough })
 	m.appendRecords("full", 0, 1, 100)
 	if m.awaitLeader(g) == 1 {
-		m.t.Error("an append to a full disk went through")
+		m.t.Error("node 1 is still the leader after an append with its disk full, want another leader")
 	}
 	// Stop node 3, so that node 1 has to drop the "disk full" control messages that it sends to
 	// node 3.
@@ -178,15 +178,15 @@ func (m *metricsFixture) fillDisks() {
 	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.metricsChangedCondition("transport_controls_dropped_total"))
 	m.startNodes(3)
 	m.freeDiskBytes[1].Store(fakeDiskBytes)
-	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() == actors.DiskSpaceEnough })
+	testkit.Eventually(m.t, "node 1 has enough disk space", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() == actors.DiskSpaceEnough })
 	m.freeDiskBytes[3].Store(1)
-	testkit.Eventually(m.t, "node 3 takes none", func() bool { return m.Nodes[3].diskSpace.Level() == actors.DiskSpaceCritical })
-	testkit.Eventually(m.t, "it has not taken one", func() bool {
+	testkit.Eventually(m.t, "node 3's disk space is critical", func() bool { return m.Nodes[3].diskSpace.Level() == actors.DiskSpaceCritical })
+	testkit.Eventually(m.t, "an append is rejected for lack of space", func() bool {
 		m.appendRecords("full", 0, 1, 8<<10)
 		return m.metricsChangedCondition("replica_appends_short_of_space_total")()
 	})
 	m.freeDiskBytes[3].Store(fakeDiskBytes)
-	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.isNode3CaughtUp(g) })
+	testkit.Eventually(m.t, "node 3 has caught up", func() bool { return m.isNode3CaughtUp(g) })
 }
 
 // stallFollowerDisk stalls a follower's disk and tries to transfer the leadership to it.
@@ -194,20 +194,20 @@ func (m *metricsFixture) stallFollowerDisk() {
 	g := m.createTopic("slowly", 1, client.Retention{})
 	m.moveLeader("slowly", 1)
 	m.appendRecords("slowly", 0, 5, 100)
-	testkit.Eventually(m.t, "node 3 has it", func() bool { return m.isNode3CaughtUp(g) })
+	testkit.Eventually(m.t, "node 3 has caught up", func() bool { return m.isNode3CaughtUp(g) })
 	release := m.faultInjectingStores[3].blockCommits()
 	defer release()
 	ctx, cancel := context.WithTimeout(m.ctx, 5*time.Second)
 	if to, err := m.client.TransferLeader(ctx, "slowly", 0, 3); err == nil {
-		m.t.Errorf("node %d leads, though no vote can be stored on node 3", to)
+		m.t.Errorf("TransferLeader(node 3 with a stalled disk) = leader %d, want an error", to)
 	}
 	cancel()
-	testkit.Eventually(m.t, "node 3 knows that more is committed than it can apply", func() bool {
+	testkit.Eventually(m.t, "the apply lag metrics change", func() bool {
 		m.appendRecords("slowly", 0, 1, 100)
 		return m.metricsChangedCondition("apply_lag_entries", "group_apply_lag_entries")()
 	})
 	release()
-	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.isNode3CaughtUp(g) })
+	testkit.Eventually(m.t, "node 3 has caught up", func() bool { return m.isNode3CaughtUp(g) })
 }
 
 // stallLeaderDisk stalls a leader's disk during an append.
@@ -229,7 +229,7 @@ func (m *metricsFixture) stallLeaderDisk() {
 			m.t.Error(err)
 		}
 	})
-	testkit.Eventually(m.t, "the leader steps aside", m.metricsChangedCondition("replica_leader_messages_held_total", "replica_stall_handovers_total"))
+	testkit.Eventually(m.t, "the stalled leader transfers its leadership", m.metricsChangedCondition("replica_leader_messages_held_total", "replica_stall_handovers_total"))
 	release()
 	appending.Wait()
 }
@@ -252,7 +252,7 @@ func (m *metricsFixture) joinAndDrainNode() {
 		must(m.t, err)
 		return p.GetDone()
 	})
-	testkit.Eventually(m.t, "node 4 leads it", func() bool {
+	testkit.Eventually(m.t, "node 4 leads the partition", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 		defer cancel()
 		// The error is ignored, because Eventually retries the transfer.
@@ -282,7 +282,7 @@ func (m *metricsFixture) loseMetadataLeader() {
 	m.moveMetadataLeader(3)
 	m.proxy.dropNewConns.Store(true)
 	m.proxy.closeAllConns()
-	testkit.Eventually(m.t, "reports wait for node 3", m.metricsChangedCondition("transport_reports_folded_total"))
+	testkit.Eventually(m.t, "queued reports to node 3 are merged", m.metricsChangedCondition("transport_reports_folded_total"))
 	m.proxy.dropNewConns.Store(false)
 	m.proxy.closeAllConns()
 	m.moveMetadataLeader(3)
@@ -338,7 +338,7 @@ func (m *metricsFixture) stallReader() {
 	must(m.t, err)
 	_, err = r.Next(m.ctx)
 	must(m.t, err)
-	testkit.Eventually(m.t, "the rest is held for it", m.metricsChangedCondition("held_for_clients_bytes"))
+	testkit.Eventually(m.t, "the node buffers responses for the stalled reader", m.metricsChangedCondition("held_for_clients_bytes"))
 	must(m.t, r.Close())
 }
 
@@ -347,7 +347,7 @@ func (m *metricsFixture) impersonateNode() {
 	g := m.createTopic("victim", 1, client.Retention{})
 	m.moveLeader("victim", 1)
 	m.appendRecords("victim", 0, 3, 100)
-	testkit.Eventually(m.t, "node 2 has it", func() bool { return m.replicaStatus(2, g).Applied == m.replicaStatus(1, g).Applied })
+	testkit.Eventually(m.t, "node 2 has caught up", func() bool { return m.replicaStatus(2, g).Applied == m.replicaStatus(1, g).Applied })
 	self := m.Nodes[3].self
 	m.stopNode(3)
 	identity := transport.Identity{ClusterID: self.Cluster, DataDirID: self.StoreID, NodeID: 3, BootHistory: self.LatestStart().Next(make([]byte, lineage.IDBytes)), SupportedClusterVersion: uint32(raftcore.LatestSupportedVersion)}
@@ -357,16 +357,16 @@ func (m *metricsFixture) impersonateNode() {
 	must(m.t, err)
 	must(m.t, tr.Start(identity, nopReceiver{}, nil))
 	tr.SetPeers(map[uint64]string{1: m.Configs[1].AdvertisePeer, 2: m.Configs[2].AdvertisePeer})
-	testkit.Eventually(m.t, "it is believed", func() bool { return tr.Connected(1) && tr.Connected(2) })
+	testkit.Eventually(m.t, "the fake node 3 is connected to nodes 1 and 2", func() bool { return tr.Connected(1) && tr.Connected(2) })
 	two := m.replicaStatus(2, g)
 	tr.Send(1, &raftv1.Envelope{GroupId: uint64(g), FromReplica: 3, ToReplica: 1, Term: 1})
 	tr.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: uint64(g), ReplicaId: 3})
-	testkit.Eventually(m.t, "node 1 does not listen", m.metricsChangedCondition("raft_messages_refused_total", "router_peer_replica_failed_total"))
+	testkit.Eventually(m.t, "the invalid message and the replica failure are counted", m.metricsChangedCondition("raft_messages_refused_total", "router_peer_replica_failed_total"))
 	m.sendInvalidRPCs(identity, g, two)
 	st := m.replicaStatus(2, g)
 	tr.Send(2, &raftv1.Envelope{GroupId: uint64(g), FromReplica: voterIDOnNode(3, st), ToReplica: uint64(st.Replica), Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
 		Term: st.Term + 5, Commit: uint64(st.Last) + 1000})
-	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.metricsChangedCondition("raft_quarantines_total"))
+	testkit.Eventually(m.t, "node 2 quarantines its replica", m.metricsChangedCondition("raft_quarantines_total"))
 	must(m.t, tr.Close())
 	// Check that the real node 3 can still start. Each start of a node has a sequence number, and
 	// the impersonator has already used the number of node 3's next start.
@@ -391,7 +391,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 	rpc := raftv1.NewRaftServiceClient(conn)
 	h := &raftv1.Header{ClusterId: id.ClusterID, FromNode: 3, StartNumber: id.BootHistory.Number, BootId: id.BootHistory.ID, GroupId: uint64(g), FromReplica: voterIDOnNode(3, st), ToReplica: uint64(st.Replica)}
 	var prev uint64
-	testkit.Eventually(m.t, "node 2 has followed", func() bool {
+	testkit.Eventually(m.t, "node 2 accepts the forged AppendEntries", func() bool {
 		now := m.replicaStatus(2, g)
 		prev = uint64(now.Last)
 		resp, err := rpc.AppendEntries(m.ctx, &raftv1.AppendEntriesRequest{Header: h, Term: now.Term + 1, LeaderId: h.GetFromReplica(), PrevLogIndex: prev, PrevLogTerm: now.Term,
@@ -399,7 +399,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 		must(m.t, err)
 		return resp.GetSuccess()
 	})
-	testkit.Eventually(m.t, "the entry is refused", m.metricsChangedCondition("replica_entries_undecodable_total"))
+	testkit.Eventually(m.t, "the undecodable entry is counted", m.metricsChangedCondition("replica_entries_undecodable_total"))
 	stream, err := rpc.InstallSnapshot(m.ctx)
 	must(m.t, err)
 	now, data := m.replicaStatus(2, g), []byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
@@ -407,7 +407,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 		LastIncludedTerm: now.Term, Data: data, Done: true, Checksum: actors.SnapshotChecksum(data), SnapshotId: 7,
 		ConfState: &raftv1.ConfState{Voters: []uint64{uint64(st.VoterIDs[0]), uint64(st.VoterIDs[1]), uint64(st.VoterIDs[2])}}}))
 	if _, err := stream.CloseAndRecv(); err == nil {
-		m.t.Error("what is no snapshot was taken for one")
+		m.t.Error("InstallSnapshot(invalid data) succeeded, want an error")
 	}
 	must(m.t, conn.Close())
 }
@@ -424,7 +424,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 		// The error is ignored. Only the node's metric of abandoned appends matters here.
 		_, _ = m.client.AppendOnce(ctx, "last", 0, client.Record{Value: []byte("x")})
 	})
-	testkit.Eventually(m.t, "it is admitted", func() bool {
+	testkit.Eventually(m.t, "the append is admitted", func() bool {
 		items, _ := m.Nodes[1].grpcServices.Admitted()
 		return items > 0 && h.Board.Load().Last > 2
 	})
@@ -434,7 +434,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 			m.t.Error(err)
 		}
 	})
-	testkit.Eventually(m.t, "it is given up", m.metricsChangedCondition("router_proposals_abandoned_total"))
+	testkit.Eventually(m.t, "the proposal is abandoned", m.metricsChangedCondition("router_proposals_abandoned_total"))
 	for _, release := range releases {
 		release()
 	}
@@ -449,7 +449,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 func (m *metricsFixture) failStoreCommit() {
 	n := m.Nodes[1]
 	m.faultInjectingStores[1].failCommits.Store(true)
-	testkit.Eventually(m.t, "node 1 has ended", func() bool {
+	testkit.Eventually(m.t, "node 1 has stopped", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, 100*time.Millisecond)
 		defer cancel()
 		// Creating a topic makes the node write to its store, which triggers the injected failure.

@@ -28,7 +28,7 @@ func startNodeWith1000Partitions(t testing.TB) *Node {
 	must(t, err)
 	_, ready, err := c.CreateTopic(t.Context(), "wide", 1000, 1)
 	if err != nil || !ready {
-		t.Fatalf("ready %v, %v", ready, err)
+		t.Fatalf("CreateTopic(1000 partitions) = ready %v, %v, want a ready topic", ready, err)
 	}
 	must(t, c.Close())
 	testkit.Eventually(t, "the node hosts the coordinators too", func() bool { return len(n.core.Table().Groups()) == expectedRaftGroupCount })
@@ -42,19 +42,19 @@ func TestMetricsOutputSizeAndLint(t *testing.T) {
 	_, text := httpGetFromNode(t, n, "/metrics")
 	t.Logf("%d groups: %d bytes, %d samples, in %v", len(n.core.Table().Groups()), len(text), strings.Count(text, "\n")-strings.Count(text, "\n#"), time.Since(began))
 	if len(text) > scrapeBytesMax {
-		t.Errorf("%d bytes, at most %d", len(text), scrapeBytesMax)
+		t.Errorf("GET /metrics returned %d bytes, want at most %d", len(text), scrapeBytesMax)
 	}
 	if got := strings.Count(text, "\nmultiraft_group_term{"); got != raftGroupSeriesMax {
 		t.Errorf("%d groups have series, want %d", got, raftGroupSeriesMax)
 	}
 	if want := fmt.Sprintf("\nmultiraft_groups_without_series %d\n", expectedRaftGroupCount-raftGroupSeriesMax); !strings.Contains(text, want) {
-		t.Errorf("%q is not there", want)
+		t.Errorf("/metrics does not contain %q", want)
 	}
 	problems, err := promlint.New(strings.NewReader(text)).Lint()
 	must(t, err)
 	for _, p := range problems {
 		if strings.HasPrefix(p.Metric, metricPrefix) {
-			t.Errorf("%s: %s", p.Metric, p.Text)
+			t.Errorf("promlint rejects metric %s: %s", p.Metric, p.Text)
 		}
 	}
 	promtool, err := exec.LookPath("promtool")
@@ -64,7 +64,7 @@ func TestMetricsOutputSizeAndLint(t *testing.T) {
 	check := exec.CommandContext(t.Context(), promtool, "check", "metrics")
 	check.Stdin = strings.NewReader(text)
 	if said, err := check.CombinedOutput(); err != nil {
-		t.Errorf("promtool: %v: %s", err, said)
+		t.Errorf("promtool check metrics failed: %v: %s", err, said)
 	}
 }
 

@@ -98,10 +98,10 @@ func TestMetricsHaveUniqueNameTypeAndHelp(t *testing.T) {
 	var names []string
 	for _, m := range startNode(t).collectMetrics() {
 		if m.help == "" || slices.Contains(names, m.name) {
-			t.Errorf("%s: help %q, known already %v", m.name, m.help, slices.Contains(names, m.name))
+			t.Errorf("metric %s has help %q and duplicate = %v, want help text and a unique name", m.name, m.help, slices.Contains(names, m.name))
 		}
 		if strings.HasSuffix(m.name, "_total") != (m.kind == counter) {
-			t.Errorf("%s is a %s", m.name, m.kind)
+			t.Errorf("metric %s is a %s, want the suffix _total on all counters and nothing else", m.name, m.kind)
 		}
 		names = append(names, m.name)
 	}

@@ -67,7 +67,7 @@ func (c *powerLossCluster) start() {
 	for id, cfg := range c.Configs {
 		kv, err := store.Open(store.PebbleOptions{Dir: "store", JournalDir: "journal", SegmentBytes: 64 << 10, FS: c.disks[id], OnFatal: func(error) {}})
 		if err != nil {
-			c.t.Fatalf("node %d does not open its store: %v", id, err)
+			c.t.Fatalf("opening the store of node %d failed: %v", id, err)
 		}
 		cfg.KV = powerFailureKV{kv, c.power}
 		c.Configs[id] = cfg
@@ -137,7 +137,7 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 		for i := 0; ; i++ {
 			if _, err := p.Append(appending, 0, client.Record{Value: fmt.Appendf(nil, "record %d", i)}); err != nil {
 				if appending.Err() == nil {
-					t.Error(err)
+					t.Errorf("Append(record %d) failed: %v", i, err)
 				}
 				return
 			}
@@ -149,7 +149,7 @@ func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
 			select {
 			case high = <-acked:
 			case <-ctx.Done():
-				t.Fatal(ctx.Err())
+				t.Fatalf("waiting for an append to be acknowledged failed: %v", ctx.Err())
 			}
 		}
 		c.losePower()
@@ -179,7 +179,7 @@ func assertRecordCount(ctx context.Context, t *testing.T, cl *client.Client, n i
 		rec, err := r.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			if i != n {
-				t.Fatalf("%d records, %d were acknowledged", i, n)
+				t.Fatalf("read %d records, want the %d acknowledged records", i, n)
 			}
 			return
 		}

@@ -53,7 +53,7 @@ func TestDeduplicationSurvivesManyNewProducers(t *testing.T) {
 	}
 	appendFromNewProducers(ctx, t, log, topic, 40_000)
 	if r := once(); !r.GetDuplicate() || r.GetFirstOffset() != 0 {
-		t.Fatalf("it was stored at offset 0, and again: %v", r)
+		t.Fatalf("retried AppendOnce() = %v, want a duplicate at offset 0", r)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	})
 	metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
 	if st := metadata.Board.Load(); slices.Contains(st.VoterIDs, st.Replica) {
-		t.Fatal("node 2 is a voter of the metadata group")
+		t.Fatal("node 2 is a voter of the metadata group, want a learner")
 	}
 	leader.Lock()
 	defer leader.Unlock()
@@ -90,10 +90,10 @@ func TestRegisterErrorSuggestsReplacingNode(t *testing.T) {
 	for code, replace := range map[codes.Code]bool{codes.FailedPrecondition: true, codes.NotFound: true, codes.InvalidArgument: false, codes.Internal: false} {
 		err := n.fatalRegisterError(status.Error(code, "why"))
 		if got := strings.Contains(err.Error(), "mrctl node remove"); got != replace || !strings.Contains(err.Error(), "why") {
-			t.Errorf("%v: %v", code, err)
+			t.Errorf("fatalRegisterError(%v) = %v, want the original cause and suggests node removal = %t", code, err, replace)
 		}
 		if data := new(DataError); errors.As(err, &data) != replace {
-			t.Errorf("%v: %T", code, err)
+			t.Errorf("fatalRegisterError(%v) has type %T, want DataError = %t", code, err, replace)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestRegistrationIgnoresForeignCluster(t *testing.T) {
 	err := n.registerThroughPeer(ctx, n.cfg.PeerAddr, &multiraftv1.RegisterNodeRequest{
 		NodeId: 1, StoreId: n.self.StoreID, StartNumber: 1, ClientAddr: n.ClientAddr(), PeerAddr: n.cfg.PeerAddr})
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "belongs to another cluster") {
-		t.Fatalf("want a reason to try elsewhere, got %v", err)
+		t.Fatalf(`registerThroughPeer(foreign cluster) = %v, want Unavailable with "belongs to another cluster"`, err)
 	}
 }
 
@@ -165,9 +165,9 @@ func TestRegisterDetectsDisasterRecovery(t *testing.T) {
 	recovered.advertisedIdentity.Recovery++
 	recovered.identityMu.Unlock()
 	if err := old.registerThroughPeer(t.Context(), c.Configs[1].PeerAddr, &multiraftv1.RegisterNodeRequest{}); err == nil {
-		t.Error("the node has registered")
+		t.Error("registerThroughPeer() succeeded on a node that a disaster recovery excluded, want an error")
 	}
 	if err := old.Err(); err == nil || !strings.Contains(err.Error(), "recovered without this data directory") {
-		t.Errorf("the node's error is %v", err)
+		t.Errorf(`Err() of the excluded node = %v, want "recovered without this data directory"`, err)
 	}
 }

@@ -70,7 +70,7 @@ func (a *proxiedCluster) startNodes(ids ...raftcore.NodeID) {
 	a.t.Helper()
 	for _, id := range ids {
 		options := a.storeOptions
-		options.Dir, options.FS, options.OnFatal = "store", a.disks[id], func(err error) { a.t.Error(err) }
+		options.Dir, options.FS, options.OnFatal = "store", a.disks[id], func(err error) { a.t.Errorf("store of node %d failed: %v", id, err) }
 		kv, err := store.OpenPebble(options)
 		must(a.t, err)
 		cfg := a.Configs[id]
@@ -132,7 +132,7 @@ func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.Gr
 	const recordBytes, total = 64 << 10, 400
 	_, ready, err := a.client.CreateTopicWith(a.ctx, topic, 1, 3, client.Retention{Bytes: 12 << 20})
 	if err != nil || !ready {
-		a.t.Fatalf("ready %v, %v", ready, err)
+		a.t.Fatalf("CreateTopicWith(%q) = ready %v, %v, want a ready topic", topic, ready, err)
 	}
 	g = a.raftGroupOf(topic)
 	a.appendRecords(topic, 0, 20, recordBytes)
@@ -140,7 +140,7 @@ func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.Gr
 	last := a.replicaStatus(3, g).Last
 	a.stopNode(3)
 	a.appendRecords(topic, 20, total, recordBytes)
-	testkit.Eventually(a.t, "both others have discarded what node 3 needs", func() bool {
+	testkit.Eventually(a.t, "nodes 1 and 2 have truncated the entries that node 3 needs", func() bool {
 		return a.replicaStatus(1, g).FirstIndex > last+1 && a.replicaStatus(2, g).FirstIndex > last+1
 	})
 	return g, total
@@ -150,7 +150,7 @@ func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.Gr
 func (a *proxiedCluster) restartNode3AndCatchUp(g raftcore.GroupID) {
 	a.t.Helper()
 	a.startNodes(3)
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.isNode3CaughtUp(g) })
+	testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) })
 }
 
 func (a *proxiedCluster) isNode3CaughtUp(g raftcore.GroupID) bool {
@@ -184,7 +184,7 @@ func (a *proxiedCluster) readOffsetRangeFromStore(id raftcore.NodeID, g raftcore
 	for next := start; next < high; {
 		chunk, err := partition.Read(v, prefix, source, next, partition.ReadOptions{MaxBytes: 1 << 20})
 		if err != nil || chunk.Next <= next {
-			a.t.Errorf("generation %d, records [%d, %d): at %d: %v", gen, start, high, next, err)
+			a.t.Errorf("generation %d, offsets [%d, %d): Read(offset %d) failed or did not advance: %v", gen, start, high, next, err)
 			return start, high
 		}
 		next = chunk.Next
@@ -208,24 +208,24 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 			a.restartNode3AndCatchUp(g)
 			start, high := a.readOffsetRangeFromStore(3, g)
 			if start == 0 || int(high) != records {
-				t.Fatalf("records [%d, %d), want to %d", start, high, records)
+				t.Fatalf("node 3 stores offsets [%d, %d), want a start above 0 and end %d", start, high, records)
 			}
 			c := &a.Nodes[3].counters.actors
 			if c.SnapshotsInstalled.Load() == 0 {
-				t.Fatal("without a snapshot")
+				t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
 			}
 			resumed := a.Nodes[1].peerTransport.Counters().SnapshotStreamsResumed.Load() + a.Nodes[2].peerTransport.Counters().SnapshotStreamsResumed.Load()
 			if row.cuts+row.flips > 0 && resumed < uint64(row.cuts+row.flips)/2 {
-				t.Fatalf("%d streams were resumed", resumed)
+				t.Fatalf("%d snapshot streams were resumed, want at least %d", resumed, (row.cuts+row.flips)/2)
 			}
 			if c.ChunksRefused.Load() == 0 && row.flips > 0 {
-				t.Fatalf("no chunk was refused, though %d bits were flipped", row.flips)
+				t.Fatalf("no snapshot chunk was rejected after %d bit flips, want at least 1", row.flips)
 			}
 			if left := a.proxy.disconnectsToInject.Load(); left != 0 {
-				t.Fatalf("%d of %d cuts were not made", left, row.cuts)
+				t.Fatalf("the proxy did not inject %d of %d disconnects", left, row.cuts)
 			}
 			if left := a.proxy.bitFlipsToInject.Load(); left != 0 {
-				t.Fatalf("%d of %d bits were not flipped", left, row.flips)
+				t.Fatalf("the proxy did not inject %d of %d bit flips", left, row.flips)
 			}
 			t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
 			a.appendRecords("t", records, records+10, 10)
@@ -259,12 +259,12 @@ func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 	}
 	t.Logf("%d appends to another group acknowledged in the %v of the snapshot, the slowest in %v; node 3 applied %d entries of it", appended, time.Since(began), slowest, followed)
 	if appended < 100 || followed < 50 {
-		t.Errorf("%d appends, %d followed by node 3", appended, followed)
+		t.Errorf("during the snapshot, another group acknowledged %d appends and node 3 applied %d, want at least 100 and 50", appended, followed)
 	}
 	if now := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}; now != terms {
 		t.Errorf("got terms %v, want %v: a follower missed heartbeats", now, terms)
 	}
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other) })
+	testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other) })
 }
 
 func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
@@ -289,20 +289,20 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 				case start > 0 && int(high) == records:
 					replaced++
 				default:
-					t.Errorf("records [%d, %d)", start, high)
+					t.Errorf("read offsets [%d, %d) during the snapshot install, want [0, 20) or a start above 0 and end %d", start, high, records)
 				}
 				reads.Add(1)
 			}
 		}
 	})
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.isNode3CaughtUp(g) })
+	testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) })
 	before := reads.Load()
-	testkit.Eventually(t, "a read has begun and ended on the new image", func() bool { return reads.Load() >= before+2 })
+	testkit.Eventually(t, "a full read has run after the snapshot install", func() bool { return reads.Load() >= before+2 })
 	close(stop)
 	reader.Wait()
 	t.Logf("%d reads of the old image, %d of the new", old, replaced)
 	if old == 0 || replaced == 0 {
-		t.Errorf("%d reads of the old image, %d of the new", old, replaced)
+		t.Errorf("%d reads saw the state before the snapshot and %d after it, want at least 1 of each", old, replaced)
 	}
 }
 
@@ -317,20 +317,20 @@ func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 		must(t, err)
 	}
 	if first := a.replicaStatus(1, raftcore.MetadataGroup).FirstIndex; first < 12 {
-		t.Fatalf("the log of the metadata group begins at %d", first)
+		t.Fatalf("first index of the metadata log = %d, want at least 12", first)
 	}
 	a.startNodes(3)
 	testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
 		return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.isNode3CaughtUp(raftcore.MetadataGroup)
 	})
 	if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
-		t.Fatal("without a snapshot")
+		t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
 	}
 	must(t, a.Nodes[3].Ready(a.ctx))
 	a.stopNode(3)
 	a.startNodes(3)
 	must(t, a.Nodes[3].Ready(a.ctx))
 	if n := len(a.Nodes[3].core.Table().Meta.Topics()); n != 24 {
-		t.Fatalf("%d topics after a restart", n)
+		t.Fatalf("node 3 has %d topics after a restart, want 24", n)
 	}
 }

@@ -19,10 +19,10 @@ const mib = 1 << 20
 func TestDiskSpaceLevelHasHysteresis(t *testing.T) {
 	m := diskThresholdsFor(100 << 30)
 	if m != (diskThresholds{512 * mib, 128 * mib, 128 * mib}) {
-		t.Fatalf("%+v", m)
+		t.Fatalf("diskThresholdsFor(100 GiB) = %+v, want 512, 128 and 128 MiB", m)
 	}
 	if small := diskThresholdsFor(1 << 30); small != (diskThresholds{256 * mib, 64 * mib, 64 * mib}) {
-		t.Fatalf("%+v", small)
+		t.Fatalf("diskThresholdsFor(1 GiB) = %+v, want 256, 64 and 64 MiB", small)
 	}
 	level := actors.DiskSpaceEnough
 	for _, step := range []struct {
@@ -34,7 +34,7 @@ func TestDiskSpaceLevelHasHysteresis(t *testing.T) {
 		{640, actors.DiskSpaceEnough}, {127, actors.DiskSpaceCritical}, {639, actors.DiskSpaceLow},
 	} {
 		if level = m.nextSpaceLevel(level, step.free*mib); level != step.want {
-			t.Fatalf("with %d MiB free: %v, want %v", step.free, level, step.want)
+			t.Fatalf("nextSpaceLevel(%d MiB free) = %v, want %v", step.free, level, step.want)
 		}
 	}
 }
@@ -73,14 +73,14 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 		free = step.free * mib
 		w.pollFreeSpace()
 		if level, have := w.sharedDiskStatus.Level(), reserve(); level != step.level || have != step.reserve {
-			t.Fatalf("with %d MiB free: %v and a reserve of %d bytes, want %v and %d", step.free, level, have, step.level, step.reserve)
+			t.Fatalf("with %d MiB free, level = %v and reserve file = %d bytes, want %v and %d", step.free, level, have, step.level, step.reserve)
 		}
 	}
 	if err := os.Truncate(filepath.Join(w.dir, reserveFileName), 5); err != nil {
 		t.Fatal(err)
 	}
 	if w.pollFreeSpace(); reserve() != 64*mib {
-		t.Fatal("a part of a reserve, after a crash, is not completed")
+		t.Fatal("pollFreeSpace() did not restore a truncated reserve file to 64 MiB")
 	}
 	said.Reset()
 	fault = errors.New("planted")
@@ -107,7 +107,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 	}
 	var st syscall.Stat_t
 	if err := syscall.Stat(w.reserveFilePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want || asked != 1 {
-		t.Errorf("a reserve of %d bytes in %d blocks, %v, want %d bytes; allocation was tried %d times", st.Size, st.Blocks, err, want, asked)
+		t.Errorf("reserve file = %d bytes in %d blocks, %v after %d fallocate calls, want %d allocated bytes and 1 call", st.Size, st.Blocks, err, asked, want)
 	}
 	if err := os.Remove(w.reserveFilePath()); err != nil {
 		t.Fatal(err)
@@ -117,17 +117,17 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 		w.pollFreeSpace()
 	}
 	if asked != 2 {
-		t.Errorf("what can't be had is asked for %d times in a minute, want at its beginning and its end", asked)
+		t.Errorf("fallocate was called %d times in a minute over the disk quota, want 2", asked)
 	}
 }
 
 func TestFreeSpaceQueriesFileSystem(t *testing.T) {
 	free, total, err := freeSpace(t.TempDir())
 	if err != nil || free == 0 || total < free {
-		t.Fatalf("%d of %d, %v", free, total, err)
+		t.Fatalf("freeSpace() = %d free of %d, %v, want 0 < free <= total", free, total, err)
 	}
 	if _, _, err := freeSpace(filepath.Join(t.TempDir(), "nothing")); err == nil {
-		t.Fatal("it knows the free space of nothing")
+		t.Fatal("freeSpace(missing directory) succeeded, want an error")
 	}
 }
 
@@ -145,6 +145,6 @@ func TestReserveFileIsNotSparse(t *testing.T) {
 	}
 	var st syscall.Stat_t
 	if err := syscall.Stat(w.reserveFilePath(), &st); err != nil || st.Size != want || st.Blocks*512 < want {
-		t.Errorf("a reserve of %d bytes in %d blocks, %v; want %d bytes", st.Size, st.Blocks, err, want)
+		t.Errorf("reserve file = %d bytes in %d blocks, %v, want %d allocated bytes", st.Size, st.Blocks, err, want)
 	}
 }

@@ -18,6 +18,6 @@ func TestStartSettingsSavedFromClusterVersion8(t *testing.T) {
 	before := StartSettingsOffline(n.cfg.DataDir)
 	n.writeLastStartInfo(raftcore.Version8)
 	if after := StartSettingsOffline(n.cfg.DataDir); before != "" || after != "settings" {
-		t.Errorf("recorded %q at version 7 and %q at version 8", before, after)
+		t.Errorf(`StartSettingsOffline() = %q at version 7 and %q at version 8, want "" and "settings"`, before, after)
 	}
 }

@@ -55,7 +55,7 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 		must(t, err)
 		must(t, resp.Body.Close())
 		if resp.StatusCode != want.status || !strings.Contains(string(text), want.text) {
-			t.Errorf("%s: %d %s", path, resp.StatusCode, text)
+			t.Errorf("GET %s while the store opens = %d %q, want %d with %q", path, resp.StatusCode, text, want.status, want.text)
 		}
 	}
 	close(open)

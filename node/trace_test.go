@@ -58,7 +58,7 @@ func (c *tracedCluster) createTopic(topic string) *multiraftv1.PartitionInfo {
 	must(c.t, err)
 	g := raftcore.GroupID(c.describePartition(topic).GetGroupId())
 	for _, n := range c.nodes {
-		testkit.Eventually(c.t, "a leader that all nodes know", func() bool {
+		testkit.Eventually(c.t, "all nodes know the leader", func() bool {
 			h, ok := n.core.Table().Hosted(g)
 			return ok && h.Board.Load() != nil && h.Board.Load().Leader != 0
 		})
@@ -179,29 +179,29 @@ func (tree *spanTree) checkAppendTraceStructure(t *testing.T) {
 		case !s.Parent().SpanID().IsValid():
 			roots++
 		case !ok:
-			t.Errorf("%q has a parent that is not there", s.Name())
+			t.Errorf("the parent of span %q is missing from the trace", s.Name())
 		case !slices.Contains(allowedParentSpans[s.Name()], parent.Name()):
-			t.Errorf("%q stands below %q", s.Name(), parent.Name())
+			t.Errorf("parent of span %q = %q, want one of %q", s.Name(), parent.Name(), allowedParentSpans[s.Name()])
 		case s.StartTime().Before(parent.StartTime()):
-			t.Errorf("%q begins before %q, below which it stands", s.Name(), parent.Name())
+			t.Errorf("span %q starts before its parent %q", s.Name(), parent.Name())
 		}
 		if s.EndTime().Before(s.StartTime()) {
-			t.Errorf("%q ends before it begins", s.Name())
+			t.Errorf("span %q ends before it starts", s.Name())
 		}
 		if s.Status().Description != "" {
-			t.Errorf("%q failed: %s", s.Name(), s.Status().Description)
+			t.Errorf("span %q has error status %q, want none", s.Name(), s.Status().Description)
 		}
 	}
 	if roots != 1 {
-		t.Errorf("%d roots", roots)
+		t.Errorf("append trace has %d root spans, want 1", roots)
 	}
 	for _, w := range tree.spansNamed(trace.SpanWrite) {
 		if len(w.Links()) != 1 {
-			t.Errorf("a write has %d links, want the fsync's", len(w.Links()))
+			t.Errorf("write span has %d links, want 1 to the fsync span", len(w.Links()))
 			continue
 		}
 		if f, own := tree.byID[w.Links()[0].SpanContext.SpanID()]; own && !spanLinksTo(f, w) {
-			t.Error("a write links to an fsync that does not link to it")
+			t.Error("a write span links to an fsync span that does not link back")
 		}
 	}
 	if t.Failed() {
@@ -214,7 +214,7 @@ func assertSpansStartInOrder(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 	t.Helper()
 	for i, s := range spans[1:] {
 		if s.StartTime().Before(spans[i].StartTime()) {
-			t.Errorf("%q begins before %q", s.Name(), spans[i].Name())
+			t.Errorf("span %q starts before %q, want the opposite order", s.Name(), spans[i].Name())
 		}
 	}
 }
@@ -239,17 +239,17 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 	for _, w := range tree.spansNamed(trace.SpanWrite) {
 		seen[spanNodeID(w)] = true
 		if on := tree.byID[w.Parent().SpanID()]; spanNodeID(w) == leader != (on.Name() == trace.SpanAppend) {
-			t.Errorf("the write of node %d stands below %q; node %d leads", spanNodeID(w), on.Name(), leader)
+			t.Errorf("parent of node %d's write span = %q, want the append span on leader %d and on no other node", spanNodeID(w), on.Name(), leader)
 		}
 	}
 	if len(seen) != 3 {
-		t.Errorf("writes on %d nodes", len(seen))
+		t.Errorf("trace has write spans from %d nodes, want 3", len(seen))
 	}
 	if q := strings.Split(spanAttribute(one(trace.SpanCommit), trace.AttrQuorum), ","); len(q) != 2 || q[0] == q[1] {
-		t.Errorf("quorum %v", q)
+		t.Errorf("quorum of the commit span = %v, want 2 distinct members", q)
 	}
 	if merged := spanAttribute(one(trace.SpanPropose), trace.AttrMerged); merged != "1" {
-		t.Errorf("%s appends merged", merged)
+		t.Errorf("propose span reports %q merged appends, want 1", merged)
 	}
 }
 
@@ -268,7 +268,7 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 	delete(once, trace.SpanReply) // a unary append has no separate reply span
 	for sent, merged := together, false; !merged; sent += together {
 		if c.ctx.Err() != nil {
-			t.Fatal("no two appends were ever merged")
+			t.Fatal("timed out before any concurrent appends were merged into one proposal")
 		}
 		var all sync.WaitGroup
 		for range together {
@@ -329,9 +329,9 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 		}
 		return ""
 	}
-	testkit.Eventually(c.t, "an election of the group", func() bool { return won() != "" })
+	testkit.Eventually(c.t, "an election of the group is traced", func() bool { return won() != "" })
 	var tree *spanTree
-	testkit.Eventually(c.t, "a whole trace of the election", func() bool {
+	testkit.Eventually(c.t, "the election trace is complete", func() bool {
 		tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
 		return tree.describeMismatches(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasSpanWithMissingParent() &&
 			// Also wait for the spans of the followers' responses. The followers respond to the
@@ -346,11 +346,11 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 	}
 	for _, s := range tree.spansNamed(trace.SpanReceive) {
 		if spanNodeID(s) == leader {
-			t.Error("the leader was asked by itself")
+			t.Error("election trace has a receive span on the leader, want them only on followers")
 		}
 	}
 	if leader != int64(part.GetLeader()) || !granted["true"] || !granted["false"] {
-		t.Errorf("node %d has won with pre-votes and votes %v; node %d leads", leader, granted, part.GetLeader())
+		t.Errorf("election span is on node %d with grants %v (keyed by pre-vote), want node %d with a pre-vote and a vote", leader, granted, part.GetLeader())
 	}
 	if t.Failed() {
 		t.Logf("the trace has\n%s", tree)
@@ -373,7 +373,7 @@ func TestSnapshotTraceCoversBothNodes(t *testing.T) {
 	g, _ := a.createTopicNeedingSnapshot("t")
 	a.restartNode3AndCatchUp(g)
 	var tree *spanTree
-	testkit.Eventually(a.t, "a whole trace of the snapshot", func() bool {
+	testkit.Eventually(a.t, "the snapshot trace is complete", func() bool {
 		for _, s := range exporter.GetSpans().Snapshots() {
 			if s.Name() == trace.SpanSnapshot && s.Status().Description == "" && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(g) {
 				tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())
@@ -387,9 +387,9 @@ func TestSnapshotTraceCoversBothNodes(t *testing.T) {
 	out, in, install := tree.spansNamed(trace.SpanSnapshot)[0], tree.spansNamed(trace.SpanSnapshotIn)[0], tree.spansNamed(trace.SpanInstall)[0]
 	assertSpansStartInOrder(t, out, in, install)
 	if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
-		t.Errorf("the trace is\n%s", tree)
+		t.Errorf("want node 3's receive and install spans as children of another node's snapshot span, got:\n%s", tree)
 	}
 	if n := spanAttribute(out, trace.AttrChunks); n == "" || n == "0" {
-		t.Errorf("%q chunks", n)
+		t.Errorf("snapshot span reports %q chunks, want at least 1", n)
 	}
 }

@@ -90,7 +90,7 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		r.Replicas = slices.DeleteFunc(r.Replicas, func(r recovery.Replica) bool { return r.Group == lost })
 	})
 	if resets := plan.ConsumerOffsetResets; len(resets) != 1 || resets[0].PendingTxnProducer == nil || resets[0].NewOffset != 4 {
-		t.Errorf("got the offset resets %+v, want one of a pending offset to 4", resets)
+		t.Errorf("recovery plan has offset resets %+v, want 1 that resets a pending transactional offset to 4", resets)
 	}
 	end, err := (&kmsg.EndTxnRequest{TransactionalID: "known", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(c.ctx, newClient())
 	if must(t, err); end.ErrorCode != kerr.ProducerFenced.Code {
@@ -106,5 +106,5 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 	if !slices.Equal(values, []string{"before", "after"}) {
 		t.Errorf("read %q, want only the committed records", values)
 	}
-	testkit.Eventually(t, "one orphan is counted", func() bool { return c.Nodes[1].counters.actors.Transactions.Orphaned.Load() == 1 })
+	testkit.Eventually(t, "one orphaned transaction is counted", func() bool { return c.Nodes[1].counters.actors.Transactions.Orphaned.Load() == 1 })
 }

@@ -100,7 +100,7 @@ func checkSettings(r *consoleFixture) {
 	r.assertPageContains(400, "already has 1 partition", "/add-partitions?"+topic, formValues("partitions", "1", "confirm", "tuned"))
 	r.assertPageContains(200, "partitions were added", "/add-partitions?"+topic, formValues("partitions", "2", "confirm", "tuned"))
 	if d := r.describeTopic("tuned"); d.GetRetentionMs() != 60000 || len(d.GetPartitions()) != 2 {
-		r.Errorf("got %v, want a retention of 60 s and 2 partitions", d)
+		r.Errorf("topic after the edits = %v, want a retention of 60 s and 2 partitions", d)
 	}
 }
 
@@ -207,11 +207,11 @@ func checkPaging(r *consoleFixture) {
 		return ids
 	}
 	if got := walk("/topic?name=paged&from=1h", "next"); !slices.Equal(got, want) {
-		r.Errorf("oldest first: got %v, want %v", got, want)
+		r.Errorf("records listed oldest first = %v, want %v", got, want)
 	}
 	slices.Reverse(want)
 	if got := walk("/topic?name=paged", "prev"); !slices.Equal(got, want) {
-		r.Errorf("newest first: got %v, want %v", got, want)
+		r.Errorf("records listed newest first = %v, want %v", got, want)
 	}
 	r.assertPageContains(200, "link is invalid", "/topic?name=paged&before=1.2.3.4", nil)
 }
@@ -233,7 +233,7 @@ func checkCompactedTopic(r *consoleFixture) {
 	r.assertPageContains(200, "<b>1</b>", fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=", r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
 	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")
 	if got, want := findAll(recordIDPattern, r.assertPageContains(200, "", "/topic?name=keys&partition=0&from=1", nil)), []string{"0-2", "0-4", "0-5"}; !slices.Equal(got, want) {
-		r.Errorf("from an offset in a gap: got %v, want %v", got, want)
+		r.Errorf("records listed from a compacted offset = %v, want %v", got, want)
 	}
 	r.assertPageContains(400, "no record at offset 3", "/record?name=keys&offset=3", nil)
 }
@@ -249,7 +249,7 @@ func checkLiveTail(r *consoleFixture) {
 	r.awaitPageContains(next, "first")
 	poll()
 	if ids := findAll(recordIDPattern, poll()); len(ids) != 0 {
-		r.Errorf("a poll repeats the records %v", ids)
+		r.Errorf("a poll repeated the records %v, want none", ids)
 	}
 	_, _, err := r.client.AddPartitions(r.ctx, "tailed", 2)
 	must(r, err)

@@ -128,10 +128,10 @@ func TestRemoteDataAccessDeniedWithoutAuth(t *testing.T) {
 		{open, []string{"Host: node.example", "Sec-Fetch-Site: cross-site"}, true, 403},
 	} {
 		if code, page := tc.r.requestPage("/topic?name=orders", nil, tc.headers...); code != 200 || strings.Contains(page, "secret") != tc.shows {
-			t.Errorf("with %v the topic's page is answered with %d, and has records: %v", tc.headers, code, !tc.shows)
+			t.Errorf("GET /topic with %v = status %d, records shown %t, want 200, %t", tc.headers, code, strings.Contains(page, "secret"), tc.shows)
 		}
 		if code, page := tc.r.requestPage("/append", form, tc.headers...); code != tc.appends {
-			t.Errorf("with %v an append is answered with %d, want %d: %s", tc.headers, code, tc.appends, page)
+			t.Errorf("POST /append with %v = status %d, want %d: %s", tc.headers, code, tc.appends, page)
 		}
 	}
 }
@@ -150,30 +150,30 @@ func TestPagesEnforceACLs(t *testing.T) {
 		t.Errorf("unauthenticated request: got status %d, want 401 without topic names: %s", code, page)
 	}
 	if r.userAndPassword = "ada:wrong"; statusCodeOnly(r.requestPage("/", nil)) != 401 {
-		t.Error("a wrong password does")
+		t.Error("GET / with a wrong password did not return status 401")
 	}
 	r.userAndPassword = "ada:pw"
 	r.awaitPageContains("/", ">orders</a>", "Limited view.")
 	if _, page := r.requestPage("/", nil); strings.Contains(page, "salaries") {
-		t.Error("ada sees a topic that she may not describe")
+		t.Error("GET / lists a topic that the user may not describe, want it hidden")
 	}
 	// Map order does not matter.
 	for path, want := range map[string]int{"/topic?name=orders": 200, "/topic?name=salaries": 403, "/topic?name=none": 403, "/record?topic=salaries&offset=0": 403, "/trace?id=1345c56b720561b9847bb2e39143faa6": 403} {
 		if code, page := r.requestPage(path, nil); code != want {
-			t.Errorf("ada gets %d for %s, want %d: %s", code, path, want, page)
+			t.Errorf("GET %s by a user who may only read orders = status %d, want %d: %s", path, code, want, page)
 		}
 	}
 	create := url.Values{"name": {"mine"}, "partitions": {"1"}, "replicas": {"1"}}
 	if code, _ := r.requestPage("/create", create); code != 403 {
-		t.Errorf("ada creates a topic: %d", code)
+		t.Errorf("POST /create without permission = status %d, want 403", code)
 	}
 	r.userAndPassword = "root:secret"
 	code, page := r.requestPage("/create", url.Values{"name": {"no <i>such"}, "partitions": {"7"}, "replicas": {"1"}})
 	if code != 400 || !strings.Contains(page, `value="no &lt;i&gt;such"`) || !strings.Contains(page, `value="7"`) || !strings.Contains(page, `id="create" open`) {
-		t.Errorf("after a refusal the form is gone, or what was typed: %d %s", code, page)
+		t.Errorf("POST /create with an invalid name = status %d, want 400 with the form open and its input kept: %s", code, page)
 	}
 	if statusCodeOnly(r.requestPage("/create", create)) != 200 {
-		t.Error("root does not create a topic")
+		t.Error("POST /create by an administrator did not return status 200")
 	}
 	r.awaitPageContains("/topic?name=salaries", "two")
 }
@@ -188,11 +188,11 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 	// Map order does not matter.
 	for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0", "earliest": "0:0", "latest": "0:4", "+9223372036854775807": "0:4", "-9223372036854775808": "0:0"} {
 		if code, page := r.requestPage("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
-			t.Errorf("to %s: %d, not %s:\n%s", to, code, want, page)
+			t.Errorf("GET /reset?to=%s = status %d, want 200 with the target %s:\n%s", to, code, want, page)
 		}
 	}
 	if code, page := r.requestPage("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
-		t.Errorf("%d: %s", code, page)
+		t.Errorf("POST /reset = status %d, want 200 with a confirmation: %s", code, page)
 	}
 	g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
 	must(t, err)
@@ -214,9 +214,9 @@ func TestSearchResumesFromCursor(t *testing.T) {
 	r.awaitPageContains("/topic?name=hay", "Records</dt><dd>40</dd>")
 	_, page := r.requestPage("/topic?name=hay&find=needle", nil)
 	if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
-		t.Fatal(page)
+		t.Fatalf("search did not report 25 matches and a pause at offset 25 of 40:\n%s", page)
 	}
 	if _, page = r.requestPage("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
-		t.Fatal(page)
+		t.Fatalf("search resumed at offset 25 did not report 15 matches and completion:\n%s", page)
 	}
 }

@@ -15,11 +15,11 @@ func TestParseOffsetSpec(t *testing.T) {
 		"15m": {atTime, now.Add(-15 * time.Minute).UnixMilli()}, "2026-01-31 11:00": {atTime, now.Add(-time.Hour).UnixMilli()}, "@2026-01-31T12:00:00Z": {atTime, now.UnixMilli()},
 	} {
 		if got, err := parseOffsetSpec(typed, now); err != nil || got != want {
-			t.Errorf("%q is %+v (%v), want %+v", typed, got, err, want)
+			t.Errorf("parseOffsetSpec(%q) = %+v, %v, want %+v", typed, got, err, want)
 		}
 	}
 	if _, err := parseOffsetSpec("tomorrow", now); err == nil {
-		t.Error("tomorrow is a place")
+		t.Error(`parseOffsetSpec("tomorrow") succeeded, want an error`)
 	}
 }
 
@@ -29,7 +29,7 @@ func FuzzParseOffsetSpec(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if at, err := parseOffsetSpec(s, time.Unix(0, 0)); err == nil && at.kind == atOffset && at.value < 0 {
-			t.Errorf("%q parses as a negative offset", s)
+			t.Errorf("parseOffsetSpec(%q) = absolute offset %d, want at least 0", s, at.value)
 		}
 	})
 }
@@ -38,7 +38,7 @@ func TestSplitCommandsKeepsQuotedArguments(t *testing.T) {
 	for _, name := range []string{`'a; b'`, `'a. b, or c'`, `'it'\''s; x'`, `$'a\'; b'`, "'a\nb'"} {
 		want := "mrctl consumer delete " + name
 		if got := splitTextAndCommands("run " + want + ". Or wait")[1].Code; got != want {
-			t.Errorf("got command %s, want %s", got, want)
+			t.Errorf("splitTextAndCommands() = command %s, want %s", got, want)
 		}
 	}
 }
@@ -58,12 +58,12 @@ func TestFormatValueDetectsKind(t *testing.T) {
 		{[]byte("\x1b[2Jgone"), "binary", "1b5b324a676f6e65", "00000000  1b 5b 32 4a 67 6f 6e 65                           |.[2Jgone|\n"},
 	} {
 		if v := formatValue(tc.bytes); v.Kind != tc.kind || v.Preview != tc.line || v.Expanded != tc.whole || v.Bytes != len(tc.bytes) {
-			t.Errorf("%q is %+v", tc.bytes, v)
+			t.Errorf("formatValue(%q) = %+v, want kind %s, preview %q, expanded %q, %d bytes", tc.bytes, v, tc.kind, tc.line, tc.whole, len(tc.bytes))
 		}
 	}
 	long := formatValue([]byte(strings.Repeat("ä", expandedValueBytesMax)))
 	if !long.Truncated || len(long.Expanded) != expandedValueBytesMax || strings.ToValidUTF8(long.Preview, "?") != long.Preview {
-		t.Errorf("a long text is cut to %d bytes", len(long.Expanded))
+		t.Errorf("formatValue(long text) = %d bytes, truncated %t, preview %q, want %d, true, valid UTF-8", len(long.Expanded), long.Truncated, long.Preview, expandedValueBytesMax)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestSplitCommandsMarksShellCommands(t *testing.T) {
 		}
 	}
 	if got, want := marked.String(), "start it again. If that is lost: [mrctl node remove 3 --force], then [multiraftd start --join 127.0.0.1:7071]. Or wait"; got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
+		t.Errorf("splitTextAndCommands(), commands in brackets:\ngot  %s\nwant %s", got, want)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestFormatNumbersCompactly(t *testing.T) {
 		formatRate(-1): "–", formatRate(0): "0", formatRate(0.01): "< 0.1", formatRate(12345): "12,345", formatDuration(90 * time.Second): "90 s", formatDuration(72 * time.Hour): "3 days", pluralize(1, "node"): "1 node",
 	} {
 		if got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("formatted value = %q, want %q", got, want)
 		}
 	}
 }
@@ -95,7 +95,7 @@ func TestSplitCommandsKeepsQuotedNamesWhole(t *testing.T) {
 	for _, name := range []string{"a; b", "a. b", "it's; a, or b", "a\n. b", "'. '"} {
 		command := quote.Command("mrctl consumer delete %s", name)
 		if all := splitTextAndCommands("run " + command + ". Check the node's log"); all[1].Code != command {
-			t.Errorf("%s is split into %q", command, all)
+			t.Errorf("splitTextAndCommands() = %q, want the whole command %s as the second part", all, command)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 				}
 				page := mergeRecords(t.Context(), sources, recordsPerPageMax)
 				if full := min(recordsPerPageMax, len(want)-len(got)); len(page) != full {
-					t.Fatalf("backward %v: a page has %d records, want %d", backward, len(page), full)
+					t.Fatalf("mergeRecords(backward %v) = %d records, want %d", backward, len(page), full)
 				}
 				for _, r := range page {
 					got = append(got, r.StoredMs)
@@ -68,7 +68,7 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 				}
 			}
 			if !slices.Equal(got, want) {
-				t.Fatalf("backward %v: got %v, want %v", backward, got, want)
+				t.Fatalf("paging (backward %v) returned records %v, want %v", backward, got, want)
 			}
 		}
 	}
@@ -79,7 +79,7 @@ func TestMergeRecordsSurvivesFailedPartition(t *testing.T) {
 	failed.read = func(context.Context, int64, int64, int) ([]displayRecord, error) { return nil, errors.New("down") }
 	page := mergeRecords(t.Context(), []*recordSource{failed, newSliceRecordSource([]displayRecord{{Offset: 4}}, 0, 5, true)}, recordsPerPageMax)
 	if len(page) != 1 || failed.err == nil || failed.boundaryOffset != 9 {
-		t.Errorf("got %d records, error %v and position %d; want 1 record, an error and position 9", len(page), failed.err, failed.boundaryOffset)
+		t.Errorf("mergeRecords(1 failed partition) = %d records, error %v, offset %d, want 1 record, an error, offset 9", len(page), failed.err, failed.boundaryOffset)
 	}
 }
 
@@ -93,7 +93,7 @@ func FuzzParseOffsetCursor(f *testing.F) {
 			return
 		}
 		if again, err := parseOffsetCursor(cursor.String(), 3); err != nil || !slices.Equal(again, cursor) || slices.Min(cursor) < 0 {
-			t.Errorf("%q parses as %v, and then as %v (%v)", s, cursor, again, err)
+			t.Errorf("parseOffsetCursor(%q) = %v, after a round trip %v, %v, want the same non-negative offsets", s, cursor, again, err)
 		}
 	})
 }
@@ -112,7 +112,7 @@ func FuzzParseACLToken(f *testing.F) {
 		token, err := rule.Token()
 		again, parseErr := parseACLToken(token)
 		if err != nil || parseErr != nil || !proto.Equal(again.AccessRule, rule.AccessRule) {
-			t.Errorf("%q does not survive encoding: %v, %v", s, err, parseErr)
+			t.Errorf("round trip of ACL token %q: encode error %v, parse error %v, want no errors and the same ACL", s, err, parseErr)
 		}
 	})
 }

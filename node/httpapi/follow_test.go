@@ -23,7 +23,7 @@ func TestEventIDHoldsAllPartitionOffsets(t *testing.T) {
 	w := httptest.NewRecorder()
 	s.writeEvents(t.Context(), w, false)
 	if got := w.Body.String(); !strings.HasPrefix(got, "id: 7,1\n\nid: 7,2\ndata: ") {
-		t.Errorf("got %q", got)
+		t.Errorf("writeEvents() wrote %q, want ID 7,1 without data, then ID 7,2 with data", got)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestRejectLetsEventSourceReconnect(t *testing.T) {
 		r.Header.Set("Accept", c.accept)
 		Reject(w, r, "the reason", c.code)
 		if text := w.Body.String(); w.Code != c.want || !strings.Contains(text, "the reason") || strings.HasPrefix(text, "retry: ") != (c.want == 200) {
-			t.Errorf("%+v: %d %q", c, w.Code, text)
+			t.Errorf("Reject(%d, Accept %s) = %d %q, want %d with the reason (retry field: %t)", c.code, c.accept, w.Code, text, c.want, c.want == 200)
 		}
 	}
 }
@@ -56,6 +56,6 @@ func TestReadBodyEndsStalledUpload(t *testing.T) {
 	_, err = io.WriteString(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf")
 	testkit.Must(t, err)
 	if err := <-ended; !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("got %v", err)
+		t.Errorf("readBody(stalled upload) = %v, want ErrDeadlineExceeded", err)
 	}
 }

@@ -31,7 +31,7 @@ func FuzzStartPosition(f *testing.F) {
 			req := new(multiraftv1.ReadRequest)
 			p(req, &multiraftv1.PartitionInfo{HighWatermark: 7, LogStart: 3})
 			if req.GetFrom() == nil || req.GetOffset() < 0 {
-				t.Errorf("%q, %q: %v", from, id, req)
+				t.Errorf("from=%q with Last-Event-ID %q built request %v, want a start position and no negative offset", from, id, req)
 			}
 		}
 	})
@@ -46,7 +46,7 @@ func FuzzAppendRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string, body []byte) {
 		q, unknown, err := parseQuery(query, []string{"key", "split", "follow", recordHeaderParameter})
 		if names := formatUnknownParameters(unknown); !safe.MatchString(names) || len(names) > 2<<10 {
-			t.Errorf("unsafe header value %q", names)
+			t.Errorf("formatUnknownParameters() = %q, want at most 2 KiB of header-safe characters", names)
 		}
 		_, followErr := parseBool(q, "follow")
 		headers, headerErr := parseRecordHeaders(q[recordHeaderParameter])
@@ -73,7 +73,7 @@ func FuzzContentEncoding(f *testing.F) {
 			return
 		}
 		if body, err := gunzip(compressed, bytesMax); err == nil && (body == nil || len(body) > bytesMax) {
-			t.Errorf("got %#v", body)
+			t.Errorf("gunzip() = %#v, want a non-nil body of at most %d bytes", body, bytesMax)
 		}
 	})
 }

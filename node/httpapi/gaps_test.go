@@ -43,7 +43,7 @@ func TestReadCompactedTopic(t *testing.T) {
 		code, text := s.sendHTTPRequest("GET", path+x.query, "", "Last-Event-ID", x.lastEventID)
 		for _, part := range x.want {
 			if code != http.StatusOK || strings.Count(text, `"offset"`) != len(x.want) || !strings.Contains(text, part) {
-				t.Errorf("%s: %d %s, want %q", x.query, code, text, x.want)
+				t.Errorf("GET %s = %d %s, want 200 with exactly the records %q", path+x.query, code, text, x.want)
 			}
 		}
 	}

@@ -32,7 +32,7 @@ func TestErrorsSetRetryAfter(t *testing.T) {
 		w := httptest.NewRecorder()
 		writeError(w, httptest.NewRequest(http.MethodPost, "/", nil), c.err)
 		if got := w.Header().Get("Retry-After"); got != c.want {
-			t.Errorf("%v: got %q, want %q", c.err, got, c.want)
+			t.Errorf("writeError(%v) set Retry-After %q, want %q", c.err, got, c.want)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestUnknownParametersListedInHeader(t *testing.T) {
 		w := httptest.NewRecorder()
 		New(nil).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/openapi.json?"+query, nil))
 		if got := w.Header().Get(unknownParametersHeader); w.Code != http.StatusOK || got != want {
-			t.Errorf("%q: got %d and %q, want %q", query, w.Code, got, want)
+			t.Errorf("GET with query %q = status %d, unknown parameters %q, want 200, %q", query, w.Code, got, want)
 		}
 	}
 }

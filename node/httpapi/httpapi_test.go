@@ -101,7 +101,7 @@ func TestCurlAppendsAndReads(t *testing.T) {
 			got = append(got, rec.Value)
 		}
 		if code != 200 || strings.Join(got, ",") != want {
-			t.Errorf("%q: %d %v, want %s", query, code, got, want)
+			t.Errorf("GET records?%s = %d %v, want 200 with values %q", query, code, got, want)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func TestInvalidRequestsGetHelpfulErrors(t *testing.T) {
 	for _, query := range []string{"key=%zz", "key=a;b", "x=%", "key=a&key=b", "partition=0&partition=1", "split=lines&split=",
 		"partition=%0A", "header=a", "header=:b", "header=%FF:b", strings.Repeat("header=a:b&", 101)} {
 		if code, text := s.sendHTTPRequest("POST", "/v1/topics/t/records?"+query, "x"); code != 400 || strings.Contains(text, "\n") {
-			t.Errorf("%s: %d %q", query, code, text)
+			t.Errorf("POST records?%s = %d %q, want 400 with a one-line error", query, code, text)
 		}
 	}
 	for _, path := range []string{"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe"} {
@@ -192,7 +192,7 @@ func TestEventStreamResumesFromLastEventID(t *testing.T) {
 	add("missed")()
 	next, data := s.readServerSentEvents(2, ids[0], add("new"))
 	if ids[0] != "1,2" || next[1] != "1,4" || !strings.Contains(data, "missed") || strings.Contains(data, "seen") {
-		t.Errorf("after %v come %v: %s", ids, next, data)
+		t.Errorf(`event IDs = %v, after resuming %v with data %s, want 1,2, then up to 1,4 with "missed" but not "seen"`, ids, next, data)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestEventStreamIncludesNewPartitions(t *testing.T) {
 	})
 	again, resumed := s.readServerSentEvents(1, "1,1", func() {})
 	if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") || resumed != data {
-		t.Errorf("open: %v %s; resumed: %v %s", ids, data, again, resumed)
+		t.Errorf(`open stream = %v %s, resumed stream = %v %s, want ID 1,1,1 and record "added" in both`, ids, data, again, resumed)
 	}
 	s.assertResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "offset", "Last-Event-ID", "99,1,1")
 }
@@ -224,7 +224,7 @@ func TestAppendRejectsIncompleteBody(t *testing.T) {
 		must(t, errors.Join(err, conn.(*net.TCPConn).CloseWrite()))
 		status, err := bufio.NewReader(conn).ReadString('\n')
 		if must(t, errors.Join(err, conn.Close())); !strings.Contains(status, " 400 ") {
-			t.Errorf("%q: %s", rest, status)
+			t.Errorf("POST with the incomplete body %q = %q, want status 400", rest, status)
 		}
 	}
 }

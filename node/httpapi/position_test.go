@@ -12,11 +12,11 @@ func TestStartPositionAcceptsKafkaKeywords(t *testing.T) {
 	} {
 		setStart, err := parseStartPosition(text)
 		if err != nil {
-			t.Fatalf("%s: %v", text, err)
+			t.Fatalf("parseStartPosition(%q) failed: %v", text, err)
 		}
 		req := new(multiraftv1.ReadRequest)
 		if setStart(req, nil); req.GetPosition() != want {
-			t.Errorf("%s starts at %v", text, req)
+			t.Errorf("parseStartPosition(%q) built request %v, want position %v", text, req, want)
 		}
 	}
 }

@@ -280,7 +280,7 @@ func TestEnvVariablesFollowSpecification(t *testing.T) {
 				t.Errorf("got log %s, want none", log)
 			}
 			if c.ok == nil && len(got) > 0 || c.ok != nil && (len(got) == 0 || !c.ok(got[0])) {
-				t.Errorf("got %+v", got)
+				t.Errorf("collector received %+v, want an export that reflects %v (export expected: %t)", got, env, c.ok != nil)
 			}
 		})
 	}
@@ -298,7 +298,7 @@ func TestEnvInvalidValueIgnoredWithWarning(t *testing.T) {
 			c := startCollectors(t)
 			got, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: v})
 			if len(got) != 1 || got[0].receivedVia != "grpc" || len(got[0].firstSpan().GetLinks()) != 2 || len(got[0].firstSpan().GetAttributes()) != 2 {
-				t.Errorf("got %+v", got)
+				t.Errorf("with %s=%q, collector received %+v, want 1 gRPC export of a span with 2 links and 2 attributes", name, v, got)
 			}
 			if !strings.Contains(log, "level=WARN") && !strings.Contains(log, "level=ERROR") {
 				t.Errorf("got log %q, want a warning or an error", log)
@@ -321,7 +321,7 @@ func TestEndpointURLGetsDefaultTracesPath(t *testing.T) {
 		"h:4318": "http://h:4318/v1/traces", "https://h:4318/all": "https://h:4318/all/v1/traces", "http://h:4318/v1/traces": "http://h:4318/v1/traces",
 	} {
 		if c, ok := new(otelEnvReader).resolveCollectorConfig(setting); !ok || c.url() != want {
-			t.Errorf("%s is %s, want %s", setting, c.url(), want)
+			t.Errorf("resolveCollectorConfig(%q) = %s, %t, want %s, true", setting, c.url(), ok, want)
 		}
 	}
 }
@@ -329,7 +329,7 @@ func TestEndpointURLGetsDefaultTracesPath(t *testing.T) {
 func TestPort4318DefaultsToHTTP(t *testing.T) {
 	for endpoint, want := range map[string]bool{"http://h:4318": true, "h:4318": true, "https://h:4318/x": true, "http://h:4317": false, "h:4317": false, "dns:///h:4317": false} {
 		if got := new(otelEnvReader).usesHTTP(collectorConfig{endpoint: endpoint}); got != want {
-			t.Errorf("%s by HTTP: %v", endpoint, got)
+			t.Errorf("usesHTTP(%q) = %v, want %v", endpoint, got, want)
 		}
 	}
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
@@ -343,7 +343,7 @@ func TestExportTimesOutOnSlowCollector(t *testing.T) {
 		c := startCollectors(t)
 		c.neverRespond = true
 		if _, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: "50"}); !strings.Contains(log, "level=WARN") {
-			t.Errorf("%s: unexpected log %q", name, log)
+			t.Errorf("export to a hung collector with %s=50 logged %q, want a warning", name, log)
 		}
 	}
 }
@@ -355,6 +355,6 @@ func TestEnvSetsAllSpanLimits(t *testing.T) {
 	}
 	want := sdktrace.SpanLimits{AttributeValueLengthLimit: 1, AttributeCountLimit: 2, EventCountLimit: 3, LinkCountLimit: 4, AttributePerEventCountLimit: 5, AttributePerLinkCountLimit: 6}
 	if got := new(otelEnvReader).spanLimits(); got != want {
-		t.Errorf("got %+v", got)
+		t.Errorf("spanLimits() = %+v, want %+v", got, want)
 	}
 }

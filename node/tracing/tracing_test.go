@@ -44,18 +44,18 @@ func TestRatioSamplesOnlyAppendsWithoutParent(t *testing.T) {
 			}
 		}
 		if n < bounds[0] || n > bounds[1] {
-			t.Errorf("ratio %v: %d of %d sampled", ratio, n, tries)
+			t.Errorf("ratio %v sampled %d of %d appends, want %d to %d", ratio, n, tries, bounds[0], bounds[1])
 		}
 		if tr.Start(trace.SpanAppend, testParentSpanContext) == nil || tr.Start(trace.SpanElection, trace.Context{}) == nil {
-			t.Errorf("ratio %v: a context, or an election, is not sampled", ratio)
+			t.Errorf("ratio %v: an election or an append with a parent span was not sampled, want both sampled", ratio)
 		}
 		if tr.Samples() != (ratio > 0) {
-			t.Errorf("ratio %v: samples %v", ratio, tr.Samples())
+			t.Errorf("ratio %v: Samples() = %v, want %v", ratio, tr.Samples(), ratio > 0)
 		}
 	}
 	for _, ratio := range []float64{-0.1, 1.1} {
 		if _, err := New(t.Context(), Config{Ratio: ratio}); err == nil {
-			t.Errorf("ratio %v is taken", ratio)
+			t.Errorf("New(ratio %v) succeeded, want an error", ratio)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
 	for _, ratio := range []float64{0, 1e-18} {
 		tr := newTracer(t, Config{Ratio: ratio})
 		if per := testing.AllocsPerRun(1000, func() { tr.Start(trace.SpanAppend, trace.Context{}).End() }); per != 0 {
-			t.Errorf("ratio %v: %v allocations", ratio, per)
+			t.Errorf("ratio %v: an unsampled append made %v allocations, want 0", ratio, per)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestRareOperationsAreRateLimited(t *testing.T) {
 		}
 	}
 	if n != rareOpsTracedPerSecondMax || !tr.sampleRareOperation(8) {
-		t.Errorf("%d sampled in a second", n)
+		t.Errorf("sampled %d rare operations in one second, want %d and sampling to resume in the next second", n, rareOpsTracedPerSecondMax)
 	}
 }
 
@@ -98,14 +98,14 @@ func TestRingEvictsOldestWholeTrace(t *testing.T) {
 		}
 	}
 	if tr.recentTraces.spanCount != 9 || len(tr.recentTraces.traces) != 3 {
-		t.Errorf("%d spans of %d traces", tr.recentTraces.spanCount, len(tr.recentTraces.traces))
+		t.Errorf("ring holds %d spans in %d traces, want 9 in 3", tr.recentTraces.spanCount, len(tr.recentTraces.traces))
 	}
 	// The ring must stay within its capacity even if a single trace exceeds it.
 	for range 2 * traceSpansMax {
 		tr.Start(trace.SpanVote, testParentSpanContext).End()
 	}
 	if tr.recentTraces.spanCount > 10 {
-		t.Errorf("%d spans remembered, at most 10", tr.recentTraces.spanCount)
+		t.Errorf("ring holds %d spans after an oversized trace, want at most 10", tr.recentTraces.spanCount)
 	}
 }
 
@@ -123,11 +123,11 @@ func TestExportPreservesSpanFields(t *testing.T) {
 	node, _ := got.Resource.Set().Value(trace.AttrNode)
 	switch {
 	case got.SpanContext.SpanID() != oteltrace.SpanID(s.Context.SpanID), got.SpanContext.TraceID() != oteltrace.TraceID(testParentSpanContext.TraceID), got.Parent.SpanID() != oteltrace.SpanID(testParentSpanContext.SpanID):
-		t.Errorf("%v below %v", got.SpanContext, got.Parent)
+		t.Errorf("exported span context = %v with parent %v, want %v with parent %v", got.SpanContext, got.Parent, s.Context, testParentSpanContext)
 	case got.Name != trace.SpanAppend || got.SpanKind != oteltrace.SpanKindServer || !got.StartTime.Equal(s.Began) || !got.EndTime.Equal(s.Over):
-		t.Errorf("%+v", got)
+		t.Errorf("exported span = %+v, want server span %q from %v to %v", got, trace.SpanAppend, s.Began, s.Over)
 	case len(got.Attributes) != 2 || len(got.Links) != 1 || got.Status.Description != "broken" || node.AsInt64() != 3:
-		t.Errorf("%+v", got)
+		t.Errorf(`exported span = %+v, want 2 attributes, 1 link, status "broken" and node 3`, got)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestSamplingRatioSourcePrecedence(t *testing.T) {
 			}
 			got, err := Ratio(c.setting, c.endpoint)
 			if (err != nil) != c.bad || got != c.want {
-				t.Errorf("%v, %v; want %v", got, err, c.want)
+				t.Errorf("Ratio(%q, %q) = %v, %v, want %v (error: %t)", c.setting, c.endpoint, got, err, c.want, c.bad)
 			}
 		})
 	}
@@ -170,11 +170,11 @@ func TestCheckEndpointRequiresHostAndPort(t *testing.T) {
 	for e, ok := range map[string]bool{"": true, "http://h:4317": true, "https://h:4317": true, "h:4317": true, "[::1]:4317": true,
 		"h": false, "http://h": false, "ftp://h:1": false, "http://:1": false, "http://h:port": false} {
 		if err := CheckEndpoint(e); (err == nil) != ok {
-			t.Errorf("%q: %v", e, err)
+			t.Errorf("CheckEndpoint(%q) = %v, want valid = %t", e, err, ok)
 		}
 	}
 	if _, err := New(t.Context(), Config{Endpoint: "nowhere"}); err == nil {
-		t.Error("an endpoint without a port is taken")
+		t.Error("New(endpoint without a port) succeeded, want an error")
 	}
 }
 
@@ -193,12 +193,12 @@ func TestHungCollectorDoesNotBlockTracer(t *testing.T) {
 		tr.Start(trace.SpanAppend, trace.Context{}).End()
 	}
 	if took := time.Since(begun); took > 5*time.Second {
-		t.Errorf("10000 spans took %v", took)
+		t.Errorf("10000 spans took %v with a hung collector, want at most 5s", took)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := tr.Close(ctx); err == nil {
-		t.Error("Close succeeded without a collector")
+		t.Error("Close() succeeded with a hung collector, want an error")
 	}
 }
 
@@ -209,6 +209,6 @@ func TestLogErrorsWarnsOncePerError(t *testing.T) {
 		otel.Handle(errors.New(text))
 	}
 	if got := strings.Count(out.String(), "level=WARN"); got != 2 || strings.Count(out.String(), "refused") != 1 {
-		t.Errorf("%s", &out)
+		t.Errorf("LogErrors logged %q, want one warning for each of 2 distinct errors", &out)
 	}
 }

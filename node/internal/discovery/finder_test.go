@@ -24,7 +24,7 @@ func newFixture() *fixture {
 func (f *fixture) assertAddrs(t *testing.T, want map[uint64]string) {
 	t.Helper()
 	if got := f.PeerAddrs(); !maps.Equal(got, want) {
-		t.Errorf("got addresses %v, want %v", got, want)
+		t.Errorf("PeerAddrs() = %v, want %v", got, want)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestProbeIgnoresAddressesThatAreNotNeeded(t *testing.T) {
 			f := newFixture()
 			f.listeners["other"] = node
 			if id, moved := f.Probe(t.Context(), "other"); moved {
-				t.Errorf("node %d is reported as moved", id)
+				t.Errorf("Probe() reported that node %d moved, want no move", id)
 			}
 			f.assertAddrs(t, map[uint64]string{2: "old", 3: "three"})
 		})
@@ -93,7 +93,7 @@ func TestMetadataChangeOverridesNewAddress(t *testing.T) {
 			f.assertAddrs(t, recorded)
 			f.Prune(t.Context())
 			if len(f.changes) != 0 {
-				t.Errorf("Prune kept %v", f.changes)
+				t.Errorf("Prune() kept the address changes %v, want none", f.changes)
 			}
 		})
 	}

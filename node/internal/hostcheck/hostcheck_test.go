@@ -24,7 +24,7 @@ func TestWritableChecksMatchFileSystem(t *testing.T) {
 				predicted, actual = CheckFileWritable(name), os.WriteFile(name, nil, 0o600)
 			}
 			if (predicted == nil) != (actual == nil) {
-				t.Errorf("%s (directory: %v): predicted %v, got %v", name, isDir, predicted, actual)
+				t.Errorf("writability check of %s (directory: %v) = %v, but creating it = %v, want both to succeed or both to fail", name, isDir, predicted, actual)
 			}
 		}
 	}

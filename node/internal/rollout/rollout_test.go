@@ -81,7 +81,7 @@ func runScenarios(t *testing.T, check func(*ClusterView) error, scenarios []scen
 		f := newFixture()
 		s.modifyFixture(f)
 		if err := check(f.clusterView()); (err != nil) != s.wantWait {
-			t.Errorf("%s: got %v, want waiting = %t", s.name, err, s.wantWait)
+			t.Errorf("%s: Check() = %v, want waiting = %t", s.name, err, s.wantWait)
 		}
 	}
 }
@@ -122,15 +122,15 @@ func TestCatchUpCompletesUnderLoad(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[1].Applied = 90
 	if u.Check(t.Context(), f.clusterView()) == nil {
-		t.Fatal("the check passed at index 90 of 100")
+		t.Fatal("Check() succeeded at index 90 of 100, want an error")
 	}
 	f.replicas[1].Applied, f.replicas[2].LastIndex = 190, 200
 	if err := u.Check(t.Context(), f.clusterView()); err != nil {
 		t.Fatal(err)
 	}
-	f.replicas[2].Lagging, f.onQuery = []uint64{1}, func() { t.Error("a completed check queried the cluster") }
+	f.replicas[2].Lagging, f.onQuery = []uint64{1}, func() { t.Error("Check() queried the cluster after the catch-up completed, want no query") }
 	if err := u.Check(t.Context(), f.clusterView()); err != nil {
-		t.Errorf("later lag failed the check: %v", err)
+		t.Errorf("Check() with new lag after the catch-up completed = %v, want nil", err)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[2].LastIndex = 150
 	if u.Check(t.Context(), f.clusterView()) == nil {
-		t.Fatal("the check passed at index 100 of 150")
+		t.Fatal("Check() succeeded at index 100 of 150, want an error")
 	}
 	f.replicas[3].Role, f.replicas[3].Term = leader, 6
 	if err := u.Check(t.Context(), f.clusterView()); err != nil {
@@ -151,7 +151,7 @@ func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
 	var concurrent error
 	f.onQuery = func() { concurrent = u.Check(t.Context(), f.clusterView()) }
 	if err := u.Check(t.Context(), f.clusterView()); err != nil || !errors.Is(concurrent, errCheckInProgress) {
-		t.Errorf("first check: %v; concurrent check: %v", err, concurrent)
+		t.Errorf("first Check() = %v, concurrent Check() = %v, want nil and errCheckInProgress", err, concurrent)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestStopCheckPassesUnderLoad(t *testing.T) {
 	}{{100, 90, true}, {200, 95, true}, {300, 150, true}, {400, 390, false}} {
 		f.replicas[2].Commit, f.replicas[2].LastIndex, f.replicas[3].LastIndex = step.commit, step.commit, step.followerIndex
 		if err := p.Check(t.Context(), f.clusterView()); (err != nil) != step.wantWait {
-			t.Errorf("%+v: %v", step, err)
+			t.Errorf("Check(%+v) = %v, want waiting = %t", step, err, step.wantWait)
 		}
 	}
 }
@@ -198,6 +198,6 @@ func TestStatusQueryBatchesRaftGroups(t *testing.T) {
 	}}
 	s := c.queryStatuses(t.Context(), make([]raftcore.GroupID, raftGroupsPerQueryMax+1))
 	if !slices.Equal(sizes, []int{raftGroupsPerQueryMax, 1}) || len(s.runningReplicas) != 2 {
-		t.Errorf("request sizes %v, %d replicas", sizes, len(s.runningReplicas))
+		t.Errorf("queryStatuses() sent requests of sizes %v and found %d replicas, want [%d 1] and 2", sizes, len(s.runningReplicas), raftGroupsPerQueryMax)
 	}
 }

@@ -26,7 +26,7 @@ func TestCacheReusesGoroutines(t *testing.T) {
 			}
 			synctest.Wait()
 			if len(h.idleGoroutines) != idleGoroutinesMax {
-				t.Fatalf("%d wait for more to do, want %d", len(h.idleGoroutines), idleGoroutinesMax)
+				t.Fatalf("cache has %d idle goroutines, want %d", len(h.idleGoroutines), idleGoroutinesMax)
 			}
 		}
 		waiting := h.idleGoroutines[0]
@@ -35,7 +35,7 @@ func TestCacheReusesGoroutines(t *testing.T) {
 		h.Schedule(func() { h.Schedule(func() {}) })
 		synctest.Wait()
 		if len(h.idleGoroutines) != idleGoroutinesMax || h.idleGoroutines[0] != waiting {
-			t.Errorf("%d wait for more to do, the first of them another one: %v", len(h.idleGoroutines), h.idleGoroutines[0] != waiting)
+			t.Errorf("cache has %d idle goroutines, oldest reused = %v, want %d and false", len(h.idleGoroutines), h.idleGoroutines[0] != waiting, idleGoroutinesMax)
 		}
 	})
 }
@@ -54,7 +54,7 @@ func TestCacheCloseEndsGoroutines(t *testing.T) {
 		h.Schedule(func() { ran++ }) // work that is scheduled after Close still runs
 		synctest.Wait()
 		if ran != 2 || len(h.idleGoroutines) != 0 {
-			t.Errorf("%d ran, want 2; %d wait", ran, len(h.idleGoroutines))
+			t.Errorf("after Close(), %d jobs ran and %d goroutines are idle, want 2 and 0", ran, len(h.idleGoroutines))
 		}
 	})
 }

@@ -30,10 +30,10 @@ func TestPoolLimitsConcurrency(t *testing.T) {
 	}
 	done.Wait()
 	if n := int(most.Load()); n > c.workerLimit || n < 2 {
-		t.Errorf("%d ran at a time, of a crew of %d", n, c.workerLimit)
+		t.Errorf("pool ran up to %d jobs concurrently, want 2 to %d", n, c.workerLimit)
 	}
 	if ran.Load() != jobs {
-		t.Errorf("%d of %d ran", ran.Load(), jobs)
+		t.Errorf("pool ran %d jobs, want %d", ran.Load(), jobs)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestPoolRunsQueueInOrder(t *testing.T) {
 		})
 		<-ended
 		if !slices.Equal(order, []int{0, 1, 2, 3, 4, 5}) {
-			t.Fatalf("round %d: %v", round, order)
+			t.Fatalf("round %d: job order = %v, want [0 1 2 3 4 5]", round, order)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
 		}
 		close(laterJobs)
 		if n := activeWorkers(); n != 0 {
-			t.Errorf("%d workers without work", n)
+			t.Errorf("%d workers after all jobs finished, want 0", n)
 		}
 		// Advance synctest's fake clock, so that the pool's addWorkerIfStalled goroutine exits.
 		<-time.After(2 * c.stallTimeout)
