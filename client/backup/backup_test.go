@@ -24,7 +24,7 @@ func TestBackupCopiesBatchesUnchanged(t *testing.T) {
 	res := r.mustBackUp(dir)
 	m := mustVerify(t, dir)
 	if len(m.Topics) != 2 || m.Topics[0].Records() != 353 || m.Topics[1].Records() != 15 || res.Added[1].Records != 353 || res.Added[1].Bytes != m.Topics[0].Bytes() {
-		t.Fatalf("%+v, added %+v", m.Topics, res.Added)
+		t.Fatalf("Backup() stored topics %+v and added %+v, want 2 topics with 353 and 15 records, and all of topic 1 reported as added", m.Topics, res.Added)
 	}
 	reader, err := r.client.NewReader(r.ctx(), "a", client.ReadConfig{LogTimes: true})
 	r.must(err)
@@ -41,11 +41,11 @@ func TestBackupCopiesBatchesUnchanged(t *testing.T) {
 	got, err := os.ReadFile(filepath.Join(dir, "topic-1/00000-00000000000000000000.batches"))
 	r.must(err)
 	if !bytes.Equal(got, want) {
-		t.Errorf("the segment has %d bytes, the partition %d", len(got), len(want))
+		t.Errorf("segment file (%d bytes) differs from the partition's batches (%d bytes), want identical bytes", len(got), len(want))
 	}
 	for name, mode := range map[string]os.FileMode{"": os.ModeDir | 0o700, "topic-1": os.ModeDir | 0o700, manifestName: 0o600} {
 		if st, err := os.Stat(filepath.Join(dir, name)); err != nil || st.Mode() != mode {
-			t.Errorf("%q: %v, %v", name, st, err)
+			t.Errorf("Stat(%q) = %v, %v, want mode %v", name, st, err, mode)
 		}
 	}
 }
@@ -55,11 +55,11 @@ func TestBackupCopiesSelectedTopics(t *testing.T) {
 	dir := newBackupDir(t)
 	r.mustBackUp(dir, "b", "b")
 	if m := mustVerify(t, dir); len(m.Topics) != 1 || m.Topics[0].Name != "b" || m.Topics[0].ID != 2 {
-		t.Errorf("%+v", m.Topics)
+		t.Errorf("Backup(topics b, b) stored %+v, want only topic b with ID 2", m.Topics)
 	}
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir + "2", Topics: []string{"b", "c"}})
 	if err == nil || !strings.Contains(err.Error(), "topic c does not exist in the cluster") {
-		t.Errorf("an unknown topic: %v", err)
+		t.Errorf("Backup(missing topic) = %v, want a \"topic c does not exist\" error", err)
 	}
 	wantNotExist(t, dir+"2")
 }
@@ -77,7 +77,7 @@ func TestBackupSurvivesReadFaults(t *testing.T) {
 	dir := newBackupDir(t)
 	r.mustBackUp(dir)
 	if broken == 0 {
-		t.Fatal("nothing broke")
+		t.Fatal("no read fault was injected during Backup, want at least one")
 	}
 	mustVerify(t, dir)
 	to := newFixture(t)
@@ -99,7 +99,7 @@ func TestBackupRejectsNonEmptyDir(t *testing.T) {
 		_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
 		wantError(t, err, ErrNotEmpty, name)
 		if !reflect.DeepEqual(before, readAllFiles(t, dir)) {
-			t.Errorf("%s: it was changed", name)
+			t.Errorf("%s: the rejected Backup modified the directory, want it unchanged", name)
 		}
 	}
 	_, err := Backup(r.ctx(), r.client, Options{Dir: filepath.Join(t.TempDir(), "no", "backup")})
@@ -119,7 +119,7 @@ func TestBackupAcceptsAndKeepsEmptyDir(t *testing.T) {
 	dir = t.TempDir()
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: []string{"c"}})
 	if err == nil || len(readAllFiles(t, dir)) != 0 {
-		t.Errorf("%v, %v", err, readAllFiles(t, dir))
+		t.Errorf("Backup(missing topic) = %v and left files %v, want an error and no files", err, readAllFiles(t, dir))
 	}
 	if _, err := os.Stat(dir); err != nil {
 		t.Error(err)
@@ -181,7 +181,7 @@ func TestBackupTimesOutWithoutLeader(t *testing.T) {
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 50 * time.Millisecond})
 	if !errors.Is(err, client.NoLeader) && !errors.Is(err, ErrStalled) {
-		t.Errorf("%v", err)
+		t.Errorf("Backup() without a leader = %v, want NoLeader or ErrStalled", err)
 	}
 	wantNotExist(t, dir)
 }
@@ -204,7 +204,7 @@ func TestStallWatchdogIgnoresSlowDisk(t *testing.T) {
 	})
 	stopSlow()
 	if err != nil {
-		t.Errorf("a slow disk: %v", err)
+		t.Errorf("trackDiskIO(slow I/O) = %v, want nil because the watchdog ignores disk time", err)
 	}
 }
 
@@ -256,10 +256,10 @@ func TestBackupRetriesIfRetentionDeletesRecords(t *testing.T) {
 	r.mustBackUp(dir)
 	m := mustVerify(t, dir)
 	if p := m.Topics[0].Partitions[0]; p.Start != 4 || p.End != 16 || len(p.Segments) != 1 {
-		t.Errorf("%+v", p)
+		t.Errorf("partition backed up during retention = %+v, want offsets [4, 16) in 1 segment", p)
 	}
 	if n := len(readAllFiles(t, dir)); n != 2 {
-		t.Errorf("%d files: what the first tries wrote is still there", n)
+		t.Errorf("backup has %d files, want 2 with none left from failed attempts", n)
 	}
 }
 
@@ -280,13 +280,13 @@ func TestBackupOmitsDeletedRecords(t *testing.T) {
 	dir := newBackupDir(t)
 	r.mustBackUp(dir)
 	if p := mustVerify(t, dir).Topics[0].Partitions[0]; p.Start != 2 || p.End != 8 {
-		t.Errorf("%+v", p)
+		t.Errorf("partition backed up after DeleteRecords = %+v, want offsets [2, 8)", p)
 	}
 	r.appendBatches("a", 0, 1)
 	_, err := r.backupIncremental(dir)
 	r.must(err)
 	if m := mustVerify(t, dir); m.Topics[0].Records() != 7 {
-		t.Errorf("%d records after an increment", m.Topics[0].Records())
+		t.Errorf("backup has %d records after an incremental run, want 7", m.Topics[0].Records())
 	}
 }
 

@@ -114,11 +114,11 @@ func TestRestoreKeepsOffsetGaps(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
 	if m := mustVerifyLocation(t, p); m.Version != 6 || m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
-		t.Errorf("manifest: %+v", m)
+		t.Errorf("manifest = %+v, want version 6 with 5 records and start offset 0", m)
 	}
 	to := newClusterVersion8Fixture(t)
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 5 || restored[0].WereThere != 0 {
-		t.Errorf("first restore: %+v", restored)
+		t.Errorf("first Restore() = %+v, want Records 5, WereThere 0", restored)
 	}
 	to.wantKeyedRecords("c", recordsWithGaps)
 	to.wantCompactionEnabled("c", true)
@@ -126,7 +126,7 @@ func TestRestoreKeepsOffsetGaps(t *testing.T) {
 	to.wantCommitted("gap", "c/0=6")
 	to.compactAndExpireTombstones()
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 0 || restored[0].WereThere != 5 {
-		t.Errorf("second restore: %+v", restored)
+		t.Errorf("second Restore() = %+v, want Records 0, WereThere 5", restored)
 	}
 	_, err := to.restoreWith(RestoreOptions{Place: p, As: "renamed", NoCompaction: true})
 	to.must(err)
@@ -144,7 +144,7 @@ func TestRestoreIsIdempotentAfterCompaction(t *testing.T) {
 	to.restoreFrom(p, time.Time{})
 	to.compact()
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 0 || restored[0].WereThere != 3 {
-		t.Errorf("second restore: %+v", restored)
+		t.Errorf("second Restore() after compaction = %+v, want Records 0, WereThere 3", restored)
 	}
 }
 
@@ -162,7 +162,7 @@ func TestRestoreWithGapsNeedsClusterVersion8(t *testing.T) {
 	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps})
 	wantError(t, err, client.UpgradeIncomplete, "--no-compaction")
 	if topics := to.cluster.Topics(); len(topics) > 0 {
-		t.Fatalf("the failed restores created %v", topics)
+		t.Fatalf("failed restores created topics %v, want none", topics)
 	}
 	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps, NoCompaction: true})
 	to.must(err)
@@ -218,11 +218,11 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 		return clienttest.None
 	})
 	if _, err := to.restoreWith(RestoreOptions{Place: p}); err == nil {
-		t.Fatal("the restore ignored a rejected batch")
+		t.Fatal("Restore() succeeded despite a rejected batch, want an error")
 	}
 	to.wantCompactionEnabled("c", false)
 	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].WereThere != 2 || restored[0].Records != 7 {
-		t.Errorf("resumed restore: %+v", restored)
+		t.Errorf("resumed Restore() = %+v, want Records 7, WereThere 2", restored)
 	}
 	to.wantSameRecords("c", 0, from, "c")
 	to.wantCompactionEnabled("c", true)
@@ -322,7 +322,7 @@ func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
 	to.restoreFrom(p, time.Time{})
 	to.wantKeyedRecords("c", "4:b=0")
 	if len(p.files) != 2 {
-		t.Errorf("files in the backup: %v", slices.Sorted(maps.Keys(p.files)))
+		t.Errorf("files after the restarted backup = %v, want 2 files", slices.Sorted(maps.Keys(p.files)))
 	}
 }
 
@@ -335,17 +335,17 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 		from.appendKeyedRecords("a b=1")
 		from.compact()
 		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 0 || res.Added[1].Records != 2 {
-			t.Errorf("keep %d: a tombstone that can still be copied caused a full copy: %+v", keep, res.Added)
+			t.Errorf("keep %d: backup of an unexpired tombstone added %+v, want 2 records and no full copy", keep, res.Added)
 		}
 		from.appendKeyedRecords("c d e", "b=2")
 		from.compactAndExpireTombstones()
 		res := from.mustBackUpIncrementally(p, keep)
 		if got := firstPartition(res); got.Generation != 1 || res.Added[1].Records != 2 || len(got.EarlierGenerations) != boolToInt(keep == KeepAll) || len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
-			t.Errorf("keep %d: added %+v to %+v", keep, res.Added, res.Manifest)
+			t.Errorf("keep %d: backup after tombstone expiry added %+v to %+v, want 2 records in generation 1, and generation 0 kept with KeepAll, else 2 unused files", keep, res.Added, res.Manifest)
 		}
 		from.appendKeyedRecords("g=0")
 		if res := from.mustBackUpIncrementally(p, keep); firstPartition(res).Generation != 1 {
-			t.Errorf("keep %d: a tombstone that expired before the full copy caused another", keep)
+			t.Errorf("keep %d: generation after the next incremental backup = %d, want 1 (no second full copy)", keep, firstPartition(res).Generation)
 		}
 		to.restoreFrom(p, time.Time{})
 		to.wantKeyedRecords("c", "5:f=0 11:b=2 12:g=0")
@@ -362,11 +362,11 @@ func TestIncrementalBackupSizeIsBounded(t *testing.T) {
 		from.appendKeyedRecords("a=1")
 		from.compact()
 		if latest = firstPartition(from.mustBackUpIncrementally(p, 0)); latest.Bytes() > 2*liveBytes+liveBytes/4 {
-			t.Fatalf("the backup holds %d bytes for %d live bytes", latest.Bytes(), liveBytes)
+			t.Fatalf("backup holds %d bytes, want at most 2.25 times the %d live bytes", latest.Bytes(), liveBytes)
 		}
 	}
 	if latest.Generation != 2 {
-		t.Errorf("%d full copies, want 2", latest.Generation)
+		t.Errorf("12 incremental backups made %d full copies, want 2", latest.Generation)
 	}
 }
 
@@ -392,14 +392,14 @@ func TestRestorePointsKeepOlderPartitionCopies(t *testing.T) {
 	from.mustBackUpIncrementally(p, 3)
 	earlier := firstPartition(from.mustBackUpIncrementally(p, 3)).EarlierGenerations
 	if len(earlier) != 1 || len(earlier[0].Segments) != 1 || earlier[0].Records() != minSegmentsToMerge {
-		t.Fatalf("earlier generations: %+v", earlier)
+		t.Fatalf("EarlierGenerations = %+v, want one with %d records in 1 segment", earlier, minSegmentsToMerge)
 	}
 	p.files[earlier[0].Segments[0].File][0] ^= 1
 	if _, problems, err := VerifyIn(t.Context(), p, nil); err != nil || len(problems) != 1 {
-		t.Errorf("verifying a corrupt earlier generation: %v, %v", problems, err)
+		t.Errorf("VerifyIn(corrupt earlier generation) = %v, %v, want 1 problem", problems, err)
 	}
 	if earlier := firstPartition(from.mustBackUpIncrementally(p, 3)).EarlierGenerations; len(earlier) != 0 {
-		t.Errorf("no restore point needs %+v", earlier)
+		t.Errorf("EarlierGenerations after their restore points were dropped = %+v, want none", earlier)
 	}
 }
 
@@ -438,7 +438,7 @@ func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 	} {
 		to := newClusterVersion8Fixture(t)
 		if _, notes := to.restoreFrom(p, baseTime.Add(tt.until)); len(notes) != tt.warnings {
-			t.Errorf("until %v: warnings %q", tt.until, notes)
+			t.Errorf("Restore(until %v) warnings = %q, want %d warnings", tt.until, notes, tt.warnings)
 		}
 		if to.wantKeyedRecords("c", tt.want); tt.committed != "" {
 			to.wantCommitted("g", tt.committed)
@@ -451,7 +451,7 @@ func TestNoSettingsRestoreKeepsCompactedData(t *testing.T) {
 	r := &restoreRun{options: RestoreOptions{NoSettings: true}}
 	for policy, want := range map[string]int64{"compact": 0, "compact,delete": 5, "": 5} {
 		if got := r.retentionToRestore(&Topic{RetentionBytes: 5, Settings: map[string]string{"cleanup.policy": policy}}); got.Bytes != want {
-			t.Errorf("policy %q: retention %+v, want %d bytes", policy, got, want)
+			t.Errorf("retentionToRestore(cleanup.policy %q) = %+v, want Bytes %d", policy, got, want)
 		}
 	}
 }
@@ -468,7 +468,7 @@ func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 	from.cluster.SetVersion(8)
 	from.appendBatches("c", 0, 30)
 	if m := from.mustBackUpIncrementally(Folder(dir), 0).Manifest; m.Version != 2 {
-		t.Errorf("format version %d, want 2", m.Version)
+		t.Errorf("backup format version after the cluster upgrade = %d, want 2", m.Version)
 	}
 	to.mustRestore(dir)
 	to.wantSameRecords("c", 0, from, "c")
@@ -493,7 +493,7 @@ func TestManifestRejectsBadCompactionFields(t *testing.T) {
 		m := manifestWithRecopiedPartition()
 		change(&m.Topics[0].Partitions[0], &m.Points[0].Topics[0].Partitions[0])
 		if err := m.validate(); err == nil {
-			t.Errorf("%s: the manifest was accepted", name)
+			t.Errorf("%s: Manifest.validate() succeeded, want an error", name)
 		}
 	}
 }

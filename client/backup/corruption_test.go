@@ -242,7 +242,7 @@ func TestCorruptBackupIsNotRestored(t *testing.T) {
 			if err == nil && len(problems) == 1 {
 				err = problems[0]
 			} else if len(problems) > 0 {
-				t.Fatalf("%d problems, %v: %v", len(problems), err, problems)
+				t.Fatalf("Verify() = %d problems %v, error %v, want either one problem or an error", len(problems), problems, err)
 			}
 			wantError(t, err, ErrDamaged, strings.TrimSpace(wantText))
 			_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: v.dir})
@@ -251,7 +251,7 @@ func TestCorruptBackupIsNotRestored(t *testing.T) {
 	}
 	topics, err := to.client.ListTopics(to.ctx())
 	if err != nil || len(topics) > 0 {
-		t.Errorf("%d topics were created, %v", len(topics), err)
+		t.Errorf("ListTopics() after the rejected restores = %d topics, %v, want 0", len(topics), err)
 	}
 }
 
@@ -261,7 +261,7 @@ func TestVerifyListsEveryCorruptFile(t *testing.T) {
 	v.must(os.Remove(v.pathInBackup(topicBSegmentFile)))
 	_, problems, err := Verify(t.Context(), v.dir, nil)
 	if err != nil || len(problems) != 2 {
-		t.Errorf("%v, %v", problems, err)
+		t.Errorf("Verify() with one corrupt and one missing file = %v, %v, want 2 problems", problems, err)
 	}
 }
 
@@ -280,7 +280,7 @@ func TestVerifyDetectsBitFlips(t *testing.T) {
 			changed[i] ^= 1 << (i % 8)
 			v.must(os.WriteFile(v.pathInBackup(name), changed, 0o600))
 			if _, problems, err := Verify(t.Context(), v.dir, nil); err == nil && len(problems) == 0 {
-				t.Errorf("%s: a flipped bit of byte %d passes", name, i)
+				t.Errorf("Verify() accepted %s with a flipped bit in byte %d, want a problem or an error", name, i)
 			}
 		}
 		v.must(os.WriteFile(v.pathInBackup(name), whole, 0o600))
@@ -317,7 +317,7 @@ func TestSymlinksOutOfDirAreNotFollowed(t *testing.T) {
 	v.must(os.Symlink(other.pathInBackup("topic-1"), v.pathInBackup("topic-1")))
 	_, problems, err := Verify(t.Context(), v.dir, nil)
 	if err == nil && len(problems) == 0 || err != nil && !strings.Contains(err.Error(), "escapes") {
-		t.Errorf("%v, %v", problems, err)
+		t.Errorf("Verify() with a symlink out of the backup = %v, %v, want a problem or an \"escapes\" error", problems, err)
 	}
 	v.must(os.Remove(v.pathInBackup(manifestName)))
 	v.must(os.Symlink(other.pathInBackup(manifestName), v.pathInBackup(manifestName)))
@@ -329,10 +329,10 @@ func TestSymlinksOutOfDirAreNotFollowed(t *testing.T) {
 	before := readAllFiles(t, other.dir)
 	r.appendBatches("a", 0, 3)
 	if _, err := r.backupIncremental(v.dir); err == nil {
-		t.Error("an increment went through a link")
+		t.Error("incremental backup through a symlink succeeded, want an error")
 	}
 	if now := readAllFiles(t, other.dir); fmt.Sprint(now) != fmt.Sprint(before) {
-		t.Error("what the link leads to was changed")
+		t.Error("incremental backup modified the symlink's target, want it unchanged")
 	}
 }
 
@@ -344,7 +344,7 @@ func TestManifestSizeLimits(t *testing.T) {
 	wantError(t, err, ErrDamaged, "larger than the limit")
 	var empty Manifest
 	if smallest, err := json.MarshalIndent(Topic{Partitions: []Partition{{Segments: []Segment{{}}}}}, "", " "); err != nil || len(smallest) < 3*jsonObjectBytesMin {
-		t.Errorf("three objects take %d bytes, %v", len(smallest), err)
+		t.Errorf("MarshalIndent(3 minimal objects) = %d bytes, %v, want at least %d", len(smallest), err, 3*jsonObjectBytesMin)
 	}
 	if _, err := empty.encode(); err != nil {
 		t.Error(err)

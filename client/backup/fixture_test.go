@@ -127,7 +127,7 @@ func mustVerify(t *testing.T, dir string) *Manifest {
 	t.Helper()
 	m, problems, err := Verify(t.Context(), dir, nil)
 	if err != nil || len(problems) > 0 {
-		t.Fatalf("%v, %v", problems, err)
+		t.Fatalf("Verify() = %v, %v, want no problems", problems, err)
 	}
 	return m
 }
@@ -160,7 +160,7 @@ func (r *fixture) wantSameRecords(topic string, partition int, source *fixture, 
 func wantError(t *testing.T, err, want error, wantText ...string) {
 	t.Helper()
 	if !errors.Is(err, want) {
-		t.Fatalf("the error is %v, want %v", err, want)
+		t.Fatalf("got error %v, want %v", err, want)
 	}
 	for _, s := range wantText {
 		if !strings.Contains(err.Error(), s) {
@@ -175,7 +175,7 @@ func newBackupDir(t *testing.T) string { return filepath.Join(t.TempDir(), "back
 func wantNotExist(t *testing.T, path string) {
 	t.Helper()
 	if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%s: %v, it should not be there", path, err)
+		t.Errorf("Lstat(%q) = %v, want os.ErrNotExist", path, err)
 	}
 }
 

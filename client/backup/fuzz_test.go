@@ -99,13 +99,13 @@ func FuzzManifest(f *testing.F) {
 			m, err := decodeManifest(b)
 			if err != nil {
 				if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNewer) {
-					t.Errorf("the error is of no kind: %v", err)
+					t.Errorf("decodeManifest() = %v, want ErrDamaged or ErrNewer", err)
 				}
 				return
 			}
 			again, err := m.encode()
 			if err != nil || !bytes.Equal(again, b) {
-				t.Errorf("it is encoded as %s, %v", again, err)
+				t.Errorf("encode(decoded manifest) = %s, %v, want the input bytes", again, err)
 			}
 			checkManifestNames(t, m)
 			for i := range m.Points {
@@ -132,7 +132,7 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 	for i := range m.Topics {
 		topic := &m.Topics[i]
 		if !validTopicName(topic.Name) {
-			t.Errorf("topic %q", topic.Name)
+			t.Errorf("accepted manifest has topic name %q, want a valid name", topic.Name)
 		}
 		for j := range topic.Partitions {
 			var segments []Segment
@@ -142,7 +142,7 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 			for _, s := range segments {
 				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""), segmentExtension)
 				if !strings.HasPrefix(s.File, begin) || !filepath.IsLocal(s.File) || filepath.Clean(s.File) != s.File || !segmentPathPattern.MatchString(s.File) {
-					t.Errorf("%q is opened, where it should begin with %q", s.File, begin)
+					t.Errorf("accepted manifest names file %q, want a clean, local segment path starting with %q", s.File, begin)
 				}
 			}
 		}
@@ -184,12 +184,12 @@ func FuzzSegment(f *testing.F) {
 				}
 				if err != nil {
 					if !errors.Is(err, ErrDamaged) {
-						t.Errorf("the error is of no kind: %v", err)
+						t.Errorf("nextBatch() = %v, want ErrDamaged or io.EOF", err)
 					}
 					return
 				}
 				if info.BaseOffset != next || info.Count < 1 {
-					t.Fatalf("%d records at offset %d, where %d is next", info.Count, info.BaseOffset, next)
+					t.Fatalf("nextBatch() = %d records at offset %d, want at least 1 at offset %d", info.Count, info.BaseOffset, next)
 				}
 				next += int64(info.Count)
 				whole = append(whole, b...)
@@ -199,11 +199,11 @@ func FuzzSegment(f *testing.F) {
 					continue
 				}
 				if _, err := largestRecordSize(b); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
-					t.Errorf("records: %v", err)
+					t.Errorf("largestRecordSize() = %v, want nil or ErrMalformed", err)
 				}
 			}
 			if !bytes.Equal(whole, file[:all]) || next != end {
-				t.Errorf("%d of %d bytes, to offset %d of %d", len(whole), all, next, end)
+				t.Errorf("decoder returned %d bytes up to offset %d, want the file's %d bytes up to offset %d", len(whole), next, all, end)
 			}
 		})
 	})
@@ -232,13 +232,13 @@ func FuzzSegmentWithGaps(f *testing.F) {
 		for next, count := start, int64(0); ; {
 			b, info, err := d.nextBatch()
 			if errors.Is(err, io.EOF) && (next != end || count != end-start-gaps) {
-				t.Errorf("accepted %d records up to offset %d", count, next)
+				t.Errorf("decoder returned %d records up to offset %d, want %d up to offset %d", count, next, end-start-gaps, end)
 			}
 			if errors.Is(err, io.EOF) || errors.Is(err, ErrDamaged) {
 				return
 			}
 			if err != nil || info.BaseOffset < next || info.EndOffset() <= info.BaseOffset || info.EndOffset() > end {
-				t.Fatalf("batch %+v after offset %d: %v", info, next, err)
+				t.Fatalf("nextBatch() = %+v, %v, want a non-empty offset range within [%d, %d)", info, err, next, end)
 			}
 			next, count = info.EndOffset(), count+int64(info.Count)
 			if info.Compression == 0 {
@@ -261,7 +261,7 @@ func checkTrimKeepsOffsets(t *testing.T, batch []byte, start int64) {
 		got, err = decodeBatch(batch)
 	}
 	if err != nil || !slices.EqualFunc(got, want, func(a, b recordbatch.Record) bool { return a.Offset == b.Offset && sameRecord(&a, &b) }) {
-		t.Errorf("trimmed at offset %d: %+v, %v; want %+v", start, got, err, want)
+		t.Errorf("trimBatch(start offset %d) = %+v, %v, want %+v", start, got, err, want)
 	}
 }
 
@@ -333,10 +333,10 @@ func FuzzFolder(f *testing.F) {
 		}
 		got, problems, err := Verify(t.Context(), dir, nil)
 		if err != nil && !errors.Is(err, ErrDamaged) {
-			t.Errorf("%v", err)
+			t.Errorf("Verify() = %v, want nil or ErrDamaged", err)
 		}
 		if err == nil && len(problems) == 0 && (got.Topics[0].Bytes() != int64(len(segment)) || !rightSum) {
-			t.Errorf("%d bytes pass as %d", len(segment), got.Topics[0].Bytes())
+			t.Errorf("Verify() accepted a %d-byte segment listed as %d bytes (checksum correct: %v), want a problem", len(segment), got.Topics[0].Bytes(), rightSum)
 		}
 	})
 }

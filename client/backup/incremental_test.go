@@ -27,27 +27,27 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if res.Added[1].Records != 6 || res.Added[2].Records != 0 || res.Added[3].Records != 9 || len(res.Notes) > 0 {
-		t.Errorf("%+v", res)
+		t.Errorf("incremental Backup() = %+v, want 6, 0 and 9 records added to topics 1 to 3 and no notes", res)
 	}
 	m := mustVerify(t, dir)
 	if m.ID != first.ID || len(m.Topics) != 3 || m.Topics[0].Partitions[0].Start != 0 || m.Topics[0].Partitions[0].End != 317 {
-		t.Errorf("%+v", m)
+		t.Errorf("manifest = %+v, want ID %v, 3 topics and offsets [0, 317) in a/0", m, first.ID)
 	}
 	now := readAllFiles(t, dir)
 	for name, content := range old {
 		if name != "/"+manifestName && now[name] != content {
-			t.Errorf("%s was changed", name)
+			t.Errorf("incremental backup modified %s, want it unchanged", name)
 		}
 	}
 	if len(now) != len(old)+3 {
-		t.Errorf("%d files, before there were %d", len(now), len(old))
+		t.Errorf("backup has %d files after an incremental run, want the previous %d plus 3", len(now), len(old))
 	}
 	to := newFixture(t)
 	to.mustRestore(dir)
 	to.wantSameRecords("a", 1, r, "a")
 	to.wantSameRecords("c", 0, r, "c")
 	if n := len(to.storedRecords("a", 0)); n != 317 {
-		t.Errorf("%d records", n)
+		t.Errorf("restored a/0 has %d records, want 317", n)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, Topics: []string{"a", "b"}, Timeout: 10 * time.Second})
 	wantError(t, err, client.UnknownTopic)
 	if now := readAllFiles(t, dir); !reflect.DeepEqual(before, now) {
-		t.Errorf("%d files became %d", len(before), len(now))
+		t.Errorf("failed backup modified the directory (%d files before, %d after), want it unchanged", len(before), len(now))
 	}
 	mustVerify(t, dir)
 }
@@ -103,15 +103,15 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if len(res.Added) != 1 || len(res.Notes) != 1 || res.Notes[0] != "these topics were deleted during the backup and were skipped: a, c" {
-		t.Errorf("%+v", res)
+		t.Errorf("Backup() = %+v, want 1 topic in Added and one note that the deleted topics a and c were skipped", res)
 	}
 	if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
-		t.Errorf("%+v", m.Topics)
+		t.Errorf("manifest topics = %+v, want 2, the first still with 353 records", m.Topics)
 	}
 	now := readAllFiles(t, dir)
 	want["/"+manifestName] = now["/"+manifestName]
 	if !reflect.DeepEqual(want, now) {
-		t.Errorf("%d files became %d", len(want), len(now))
+		t.Errorf("backup modified segment files (%d files before, %d after), want only the manifest changed", len(want), len(now))
 	}
 	wantNotExist(t, filepath.Join(dir, topicDir(3)))
 }
@@ -143,7 +143,7 @@ func TestIncrementalOverwritesLeftoverFiles(t *testing.T) {
 	_, err := r.backupIncremental(dir)
 	r.must(err)
 	if m := mustVerify(t, dir); m.Topics[1].Partitions[0].End != 19 {
-		t.Errorf("%+v", m.Topics[1])
+		t.Errorf("topic b after the incremental backup = %+v, want end offset 19", m.Topics[1])
 	}
 	wantNotExist(t, filepath.Join(dir, partialManifestName))
 }
@@ -177,7 +177,7 @@ func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 			}
 			wantError(t, err, tt.want, tt.wantText)
 			if err == nil || !reflect.DeepEqual(before, readAllFiles(t, dir)) {
-				t.Errorf("got error %v, want an error and an unchanged directory", err)
+				t.Errorf("incremental Backup() = %v, want an error and an unchanged directory", err)
 			}
 		})
 	}
@@ -191,9 +191,9 @@ func TestIncrementalKeepsDeletedTopic(t *testing.T) {
 	res, err := r.backupIncremental(dir)
 	r.must(err)
 	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "were deleted from the cluster but remain in the backup: a") {
-		t.Errorf("%q", res.Notes)
+		t.Errorf("Backup() notes = %q, want one that the deleted topic a remains in the backup", res.Notes)
 	}
 	if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
-		t.Errorf("%+v", m.Topics)
+		t.Errorf("manifest topics = %+v, want 2, including the deleted topic with 353 records", m.Topics)
 	}
 }

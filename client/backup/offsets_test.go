@@ -63,13 +63,13 @@ func TestCommittedOffsetsAreRestored(t *testing.T) {
 	from, dir := backUpWithCommittedOffsets(t)
 	m := mustVerify(t, dir)
 	if m.Version != 3 || !slices.Equal(m.ConsumerGroups(), []string{"g", "h"}) || m.Topics[1].Partitions[0].Positions[1].CommittedMillis != 5 {
-		t.Errorf("%+v", m)
+		t.Errorf("manifest = %+v, want version 3, consumer groups g and h, and CommittedMillis 5 for h", m)
 	}
 	to := newFixture(t)
 	for range 2 { // the second restore must change nothing
 		for _, r := range to.mustRestore(dir) {
 			if slices.ContainsFunc(r.Groups, func(g RestoredGroup) bool { return g.Left != "" }) || len(r.Groups) == 0 || len(r.Renumbered) > 0 {
-				t.Errorf("%+v", r)
+				t.Errorf("Restore() = %+v, want consumer groups restored, none skipped and no renumbering", r)
 			}
 		}
 		for p := range 3 {
@@ -81,7 +81,7 @@ func TestCommittedOffsetsAreRestored(t *testing.T) {
 	desc, err := to.client.Describe(to.ctx(), "a", true)
 	to.must(err)
 	if p := desc.GetPartitions()[2]; p.GetLogStart() != 40 || p.GetHighWatermark() != 40 {
-		t.Errorf("a partition without records is %v", p)
+		t.Errorf("restored empty partition = %v, want log start offset and high watermark 40", p)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
 		}
 	}
 	if want := map[string]string{"g": "the consumer group already has committed offsets that differ from the backup", "h": "the consumer group has active members"}; !reflect.DeepEqual(left, want) {
-		t.Errorf("%v", left)
+		t.Errorf("Restore() skipped consumer groups %v, want %v", left, want)
 	}
 	to.wantCommitted("g", "other/0=0")
 	to.wantCommitted("h")
@@ -128,19 +128,19 @@ func TestRestoreCanSkipCommittedOffsets(t *testing.T) {
 	restored, err := Restore(earlier.ctx(), earlier.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 	earlier.must(err)
 	if !strings.Contains(restored[0].Groups[0].Left, "upgraded to cluster version 4") {
-		t.Errorf("%+v", restored[0])
+		t.Errorf("Restore() to an old cluster = %+v, want the consumer group skipped for lack of cluster version 4", restored[0])
 	}
 	from.cluster.SetPlainOnly(true)
 	res, err := Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t)})
 	from.must(err)
 	if res.Manifest.Version != 1 || len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "require cluster version 4") {
-		t.Errorf("%d, %q", res.Manifest.Version, res.Notes)
+		t.Errorf("Backup() of an old cluster = format version %d, notes %q, want version 1 and one note about cluster version 4", res.Manifest.Version, res.Notes)
 	}
 	from.cluster.SetPlainOnly(false)
 	res, err = Backup(from.ctx(), from.client, Options{Dir: newBackupDir(t), NoConsumers: true})
 	from.must(err)
 	if res.Manifest.Version != 1 || len(res.Notes) != 0 {
-		t.Errorf("%d, %q", res.Manifest.Version, res.Notes)
+		t.Errorf("Backup(NoConsumers) = format version %d, notes %q, want version 1 and no notes", res.Manifest.Version, res.Notes)
 	}
 }
 
@@ -165,7 +165,7 @@ func TestOffsetsClampedToBackupRange(t *testing.T) {
 	dir := newBackupDir(t)
 	res := r.mustBackUp(dir)
 	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in partition a/0 (offset 1000 stored as 313)") || !strings.Contains(res.Notes[1], "behind in partition a/0 (offset 0 stored as 1)") {
-		t.Errorf("%q", res.Notes)
+		t.Errorf("Backup() notes = %q, want two: committed offset 1000 stored as 313, and 0 stored as 1", res.Notes)
 	}
 	to := newFixture(t)
 	to.mustRestore(dir)
@@ -187,7 +187,7 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	r.must(err)
 	r.cluster.DeleteTopic("a")
 	if len(res.Notes) != 0 {
-		t.Errorf("%q", res.Notes)
+		t.Errorf("incremental Backup() notes = %q, want none", res.Notes)
 	}
 	// Check the backed-up committed offsets of topics "a" and "b" twice:
 	//
@@ -197,7 +197,7 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} {
 		m := mustVerify(t, dir)
 		if a, b := m.Topics[0].Partitions[0].Positions, m.Topics[1].Partitions[0].Positions; a[0].Offset != want.a || b[0].Offset != want.b {
-			t.Errorf("%+v, %+v, want %+v", a, b, want)
+			t.Errorf("backed-up committed offsets of a and b = %+v, %+v, want %+v", a, b, want)
 		}
 		_, err = r.backupIncremental(dir)
 		r.must(err)

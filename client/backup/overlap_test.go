@@ -66,7 +66,7 @@ func TestFailedBackupKeepsOtherBackupsFiles(t *testing.T) {
 	other := func() {
 		_, err := Backup(r.ctx(), r.client, Options{Place: store, Keep: 3, Topics: []string{"missing"}, Timeout: 10 * time.Second})
 		if err == nil || errors.Is(err, ErrNotEmpty) {
-			t.Errorf("the other run: %v", err)
+			t.Errorf("concurrent Backup(missing topic) = %v, want an error other than ErrNotEmpty", err)
 		}
 	}
 	r.backupWithRestorePoints(&concurrentBackupLocation{store, sync.OnceFunc(other)}, 3)

@@ -36,7 +36,7 @@ func mustVerifyLocation(t *testing.T, p Place) *Manifest {
 	t.Helper()
 	m, problems, err := VerifyIn(t.Context(), p, nil)
 	if err != nil || len(problems) > 0 {
-		t.Fatalf("%v, %v", problems, err)
+		t.Fatalf("VerifyIn() = %v, %v, want no problems", problems, err)
 	}
 	return m
 }
@@ -48,7 +48,7 @@ func TestRestorePointsShareSegments(t *testing.T) {
 		before := len(p.cloneFiles())
 		res := r.backupWithRestorePoints(p, 3)
 		if i > 0 && (res.Added[1].Records != 10 || len(p.cloneFiles()) != before+1) {
-			t.Fatalf("run %d: %+v, %d files became %d", i, res.Added, before, len(p.cloneFiles()))
+			t.Fatalf("backup %d added %+v and went from %d to %d files, want 10 records and 1 file more", i, res.Added, before, len(p.cloneFiles()))
 		}
 	}
 	m := mustVerifyLocation(t, p)
@@ -57,11 +57,11 @@ func TestRestorePointsShareSegments(t *testing.T) {
 		ends = append(ends, point.Topics[0].Partitions[0].End)
 	}
 	if fmt.Sprint(ends) != "[343 353 363]" {
-		t.Errorf("the points end at %v", ends)
+		t.Errorf("end offsets of the restore points = %v, want [343 353 363]", ends)
 	}
 	for i, end := range ends {
 		if got := m.At(&m.Points[i]).Topics[0].Partitions[0]; got.End != end || got.Start != 0 {
-			t.Errorf("%+v", got)
+			t.Errorf("a/0 at restore point %d = %+v, want offsets [0, %d)", i, got, end)
 		}
 	}
 }
@@ -81,19 +81,19 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	r.backupWithRestorePoints(p, 2) // drops the first restore point and marks its segments unused
 	m := mustVerifyLocation(t, p)
 	if len(m.Topics) != 1 || len(m.Unused) != 2 || m.Topics[0].Partitions[0].Start != 5 {
-		t.Fatalf("%+v, unused: %+v", m.Topics, m.Unused)
+		t.Fatalf("manifest has topics %+v and unused files %+v, want 1 topic from offset 5 and 2 unused files", m.Topics, m.Unused)
 	}
 	for _, name := range first {
 		if p.cloneFiles()[name] == nil {
-			t.Errorf("%s was deleted while a reader may still need it", name)
+			t.Errorf("backup deleted %s, want it kept for the grace period", name)
 		}
 	}
 	stay, gone := splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod-time.Second))
 	if len(stay) != 2 || len(gone) != 0 {
-		t.Errorf("%v stay, %v go", stay, gone)
+		t.Errorf("splitExpiredFiles() within the grace period = kept %v, expired %v, want both files kept", stay, gone)
 	}
 	if stay, gone = splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod)); len(stay) != 0 || len(gone) != 2 {
-		t.Errorf("%v stay, %v go", stay, gone)
+		t.Errorf("splitExpiredFiles() after the grace period = kept %v, expired %v, want both files expired", stay, gone)
 	}
 	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedFileGracePeriod)
 	b, err := m.encode()
@@ -101,10 +101,10 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	p.files[manifestName] = b
 	r.backupWithRestorePoints(p, 2)
 	if m := mustVerifyLocation(t, p); len(m.Unused) != 1 {
-		t.Errorf("unused: %+v", m.Unused)
+		t.Errorf("unused files after one of two expired = %+v, want 1 file", m.Unused)
 	}
 	if n := len(p.cloneFiles()); n != 3 { // the manifest, one segment in use and one unused
-		t.Errorf("%d files", n)
+		t.Errorf("backup has %d files after an unused file expired, want 3", n)
 	}
 }
 
@@ -126,10 +126,10 @@ func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 	r.backupWithRestorePoints(p, KeepAll)
 	m := mustVerifyLocation(t, p)
 	if last := m.Latest(); len(last.Topics) != 2 || last.Topics[0].Partitions[0].Start != 10 || last.Topics[1].Records() != 4 {
-		t.Errorf("the last point: %+v", last.Topics)
+		t.Errorf("topics at the latest restore point = %+v, want a from offset 10 and b with 4 records", last.Topics)
 	}
 	if first := m.At(&m.Points[0]); first.Topics[0].Records() != 5 || first.Topics[1].Records() != 3 || len(first.Topics[1].Partitions) != 1 {
-		t.Errorf("the first point: %+v", first.Topics)
+		t.Errorf("topics at the first restore point = %+v, want a with 5 records and b with 3 in 1 partition", first.Topics)
 	}
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
@@ -148,7 +148,7 @@ func TestRestorePointIncludesNewPartitions(t *testing.T) {
 	r.backupWithRestorePoints(p, 5)
 	m := mustVerifyLocation(t, p)
 	if len(m.At(&m.Points[0]).Topics[0].Partitions) != 1 || m.Latest().Topics[0].Records() != 12 || len(m.Latest().Topics[0].Partitions) != 3 {
-		t.Errorf("%+v", m.Points)
+		t.Errorf("restore points = %+v, want 1 partition in the first, and 3 with 12 records in the latest", m.Points)
 	}
 }
 
@@ -164,14 +164,14 @@ func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 	m := mustVerify(t, dir)
 	first := m.At(&m.Points[0])
 	if len(m.Points) != 2 || first.Topics[1].Records() != 15 || m.Latest().Topics[1].Records() != 20 || fmt.Sprint(first.ConsumerGroups()) != "[g]" {
-		t.Errorf("%+v", m.Points)
+		t.Errorf("restore points = %+v, want 2 with 15 and 20 records of topic b, and consumer group g in the first", m.Points)
 	}
 	if _, err := r.backupIncremental(dir); err != nil {
 		// An incremental backup adds another restore point.
 		t.Error(err)
 	}
 	if m := mustVerify(t, dir); len(m.Points) != 3 {
-		t.Errorf("%d points", len(m.Points))
+		t.Errorf("backup has %d restore points after an incremental run, want 3", len(m.Points))
 	}
 	to := newFixture(t)
 	to.mustRestore(dir)
@@ -203,10 +203,10 @@ func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 			p.failWhen = away
 			_, err := r.tryBackupWithRestorePoints(p, 3)
 			if !errors.Is(err, errObjectStoreDown) || !strings.Contains(err.Error(), "s3://memory is unchanged") {
-				t.Errorf("%v", err)
+				t.Errorf("Backup() = %v, want errObjectStoreDown containing \"s3://memory is unchanged\"", err)
 			}
 			if p.failWhen = nil; !reflect.DeepEqual(before, p.cloneFiles()) {
-				t.Errorf("%v became %v", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.cloneFiles())))
+				t.Errorf("failed backup modified the files (before %v, after %v), want them unchanged", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.cloneFiles())))
 			}
 			r.backupWithRestorePoints(p, 3)
 			mustVerifyLocation(t, p)
@@ -226,7 +226,7 @@ func TestAmbiguousManifestWriteKeepsSegments(t *testing.T) {
 	wantError(t, err, errObjectStoreDown, "the new manifest may not have been stored durably")
 	p.failWhen, p.failPutAfterStoring = nil, false
 	if m := mustVerifyLocation(t, p); len(m.Points) != 2 {
-		t.Errorf("%d points", len(m.Points))
+		t.Errorf("backup has %d restore points after an ambiguous manifest write, want 2", len(m.Points))
 	}
 }
 
@@ -240,14 +240,14 @@ func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 	r.backupWithRestorePoints(p, 3)
 	// Expect four files: the manifest and one segment each for partitions a/0, a/2 and b/0.
 	if m := mustVerifyLocation(t, p); len(m.Points) != 1 || len(p.cloneFiles()) != 1+3 {
-		t.Errorf("%v", slices.Sorted(maps.Keys(p.cloneFiles())))
+		t.Errorf("backup over an old unfinished one has files %v and %d restore points, want 4 files and 1 restore point", slices.Sorted(maps.Keys(p.cloneFiles())), len(m.Points))
 	}
 	p = newInMemoryBackupLocation()
 	p.files[unfinishedBackupFileName], p.files["letter"] = nil, []byte("dear")
 	_, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, ErrNotEmpty, `"letter"`)
 	if len(p.cloneFiles()) != 2 {
-		t.Error("something was removed")
+		t.Errorf("location has %d files after the rejected backup, want the original 2", len(p.cloneFiles()))
 	}
 }
 
@@ -283,7 +283,7 @@ func TestMergeCombinesSmallSegments(t *testing.T) {
 	}
 	m := mustVerifyLocation(t, p)
 	if n := len(m.Topics[0].Partitions[0].Segments); n >= 2*minSegmentsToMerge || len(m.Unused) < minSegmentsToMerge {
-		t.Errorf("%d segments after %d runs, %d unused", n, runs, len(m.Unused))
+		t.Errorf("%d backups left %d segments and %d unused files, want fewer than %d and at least %d", runs, n, len(m.Unused), 2*minSegmentsToMerge, minSegmentsToMerge)
 	}
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
@@ -312,7 +312,7 @@ func TestCountSegmentsToMerge(t *testing.T) {
 			segments = append(segments, Segment{Start: int64(i), End: int64(i + 1), Bytes: n})
 		}
 		if got := countSegmentsToMerge(segments); got != want {
-			t.Errorf("of %s%d are joined, not %d", sizes, got, want)
+			t.Errorf("countSegmentsToMerge(sizes %q) = %d, want %d", sizes, got, want)
 		}
 	}
 }
@@ -331,7 +331,7 @@ func TestMergeSkipsCorruptSegment(t *testing.T) {
 		}
 	}
 	if res := r.backupWithRestorePoints(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
-		t.Errorf("%q", res.Notes)
+		t.Errorf("Backup() notes = %q, want one about the corrupt files of partition a/0", res.Notes)
 	}
 }
 
@@ -346,7 +346,7 @@ func TestRestorePointsKeepCommittedOffsets(t *testing.T) {
 	m := mustVerifyLocation(t, p)
 	for i, want := range []int64{3, 8} {
 		if got := m.At(&m.Points[i]).Topics[0].Partitions[0].Positions; len(got) != 1 || got[0].Offset != want {
-			t.Errorf("point %d: %+v", i, got)
+			t.Errorf("committed offsets at restore point %d = %+v, want only offset %d", i, got, want)
 		}
 	}
 	to := newFixture(t)
@@ -354,7 +354,7 @@ func TestRestorePointsKeepCommittedOffsets(t *testing.T) {
 	g, err := to.client.DescribeConsumerGroup(to.ctx(), "g")
 	to.must(err)
 	if at := g.GetPositions()[0].GetCommitted(); at != 8 {
-		t.Errorf("committed offset = %d, want 8", at)
+		t.Errorf("restored committed offset = %d, want 8", at)
 	}
 }
 
@@ -382,7 +382,7 @@ func TestBackupRemovesOnlyOldOrphanedFiles(t *testing.T) {
 	r.backupWithRestorePoints(p, 3)
 	mustVerifyLocation(t, p)
 	if now := p.cloneFiles(); now[old] != nil || now[young] == nil || now["letter"] == nil {
-		t.Errorf("%v", slices.Sorted(maps.Keys(now)))
+		t.Errorf("files after the backup = %v, want %s removed, and %s and \"letter\" kept", slices.Sorted(maps.Keys(now)), old, young)
 	}
 }
 
@@ -401,6 +401,6 @@ func TestBackupFailsIfPartitionLostRecords(t *testing.T) {
 	_, err = r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, ErrShorter, "the backup ends at offset 9", "another location")
 	if len(p.cloneFiles()) != len(before) {
-		t.Error("it has left something")
+		t.Errorf("location has %d files after the failed backup, want the original %d", len(p.cloneFiles()), len(before))
 	}
 }

@@ -23,7 +23,7 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 	from.mustBackUp(dir)
 	restored := to.mustRestore(dir)
 	if len(restored) != 2 || restored[0].Records != 353 || restored[0].WereThere != 0 || restored[1].Records != 15 {
-		t.Errorf("%+v", restored)
+		t.Errorf("Restore() = %+v, want 2 topics with 353 and 15 new records", restored)
 	}
 	for p := range 3 {
 		to.wantSameRecords("a", p, from, "a")
@@ -32,10 +32,10 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	if keep := topics[0].GetRetention(); topics[0].GetPartitions() != 3 || keep.GetRetentionMs() != age.Milliseconds() || keep.GetRetentionBytes() != size {
-		t.Errorf("%v", topics[0])
+		t.Errorf("restored topic = %v, want 3 partitions and retention of %v and %d bytes", topics[0], age, size)
 	}
 	if n := to.cluster.Batches("a", 0); n != 1 {
-		t.Errorf("small batches make %d batches", n)
+		t.Errorf("Restore() stored %d batches in a/0, want the small batches merged into 1", n)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 	})
 	to.mustRestore(dir)
 	if failed < 10 {
-		t.Fatalf("only %d faults", failed)
+		t.Fatalf("%d faults were injected during Restore, want at least 10", failed)
 	}
 	to.wantSameRecords("a", 0, from, "a")
 	to.wantSameRecords("a", 1, from, "a")
@@ -91,26 +91,26 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 	})
 	restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
 	if err == nil || len(restored) != 2 || !strings.Contains(err.Error(), "cannot restore topic a: cannot append to partition ") || !strings.Contains(err.Error(), "at offset ") {
-		t.Fatalf("%+v, %v", restored, err)
+		t.Fatalf("Restore() with rejected appends = %+v, %v, want 2 topics and an append error naming topic a, the partition and the offset", restored, err)
 	}
 	if n := len(to.storedRecords("a", 0)) + len(to.storedRecords("a", 1)); n == 0 || n >= 15506 {
-		t.Fatalf("%d records after the failure", n)
+		t.Fatalf("failed restore stored %d records, want some but not all of 15506", n)
 	}
 	if _, err := to.client.DescribeConsumerGroup(to.ctx(), "g"); !errors.Is(err, client.UnknownConsumerGroup) {
-		t.Errorf("a group is there before its records: %v", err)
+		t.Errorf("DescribeConsumerGroup() after a partial restore = %v, want UnknownConsumerGroup", err)
 	}
 	to.cluster.SetFault(nil)
 	again := to.mustRestore(dir)
 	to.wantCommitted("g", "a/1=4000")
 	if again[0].WereThere == 0 || again[0].Records == 0 || again[0].WereThere+again[0].Records != 15506 {
-		t.Errorf("%+v", again)
+		t.Errorf("resumed Restore() = %+v, want nonzero Records and WereThere totaling 15506 for topic a", again)
 	}
 	for p := range 2 {
 		to.wantSameRecords("a", p, from, "a")
 	}
 	to.wantSameRecords("b", 0, from, "b")
 	if once := to.mustRestore(dir); once[0].Records != 0 || once[0].WereThere != 15506 || once[1].WereThere != 10 {
-		t.Errorf("of what is complete: %+v", once)
+		t.Errorf("Restore() after a complete restore = %+v, want no new records, and WereThere 15506 and 10", once)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestRestoreListsTopicItMayHaveCreated(t *testing.T) {
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	if len(topics) != 1 || len(restored) != 1 || restored[0].As != topics[0].GetName() || restored[0].ID != 0 {
-		t.Errorf("cluster has topics %v, restore reported %+v", topics, restored)
+		t.Errorf("canceled Restore() = %+v and the cluster has %v, want the one created topic reported with ID 0", restored, topics)
 	}
 }
 
@@ -178,16 +178,16 @@ func TestRestoreResumesMidBatch(t *testing.T) {
 		}
 		to.must(r.appendMissingRecords(to.ctx(), restored, nil))
 		if restored[0].Records != int64(20-n) || restored[0].WereThere != int64(n) {
-			t.Errorf("%s: %+v", name, restored[0])
+			t.Errorf("%s: appendMissingRecords() reported %+v, want Records %d, WereThere %d", name, restored[0], 20-n, n)
 		}
 		for _, got := range to.storedRecords(name, 0) {
 			if !sameRecord(&got, &want[got.Offset]) {
-				t.Errorf("%s: %+v, want %+v", name, got, want[got.Offset])
+				t.Errorf("%s: restored record = %+v, want %+v", name, got, want[got.Offset])
 			}
 		}
 		desc, err := to.client.Describe(to.ctx(), name, true)
 		if err != nil || desc.GetPartitions()[0].GetHighWatermark() != 20 {
-			t.Errorf("%s: %v, %v", name, desc, err)
+			t.Errorf("Describe(%q) = %v, %v, want high watermark 20", name, desc, err)
 		}
 	}
 }
@@ -214,16 +214,16 @@ func TestRestoreRefusesUnrelatedExistingTopic(t *testing.T) {
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	if len(topics) != 1 {
-		t.Errorf("%d topics: one was created though another one's name was taken", len(topics))
+		t.Errorf("cluster has %d topics after Restore failed with TopicExists, want only the existing one", len(topics))
 	}
 	restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}, As: "b.old"})
 	to.must(err)
 	if len(restored) != 1 || restored[0].As != "b.old" {
-		t.Errorf("%+v", restored)
+		t.Errorf("Restore(As b.old) = %+v, want only topic b.old", restored)
 	}
 	to.wantSameRecords("b.old", 0, from, "b")
 	if len(to.storedRecords("b", 0)) != 0 {
-		t.Error("the topic of another was appended to")
+		t.Error("Restore appended to the unrelated topic b, want it left empty")
 	}
 }
 
@@ -243,7 +243,7 @@ func TestRestoreRejectsRecordsNotFromBackup(t *testing.T) {
 		to.appendRecords("b", held)
 		wantError(t, r.appendMissingRecords(to.ctx(), restored, nil), ErrForeign, wantText)
 		if n := len(to.storedRecords("b", 0)); n != len(held) {
-			t.Errorf("%s: %d records were appended", wantText, n-len(held))
+			t.Errorf("%s: the rejected restore appended %d records, want 0", wantText, n-len(held))
 		}
 	}
 }
@@ -323,7 +323,7 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	if len(topics) > 0 {
-		t.Errorf("%d topics were created", len(topics))
+		t.Errorf("rejected restore created %d topics, want 0", len(topics))
 	}
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Topics: []string{"b"}})
 	to.must(err) // Restoring only topic b succeeds, because its offsets start at 0.
@@ -332,21 +332,21 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true})
 		to.must(err)
 		if r := restored[len(restored)-1]; r.As != "a" && restored[0].As != "a" {
-			t.Fatalf("%+v", restored)
+			t.Fatalf("Restore(Renumber) = %+v, want topic a included", restored)
 		}
 		for _, r := range restored {
 			if r.As == "a" && (len(r.Renumbered) != 2 || r.Records+r.WereThere != 311) {
-				t.Errorf("%+v", r)
+				t.Errorf("Restore(Renumber) = %+v, want 2 renumbered partitions and 311 records in total", r)
 			}
 		}
 	}
 	want, got := from.storedRecords("a", 0), to.storedRecords("a", 0)
 	if len(got) != len(want) {
-		t.Fatalf("%d records, want %d", len(got), len(want))
+		t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
 	}
 	for i := range got {
 		if got[i].Offset != int64(i) || want[i].Offset != int64(i)+2 || !sameRecord(&got[i], &want[i]) {
-			t.Errorf("%+v became %+v", want[i], got[i])
+			t.Errorf("record %+v was restored as %+v, want the same record moved from offset %d to %d", want[i], got[i], i+2, i)
 		}
 	}
 }
@@ -358,7 +358,7 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 	to.cluster.SetRecordBytesMax(4)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
 	if err == nil || !strings.Contains(err.Error(), "--record-bytes-max") || len(to.storedRecords("b", 0)) != 0 {
-		t.Errorf("%v", err)
+		t.Errorf("Restore(oversized records) = %v, want an error naming --record-bytes-max and no records stored", err)
 	}
 	to.cluster.SetRecordBytesMax(4 << 20)
 	to.mustRestore(dir) // reuses the empty topic that the failed restore created
@@ -377,7 +377,7 @@ func TestRestoreValidatesTopicNames(t *testing.T) {
 		"is not a valid topic name":                                            {Dir: dir, Topics: []string{"a"}, As: "../x"},
 	} {
 		if _, err := Restore(to.ctx(), to.client, o); err == nil || !strings.Contains(err.Error(), wantText) {
-			t.Errorf("%+v: %v", o, err)
+			t.Errorf("Restore(%+v) = %v, want an error containing %q", o, err, wantText)
 		}
 	}
 }

@@ -39,18 +39,18 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 	from.appendBatches("a", 0, 5)
 	dir := newBackupDir(t)
 	if m := from.mustBackUp(dir).Manifest; m.Version != 2 {
-		t.Errorf("version %d", m.Version)
+		t.Errorf("format version of a backup with topic configs = %d, want 2", m.Version)
 	}
 	to.mustRestore(dir)
 	if got := to.topicConfigsOf("a"); !maps.Equal(got, want) {
-		t.Errorf("%v", got)
+		t.Errorf("restored topic configs = %v, want %v", got, want)
 	}
 	// With one replica the cluster would reject min.insync.replicas=2, so Restore drops it.
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "b", Replicas: 1, Timeout: 10 * time.Second})
 	to.must(err)
 	delete(want, "min.insync.replicas")
 	if got := to.topicConfigsOf("b"); !maps.Equal(got, want) {
-		t.Errorf("with one replica: %v", got)
+		t.Errorf("topic configs restored with 1 replica = %v, want %v", got, want)
 	}
 }
 
@@ -76,11 +76,11 @@ func TestSimpleBackupUsesFormatVersion1(t *testing.T) {
 	from.mustBackUp(dir)
 	manifest := readAllFiles(t, dir)["/"+manifestName]
 	if !strings.Contains(manifest, `"version": 1,`) || strings.Contains(manifest, "settings") || strings.Contains(manifest, "compressed") {
-		t.Errorf("%s", manifest)
+		t.Errorf("manifest = %s, want version 1 without \"settings\" or \"compressed\"", manifest)
 	}
 	to.mustRestore(dir)
 	if got := to.topicConfigsOf("a"); len(got) != 0 {
-		t.Errorf("%v", got)
+		t.Errorf("restored topic configs = %v, want none", got)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	if m := mustVerify(t, dir); m.Version != 2 || !m.Topics[0].Partitions[0].Compressed || packed == 0 {
-		t.Errorf("%d batches are compressed: %+v", packed, m)
+		t.Errorf("backup of %d compressed batches has manifest %+v, want at least 1 batch, version 2 and Compressed set", packed, m)
 	}
 	for _, plainOnly := range []bool{false, true} {
 		to := newFixture(t)
@@ -113,15 +113,15 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 		}
 		got, want := to.storedRecords("a", 0), from.storedRecords("a", 0)[1:]
 		if len(got) != len(want) {
-			t.Fatalf("%d records, want %d", len(got), len(want))
+			t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
 		}
 		for i := range got {
 			if !sameRecord(&got[i], &want[i]) {
-				t.Fatalf("%+v became %+v", want[i], got[i])
+				t.Fatalf("restored record = %+v, want %+v", got[i], want[i])
 			}
 		}
 		if n := to.cluster.Compressed("a", 0); plainOnly != (n == 0) {
-			t.Errorf("takes plain batches only: %v, and %d are compressed", plainOnly, n)
+			t.Errorf("Restore() stored %d compressed batches (cluster supports compression: %v), want some if supported, else 0", n, !plainOnly)
 		}
 	}
 }
@@ -132,9 +132,9 @@ func TestLargestRecordSizeInCompressedBatch(t *testing.T) {
 		b, err = recordbatch.Compress(b, recordbatch.Gzip)
 	}
 	if err != nil || len(b) > 1000 {
-		t.Fatal(len(b), err)
+		t.Fatalf("Compress(batch of 100000 zero bytes) = %d bytes, %v, want at most 1000", len(b), err)
 	}
 	if n, err := largestRecordSize(b); n != 100_000 || err != nil {
-		t.Errorf("%d bytes, %v", n, err)
+		t.Errorf("largestRecordSize(compressed batch) = %d, %v, want 100000", n, err)
 	}
 }

@@ -15,6 +15,6 @@ func TestSegmentRejectsTransactionMarker(t *testing.T) {
 	marker := recordbatch.NewMarker(1, 0, true, 0)
 	d := segmentDecoder{segmentInput: bufio.NewReader(bytes.NewReader(marker)), bytesRemaining: int64(len(marker)), endOffset: 1}
 	if _, _, err := d.nextBatch(); !errors.Is(err, ErrDamaged) {
-		t.Errorf("got %v, want ErrDamaged", err)
+		t.Errorf("nextBatch() on a transaction marker = %v, want ErrDamaged", err)
 	}
 }

@@ -57,7 +57,7 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 			if tt.earliest != "" {
 				wantError(t, err, ErrTooEarly, tt.earliest)
 				if created := to.cluster.Topics(); len(created) > 0 {
-					t.Errorf("created %v", created)
+					t.Errorf("rejected restore created topics %v, want none", created)
 				}
 				return
 			}
@@ -67,7 +67,7 @@ func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
 				records[r.As] = r.Records
 			}
 			if fmt.Sprint(records) != tt.wantRecords || !strings.HasSuffix(notes, tt.warning) || (notes == "") != (tt.warning == "") {
-				t.Errorf("restored %v with the notes %q", records, notes)
+				t.Errorf("Restore() = record counts %v, notes %q, want %s and notes ending in %q (none if empty)", records, notes, tt.wantRecords, tt.warning)
 			}
 		})
 	}

@@ -36,10 +36,10 @@ func TestRestoreToTimeOmitsLaterRecords(t *testing.T) {
 		to.must(err)
 		_, notes := to.restoreFrom(p, time.Date(2024, 12, 24, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC))
 		if n := len(to.storedRecords("a", 0)); n != want {
-			t.Errorf("until %s: %d records, want %d", until, n, want)
+			t.Errorf("Restore(until %s) stored %d records in a/0, want %d", until, n, want)
 		}
 		if len(notes) > 0 {
-			t.Errorf("until %s: %q", until, notes)
+			t.Errorf("Restore(until %s) notes = %q, want none", until, notes)
 		}
 	}
 }
@@ -64,12 +64,12 @@ func TestRestoreToTimeRecoversDeletedTopic(t *testing.T) {
 	to := newFixture(t)
 	to.restoreFrom(p, baseTime.Add(20*time.Minute))
 	if a, b := len(to.storedRecords("a", 0)), len(to.storedRecords("b", 0)); a != 5 || b != 5 || fmt.Sprint(to.cluster.Topics()) != "[a b]" {
-		t.Errorf("a has %d records, b %d; topics: %v", a, b, to.cluster.Topics())
+		t.Errorf("Restore(until minute 20) stored %d records in a and %d in b, topics %v, want 5, 5, [a b]", a, b, to.cluster.Topics())
 	}
 	to = newFixture(t)
 	to.restoreFrom(p, baseTime.Add(45*time.Minute))
 	if a, b := len(to.storedRecords("a", 0)), len(to.storedRecords("b", 0)); a != 6 || b != 2 {
-		t.Errorf("later on a has %d records, b %d", a, b)
+		t.Errorf("Restore(until minute 45) stored %d records in a and %d in b, want 6 and 2", a, b)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	to := newFixture(t)
 	_, notes := to.restoreFrom(p, baseTime.Add(4*time.Minute))
 	if n := len(to.storedRecords("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "with the record timestamps instead: a") {
-		t.Errorf("%d records, %q", n, notes)
+		t.Errorf("Restore(until minute 4) stored %d records with notes %q, want 4 and one note about using record timestamps", n, notes)
 	}
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Place: p, Until: baseTime.Add(-time.Hour)})
 	wantError(t, err, ErrTooEarly, "2024-12-24T09:00:01Z")
@@ -130,7 +130,7 @@ func TestRestoreToTimeClampsCommittedOffsets(t *testing.T) {
 		g, err := to.client.DescribeConsumerGroup(to.ctx(), group)
 		to.must(err)
 		if at := g.GetPositions()[0].GetCommitted(); at != want {
-			t.Errorf("%s: committed offset = %d, want %d", group, at, want)
+			t.Errorf("restored committed offset of group %s = %d, want %d", group, at, want)
 		}
 	}
 }
@@ -141,7 +141,7 @@ func TestRestoreWarnsIfTimeIsAfterLastBackup(t *testing.T) {
 	to := newFixture(t)
 	_, notes := to.restoreFrom(p, time.Now().Add(time.Hour))
 	if len(notes) != 1 || !strings.Contains(notes[0], "records written after that backup cannot be restored") {
-		t.Errorf("%q", notes)
+		t.Errorf("Restore(until a time after the last backup) notes = %q, want one that later records cannot be restored", notes)
 	}
 	to.wantSameRecords("a", 0, r, "a")
 }

@@ -33,12 +33,12 @@ func TestParseURL(t *testing.T) {
 		"s3://logs": "logs ", "s3://logs/": "logs ", "S3://logs/a/b": "logs a/b/", "s3://logs//a/b//": "logs a/b/", "s3://logs/ä b": "logs ä b/",
 	} {
 		if bucket, prefix, err := parseURL(url); err != nil || bucket+" "+prefix != want {
-			t.Errorf("%s: %q %q, %v", url, bucket, prefix, err)
+			t.Errorf("parseURL(%q) = %q, %q, %v, want bucket and prefix %q", url, bucket, prefix, err, want)
 		}
 	}
 	for _, url := range []string{"", "s3:", "s3:/logs", "s3://", "s3:///a", "s3://id:secret@logs/a", "s3://logs:9000/a", "s3://logs/../a", "https://logs.s3.amazonaws.com"} {
 		if _, _, err := parseURL(url); err == nil {
-			t.Errorf("%q is taken", url)
+			t.Errorf("parseURL(%q) succeeded, want an error", url)
 		}
 	}
 }
@@ -46,11 +46,11 @@ func TestParseURL(t *testing.T) {
 func TestParseEndpointRequiresScheme(t *testing.T) {
 	for _, url := range []string{"localhost:8333", "127.0.0.1", "ftp://x", "http://", "https://host/path", "http://a b"} {
 		if _, err := parseEndpoint(url); err == nil || !strings.Contains(err.Error(), "https://HOST") {
-			t.Errorf("%q: %v", url, err)
+			t.Errorf("parseEndpoint(%q) = %v, want an error suggesting https://HOST", url, err)
 		}
 	}
 	if u, err := parseEndpoint("http://127.0.0.1:8333/"); err != nil || u.Host != "127.0.0.1:8333" {
-		t.Errorf("%v, %v", u, err)
+		t.Errorf("parseEndpoint(http://127.0.0.1:8333/) = %v, %v, want host 127.0.0.1:8333", u, err)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestCredentialsFromConfigOrFile(t *testing.T) {
 	} {
 		got, err := tt.config.loadS3Credentials()
 		if got != tt.want || (err == nil) != (tt.wantText == "") || err != nil && !strings.Contains(err.Error(), tt.wantText) {
-			t.Errorf("%+v: %+v, %v", tt.config, got, err)
+			t.Errorf("loadS3Credentials(%+v) = %+v, %v, want %+v and error text %q", tt.config, got, err, tt.want, tt.wantText)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func FuzzParseCredentialsFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, file, profile string) {
 		k := parseCredentialsFile(file, profile)
 		if !strings.Contains(file, k.accessKeyID) || !strings.Contains(file, k.secretKey) || !strings.Contains(file, k.sessionToken) {
-			t.Errorf("%+v is not in the file", k)
+			t.Errorf("parseCredentialsFile() = %+v, want only values that occur in the file", k)
 		}
 	})
 }
@@ -103,10 +103,10 @@ func TestS3ErrorsIncludeSuggestedFix(t *testing.T) {
 		})
 		_, err := b.List(t.Context())
 		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s of a list: %v", code, err)
+			t.Errorf("List() with S3 error %s = %v, want an error containing %q, not fs.ErrNotExist", code, err, want)
 		}
 		if err := b.Put(t.Context(), "x", strings.NewReader("y")); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s of a put: %v", code, err)
+			t.Errorf("Put() with S3 error %s = %v, want an error containing %q", code, err, want)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 		from := 0
 		if requests.Add(1) > 1 {
 			if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); err != nil || r.Header.Get("If-Match") != `"tag"` {
-				t.Errorf("%v, %v", r.Header, err)
+				t.Errorf("resumed GET has headers %v (parse error %v), want a Range and If-Match with the ETag", r.Header, err)
 			}
 		}
 		w.Header().Set("ETag", `"tag"`)
@@ -133,11 +133,11 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 	})
 	r, size, err := b.Get(t.Context(), "x")
 	if err != nil || size != int64(len(content)) {
-		t.Fatalf("%d bytes, %v", size, err)
+		t.Fatalf("Get() = size %d, %v, want size %d", size, err, len(content))
 	}
 	got, err := io.ReadAll(r)
 	if err = errors.Join(err, r.Close()); err != nil || string(got) != content || requests.Load() != 3 {
-		t.Errorf("%d bytes after %d requests, %v", len(got), requests.Load(), err)
+		t.Errorf("ReadAll() = %d bytes, %v after %d requests, want the object's %d bytes after 3", len(got), err, requests.Load(), len(content))
 	}
 }
 
@@ -147,10 +147,10 @@ func TestMissingObjectIsErrNotExist(t *testing.T) {
 		_, _ = io.WriteString(w, "<Error><Code>NoSuchKey</Code></Error>")
 	})
 	if _, _, err := b.Get(t.Context(), "x"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("%v", err)
+		t.Errorf("Get(missing object) = %v, want fs.ErrNotExist", err)
 	}
 	if err := b.Remove(t.Context(), "x"); err != nil {
-		t.Errorf("%v", err)
+		t.Errorf("Remove(missing object) = %v, want nil", err)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestSwapUsesConditionalWrite(t *testing.T) {
 			got += <-writes
 		}
 		if !errors.Is(err, c.want) || got != c.wantWrite {
-			t.Errorf("%s: %v after the writes %q", name, err, got)
+			t.Errorf("%s: Swap() = %v with If-Match|If-None-Match headers %q, want %v with %q", name, err, got, c.want, c.wantWrite)
 		}
 	}
 }

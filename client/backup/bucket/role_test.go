@@ -122,7 +122,7 @@ func TestIAMRoleCredentialsAreRenewed(t *testing.T) {
 			putAt(105, "key3 session")
 			m.clockMinutes.Store(111)
 			if err := putSmallFile(t, b); err == nil || !strings.Contains(err.Error(), "cannot obtain the credentials of an IAM role") {
-				t.Errorf("after the expiry: %v", err)
+				t.Errorf("Put() with expired credentials and a failing renewal = %v, want a \"cannot obtain the credentials\" error", err)
 			}
 			m.credentialHandlerOverride.Store(nil)
 			putAt(112, "failure", source+" "+secondToken, "key4 session")
@@ -133,10 +133,10 @@ func TestIAMRoleCredentialsAreRenewed(t *testing.T) {
 func TestIAMRoleIsNotUsedByDefault(t *testing.T) {
 	m := newMockAWS(t, "sts")
 	if _, err := m.open(Config{}); err == nil || !strings.Contains(err.Error(), "--s3-role") {
-		t.Errorf("without credentials: %v", err)
+		t.Errorf("open(no credentials) = %v, want an error suggesting --s3-role", err)
 	}
 	if _, err := m.open(Config{UseRole: true, CredentialsFile: "f"}); err == nil || !strings.Contains(err.Error(), "cannot be combined") {
-		t.Errorf("with a role and a file: %v", err)
+		t.Errorf("open(UseRole and CredentialsFile) = %v, want a \"cannot be combined\" error", err)
 	}
 	b, err := m.open(Config{AccessKey: "static", SecretKey: "s"})
 	must(t, err)
@@ -148,7 +148,7 @@ func TestIAMRoleHonorsEC2MetadataDisabled(t *testing.T) {
 	m := newMockAWS(t, "metadata")
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "True")
 	if _, err := m.open(Config{UseRole: true}); err == nil || !strings.Contains(err.Error(), "AWS_EC2_METADATA_DISABLED") {
-		t.Errorf("got %v", err)
+		t.Errorf("open(UseRole) = %v, want an error naming AWS_EC2_METADATA_DISABLED", err)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestIAMRoleUsesProxyOnlyForSTS(t *testing.T) {
 			p, err := newRoleCredentialsProvider("", m.transport, m.now)
 			must(t, err)
 			if _, err := p.Retrieve(); err != nil || usesProxy.Load() != want {
-				t.Errorf("uses the proxy: %v, %v", usesProxy.Load(), err)
+				t.Errorf("Retrieve() = %v with proxy used = %v, want nil and %v", err, usesProxy.Load(), want)
 			}
 		})
 	}
@@ -175,7 +175,7 @@ func TestIAMRoleErrorsNameTheCause(t *testing.T) {
 		t.Helper()
 		_, _, err := b.Get(t.Context(), "x")
 		if err == nil || !strings.Contains(err.Error(), "from the container credentials endpoint") || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("got %v, want %q", err, want)
+			t.Errorf("Get() = %v, want a container credentials endpoint error containing %q, not fs.ErrNotExist", err, want)
 		}
 	}
 	for want, handler := range map[string]http.HandlerFunc{

@@ -34,7 +34,7 @@ func newMockNetwork(t *testing.T, server *httptest.Server) *mockNetwork {
 	n := &mockNetwork{Server: server, addrWithHostName: strings.Replace(addr, "127.0.0.1", "store.test", 1), transport: server.Client().Transport.(*http.Transport).Clone()}
 	n.transport.DialContext = func(ctx context.Context, network, to string) (net.Conn, error) {
 		if to != addr && !strings.HasSuffix(to, n.addrWithHostName) {
-			t.Errorf("attempt to connect to %s", to)
+			t.Errorf("client dialed %s, want only the mock server %s", to, addr)
 			return nil, fmt.Errorf("%s is not the mock server", to)
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
@@ -62,7 +62,7 @@ func (l *requestLog) wantLines(t *testing.T, lines ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !slices.Equal(l.lines, lines) {
-		t.Errorf("requests: %q, want %q", l.lines, lines)
+		t.Errorf("mock server received requests %q, want %q", l.lines, lines)
 	}
 	l.lines = nil
 }
@@ -122,7 +122,7 @@ func TestAddressingStyles(t *testing.T) {
 	log.wantLines(t, n.addrWithHostName+"/logs/a/x", n.addrWithHostName+"/logs/a/x", "logs."+n.addrWithHostName+"/a/x")
 	c.Endpoint = n.URL
 	if _, err := open(c, n.transport, time.Now); err == nil || !strings.Contains(err.Error(), "has an IP address") {
-		t.Errorf("virtual-host addressing with an IP address: %v", err)
+		t.Errorf("open(virtual-host addressing, IP endpoint) = %v, want a \"has an IP address\" error", err)
 	}
 }
 
