@@ -108,7 +108,7 @@ func (n *Node) actorDependencies() Parts {
 		run, partitions, disk = &n.actorGoroutines, workers.NewPool(&n.actorGoroutines), workers.YieldingDispatcher{GoroutineCache: &n.actorGoroutines}
 	}
 	return Parts{
-		KV: n.kv, Sender: transportSender{n.peerTransport}, Snapshots: transportSender{n.peerTransport}, Space: &n.diskSpace, MetadataKeep: n.cfg.metadataLogRetention, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,
+		KV: n.kv, Sender: transportSender{n.peerTransport}, Snapshots: transportSender{n.peerTransport}, Space: &n.diskSpace, MetadataKeep: n.cfg.metadataLogRetention, Clock: n.clock, Dispatcher: run, Partitions: partitions, Disk: disk,
 		OnFailure: n.onStoreFailure, Raise: n.raiseClusterVersion, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peerTransport}, Seed: n.self.Cluster},
 		Controller: actors.ControllerConfig{
 			ReplaceAfterTicks: n.durationToTicks(max(0, n.cfg.ReplaceAfter)), RebalanceAfterTicks: n.durationToTicks(n.cfg.RebalanceAfter),

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 
+	"google.golang.org/grpc"
+
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/transport"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -24,8 +26,10 @@ func (c *certCounters) Each(f func(name, label, value, help string, v uint64)) {
 // loadCerts loads the client and peer certificates, and returns a message for every problem.
 func (c *Config) loadCerts(counters *certCounters) (all listenerCerts, faults []string) {
 	var more []string
-	all.client, faults = tlsfiles.Load(tlsfiles.Config{Paths: c.ClientTLS, Name: "client-tls", Optional: c.TLSOptional, Lenient: c.isClientCertOptional, Logger: c.Logger, Counters: &counters.client})
-	all.peer, more = tlsfiles.Load(tlsfiles.Config{Paths: c.PeerTLS, Name: "peer-tls", Mutual: true, Optional: c.TLSOptional, Logger: c.Logger, Counters: &counters.peer})
+	all.client, faults = tlsfiles.Load(tlsfiles.Config{Paths: c.ClientTLS, Name: "client-tls", Optional: c.TLSOptional, Lenient: c.isClientCertOptional,
+		Dial: c.Dial, Logger: c.Logger, Counters: &counters.client})
+	all.peer, more = tlsfiles.Load(tlsfiles.Config{Paths: c.PeerTLS, Name: "peer-tls", Mutual: true, Optional: c.TLSOptional,
+		Dial: c.Dial, Logger: c.Logger, Counters: &counters.peer})
 	return all, append(faults, more...)
 }
 
@@ -45,5 +49,5 @@ func (c *Config) validateTLS(reportProblem func(string, ...any)) {
 }
 
 func (h *sharedNodeState) probePeer(ctx context.Context, addr string) (*raftv1.ProbeResponse, error) {
-	return transport.Probe(ctx, addr, h.certs.peer)
+	return transport.Probe(ctx, addr, h.certs.peer, grpc.WithContextDialer(h.cfg.Dial))
 }

@@ -164,7 +164,7 @@ func (c *Config) listenAddrProblems(isRunning bool) (problems []string) {
 			problems = append(problems, fmt.Sprintf("%s %s uses the same port as %s %s: give each listener its own port", l.flag, l.addr, all[j].flag, all[j].addr))
 			continue
 		}
-		lis, err := net.Listen("tcp", l.addr)
+		lis, err := c.listen(l.addr)
 		if err == nil {
 			err = lis.Close()
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/tokens"
+	"github.com/multiraftd/multiraftd/transport/dial"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -198,6 +200,12 @@ type Config struct {
 	// Dispatcher, if set, runs all actors. By default partition replicas share a small worker pool
 	// and every other actor gets its own goroutine.
 	Dispatcher actor.Dispatcher
+	// Listen opens the node's listeners, and Dial opens its connections to other nodes. Both take an
+	// address as host:port and default to TCP. Set them to run a cluster on an in-memory network,
+	// such as in testing/synctest. Listeners and connections must have addresses of type
+	// [*net.TCPAddr]. Trace export and OAuth key downloads do not use Dial.
+	Listen func(addr string) (net.Listener, error)
+	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 
 	// isClientCertOptional reports whether TLS clients may connect without a certificate.
 	isClientCertOptional func() bool
@@ -401,6 +409,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Version == "" {
 		c.Version = "devel"
+	}
+	if c.Dial == nil {
+		c.Dial = dial.TCP
 	}
 	return c
 }

@@ -163,7 +163,8 @@ func (o *clusterSetup) callJoinNode(ctx context.Context, addr string, req *multi
 
 // withAdminClient runs call on a temporary connection to the admin service at a client address.
 func (o *clusterSetup) withAdminClient(addr string, call func(multiraftv1.AdminServiceClient) error) error {
-	conn, err := dial.NewNodeConn(addr, grpc.WithTransportCredentials(o.certs.client.Dial(nil, nil)))
+	conn, err := dial.NewNodeConn(addr, grpc.WithContextDialer(o.cfg.Dial),
+		grpc.WithTransportCredentials(o.certs.client.Dial(nil, nil)))
 	if err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func (n *Node) checkKafkaPortsFree(ctx context.Context) error {
 	advertised := make([]string, len(n.cfg.KafkaAddrs))
 	n.cfg.KafkaAddrs = slices.Clone(n.cfg.KafkaAddrs)
 	for i, addr := range n.cfg.KafkaAddrs {
-		lis, err := listenWithRetry(ctx, addr)
+		lis, err := n.cfg.listenWithRetry(ctx, addr)
 		if err != nil {
 			return fmt.Errorf("--kafka-addr: %w", err)
 		}
@@ -98,7 +98,7 @@ func (n *Node) serveKafka(ctx context.Context) {
 		return
 	}
 	for i, addr := range n.cfg.KafkaAddrs {
-		lis, err := listenWithRetry(ctx, addr)
+		lis, err := n.cfg.listenWithRetry(ctx, addr)
 		if err != nil {
 			n.failOnKafkaError(ctx, err)
 			return

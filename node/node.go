@@ -58,6 +58,7 @@ type Node struct {
 	tracer           *tracing.Tracer
 	actorGoroutines  workers.GoroutineCache // goroutines that run the actors
 	grpcServer       *api.Server
+	clock            systemClock
 	kafkaServer      *kafka.Server
 	httpServer       *http.Server
 	stopDiskMonitor  context.CancelFunc
@@ -147,7 +148,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.cfg, n.memoryBudget = cfg.withDefaults(), memoryBudgetFor(cfg.MemoryBytes)
 	n.cfg.isClientCertOptional = n.authorizationEnabled
 	n.entryCache = store.NewCacheBudget(n.memoryBudget.sharedEntryCacheBytes)
-	n.counters.actors.Nanos, n.counters.router.Nanos = monotonicNanos, monotonicNanos
+	n.clock = systemClock{startTime: time.Now()}
+	n.counters.actors.Nanos = n.clock.monotonicNanos
+	n.counters.router.Nanos = n.clock.monotonicNanos
 	for _, step := range []func(context.Context) error{
 		n.security.loadCerts, n.security.openAuditLog, n.security.loadTokenVerifier, n.bindListeners, n.serveHTTP, n.openStore,
 		n.security.checkPeerCertMatchesNodeID, n.startPeerTransport, n.bootstrapOrJoin, n.security.checkPeerCertMatchesNodeID, n.startActors, n.startLoopsAndServers,
@@ -171,7 +174,7 @@ func (n *Node) bindListeners(ctx context.Context) error {
 		if l.addr == "" {
 			continue
 		}
-		lis, err := listenWithRetry(ctx, l.addr)
+		lis, err := n.cfg.listenWithRetry(ctx, l.addr)
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.flag, err)
 		}
@@ -198,9 +201,16 @@ const (
 	listenRetryInterval = 50 * time.Millisecond
 )
 
-func listenWithRetry(ctx context.Context, addr string) (net.Listener, error) {
+func (c *Config) listen(addr string) (net.Listener, error) {
+	if c.Listen != nil {
+		return c.Listen(addr)
+	}
+	return net.Listen("tcp", addr)
+}
+
+func (c *Config) listenWithRetry(ctx context.Context, addr string) (net.Listener, error) {
 	for deadline := time.Now().Add(listenTimeout); ; {
-		lis, err := net.Listen("tcp", addr)
+		lis, err := c.listen(addr)
 		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
 			return lis, err
 		}
@@ -280,6 +290,7 @@ func (n *Node) startPeerTransport(context.Context) (err error) {
 	n.peerTransport, err = transport.Listen(transport.Config{
 		Listener: n.peerListener, Probe: n.buildProbeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupRegisteredPeer, OnExcludedByRecovery: n.markExcludedAndStopNode, TLS: n.certs.peer,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.memoryBudget.peerSendQueueBytes, PartialMessageBytesMax: n.memoryBudget.receiveBufferBytesMax,
+		Dial: n.cfg.Dial,
 	})
 	if err != nil {
 		return err
@@ -311,7 +322,7 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 	if err := becomeMember(ctx); err != nil {
 		return err
 	}
-	if o.clientListener, err = listenWithRetry(ctx, addr); err != nil {
+	if o.clientListener, err = o.cfg.listenWithRetry(ctx, addr); err != nil {
 		return fmt.Errorf("--client-addr: %w", err)
 	}
 	return nil

@@ -45,20 +45,19 @@ func (l lostLogLinesCounter) Each(f func(name, label, value, help string, v uint
 	f("stderr_lines_lost_total", "", "", "Log lines dropped because stderr was not read fast enough.", lost)
 }
 
-// processStart is the origin for monotonic clock readings.
-var processStart = time.Now()
-
-// monotonicNanos returns the nanoseconds since the process started, for measuring durations.
-func monotonicNanos() int64 { return int64(time.Since(processStart)) }
-
-// wallClock implements actors.Clock with the system's wall and monotonic clocks.
-type wallClock struct{}
+// systemClock implements actors.SteadyClock with the system's wall and monotonic clocks.
+type systemClock struct {
+	startTime time.Time // the origin of monotonic readings
+}
 
 // NowMillis implements actors.Clock.
-func (wallClock) NowMillis() int64 { return time.Now().UnixMilli() }
+func (systemClock) NowMillis() int64 { return time.Now().UnixMilli() }
 
-// SteadyMillis implements actors.Clock.
-func (wallClock) SteadyMillis() int64 { return time.Since(processStart).Milliseconds() }
+// SteadyMillis implements actors.SteadyClock.
+func (c systemClock) SteadyMillis() int64 { return time.Since(c.startTime).Milliseconds() }
+
+// monotonicNanos returns the nanoseconds since the node started, for measuring durations.
+func (c systemClock) monotonicNanos() int64 { return int64(time.Since(c.startTime)) }
 
 // transportSender adapts the transport, which takes plain uint64 IDs, to the sender interfaces of
 // the actors and the router.
@@ -118,6 +117,7 @@ func (n *Node) grpcServicesConfig() api.ServicesConfig {
 		Failed: n.done, Space: &n.diskSpace, TLS: n.certs.client, KafkaAddrs: n.cfg.AdvertiseKafka, KafkaOpen: n.isKafkaReady, LagInterval: n.cfg.LagInterval,
 		Gate: n.authorizer, Passwords: n.passwordVerifier, Quotas: n.quotas, Proven: n.certProvesNodeID, TakesPlaintext: n.cfg.TLSOptional, Login: n.cfg.basicAuthHeader(),
 		Tracing: api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
+		Dial:    n.cfg.Dial,
 	}
 }
 

@@ -16,10 +16,14 @@ import (
 // Probe asks the node at a peer address for the state of its data directory, such as whether it has
 // been bootstrapped. The caller need not be a cluster member. certs holds the caller's
 // certificates; nil means plaintext. Probe fails if the server's certificate is not valid for the
-// node ID in its response.
-func Probe(ctx context.Context, addr string, certs *tlsfiles.Files) (*raftv1.ProbeResponse, error) {
-	conn, err := dial.NewNodeConn(addr, grpc.WithTransportCredentials(certs.Dial(nil, nil)),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(probeResponseBytesMax)))
+// node ID in its response. opts are additional dial options, such as a custom dialer.
+func Probe(ctx context.Context, addr string, certs *tlsfiles.Files, opts ...grpc.DialOption) (*raftv1.ProbeResponse, error) {
+	defaults := []grpc.DialOption{
+		grpc.WithTransportCredentials(certs.Dial(nil, nil)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(probeResponseBytesMax)),
+	}
+
+	conn, err := dial.NewNodeConn(addr, append(defaults, opts...)...)
 	if err != nil {
 		return nil, fmt.Errorf("probe peer at %s: %w", addr, err)
 	}

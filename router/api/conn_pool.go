@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"time"
 
@@ -34,6 +35,7 @@ type connPool struct {
 	byNode   map[raftcore.NodeID]nodeConn
 	closed   bool
 	tlsFiles *tlsfiles.Files // nil means plaintext
+	dial     func(ctx context.Context, addr string) (net.Conn, error)
 	// hasNodeCert reports whether this node's TLS certificate contains its node ID.
 	hasNodeCert func() bool
 }
@@ -46,8 +48,12 @@ type nodeConn struct {
 
 var errConnsClosed = errors.New("cannot call another node: this node is shutting down and has closed its connections")
 
-func newConnPool(certs *tlsfiles.Files, hasNodeCert func() bool) *connPool {
-	return &connPool{byNode: map[raftcore.NodeID]nodeConn{}, tlsFiles: certs, hasNodeCert: hasNodeCert}
+func newConnPool(cfg *ServicesConfig) *connPool {
+	c := &connPool{byNode: map[raftcore.NodeID]nodeConn{}, tlsFiles: cfg.TLS, dial: cfg.Dial, hasNodeCert: cfg.Proven}
+	if c.dial == nil {
+		c.dial = dial.TCP
+	}
+	return c
 }
 
 // get returns the connection to node n, which may not be established yet. It replaces the
@@ -98,6 +104,7 @@ func (c *connPool) close() {
 
 func (c *connPool) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
+		grpc.WithContextDialer(c.dial),
 		grpc.WithTransportCredentials(c.tlsFiles.Dial(nil, c.tlsFiles.Complain)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"log/slog"
+	"net"
 	"sync"
 	"time"
 
@@ -81,6 +82,8 @@ type ServicesConfig struct {
 	// coordinates; 0 means 10 s. It takes at least six measurements to decide whether a consumer is
 	// making progress.
 	LagInterval time.Duration
+	// Dial opens the connections on which this node forwards calls to other nodes. nil means TCP.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Services implements a node's gRPC services for clients, such as LogService and AdminService. It
@@ -137,7 +140,7 @@ func NewServices(cfg ServicesConfig) *Services {
 	if cfg.Quotas == nil {
 		cfg.Quotas = access.NewQuotas(meta, time.Now, new(access.QuotaCounters))
 	}
-	s := &serviceDeps{cfg: &cfg, forwarder: &forwarder{cfg: &cfg, conns: newConnPool(cfg.TLS, cfg.Proven)}}
+	s := &serviceDeps{cfg: &cfg, forwarder: &forwarder{cfg: &cfg, conns: newConnPool(&cfg)}}
 	s.broker = broker.New(broker.Config{
 		Backend: cfg.Core, RemoteCaller: s.forwarder, Counters: cfg.Counters, AccessGate: cfg.Gate, Quotas: cfg.Quotas, DiskSpace: cfg.Space, ReplicasFailed: cfg.Failed,
 		Tracer: cfg.Tracing.Tracer, TraceFromRecordHeaders: cfg.Tracing.Headers,

@@ -49,7 +49,7 @@ func (d *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 	}
 	conn, info, err := credentials.NewTLS(d.files.currentCerts().client).ClientHandshake(ctx, authority, raw)
 	if err != nil && d.files.cfg.Optional && serverIsPlaintext(err) {
-		return redialPlaintext(ctx, raw)
+		return d.redialPlaintext(ctx, raw)
 	}
 	if err != nil {
 		err = explainHandshakeError(err)
@@ -75,13 +75,20 @@ func serverIsPlaintext(err error) bool {
 
 // redialPlaintext closes raw, whose TLS handshake failed, and connects to the same address without
 // TLS.
-func redialPlaintext(ctx context.Context, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (d *clientCredentials) redialPlaintext(ctx context.Context, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	_ = raw.Close() // this connection is being discarded, so a Close error does not matter
-	again, err := new(net.Dialer).DialContext(ctx, raw.RemoteAddr().Network(), raw.RemoteAddr().String())
+	again, err := d.dial(ctx, raw.RemoteAddr())
 	if err != nil {
 		return nil, nil, err
 	}
 	return insecure.NewCredentials().ClientHandshake(ctx, "", again)
+}
+
+func (d *clientCredentials) dial(ctx context.Context, addr net.Addr) (net.Conn, error) {
+	if d.files.cfg.Dial != nil {
+		return d.files.cfg.Dial(ctx, addr.String())
+	}
+	return new(net.Dialer).DialContext(ctx, addr.Network(), addr.String())
 }
 
 // explainHandshakeError adds a hint to the error that crypto/tls returns for a server without TLS.

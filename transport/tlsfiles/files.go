@@ -1,9 +1,11 @@
 package tlsfiles
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -53,6 +55,9 @@ type Config struct {
 	Logger *slog.Logger
 	// Counters receives the reload counts. It may be nil.
 	Counters *Counters
+	// Dial reconnects to a server that turns out not to use TLS, if Optional is set. It defaults to
+	// TCP.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Counters holds monotonic counts of the successful and failed reloads of changed files.
