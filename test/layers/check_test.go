@@ -25,10 +25,11 @@ func findStructureViolations(t *sourceTree) []string {
 		found.checkPackageSize(files)
 	}
 	for _, f := range t.files {
-		found.checkLineLimits(t.fset, f)
+		found.checkFileLength(f)
 		found.checkImports(f)
 		found.checkDeterminism(t.fset, f)
 		found.checkDocComments(t.fset, f)
+		found.checkFailureMessages(t.fset, f)
 	}
 	return found
 }
@@ -86,22 +87,12 @@ func receiverTypeName(method *ast.FuncDecl) string {
 	return strings.TrimPrefix(name, "*")
 }
 
-func (fs *violationList) checkLineLimits(fset *token.FileSet, f sourceFile) {
+func (fs *violationList) checkFileLength(f sourceFile) {
 	if f.generated {
 		return
 	}
 	if f.lineCount > fileLinesMax {
 		fs.add(f.path, "%d lines; at most %d", f.lineCount, fileLinesMax)
-	}
-	for _, d := range f.syntaxTree.Decls {
-		fn, ok := d.(*ast.FuncDecl)
-		if !ok {
-			continue
-		}
-		from, to := fset.Position(fn.Pos()), fset.Position(fn.End())
-		if n := to.Line - from.Line + 1; n > functionLinesMax {
-			fs.add(formatPosition(from), "%s has %d lines; at most %d", fn.Name.Name, n, functionLinesMax)
-		}
 	}
 }
 

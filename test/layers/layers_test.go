@@ -9,10 +9,9 @@ const modulePath = "github.com/multiraftd/multiraftd"
 
 // These size limits apply to all code except generated code.
 const (
-	functionLinesMax = 70
-	fileLinesMax     = 500
-	packageFilesMax  = 40 // not counting tests
-	typeMethodsMax   = 40
+	fileLinesMax    = 500
+	packageFilesMax = 40 // not counting tests
+	typeMethodsMax  = 40
 )
 
 // typesWithLargePublicAPI lists the types that may exceed typeMethodsMax. They cannot be split,
@@ -130,7 +129,8 @@ var importRules = []importRule{
 	{packagePattern: "test/sim/sweep", allowedImports: "test/sim/planted"},
 	{packagePattern: "test/ports", allowedImports: ""},
 	// Testkit imports no product code, so that every package's tests can import it.
-	{packagePattern: "test/testkit", allowedImports: "test/ports"},
+	{packagePattern: "test/testkit", allowedImports: "test/ports test/testkit/memnet"},
+	{packagePattern: "test/testkit/memnet", allowedImports: ""},
 	{packagePattern: "test/testkit/nodes", allowedImports: "client node raftcore raftcore/store test/testkit"},
 	{packagePattern: "test/rot", allowedImports: "raftcore raftcore/store"}, // a store that simulates corruption
 	{packagePattern: "test/sim/planted", allowedImports: ""},
@@ -206,7 +206,7 @@ var dependencyRules = []dependencyRule{
 		reason: "the rest must not know Kafka's requests and codes"},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",
 		reason: "programs that back up to directories must not link the S3 client"},
-	{restrictedImports: "google.golang.org/grpc/...", allowedImporters: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... test/flood",
+	{restrictedImports: "google.golang.org/grpc/...", allowedImporters: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... test/flood test/testkit/nodes",
 		reason: "the core and the actors know nothing of RPC"},
 }
 

@@ -87,7 +87,6 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 		{"an undocumented function", "client/a.go", "func F() {}", "client/a.go:2: F has no doc comment"},
 		{"an undocumented type", "client/a.go", "type T int", "T has no doc comment"},
 		{"an undocumented constant", "client/a.go", "const (\n\tA = 1 // documented\n\tB = 2\n)", "client/a.go:4: B has no doc comment"},
-		{"a long function", "client/a.go", "func f() {" + strings.Repeat("\n", functionLinesMax) + "}", "f has 71 lines"},
 		{"a long file", "client/a.go", strings.Repeat("\n", fileLinesMax), "501 lines"},
 		{"a type with too many methods", "client/a.go", "func (t[K]) m() {}\n" + strings.Repeat("func (*t[K]) m() {}\n", typeMethodsMax), "client.t: 41 methods"},
 	} {

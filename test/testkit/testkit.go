@@ -2,12 +2,8 @@ package testkit
 
 import (
 	"context"
-	"fmt"
-	"os"
 	"testing"
 	"time"
-
-	"github.com/multiraftd/multiraftd/test/ports"
 )
 
 // Timeout is the time after which a test is considered hung. It is far longer than any test needs.
@@ -28,16 +24,6 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// ReserveAddr returns a loopback address that stays reserved until the test ends, whether or not a
-// server is listening on it. See package ports.
-func ReserveAddr(t testing.TB) string {
-	t.Helper()
-	port, release, err := ports.Reserve(0)
-	Must(t, err)
-	t.Cleanup(func() { Must(t, release()) })
-	return fmt.Sprintf("127.0.0.1:%d", port)
-}
-
 // ShortElectionTimeout returns an election timeout that speeds up a test with several in-process
 // nodes. With the race detector, it returns the default of one second.
 //
@@ -49,23 +35,4 @@ func ShortElectionTimeout() time.Duration {
 		return time.Second
 	}
 	return 250 * time.Millisecond
-}
-
-func longTestsEnabled() bool { return os.Getenv("TEST_LONG") == "1" }
-
-// QuickOrLong returns long if long tests are enabled (TEST_LONG=1), and quick otherwise.
-func QuickOrLong[T any](quick, long T) T {
-	if longTestsEnabled() {
-		return long
-	}
-	return quick
-}
-
-// SkipUnlessLong skips the test unless long tests are enabled. The reason states what makes the
-// test long.
-func SkipUnlessLong(t testing.TB, reason string) {
-	t.Helper()
-	if !longTestsEnabled() {
-		t.Skipf("long test (%s): run make test-long, or set TEST_LONG=1", reason)
-	}
 }

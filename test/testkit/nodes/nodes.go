@@ -3,6 +3,8 @@ package nodes
 import (
 	"testing"
 
+	"google.golang.org/grpc"
+
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -52,11 +54,18 @@ func (c *Cluster) AddNode(options ...Option) *node.Node {
 
 func buildNodeConfig(t testing.TB, cfg node.Config, options []Option) node.Config {
 	cfg.KV = store.NewMem()
+	cfg.Listen = testkit.NetworkOf(t).Listen
+	cfg.Dial = testkit.NetworkOf(t).Dial
 	cfg.ClientAddr, cfg.HTTPAddr, cfg.KafkaAddrs = testkit.ReserveAddr(t), testkit.ReserveAddr(t), []string{testkit.ReserveAddr(t)}
 	for _, option := range options {
 		option(&cfg)
 	}
 	return cfg
+}
+
+// DialOption makes a gRPC client dial on the test's network.
+func DialOption(t testing.TB) grpc.DialOption {
+	return grpc.WithContextDialer(testkit.NetworkOf(t).Dial)
 }
 
 // Client opens a client for all nodes, and closes it when the test ends.
@@ -65,6 +74,8 @@ func (c *Cluster) Client(cfg client.Config) *client.Client {
 	for _, id := range c.IDs() {
 		cfg.Addrs = append(cfg.Addrs, c.Configs[id].ClientAddr)
 	}
+	cfg.DialOptions = append([]grpc.DialOption{DialOption(c.t)}, cfg.DialOptions...)
+
 	cl, err := client.Open(cfg)
 	testkit.Must(c.t, err)
 	c.t.Cleanup(func() { testkit.Must(c.t, cl.Close()) })

@@ -1,0 +1,74 @@
+package testkit
+
+import (
+	"fmt"
+	"os"
+	"runtime/debug"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit/memnet"
+)
+
+// fakeTimeMax limits the fake time of one test. A running cluster keeps the clock advancing, so
+// synctest does not report a test that waits forever as a deadlock.
+const fakeTimeMax = 30 * time.Minute
+
+// WithFakeClock runs test in a testing/synctest bubble with its own in-memory network, which
+// NetworkOf returns. The clock advances only while all goroutines of the test are blocked, so a busy
+// machine cannot cause an election or a timeout.
+//
+// The test must not use real sockets, t.Run or t.Parallel. A goroutine that waits for a mutex, or
+// loops without sleeping, stops the clock.
+//
+// With TEST_REAL_TIME=1, the test runs on the real clock and on TCP, and must pass there too.
+func WithFakeClock(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	if os.Getenv("TEST_REAL_TIME") == "1" {
+		test(t)
+		return
+	}
+
+	memoryNetworks.Store(t.Name(), memnet.New())
+	defer memoryNetworks.Delete(t.Name())
+
+	synctest.Test(t, func(t *testing.T) {
+		watchdog := time.AfterFunc(fakeTimeMax, func() {
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("%s is still running after %v on the fake clock", t.Name(), fakeTimeMax))
+		})
+
+		// This cleanup runs last. The clock stops when it returns, so goroutines that exit after a
+		// timeout need that time now. synctest reports those that remain.
+		t.Cleanup(func() {
+			watchdog.Stop()
+			time.Sleep(Timeout)
+		})
+
+		test(t)
+	})
+}
+
+// AdvanceClock sleeps for d on the fake clock, and returns immediately on the real clock. Requests
+// take no fake time, so a loop that sends them continuously must call it to let timers fire.
+func AdvanceClock(t testing.TB, d time.Duration) {
+	if hasFakeClock(t) {
+		time.Sleep(d)
+	}
+}
+
+// Step runs one of several cases that share a cluster. It replaces t.Run, which synctest forbids.
+// On the fake clock, a fatal failure skips the remaining steps, and cleanups run when t ends.
+func Step(t *testing.T, name string, step func(t *testing.T)) {
+	t.Helper()
+	if !hasFakeClock(t) {
+		t.Run(name, step)
+		return
+	}
+
+	t.Logf("step %s", name)
+	step(t)
+}
+
+func hasFakeClock(t testing.TB) bool { return NetworkOf(t).memory != nil }
