@@ -33,16 +33,16 @@ func TestTrialRestoreVerifiesBackupAndCleansUp(t *testing.T) {
 	}
 	out := mrctlStdout(ctx, t, c, "backup", "rehearse", dir, "--work-dir", work, "-o", "json")
 	if err := json.Unmarshal([]byte(out), &res); err != nil || !res.Same || len(res.Topics) != 2 || res.Topics[0].Records+res.Topics[1].Records != 20_900 || res.ConsumerGroups != 1 || res.RestoreSeconds <= 0 {
-		t.Errorf("%s: %v", out, err)
+		t.Errorf("backup rehearse printed %s (parse error %v), want a match with 2 topics, 20900 records, 1 consumer group and a restore time", out, err)
 	}
 	if left, err := os.ReadDir(work); err != nil || len(left) > 0 {
-		t.Errorf("it has left %v, %v", left, err)
+		t.Errorf("ReadDir(work dir) after backup rehearse = %v, %v, want no files", left, err)
 	}
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	must(t, err)
 	must(t, os.Truncate(segments[0], 100))
 	if _, errOut, err := runMrctlAllowingFailure(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(errOut, "the backup is corrupt") {
-		t.Errorf("a damaged one: %v\n%s", err, errOut)
+		t.Errorf("backup rehearse with a truncated segment = %v, want a failure with 'the backup is corrupt':\n%s", err, errOut)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestPointInTimeRestoreUsesAppendTime(t *testing.T) {
 	for p := range 2 {
 		got := digestRecords(ctx, t, c, "before", p, "end")
 		if got != digestRecords(ctx, t, c, "kinds", p, "450") || got.lineCount != 450 {
-			t.Errorf("partition %d has %d records, or others", p, got.lineCount)
+			t.Errorf("restore --until left %d records in partition %d, want an exact copy of the source's first 450", got.lineCount, p)
 		}
 	}
 }

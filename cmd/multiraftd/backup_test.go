@@ -27,7 +27,7 @@ func mrctlStdout(ctx context.Context, t *testing.T, c *localcluster.Cluster, arg
 	t.Helper()
 	out, errOut, err := runMrctlAllowingFailure(ctx, c, args...)
 	if err != nil {
-		t.Fatalf("mrctl %v: %v\n%s", args, err, errOut)
+		t.Fatalf("mrctl %v failed: %v\n%s", args, err, errOut)
 	}
 	return out
 }
@@ -67,7 +67,7 @@ func digestRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, t
 		hash.Write(buf[:n])
 	}
 	if end := cmd.Wait(); !errors.Is(err, io.EOF) || end != nil {
-		t.Fatalf("mrctl read %s: %v, %v\n%s", topic, err, end, errOut.String())
+		t.Fatalf("mrctl read %s: stdout ended with %v, Wait() = %v, want io.EOF and nil\n%s", topic, err, end, errOut.String())
 	}
 	hash.Sum(p.sum[:0])
 	return p
@@ -97,7 +97,7 @@ func appendBulkRecords(ctx context.Context, t *testing.T, c *localcluster.Cluste
 	t.Helper()
 	bench := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--partitions", "2", "--records", fmt.Sprint(records), "--size", "1000")
 	if out, err := bench.CombinedOutput(); err != nil {
-		t.Fatalf("mrbench: %v\n%s", err, out)
+		t.Fatalf("mrbench append failed: %v\n%s", err, out)
 	}
 }
 
@@ -137,7 +137,7 @@ func runWhileKillingLeaders(ctx context.Context, t *testing.T, c *localcluster.C
 	}()
 	kills := killLeaders(ctx, t, c, topic, done)
 	if err != nil {
-		t.Fatalf("mrctl %v: %v\n%s", args, err, errOut)
+		t.Fatalf("mrctl %v failed while leaders were being killed: %v\n%s", args, err, errOut)
 	}
 	t.Logf("mrctl %s: %d leaders were killed; %s", args[0], kills, errOut[strings.LastIndex(strings.TrimSpace(errOut), "\n")+1:])
 	return kills
@@ -160,7 +160,7 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 
 	dir := filepath.Join(t.TempDir(), "backup")
 	if runWhileKillingLeaders(ctx, t, from, "load", "backup", dir) == 0 {
-		t.Error("no leader was killed before the backup had come to its end")
+		t.Error("the backup finished before any leader was killed, want at least one kill")
 	}
 	l.waitForMoreAcks(t, 500)
 	runWhileKillingLeaders(ctx, t, from, "load", "backup", dir, "--incremental")
@@ -169,7 +169,7 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 
 	runWhileKillingLeaders(ctx, t, to, "kinds2", "restore", dir, "--topic", "kinds", "--as", "kinds2")
 	if runWhileKillingLeaders(ctx, t, to, "kinds2", "restore", dir) == 0 {
-		t.Error("no leader was killed before the restore had come to its end")
+		t.Error("the restore finished before any leader was killed, want at least one kill")
 	}
 	for topic, n := range map[string]int{"kinds": partitions, "bulk": 2, "load": 1} {
 		for p := range n {
@@ -178,15 +178,15 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 			// after the backup.
 			end := fmt.Sprint(got.lineCount)
 			if want := digestRecords(ctx, t, from, topic, p, end); got != want || got.lineCount == 0 {
-				t.Errorf("%s/%d: %d bytes of records came back as %d", topic, p, want.byteCount, got.byteCount)
+				t.Errorf("read of restored %s/%d printed %d bytes, want the source's nonempty output (%d bytes)", topic, p, got.byteCount, want.byteCount)
 			}
 			if topic == "kinds" && got != digestRecords(ctx, t, from, topic, p, "end") {
-				t.Errorf("%s/%d: something was appended after it was complete, and is not in the backup", topic, p)
+				t.Errorf("restored %s/%d differs from the whole source partition, want identical records", topic, p)
 			}
 		}
 	}
 	if out := mrctlStdout(ctx, t, to, "restore", dir, "-o", "json"); strings.Count(out, `"records":0,`) != 3 {
-		t.Errorf("restored again: %s", out)
+		t.Errorf("second restore printed %s, want 0 records restored in each of 3 topics", out)
 	}
 }
 
@@ -210,13 +210,13 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 		err := cmd.Wait()
 		t.Logf("%v after %d of 83000 records: %v", signal, countRecords(ctx, cl, "again"), err)
 		if err == nil {
-			t.Error("it was not interrupted: it had come to its end")
+			t.Errorf("restore succeeded despite signal %q, want it interrupted", signal)
 		}
 	}
 	mrctlStdout(ctx, t, c, args...)
 	for p := range 2 {
 		if want, got := digestRecords(ctx, t, c, "t", p, "end"), digestRecords(ctx, t, c, "again", p, "end"); got != want || got.lineCount == 0 {
-			t.Errorf("partition %d: %d bytes of records came back as %d", p, want.byteCount, got.byteCount)
+			t.Errorf("read of partition %d after the resumed restore printed %d bytes, want the source's nonempty output (%d bytes)", p, got.byteCount, want.byteCount)
 		}
 	}
 }
@@ -250,13 +250,13 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 	for _, args := range [][]string{{"backup", dir + "2"}, {"backup", dir, "--incremental"}} {
 		_, errOut, err := runMrctlAllowingFailure(ctx, c, args...)
 		if err == nil || !strings.Contains(errOut, "no space left on device") || !strings.Contains(errOut, args[1]+" is unchanged") {
-			t.Errorf("mrctl %v: %v: %s", args, err, errOut)
+			t.Errorf("mrctl %v on a full disk = %v, want a failure with 'no space left on device' and 'is unchanged': %s", args, err, errOut)
 		}
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("the directory still exists")
+		t.Error("the failed backup left its directory, want it removed")
 	}
 	if out := mrctlStdout(ctx, t, c, "backup", "verify", dir); !strings.Contains(out, "small") || strings.Contains(out, "large") {
-		t.Errorf("the older backup is now\n%s", out)
+		t.Errorf("backup verify after a failed incremental backup printed:\n%s\nwant topic small but not large", out)
 	}
 }

@@ -113,7 +113,7 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 		TopicId: id, Content: &multiraftv1.AppendItem_Batch{Batch: encodeBatch(t, recordbatch.Producer{ID: 77, Epoch: 3}, "first")}}})
 	must(t, err)
 	if rec := stored.GetReceipt(); rec.GetFirstOffset() != 0 || rec.GetFsyncedReplicas() < 2 {
-		t.Fatalf("receipt %v", rec)
+		t.Fatalf("AppendOnce() receipt = %v, want offset 0 and at least 2 fsynced replicas", rec)
 	}
 	in := invalidRPCBuilder{ctx, t, r}
 	flipped := encodeBatch(t, recordbatch.None, "flipped")
@@ -155,10 +155,10 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			err := tc.call()
 			if status.Code(err) != tc.code || tc.reason != "" && errorReason(err) != tc.reason {
-				t.Fatalf("%v (%s), want %v %s", err, errorReason(err), tc.code, tc.reason)
+				t.Fatalf("the invalid request returned %v (reason %q), want %v %s", err, errorReason(err), tc.code, tc.reason)
 			}
 			if status.Convert(err).Message() == "" {
-				t.Fatal("the error message is empty")
+				t.Fatal("the invalid request returned an error with an empty message, want an explanation")
 			}
 		})
 	}
@@ -190,11 +190,11 @@ func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, hashesBe
 	must(t, err)
 	p := desc.GetPartitions()[0]
 	if p.GetHighWatermark() != 1 {
-		t.Fatalf("%d records, 1 was accepted", p.GetHighWatermark())
+		t.Fatalf("high watermark after the invalid requests = %d, want 1", p.GetHighWatermark())
 	}
 	for g, h := range appliedHashByRaftGroup(ctx, t, r) {
 		if g != p.GetGroupId() && hashesBefore[g] != h {
-			t.Errorf("group %d has changed", g)
+			t.Errorf("applied hash of Raft group %d after the invalid requests = %x, want unchanged %x", g, h, hashesBefore[g])
 		}
 	}
 }

@@ -78,10 +78,10 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 	} {
 		code, _, stderr := runCommand(t, append([]string{"config", "check", "--config=node.yaml"}, strings.Fields(args)...)...)
 		if want == "" && code != exitOK || want != "" && (code != exitUsage || !strings.Contains(stderr, want)) {
-			t.Errorf("%s: exit %d, want %q in: %s", args, code, want, stderr)
+			t.Errorf("config check %s: exit code %d, stderr %q, want usage error %q (exitOK if empty)", args, code, stderr, want)
 		}
 	}
 	if after := fileSizesAndModTimes(t, "."); !maps.Equal(before, after) {
-		t.Errorf("files changed from %v to %v", before, after)
+		t.Errorf("files after config check = %v, want unchanged %v", after, before)
 	}
 }

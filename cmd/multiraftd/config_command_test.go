@@ -30,7 +30,7 @@ func writeConfigFile(t *testing.T, text string) string {
 func TestConfigCheckAcceptsValidFile(t *testing.T) {
 	code, stdout, stderr := runCommand(t, "config", "check", "--settings-only", "--config", writeConfigFile(t, minimalConfig))
 	if code != exitOK || stdout != "ok\n" || stderr != "" {
-		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
+		t.Errorf("config check of a valid file: exit code %d, stdout %q, stderr %q, want exitOK, ok and empty stderr", code, stdout, stderr)
 	}
 }
 
@@ -52,7 +52,7 @@ log-level: loud
 	t.Setenv("MULTIRAFT_RAKC", "x")
 	code, stdout, stderr := runCommand(t, "config", "check", "--config", file, "--log-format", "xml")
 	if code != exitUsage || stdout != "" {
-		t.Errorf("exit %d, stdout %q", code, stdout)
+		t.Errorf("config check of invalid settings: exit code %d, stdout %q, want exitUsage and empty stdout", code, stdout)
 	}
 	for _, want := range []string{
 		`%s:6: unknown key "bootsrap"`, `%s:9: rack: want one value`, `%s:10: rack is already set on line 9`, `%s:11: rack is already set on line 9`,
@@ -63,35 +63,35 @@ log-level: loud
 	} {
 		want = "multiraftd: " + strings.ReplaceAll(want, "%s", file)
 		if strings.Count("\n"+stderr, "\n"+want) != 1 {
-			t.Errorf("%q is not one line of\n%s", want, stderr)
+			t.Errorf("config check printed:\n%s\nwant exactly one line that starts with %q", stderr, want)
 		}
 	}
 	if n := strings.Count(stderr, "\n"); n != 14 {
-		t.Errorf("%d lines, want 13 faults and a hint:\n%s", n, stderr)
+		t.Errorf("config check printed %d lines, want 13 errors and a hint:\n%s", n, stderr)
 	}
 }
 
 func TestConfigCheckRejectsMalformedFile(t *testing.T) {
 	for text, want := range map[string]string{"- a\n": ":1: the configuration file must have one setting per line", "a: [\n": "line ", "just text": ":1: the configuration file must have one setting per line"} {
 		if code, _, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, text)); code != exitUsage || !strings.Contains(stderr, want) {
-			t.Errorf("%q: exit %d, %s", text, code, stderr)
+			t.Errorf("config check of %q: exit code %d, stderr %q, want exitUsage with %q", text, code, stderr, want)
 		}
 	}
 	if code, _, stderr := runCommand(t, "config", "check", "--config", "no such file"); code != exitUsage || !strings.Contains(stderr, "--config no such file") {
-		t.Errorf("exit %d, %s", code, stderr)
+		t.Errorf("config check of a missing file: exit code %d, stderr %q, want exitUsage with the flag and file name", code, stderr)
 	}
 }
 
 func TestConfigRejectsSecondYAMLDocument(t *testing.T) {
 	for _, text := range []string{"---\n" + minimalConfig, minimalConfig + "...\n# the end\n"} {
 		if code, _, stderr := runCommand(t, "config", "check", "--settings-only", "--config", writeConfigFile(t, text)); code != exitOK {
-			t.Errorf("%q: exit %d, %s", text, code, stderr)
+			t.Errorf("config check of %q: exit code %d, stderr %q, want exitOK", text, code, stderr)
 		}
 	}
 	file := writeConfigFile(t, "node-id: one\n---\nrack: r2\nnosuchkey: 1\n")
 	code, _, stderr := runCommand(t, "config", "check", "--config", file)
 	if code != exitUsage || !strings.Contains(stderr, file+":2: a second YAML document begins here") || !strings.Contains(stderr, `"one": want a number`) {
-		t.Errorf("exit %d, %s", code, stderr)
+		t.Errorf("config check of two YAML documents: exit code %d, stderr %q, want exitUsage with errors for the second document and node-id", code, stderr)
 	}
 }
 
@@ -106,47 +106,47 @@ func TestConfigShowPrintsSources(t *testing.T) {
 		"election-timeout 1s default", `http-addr "" default`, "node-id 1 " + file + ":2", "config " + file + " flag --config",
 	} {
 		if code != exitOK || !strings.Contains(strings.Join(strings.Fields(stdout), " "), want) {
-			t.Errorf("exit %d, %q is not in\n%s%s", code, want, stdout, stderr)
+			t.Errorf("config show exited with %d, want exitOK and %q in:\n%s%s", code, want, stdout, stderr)
 		}
 	}
 	_, stdout, _ = runCommand(t, append(args, "-o", "json")...)
 	var all []settingRow
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || len(all) != len(allSettings) {
-		t.Errorf("%d settings, %v: %s", len(all), err, stdout)
+		t.Errorf("config show -o json listed %d settings (parse error %v), want %d: %s", len(all), err, len(allSettings), stdout)
 	}
 }
 
 func TestConfigShowPrintsInvalidSettings(t *testing.T) {
 	code, stdout, stderr := runCommand(t, "config", "show", "--config", writeConfigFile(t, minimalConfig+"election-timeout: soon\n"))
 	if code != exitUsage || !strings.Contains(stdout, "soon") || !strings.Contains(stderr, `"soon": want a duration`) {
-		t.Errorf("exit %d\n%s\n%s", code, stdout, stderr)
+		t.Errorf("config show with an invalid duration exited with %d, want exitUsage, the value in stdout and its error in stderr:\n%s\n%s", code, stdout, stderr)
 	}
 }
 
 func TestCompletionRequiresKnownShell(t *testing.T) {
 	for _, args := range [][]string{{"completion"}, {"completion", "tcsh"}} {
 		if code, stdout, stderr := runCommand(t, args...); code != exitUsage || stdout != "" || stderr == "" {
-			t.Errorf("%v: exit %d, %q, %q", args, code, stdout, stderr)
+			t.Errorf("multiraftd %v: exit code %d, stdout %q, stderr %q, want exitUsage and output on stderr only", args, code, stdout, stderr)
 		}
 	}
 	if code, stdout, _ := runCommand(t, "completion", "bash"); code != exitOK || !strings.Contains(stdout, "__start_multiraftd") {
-		t.Errorf("bash: exit %d, %q", code, stdout)
+		t.Errorf("completion bash: exit code %d, stdout %q, want exitOK and a script with __start_multiraftd", code, stdout)
 	}
 }
 
 func TestConfigRequiresSubcommand(t *testing.T) {
 	if code, stdout, stderr := runCommand(t, "config"); code != exitUsage || stdout != "" || !strings.Contains(stderr, "check or show") {
-		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
+		t.Errorf("config without a subcommand: exit code %d, stdout %q, stderr %q, want exitUsage, empty stdout and 'check or show'", code, stdout, stderr)
 	}
 	if code, _, stderr := runCommand(t, "config", "show", "-o", "xml"); code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
-		t.Errorf("exit %d, %q", code, stderr)
+		t.Errorf("config show -o xml: exit code %d, stderr %q, want exitUsage with '-o must be text or json'", code, stderr)
 	}
 }
 
 func TestSettingsAreDocumented(t *testing.T) {
 	for _, s := range allSettings {
 		if s.flagUsage == "" || s.docsDescription == "" || !strings.HasSuffix(s.docsDescription, ".") {
-			t.Errorf("%s: usage %q, about %q", s.name, s.flagUsage, s.docsDescription)
+			t.Errorf("setting %s has flagUsage %q and docsDescription %q, want both set and the latter ending in a period", s.name, s.flagUsage, s.docsDescription)
 		}
 	}
 }

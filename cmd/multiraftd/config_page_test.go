@@ -108,7 +108,7 @@ func TestConfigSectionsListEverySettingOnce(t *testing.T) {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("configSections lists\n%v, want\n%v", got, want)
+		t.Errorf("configDocSections lists\n%v, want\n%v", got, want)
 	}
 }
 

@@ -11,7 +11,7 @@ func TestConfigYAMLValuesAreNotCoerced(t *testing.T) {
 	} {
 		cfg, err := configSources{file: []byte(minimalConfig + "rack: " + written + "\n")}.load(t)
 		if err != nil || cfg.Rack != want {
-			t.Errorf("rack: %s is %q, %v, want %q", written, cfg.Rack, err, want)
+			t.Errorf("load(rack: %s) = %q, %v, want %q", written, cfg.Rack, err, want)
 		}
 	}
 }
@@ -23,7 +23,7 @@ func TestConfigFileRequiresScalarValue(t *testing.T) {
 	} {
 		_, err := configSources{file: []byte(minimalConfig + "rack: " + written + "\n")}.load(t)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("rack: %s: got %v", written, err)
+			t.Errorf("load(rack: %s) = %v, want an error containing %q", written, err, want)
 		}
 	}
 }
@@ -32,7 +32,7 @@ func TestConfigNodeIDMustBeDecimal(t *testing.T) {
 	for _, id := range []string{"0x1", "1_0", "0b1"} {
 		_, err := configSources{file: []byte(minimalConfig), args: []string{"--node-id", id}}.load(t)
 		if err == nil || !strings.Contains(err.Error(), "want a number") {
-			t.Errorf("--node-id %s: got %v", id, err)
+			t.Errorf("load(--node-id %s) = %v, want an error containing 'want a number'", id, err)
 		}
 	}
 }
@@ -41,11 +41,11 @@ func TestConfigParsesCompactionRate(t *testing.T) {
 	for line, want := range map[string]int{"": 32 << 20, "compaction-rate: 5MiB\n": 5 << 20} { // iteration order does not matter
 		cfg, err := configSources{file: []byte(minimalConfig + line)}.load(t)
 		if err != nil || cfg.CompactionBytesPerSecond != want {
-			t.Errorf("%q: got %d, %v, want %d", line, cfg.CompactionBytesPerSecond, err, want)
+			t.Errorf("load(%q) = compaction rate %d, %v, want %d", line, cfg.CompactionBytesPerSecond, err, want)
 		}
 	}
 	_, err := configSources{file: []byte(minimalConfig), args: []string{"--compaction-rate", "fast"}}.load(t)
 	if err == nil || !strings.Contains(err.Error(), `--compaction-rate "fast"`) {
-		t.Errorf("--compaction-rate fast: got %v", err)
+		t.Errorf("load(--compaction-rate fast) = %v, want an error that names the flag and value", err)
 	}
 }

@@ -21,7 +21,7 @@ func TestConfigFileAcceptsYAMLLists(t *testing.T) {
 		file := before + "bootstrap: " + written + "\n"
 		cfg, err := configSources{file: []byte(file)}.load(t)
 		if err != nil || !maps.Equal(cfg.Bootstrap, want) {
-			t.Errorf("bootstrap: %s is %v, %v", written, cfg.Bootstrap, err)
+			t.Errorf("load(bootstrap: %s) = %v, %v, want %v", written, cfg.Bootstrap, err, want)
 		}
 	}
 	for written, want := range map[string]string{
@@ -30,7 +30,7 @@ func TestConfigFileAcceptsYAMLLists(t *testing.T) {
 	} {
 		cfg, err := configSources{file: []byte("data-dir: d\nclient-addr: 127.0.0.1:0\npeer-addr: 127.0.0.1:0\njoin: " + written + "\n")}.load(t)
 		if want == "" && (err != nil || !slices.Equal(cfg.Join, []string{"a:1", "b:2"})) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("join: %s is %q, %v", written, cfg.Join, err)
+			t.Errorf("load(join: %s) = %q, %v, want error %q (if empty, addresses a:1 and b:2)", written, cfg.Join, err, want)
 		}
 	}
 }
@@ -44,19 +44,19 @@ func TestConfigExpandsTildeInPaths(t *testing.T) {
 		"file": {file: []byte(file)}, "flag": {file: []byte(minimalConfig), args: []string{"--data-dir=~/x"}}, "environment": {file: []byte(minimalConfig), env: map[string]string{"MULTIRAFT_DATA_DIR": "~/x"}},
 	} {
 		if cfg, err := s.load(t); err != nil || cfg.DataDir != filepath.Join(home, "x") {
-			t.Errorf("%s: %q, %v", name, cfg.DataDir, err)
+			t.Errorf("load(data-dir ~/x from the %s) = %q, %v, want %q", name, cfg.DataDir, err, filepath.Join(home, "x"))
 		}
 	}
 	must(t, os.WriteFile(filepath.Join(home, "node.yaml"), []byte(minimalConfig), 0o600))
 	if code, _, stderr := runCommand(t, "config", "check", "--settings-only", "--config=~/node.yaml"); code != exitOK {
-		t.Errorf("the file itself: exit %d, %s", code, stderr)
+		t.Errorf("config check --config=~/node.yaml: exit code %d, stderr %q, want exitOK", code, stderr)
 	}
 }
 
 func TestConfigSuggestsSimilarKeys(t *testing.T) {
 	_, err := configSources{file: []byte(minimalConfig + "data_dri: x\n"), env: map[string]string{"MULTIRAFT_RAK": "x"}}.load(t)
 	if err == nil || !strings.Contains(err.Error(), `unknown key "data_dri": did you mean data-dir?`) || !strings.Contains(err.Error(), "MULTIRAFT_RAK: did you mean MULTIRAFT_RACK?") {
-		t.Errorf("got %v", err)
+		t.Errorf("load() with misspelled settings = %v, want the suggestions data-dir and MULTIRAFT_RACK", err)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestVersionFlagAndCommandAgree(t *testing.T) {
 	_, want, _ := runCommand(t, "version")
 	code, flag, stderr := runCommand(t, "--version")
 	if code != exitOK || flag != want || !strings.HasPrefix(flag, "multiraftd ") {
-		t.Errorf("exit %d, %q, want %q; %s", code, flag, want, stderr)
+		t.Errorf("--version: exit code %d, stdout %q, want exitOK and %q, starting with multiraftd; stderr: %s", code, flag, want, stderr)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestConfigInvalidYAMLGivesHint(t *testing.T) {
 	} {
 		_, err := configSources{file: []byte(tt.file)}.load(t)
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "missing") {
-			t.Errorf("%s: %v, want %q alone", name, err, tt.want)
+			t.Errorf("load(invalid YAML: %s) = %v, want %q and no errors about missing settings", name, err, tt.want)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestPaperAppendRequiresMatchingPrev(t *testing.T) {
 	for _, prev := range []logPos{{5, 3}, {5, 4}, {9, 4}, {4, 2}, {4, 4}, {3, 1}, {3, 3}, {2, 1}} {
 		reply, err := n.peer2.callAppendEntries(appendEntriesArgs{term: 4, prevLog: prev, entryTerms: []uint64{4}, leaderCommit: 9})
 		if err != nil || reply.success || reply.term != 4 {
-			t.Fatalf("after %+v: %+v, %v", prev, reply, err)
+			t.Fatalf("AppendEntries(mismatched prevLog %+v) = %+v, %v, want a rejection in term 4", prev, reply, err)
 		}
 		n.wantRaftState(raftState{role: follower, term: 4, leader: 2, lastIndex: 4, commitIndex: 1})
 	}
@@ -104,7 +104,7 @@ func TestPaperFigure7LogRepair(t *testing.T) {
 			n := startNodeUnderTest(t)
 			n.seedLog(row.log[1:]...)
 			if got := n.peer2.repairFollowerLog(top, 8); got != row.rejections {
-				t.Fatalf("%d rejections, want %d", got, row.rejections)
+				t.Fatalf("log repair took %d AppendEntries rejections, want %d", got, row.rejections)
 			}
 			n.wantRaftState(raftState{role: follower, term: 8, leader: 2, lastIndex: 11, commitIndex: 1})
 			n.wantLogTerms(top[1:]...)
@@ -133,7 +133,7 @@ func (p *fakePeer) repairFollowerLog(leaderTerms []uint64, term uint64) (rejecti
 			}
 		}
 		if back >= next || back < 2 {
-			p.t.Fatalf("no progress: next index %d, then %d after %+v", next, back, reply)
+			p.t.Fatalf("rejection %+v moves nextIndex from %d to %d, want a lower index of at least 2", reply, next, back)
 		}
 		next = back
 	}
@@ -214,12 +214,12 @@ func TestPaperCommittedEntryIsApplied(t *testing.T) {
 	n.awaitMessagesProcessed()
 	before := n.fetchReplicaStatus()
 	if before.GetApplied() != 1 {
-		t.Fatalf("applied before it was committed: %v", before)
+		t.Fatalf("replica status before the commit = %v, want applied index 1", before)
 	}
 	n.peer2.wantAppendReply(appendEntriesArgs{term: 2, prevLog: logPos{3, 2}, leaderCommit: 2}, successReply(2))
 	testkit.Eventually(n.t, "the committed entry is applied", func() bool { return n.fetchReplicaStatus().GetApplied() == 2 })
 	if n.fetchReplicaStatus().GetHash() == before.GetHash() {
-		t.Fatal("applied, but the hash over all applied entries is what it was")
+		t.Fatal("the applied hash is unchanged after applying entry 2, want a new hash")
 	}
 }
 
@@ -242,7 +242,7 @@ func TestPaperCommittedEntryIsNotOverwritten(t *testing.T) {
 		a.term, a.leaderCommit = 4, 4
 		reply, err := n.peer3.callAppendEntries(a)
 		if err != nil || reply.success || reply.term != 4 {
-			t.Fatalf("%+v: %+v, %v", a, reply, err)
+			t.Fatalf("AppendEntries(%+v) conflicting with committed entries = %+v, %v, want a rejection in term 4", a, reply, err)
 		}
 		n.wantRaftState(raftState{role: follower, term: 4, leader: 3, lastIndex: 4, commitIndex: 4})
 	}

@@ -29,7 +29,7 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 		for range 2 { // the node repeats the pre-vote while it gets no response
 			asked = p.awaitMessage("a pre-vote", preVote)
 			if got := (logPos{asked.GetIndex(), asked.GetLogTerm()}); asked.GetTerm() != 4 || got != last {
-				t.Fatalf("asked for a pre-vote with %v", asked)
+				t.Fatalf("pre-vote request = %v, want term 4 and last entry %+v", asked, last)
 			}
 		}
 	}
@@ -40,7 +40,7 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		v := p.awaitVoteRequest(4)
 		if got := (logPos{v.GetIndex(), v.GetLogTerm()}); got != last {
-			t.Fatalf("asked for a vote with %v, its log ends at %+v", v, last)
+			t.Fatalf("vote request = %v, want last entry %+v", v, last)
 		}
 	}
 	// The node under test has voted for itself, so it denies node 3's vote request.
@@ -56,7 +56,7 @@ func TestPaperCandidateWinsWithMajority(t *testing.T) {
 	two, three := n.peer2.awaitVoteRequest(term), n.peer3.awaitVoteRequest(term)
 	for _, v := range []*raftv1.Envelope{two, three} {
 		if got := (logPos{v.GetIndex(), v.GetLogTerm()}); got != (logPos{3, 2}) {
-			t.Fatalf("asked for a vote with %v", v)
+			t.Fatalf("vote request = %v, want last index 3 and log term 2", v)
 		}
 	}
 	campaigning := raftState{role: candidate, term: term, lastIndex: 3, commitIndex: 1}
@@ -68,7 +68,7 @@ func TestPaperCandidateWinsWithMajority(t *testing.T) {
 	n.wantRaftState(campaigning)
 	n.peer2.grantVote(two)
 	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term || s.commitIndex != 1 {
-		t.Fatalf("with two votes of three it is %+v", s)
+		t.Fatalf("Raft state with 2 of 3 votes = %+v, want leader of term %d with commit index 1", s, term)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestPaperNewLeaderSendsAppendEntries(t *testing.T) {
 		a := p.awaitAppendEntries(term, 3)
 		e := a.GetEntries()[0]
 		if a.GetLogTerm() != 2 || a.GetCommit() != 1 || e.GetIndex() != 4 || e.GetTerm() != term || len(e.GetData()) != 0 {
-			t.Fatalf("node %d was sent %v", p.id, a)
+			t.Fatalf("first AppendEntries to node %d = %v, want log term 2, commit index 1 and a no-op at index 4 in term %d", p.id, a, term)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestPaperHigherTermForcesStepDown(t *testing.T) {
 	a := n.peer3.awaitAppendEntries(term, 2)
 	n.peer3.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term + 5, Index: a.GetIndex(), Reject: true})
 	if s := n.raftStateOnceIdle(); s.role != follower || s.term != term+5 || s.leader != 0 || s.commitIndex != 1 {
-		t.Fatalf("after an answer of term %d it is %+v", term+5, s)
+		t.Fatalf("Raft state after a response in term %d = %+v, want a follower in that term with no leader and commit index 1", term+5, s)
 	}
 
 	term = n.becomeLeader()
@@ -138,10 +138,10 @@ func TestPaperLeaderAppendOnly(t *testing.T) {
 	term := n.becomeLeader()
 	_, err := n.peer3.callAppendEntries(appendEntriesArgs{term: term, prevLog: logPos{2, 2}, entryTerms: []uint64{term, term}, leaderCommit: 4})
 	if status.Code(err) != codes.InvalidArgument {
-		t.Fatalf("a second leader of term %d was answered %v", term, err)
+		t.Fatalf("AppendEntries from a second leader of term %d = %v, want InvalidArgument", term, err)
 	}
 	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term || s.commitIndex != 1 {
-		t.Fatalf("now it is %+v", s)
+		t.Fatalf("Raft state after AppendEntries from a second leader = %+v, want leader of term %d with commit index 1", s, term)
 	}
 	n.wantLogTerms(2, 2)
 }
@@ -157,7 +157,7 @@ func TestPaperClientResponseNeedsMajority(t *testing.T) {
 	answer := n.proposeCommand()
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		if a := p.awaitAppendEntries(term, before.lastIndex); len(a.GetEntries()) != 1 || a.GetCommit() != before.commitIndex {
-			t.Fatalf("node %d was sent %v", p.id, a)
+			t.Fatalf("AppendEntries to node %d = %v, want 1 entry and commit index %d", p.id, a, before.commitIndex)
 		}
 	}
 	after := before
@@ -165,7 +165,7 @@ func TestPaperClientResponseNeedsMajority(t *testing.T) {
 	n.wantRaftState(after)
 	select {
 	case err := <-answer:
-		t.Fatalf("answered with %v when the leader alone had the entry", err)
+		t.Fatalf("the proposal returned %v while only the leader had the entry, want it to wait for a majority", err)
 	default:
 	}
 	n.peer3.ackEntries(term, after.lastIndex)
@@ -212,7 +212,7 @@ func TestPaperLeaderSendsCommitIndex(t *testing.T) {
 	answer := n.proposeCommand()
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		if a := p.awaitAppendEntries(term, s.lastIndex); a.GetCommit() != s.commitIndex {
-			t.Fatalf("commit index %d with an unacknowledged entry, want %d", a.GetCommit(), s.commitIndex)
+			t.Fatalf("AppendEntries of an unacknowledged entry has commit index %d, want %d", a.GetCommit(), s.commitIndex)
 		}
 	}
 	n.peer3.ackEntries(term, s.lastIndex+1)
@@ -234,7 +234,7 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 	for prev := uint64(5); prev > match; prev-- {
 		a := n.peer3.awaitAppendEntries(term, prev)
 		if a.GetLogTerm() != terms[prev] {
-			t.Fatalf("previous entry %d has the wrong term %d", prev, a.GetLogTerm())
+			t.Fatalf("AppendEntries after index %d has prevLogTerm %d, want %d", prev, a.GetLogTerm(), terms[prev])
 		}
 		n.peer3.rejectAppend(a, prev-1)
 	}
@@ -242,7 +242,7 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 	for i, e := range a.GetEntries()[:4] {
 		index := match + 1 + uint64(i)
 		if e.GetIndex() != index || e.GetTerm() != terms[index] || index <= 5 && string(e.GetData()) != string(entryData(index, terms[index])) {
-			t.Fatalf("node 3 was sent %v at index %d", e, index)
+			t.Fatalf("AppendEntries to node 3 has entry %v, want the leader's entry at index %d", e, index)
 		}
 	}
 	n.peer3.ackEntries(term, 6)
@@ -260,11 +260,11 @@ func TestPaperCommitNeedsCurrentTermEntry(t *testing.T) {
 	for _, index := range []uint64{2, 3} { // node 3's acks put the term-2 entries on a majority
 		n.peer3.ackEntries(term, index)
 		if s := n.raftStateOnceIdle(); s.role != leader || s.commitIndex != 1 {
-			t.Fatalf("with entry %d of term 2 on a majority it is %+v", index, s)
+			t.Fatalf("Raft state with old-term entry %d on a majority = %+v, want leader with commit index 1", index, s)
 		}
 	}
 	n.peer3.ackEntries(term, 4) // the leader's first entry of its own term
 	if s := n.raftStateOnceIdle(); s.role != leader || s.commitIndex != 4 {
-		t.Fatalf("with an entry of its own term on a majority it is %+v", s)
+		t.Fatalf("Raft state with a current-term entry on a majority = %+v, want leader with commit index 4", s)
 	}
 }

@@ -168,7 +168,7 @@ func (n *nodeUnderTest) fetchReplicaStatus() *multiraftv1.ReplicaStatus {
 	st, err := n.client.admin.NodeStatus(n.ctx, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{1}})
 	must(n.t, err)
 	if len(st.GetReplicas()) != 1 || st.GetReplicas()[0].GetFailure() != "" {
-		n.t.Fatalf("status %v", st)
+		n.t.Fatalf("NodeStatus(group 1) = %v, want one replica without a failure", st)
 	}
 	return st.GetReplicas()[0]
 }
@@ -176,7 +176,7 @@ func (n *nodeUnderTest) fetchReplicaStatus() *multiraftv1.ReplicaStatus {
 func (n *nodeUnderTest) wantRaftState(want raftState) {
 	n.t.Helper()
 	if got := n.raftStateOnceIdle(); got != want {
-		n.t.Fatalf("the real node is %+v,\n              want %+v", got, want)
+		n.t.Fatalf("Raft state of the node under test:\n got %+v\nwant %+v", got, want)
 	}
 }
 
@@ -202,7 +202,7 @@ func (n *nodeUnderTest) becomeCandidate() uint64 {
 	}
 	reply, err := n.peer2.callAppendEntries(appendEntriesArgs{term: term, prevLog: firstEntryPos, leaderCommit: 1})
 	if err != nil || reply != successReply(term) {
-		n.t.Fatalf("node 2 is not taken for the leader of term %d: %+v, %v", term, reply, err)
+		n.t.Fatalf("AppendEntries from node 2 in term %d = %+v, %v, want success", term, reply, err)
 	}
 	n.peer2.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: term})
 	return term + 1
@@ -235,15 +235,15 @@ func (n *nodeUnderTest) wantLogTerms(terms ...uint64) {
 	n.t.Helper()
 	log := n.readLog()
 	if len(log) < len(terms)+1 {
-		n.t.Fatalf("%d entries %v, want the %d of terms %v", len(log), log, len(terms), terms)
+		n.t.Fatalf("the log has %d entries %v, want %d with terms %v and then a no-op", len(log), log, len(terms), terms)
 	}
 	for i, e := range log[:len(terms)] {
 		if want := entryData(uint64(i)+2, terms[i]); e.GetIndex() != uint64(i)+2 || e.GetTerm() != terms[i] || string(e.GetData()) != string(want) {
-			n.t.Fatalf("entry %v, want %q", e, want)
+			n.t.Fatalf("log entry = %v, want index %d, term %d and data %q", e, i+2, terms[i], want)
 		}
 	}
 	if own := log[len(terms)]; own.GetTerm() <= terms[len(terms)-1] || len(own.GetData()) > 0 {
-		n.t.Fatalf("after the log comes %v, want the empty entry of a new term", own)
+		n.t.Fatalf("entry after the expected log = %v, want the no-op of a new term", own)
 	}
 }
 
@@ -264,13 +264,13 @@ func (n *nodeUnderTest) checkSentMessageInvariants() {
 				continue // a pre-vote carries a future term, which may never start
 			}
 			if e.GetTerm() < term {
-				n.t.Errorf("term %d after term %d: %v", e.GetTerm(), term, e)
+				n.t.Errorf("the node sent term %d after term %d, want terms that never decrease: %v", e.GetTerm(), term, e)
 			}
 			term = e.GetTerm()
 			for _, entry := range e.GetEntries() {
 				where := logPos{entry.GetIndex(), entry.GetTerm()}
 				if first, ok := entries[where]; ok && first != string(entry.GetData()) {
-					n.t.Errorf("two entries at %+v: %q and %q", where, first, entry.GetData())
+					n.t.Errorf("the node sent two entries at %+v with data %q and %q, want identical data", where, first, entry.GetData())
 				}
 				entries[where] = string(entry.GetData())
 			}

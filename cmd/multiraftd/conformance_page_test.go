@@ -39,7 +39,7 @@ func parseCitations(t *testing.T) map[string]paperCitation {
 			comment := strings.Join(strings.Fields(f.Doc.Text()), " ")
 			q := citationPattern.FindStringSubmatch(comment)
 			if q == nil {
-				t.Errorf("%s: the comment of %s does not begin with the place and the sentence that it tests", name, f.Name.Name)
+				t.Errorf("%s: the comment of %s has no citation, want it to start with a Raft paper section and quotation", name, f.Name.Name)
 				continue
 			}
 			all[f.Name.Name] = paperCitation{q[1], strings.TrimRight(q[2], ".")}
@@ -53,7 +53,7 @@ func TestConformanceDocListsEveryTest(t *testing.T) {
 	must(t, err)
 	want, cases := parseCitations(t), map[string]bool{}
 	if len(want) < 20 {
-		t.Fatalf("only %d conformance tests found", len(want))
+		t.Fatalf("found %d conformance tests, want at least 20", len(want))
 	}
 	for line := range strings.Lines(string(page)) {
 		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
@@ -66,19 +66,19 @@ func TestConformanceDocListsEveryTest(t *testing.T) {
 		test := strings.Trim(cells[3], "`")
 		c, ok := want[test]
 		if !ok {
-			t.Errorf("the page has %s, which is no test, or has it twice", test)
+			t.Errorf("%s has a row for unknown or already listed test %s, want one row per test", conformanceDocPath, test)
 			continue
 		}
 		delete(want, test)
 		if cells[0] == "" || cases[cells[0]] {
-			t.Errorf("%s: the case %q is empty or another's", test, cells[0])
+			t.Errorf("%s: the row for %s has case name %q, want a unique, nonempty name", conformanceDocPath, test, cells[0])
 		}
 		cases[cells[0]] = true
 		if got := (paperCitation{cells[2], cells[1]}); got != c {
-			t.Errorf("%s: the page cites\n%+v, the test cites\n%+v", test, got, c)
+			t.Errorf("%s: the row for %s cites\n%+v, want the test's citation\n%+v", conformanceDocPath, test, got, c)
 		}
 	}
 	for test, c := range want {
-		t.Errorf("the page has no row such as\n| CASE | %s | %s | `%s` |", c.sentence, c.section, test)
+		t.Errorf("%s lacks the row\n| CASE | %s | %s | `%s` |", conformanceDocPath, c.sentence, c.section, test)
 	}
 }

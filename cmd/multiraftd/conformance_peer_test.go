@@ -244,7 +244,7 @@ func (p *fakePeer) send(e *raftv1.Envelope) {
 		answer, err := stream.Recv()
 		must(p.t, err)
 		if h := answer.GetHandshake(); h.GetHeader().GetFromNode() != 1 || h.GetToNode() != p.id {
-			p.t.Fatalf("node %d was greeted with %v", p.id, answer)
+			p.t.Fatalf("handshake response = %v, want one from node 1 to node %d", answer, p.id)
 		}
 		p.stream = stream
 	}
@@ -290,7 +290,7 @@ func (p *fakePeer) awaitMessage(description string, match func(*raftv1.Envelope)
 		select {
 		case <-p.messageArrived:
 		case <-p.ctx.Done():
-			p.t.Fatalf("node %d was never sent %s", p.id, description)
+			p.t.Fatalf("node %d timed out waiting to receive %s", p.id, description)
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (p *fakePeer) sendChunks(requests ...*raftv1.InstallSnapshotRequest) (insta
 	must(p.t, err)
 	for _, req := range requests {
 		if err := stream.Send(req); err != nil && !errors.Is(err, io.EOF) {
-			p.t.Fatal(err)
+			p.t.Fatalf("Send(snapshot chunk) = %v, want nil or io.EOF", err)
 		}
 	}
 	r, err := stream.CloseAndRecv()
@@ -119,7 +119,7 @@ func (p *fakePeer) sendChunks(requests ...*raftv1.InstallSnapshotRequest) (insta
 func (p *fakePeer) sendPartialSnapshot(requests ...*raftv1.InstallSnapshotRequest) {
 	p.t.Helper()
 	if reply, err := p.sendChunks(requests...); status.Code(err) != codes.InvalidArgument {
-		p.t.Fatalf("a stream that ends before its last chunk: %+v, %v", reply, err)
+		p.t.Fatalf("InstallSnapshot without the last chunk = %+v, %v, want InvalidArgument", reply, err)
 	}
 }
 
@@ -127,7 +127,7 @@ func (p *fakePeer) wantSnapshotInstalled(s testSnapshot, chunkBytes uint64) {
 	p.t.Helper()
 	reply, err := p.installSnapshot(s, 0, chunkBytes)
 	if err != nil || reply != (installSnapshotReply{term: s.term, success: true}) {
-		p.t.Fatalf("node %d sent a snapshot: %+v, %v", p.id, reply, err)
+		p.t.Fatalf("InstallSnapshot from node %d = %+v, %v, want success in term %d", p.id, reply, err, s.term)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestPaperSnapshotStaleTermIsRejected(t *testing.T) {
 	// Send only the first chunk. The node must reject it without waiting for the rest.
 	reply, err := n.peer2.sendChunks(n.peer2.snapshotChunk(s, 0, 10))
 	if err != nil || reply != (installSnapshotReply{term: 7}) {
-		t.Fatalf("%+v, %v", reply, err)
+		t.Fatalf("InstallSnapshot in stale term 6 = %+v, %v, want a rejection in term 7", reply, err)
 	}
 	n.wantRaftState(before)
 	n.wantLogTerms(2, 2, 7)
@@ -173,18 +173,18 @@ func TestPaperSnapshotResumesOnNewStream(t *testing.T) {
 	s := newSnapshot(6, 20, 5, 5, 5)
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(s, 0, 10), n.peer2.snapshotChunk(s, 10, 20), n.peer2.snapshotChunk(s, 20, 30))
 	if reply, err := n.peer2.installSnapshot(s, 10, 10); err != nil || reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
-		t.Fatalf("a chunk that had come before: %+v, %v", reply, err)
+		t.Fatalf("InstallSnapshot at duplicate offset 10 = %+v, %v, want a rejection in term 3 with nextOffset 30", reply, err)
 	}
 	if reply, err := n.peer2.installSnapshot(s, 40, 10); err != nil || reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
-		t.Fatalf("a gap: %+v, %v", reply, err)
+		t.Fatalf("InstallSnapshot at offset 40, after a gap = %+v, %v, want a rejection in term 3 with nextOffset 30", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
 	if reply, err := n.peer2.installSnapshot(s, 30, 10); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
-		t.Fatalf("the rest: %+v, %v", reply, err)
+		t.Fatalf("InstallSnapshot resumed at offset 30 = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 20, commitIndex: 20})
 	if reply, err := n.peer2.installSnapshot(s, 0, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
-		t.Fatalf("all of it again: %+v, %v", reply, err)
+		t.Fatalf("InstallSnapshot of an installed snapshot = %+v, %v, want success in term 6", reply, err)
 	}
 }
 
@@ -197,14 +197,14 @@ func TestPaperSnapshotDiscardsOlderPartial(t *testing.T) {
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(smaller, 0, 30))
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(larger, 0, 20))
 	if reply, err := n.peer2.installSnapshot(smaller, 30, 1000); err != nil || reply != (installSnapshotReply{term: 3}) {
-		t.Fatalf("the rest of the smaller one: %+v, %v", reply, err)
+		t.Fatalf("resuming the older snapshot = %+v, %v, want a rejection in term 3 with nextOffset 0", reply, err)
 	}
 	if reply, err := n.peer2.installSnapshot(larger, 20, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
-		t.Fatalf("the rest of the larger one: %+v, %v", reply, err)
+		t.Fatalf("resuming the newer snapshot = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
 	if reply, err := n.peer2.installSnapshot(smaller, 0, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
-		t.Fatalf("the smaller one again: %+v, %v", reply, err)
+		t.Fatalf("resending the older snapshot = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
 }
@@ -233,7 +233,7 @@ func TestPaperSnapshotSetsConfiguration(t *testing.T) {
 	n.peer2.awaitAppendEntries(term, 20)
 	for _, e := range n.peer3.allReceivedMessages() {
 		if e.GetTerm() >= 6 {
-			t.Fatalf("node 3, which is no member any more, was sent %v", e)
+			t.Fatalf("node 3 received %v after the snapshot removed it, want no messages from term 6 on", e)
 		}
 	}
 }
@@ -256,12 +256,12 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 	got := <-received
 	first := got[0]
 	if first.GetTerm() != term || first.GetLeaderId() != 1 || first.GetLastIncludedIndex() < last || first.GetConfState() == nil {
-		t.Fatalf("%v", first)
+		t.Fatalf("first snapshot chunk = %v, want term %d, leader 1, a last index of at least %d and a ConfState", first, term, last)
 	}
 	var data []byte
 	for i, req := range got {
 		if req.GetOffset() != uint64(len(data)) || req.GetChecksum() != crc32.Checksum(req.GetData(), castagnoli) || req.GetDone() != (i == len(got)-1) {
-			t.Fatalf("chunk %d: offset %d, done %v, checksum %x", i, req.GetOffset(), req.GetDone(), req.GetChecksum())
+			t.Fatalf("snapshot chunk %d has offset %d, done %v, checksum %x, want offset %d, done %v and the data's CRC-32C", i, req.GetOffset(), req.GetDone(), req.GetChecksum(), len(data), i == len(got)-1)
 		}
 		data = append(data, req.GetData()...)
 	}
@@ -274,18 +274,18 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 			entries++
 			i := binary.BigEndian.Uint64(key[1:])
 			if want := first.GetLastIncludedIndex(); i > want || i <= want-4096*5/4-1 {
-				t.Fatalf("entry %d in a snapshot at %d", i, want)
+				t.Fatalf("the snapshot contains entry %d, want only indexes %d to %d", i, want-4096*5/4, want)
 			}
 			if i <= last && string(value[3:]) != string(entryData(i, 2)) {
-				t.Fatalf("entry %d is %q", i, value)
+				t.Fatalf("snapshot entry %d = %q, want data %q", i, value, entryData(i, 2))
 			}
 		case 'A', 'M':
 		default:
-			t.Fatalf("key %x", key)
+			t.Fatalf("the snapshot contains key %x, want prefix L, A or M", key)
 		}
 	}
 	if entries < 4096 {
-		t.Fatalf("%d entries", entries)
+		t.Fatalf("the snapshot contains %d log entries, want at least 4096", entries)
 	}
 	// The InstallSnapshot reply counts as an acknowledgment, so the leader resumes AppendEntries
 	// after the snapshot's last index.
@@ -298,7 +298,7 @@ func cutSnapshotKeyValue(t *testing.T, data []byte) (key, value, rest []byte) {
 	for _, field := range []*[]byte{&key, &value} {
 		size, n := binary.Uvarint(data)
 		if n <= 0 || uint64(len(data)-n) < size {
-			t.Fatal("a record that is cut off")
+			t.Fatal("the snapshot data has a truncated key-value record, want complete records")
 		}
 		*field, data = data[n:n+int(size)], data[n+int(size):]
 	}
@@ -354,11 +354,11 @@ func TestSnapshotCorruptChunkCanBeResent(t *testing.T) {
 	corrupt.Data = slices.Clone(corrupt.GetData())
 	corrupt.Data[7] ^= 1
 	if _, err := n.peer2.sendChunks(corrupt); status.Code(err) != codes.DataLoss {
-		t.Fatalf("%v, want DataLoss", err)
+		t.Fatalf("InstallSnapshot with a corrupt chunk = %v, want DataLoss", err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
 	if reply, err := n.peer2.installSnapshot(s, 20, 40); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
-		t.Fatalf("%+v, %v", reply, err)
+		t.Fatalf("InstallSnapshot resumed after a corrupt chunk = %+v, %v, want success in term 6", reply, err)
 	}
 }
 
@@ -387,13 +387,13 @@ func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 		mutate(req)
 		req.Checksum = crc32.Checksum(req.GetData(), castagnoli)
 		if _, err := n.peer2.sendChunks(req); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%s: %v, want InvalidArgument", name, err)
+			t.Errorf("invalid InstallSnapshot (%s) = %v, want InvalidArgument", name, err)
 		}
 	}
 	unknownGroup := n.peer2.snapshotChunk(whole, 0, size)
 	unknownGroup.Header.GroupId = 99
 	if _, err := n.peer2.sendChunks(unknownGroup); status.Code(err) != codes.NotFound {
-		t.Errorf("of an unknown group: %v, want NotFound", err)
+		t.Errorf("InstallSnapshot for an unknown Raft group = %v, want NotFound", err)
 	}
 	n.wantRaftState(before)
 	n.wantLogTerms(2, 2, 3)

@@ -107,7 +107,7 @@ func TestPaperVoteIgnoredWhileLeaderIsActive(t *testing.T) {
 	term := n.becomeLeader()
 	n.peer3.wantVoteReply(requestVoteArgs{term: term + 9, lastLog: logPos{9, term + 8}}, requestVoteReply{term: term})
 	if s := n.raftStateOnceIdle(); s.role != leader || s.term != term {
-		t.Fatalf("the leader of term %d was disrupted: %+v", term, s)
+		t.Fatalf("Raft state after a higher-term RequestVote = %+v, want still leader of term %d", s, term)
 	}
 }
 

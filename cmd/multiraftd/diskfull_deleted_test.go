@@ -35,24 +35,24 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 		t.Helper()
 		out, err := c.MrctlCommand(ctx, args...).CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %v: %s", args, err, out)
+			t.Fatalf("mrctl %v failed: %v: %s", args, err, out)
 		}
 		return string(out)
 	}
 	if output := ctl("topic", "delete", "a"); !strings.Contains(output, "to undo the deletion") {
-		t.Fatal(output)
+		t.Fatalf("topic delete printed %q, want a hint on undoing the deletion", output)
 	}
 	appendOneMiBRecords(ctx, t, c, "b", disk/8)
 	if output := ctl("topic", "list", "--deleted"); !strings.Contains(output, "\na ") {
-		t.Fatalf("the disk is not full yet, and these wait:\n%s", output)
+		t.Fatalf("topic list --deleted before the disk was full printed:\n%s\nwant topic a", output)
 	}
 	n, full := fillDisk(ctx, t, cl, "b", disk)
 	if !full {
-		t.Fatalf("%d more MiB stored, and the disk was never full", n)
+		t.Fatalf("appending %d more MiB succeeded, want DiskFull", n)
 	}
 	awaitDiskSpace(ctx, t, cl, dir, "b")
 	if output := ctl("topic", "list", "--deleted"); strings.Contains(output, "\na ") {
-		t.Fatalf("it is to have made room:\n%s", output)
+		t.Fatalf("topic list --deleted after the disk was full printed:\n%s\nwant topic a purged", output)
 	}
 	wantRecordsReadable(ctx, t, cl, "b", disk/8+n)
 }

@@ -60,7 +60,7 @@ func fillDisk(ctx context.Context, t *testing.T, cl *client.Client, topic string
 		case errors.Is(err, client.DiskFull):
 			return acked, true
 		default:
-			t.Fatalf("after %d records: %v", acked, err)
+			t.Fatalf("AppendOnce() after %d records = %v, want nil or DiskFull", acked, err)
 		}
 	}
 	return acked, false
@@ -80,7 +80,7 @@ func appendOneMiBRecords(ctx context.Context, t *testing.T, c *localcluster.Clus
 	t.Helper()
 	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.ClientAddrsFlagValue(), "--topic", topic, "--records", fmt.Sprint(n), "--size", fmt.Sprint(1<<20)).CombinedOutput()
 	if err != nil {
-		t.Fatalf("mrbench: %v\n%s", err, out)
+		t.Fatalf("mrbench append failed: %v\n%s", err, out)
 	}
 }
 
@@ -93,12 +93,12 @@ func wantRecordsReadable(ctx context.Context, t *testing.T, cl *client.Client, t
 	for rec, err := range r.All(ctx) {
 		must(t, err)
 		if len(rec.Value) != 1<<20 {
-			t.Fatalf("a record of %d bytes at offset %d", len(rec.Value), rec.Offset)
+			t.Fatalf("read a value of %d bytes at offset %d, want 1 MiB", len(rec.Value), rec.Offset)
 		}
 		n++
 	}
 	if n < recordsMin {
-		t.Fatalf("%d records, want at least %d", n, recordsMin)
+		t.Fatalf("read %d records from %s, want at least %d", n, topic, recordsMin)
 	}
 }
 
@@ -124,22 +124,22 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	}
 	inA, full := fillDisk(ctx, t, cl, "a", disk)
 	if !full || inA < disk/4 {
-		t.Fatalf("%d records of a MiB stored on a disk of %d MiB; full: %v", inA, disk, full)
+		t.Fatalf("appended %d MiB to a %d MiB disk (DiskFull: %v), want DiskFull after at least %d MiB", inA, disk, full, disk/4)
 	}
 	t.Logf("full after %d MiB, %d MiB are free", inA, freeBytes(t, dir)>>20)
 	for range 3 {
 		if n, full := fillDisk(ctx, t, cl, "b", 1); n != 0 || !full {
-			t.Fatal("an append got through")
+			t.Fatal("an append to a full disk succeeded, want DiskFull")
 		}
 	}
 	wantRecordsReadable(ctx, t, cl, "a", inA)
 	out, err := c.MrctlCommand(ctx, "cluster", "health").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "the disk of node 1 is nearly full") || !strings.Contains(string(out), "mrctl topic alter") {
-		t.Fatalf("health: %v, %s", err, out)
+		t.Fatalf("cluster health on a full disk = %v, want a failure with 'nearly full' and a 'topic alter' hint: %s", err, out)
 	}
 
 	if out, err = c.MrctlCommand(ctx, "topic", "alter", "a", "--retention-bytes", "64MiB").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("topic alter --retention-bytes on a full disk failed: %v: %s", err, out)
 	}
 	awaitDiskSpace(ctx, t, cl, dir, "b")
 	wantRecordsReadable(ctx, t, cl, "a", 64)
@@ -147,7 +147,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	appendOneMiBRecords(ctx, t, c, "b", disk/8)
 	inB, full := fillDisk(ctx, t, cl, "b", disk)
 	if !full {
-		t.Fatalf("%d more MiB stored, and the disk is not full", inB)
+		t.Fatalf("appending %d more MiB succeeded, want DiskFull", inB)
 	}
 	inB += disk / 8
 	t.Logf("full again after %d MiB", inB)
@@ -164,10 +164,10 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	// again.
 	more, full := fillDisk(ctx, t, cl, "b", disk)
 	if !full {
-		t.Fatalf("%d more MiB stored after the restart, and the disk is not full", more)
+		t.Fatalf("appending %d more MiB after the restart succeeded, want DiskFull", more)
 	}
 	if out, err = c.MrctlCommand(ctx, "topic", "delete", "b").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("topic delete on a full disk failed: %v: %s", err, out)
 	}
 	awaitDiskSpace(ctx, t, cl, dir, "a")
 	must(t, c.WaitHealthy(ctx))

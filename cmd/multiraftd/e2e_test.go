@@ -86,7 +86,7 @@ func mustCreateTopic(t *testing.T, ctx context.Context, cl *client.Client, name 
 	t.Helper()
 	_, ready, err := cl.CreateTopic(ctx, name, partitions, 3)
 	if err != nil || !ready {
-		t.Fatalf("creating %s: ready %v, %v", name, ready, err)
+		t.Fatalf("CreateTopic(%s) = ready %v, %v, want true, nil", name, ready, err)
 	}
 }
 
@@ -165,13 +165,13 @@ func wantRecordsInPartitionZero(ctx context.Context, t *testing.T, cl *client.Cl
 		rec, err := r.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			if i != n {
-				t.Fatalf("%d records, want %d", i, n)
+				t.Fatalf("read %d records from %s/0, want %d", i, topic, n)
 			}
 			return
 		}
 		must(t, err)
 		if want := fmt.Sprintf("record %d", i); string(rec.Value) != want || rec.Offset != int64(i) {
-			t.Fatalf("at offset %d: %q, want %q at %d", rec.Offset, rec.Value, want, i)
+			t.Fatalf("Next() = %q at offset %d, want %q at offset %d", rec.Value, rec.Offset, want, i)
 		}
 	}
 }
@@ -237,7 +237,7 @@ func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 			name := fmt.Sprintf("topic-%d", i)
 			id, _, err := cl.CreateTopic(ctx, name, 1, 3)
 			if err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("CreateTopic(%s) during a leader kill = %v, want nil", name, err)
 				return
 			}
 			mu.Lock()
@@ -257,7 +257,7 @@ func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 	topics, err := cl.ListTopics(ctx)
 	must(t, err)
 	if len(topics) != len(created) {
-		t.Fatalf("%d topics, %d were created", len(topics), len(created))
+		t.Fatalf("ListTopics() returned %d topics, want the %d created", len(topics), len(created))
 	}
 	for _, topic := range topics {
 		if created[topic.GetName()] != topic.GetTopicId() {
@@ -280,7 +280,7 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 
 	wipeAndRestart(t, c, 3)
 	if out := wantExitWithDataDirError(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
-		t.Fatalf("unexpected output from node 3:\n%s", out)
+		t.Fatalf("wiped node 3 logged:\n%s\nwant the cluster ID and an error about its missing data", out)
 	}
 	wantRecordsInPartitionZero(ctx, t, cl, "t", n)
 
@@ -288,7 +288,7 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 	// requests nor bootstrap a new cluster.
 	wipeAndRestart(t, c, 2)
 	if out := wantExitWithDataDirError(ctx, t, c, 2); !strings.Contains(out, before.GetClusterId()) {
-		t.Fatalf("unexpected output from node 2:\n%s", out)
+		t.Fatalf("wiped node 2 logged:\n%s\nwant cluster ID %s", out, before.GetClusterId())
 	}
 }
 
@@ -308,7 +308,7 @@ func wantExitWithDataDirError(ctx context.Context, t *testing.T, c *localcluster
 	code, err := c.Wait(ctx, id)
 	must(t, err)
 	if code != exitDataDirError {
-		t.Fatalf("node %d ended with %d, want %d:\n%s", id, code, exitDataDirError, c.LogTail(id))
+		t.Fatalf("node %d exited with %d, want %d:\n%s", id, code, exitDataDirError, c.LogTail(id))
 	}
 	return c.LogTail(id)
 }
@@ -348,7 +348,7 @@ func TestStartFailuresReportCause(t *testing.T) {
 			out, err := exec.CommandContext(ctx, filepath.Join(binDir, "multiraftd"), tc.args...).CombinedOutput()
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || exit.ExitCode() != tc.code || !strings.Contains(string(out), tc.want) {
-				t.Fatalf("exit %v, want %d and %q in:\n%s", err, tc.code, tc.want, out)
+				t.Fatalf("multiraftd %v = %v, want exit code %d and %q in:\n%s", tc.args, err, tc.code, tc.want, out)
 			}
 		})
 	}

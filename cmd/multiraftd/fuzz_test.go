@@ -58,13 +58,13 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 	var usage *node.UsageError
 	switch {
 	case err == nil && logger == nil:
-		t.Error("no logger")
+		t.Error("loadConfig() succeeded with a nil logger, want a logger")
 	case err == nil:
 		if err := cfg.Validate(); err != nil {
-			t.Errorf("what was loaded is not valid: %v", err)
+			t.Errorf("Validate() of a config that loadConfig accepted = %v, want nil", err)
 		}
 	case !errors.As(err, &usage) || len(usage.Faults) == 0 || strings.TrimSpace(err.Error()) == "":
-		t.Errorf("not a usage error: %v", err)
+		t.Errorf("loadConfig() = %v, want nil or a nonempty UsageError", err)
 	}
 	// Clear the fields that differ even for equal settings, so that callers can compare the
 	// results.
@@ -97,7 +97,7 @@ func FuzzConfig(f *testing.F) {
 			}
 		}
 		if _, err := s.load(t); err != nil && errors.Is(err, pflag.ErrHelp) {
-			t.Errorf("asked for help: %v", err)
+			t.Errorf("load() = %v, want no pflag.ErrHelp", err)
 		}
 	})
 }
@@ -154,7 +154,7 @@ func checkConfigSourcesAgree(t *testing.T, key, value string) {
 		}
 		got, err := s.load(t)
 		if (err == nil) != (wantErr == nil) || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s %q %s: %+v, %v, in the environment: %+v, %v", key, value, source, got, err, want, wantErr)
+			t.Errorf("load(%s %q %s) = %+v, %v, want the same as from the environment: %+v, %v", key, value, source, got, err, want, wantErr)
 		}
 	}
 }
@@ -171,11 +171,11 @@ func FuzzParseBytes(f *testing.F) {
 			return
 		}
 		if n < 1 || n > 1<<40 {
-			t.Errorf("%q is %d bytes", s, n)
+			t.Errorf("parseByteSize(%q) = %d, want 1 byte to 1 TiB", s, n)
 		}
 		for unit, bytes := range map[string]int{"": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30} {
 			if again, err := parseByteSize(strconv.Itoa(n/bytes) + unit); n%bytes == 0 && (err != nil || again != n) {
-				t.Errorf("%q is %d bytes, in %s %d, %v", s, n, unit, again, err)
+				t.Errorf("parseByteSize(%q rewritten in unit %q) = %d, %v, want %d", s, unit, again, err, n)
 			}
 		}
 	})

@@ -69,7 +69,7 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 		p := uint32(i)
 		n := end()
 		if acked := s.ackedCount(p); acked != n {
-			t.Errorf("partition %d: %d of %d records acknowledged", p, acked, n)
+			t.Errorf("partition %d acknowledged %d records during the rolling restart, want %d", p, acked, n)
 		}
 		wantNumberedRecords(ctx, t, cl, p, n)
 	}
@@ -121,11 +121,11 @@ func wantNumberedRecords(ctx context.Context, t *testing.T, cl *client.Client, p
 		rec, err := r.Next(ctx)
 		must(t, err)
 		if want := fmt.Sprintf("record %d", i); string(rec.Value) != want || rec.Offset != int64(i) {
-			t.Fatalf("partition %d at offset %d: %q, want %q at %d", partition, rec.Offset, rec.Value, want, i)
+			t.Fatalf("Next() on partition %d = %q at offset %d, want %q at offset %d", partition, rec.Value, rec.Offset, want, i)
 		}
 	}
 	if rec, err := r.Next(ctx); err == nil {
-		t.Fatalf("partition %d has more than was appended: %q", partition, rec.Value)
+		t.Fatalf("Next() on partition %d after all %d records = %q, want no more records", partition, n, rec.Value)
 	}
 }
 
@@ -136,12 +136,12 @@ func TestSIGTERMRestartTransfersLeadership(t *testing.T) {
 		code, err := c.Stop(id)
 		must(t, err)
 		if code != exitOK {
-			t.Errorf("node %d ended with %d:\n%s", id, code, c.LogTail(id))
+			t.Errorf("node %d exited with %d after SIGTERM, want exitOK:\n%s", id, code, c.LogTail(id))
 		}
 		must(t, c.Start(id))
 	})
 	if n := strings.Count(output, "leadership handed over"); n != 3 || strings.Contains(output, "not handed over") {
-		t.Errorf("%d of 3 nodes have handed over:\n%s", n, output)
+		t.Errorf("the nodes logged 'leadership handed over' %d times, want 3 and no 'not handed over':\n%s", n, output)
 	}
 	t.Logf("longest stop of appends in a rolling restart with SIGTERM: %v", stop.Round(time.Millisecond))
 }
@@ -161,7 +161,7 @@ func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 		}
 		for _, id := range ids {
 			if code, err := c.Wait(ctx, id); err != nil || code != exitOK {
-				t.Errorf("node %d ended with %d, %v:\n%s", id, code, err, c.LogTail(id))
+				t.Errorf("Wait(node %d) after SIGTERM = %d, %v, want exitOK:\n%s", id, code, err, c.LogTail(id))
 			}
 			output, n := c.LogTail(id), 0
 			last := output[max(0, strings.LastIndex(output, "leadership handed over")):]
@@ -175,12 +175,12 @@ func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 	// Allow two transfers per Raft group: a node may transfer leadership to another node before it
 	// learns that the other node is stopping too.
 	if moved := together(1, 2); moved > 2*groups {
-		t.Errorf("nodes 1 and 2 stop: %d groups were handed over %d times", groups, moved)
+		t.Errorf("stopping nodes 1 and 2 caused %d leadership transfers in %d Raft groups, want at most %d", moved, groups, 2*groups)
 	}
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
 	if moved := together(1, 2, 3); moved > 3*groups {
-		t.Errorf("all stop: %d groups were handed over %d times", groups, moved)
+		t.Errorf("stopping all nodes caused %d leadership transfers in %d Raft groups, want at most %d", moved, groups, 3*groups)
 	}
 }
 

@@ -53,12 +53,12 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 		must(t, fetches.Err())
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			if p.HighWatermark > records {
-				t.Fatalf("the partition has %d records, want %d", p.HighWatermark, records)
+				t.Fatalf("Fetch returned high watermark %d, want at most %d", p.HighWatermark, records)
 			}
 		})
 		for r := range fetches.RecordsAll() {
 			if want := fmt.Sprint("record ", next); r.Offset != next || string(r.Value) != want {
-				t.Fatalf("got %q at offset %d, want %q at offset %d", r.Value, r.Offset, want, next)
+				t.Fatalf("consumed %q at offset %d, want %q at offset %d", r.Value, r.Offset, want, next)
 			}
 			next++
 		}

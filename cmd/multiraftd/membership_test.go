@@ -62,7 +62,7 @@ func mrctlCombinedOutput(ctx context.Context, t *testing.T, c *localcluster.Clus
 	t.Helper()
 	out, err := c.MrctlCommand(ctx, args...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("mrctl %s: %v\n%s", strings.Join(args, " "), err, out)
+		t.Fatalf("mrctl %s failed: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return string(out)
 }
@@ -114,11 +114,11 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	l.waitForMoreAcks(t, 500)
 	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
 	if !strings.Contains(output, "MOVED") || !strings.Contains(output, "t/0: replicas on nodes [2 3 4]") {
-		t.Fatalf("mrctl says\n%s", output)
+		t.Fatalf("partition move printed:\n%s\nwant MOVED and replicas on nodes [2 3 4]", output)
 	}
 	output = mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
 	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") || !strings.Contains(output, "t/0: the leader is node 3") {
-		t.Fatalf("leader is node %d, want 3; mrctl output:\n%s", leader, output)
+		t.Fatalf("leader after partition move --to 3,4,2 = node %d, want node 3, and that leader and replica order in the output:\n%s", leader, output)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
 		waitForLogText(t, c, 4, stage)
@@ -127,15 +127,15 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	runMrctlExpectingExit(ctx, t, c, 1, "node", "remove", "1")
 	mrctlCombinedOutput(ctx, t, c, "partition", "transfer-leader", "t", "0", "--to", "4")
 	if leader := awaitPartitionZeroLeader(ctx, t, c, "t"); leader != 4 {
-		t.Fatalf("node %d leads", leader)
+		t.Fatalf("leader after transfer-leader = node %d, want node 4", leader)
 	}
 	output = mrctlCombinedOutput(ctx, t, c, "node", "drain", "1")
 	if !strings.Contains(output, "no replicas or leaders remain") || !strings.Contains(output, "DRAINED") {
-		t.Fatalf("mrctl says\n%s", output)
+		t.Fatalf("node drain printed:\n%s\nwant DRAINED and 'no replicas or leaders remain'", output)
 	}
 	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if slices.Contains(nodes, 1) {
-			t.Errorf("partition %d is still on %v", p, nodes)
+			t.Errorf("replicas of partition %d after the drain = %v, want none on node 1", p, nodes)
 		}
 	}
 	mrctlCombinedOutput(ctx, t, c, "node", "can-stop", "1")
@@ -148,7 +148,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	// directory and print what to do instead.
 	must(t, c.Start(1))
 	if logTail := wantExitWithDataDirError(ctx, t, c, 1); !strings.Contains(logTail, "was removed") || !strings.Contains(logTail, "--join") {
-		t.Fatalf("unexpected output from node 1:\n%s", logTail)
+		t.Fatalf("removed node 1 logged:\n%s\nwant 'was removed' and a --join hint", logTail)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 		l.waitForMoreAcks(t, 20) // give the move or drain time to start
 		must(t, killNode(c, controller))
 		if err := cmd.Wait(); err != nil {
-			t.Fatalf("round %d, controller %d killed: mrctl %v: %v\n%s", round, controller, args, err, output.String())
+			t.Fatalf("round %d: after controller %d was killed, mrctl %v failed: %v\n%s", round, controller, args, err, output.String())
 		}
 		l.waitForMoreAcks(t, 200)
 		must(t, c.Start(controller))
@@ -223,10 +223,10 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 		}
 	}
 	if must(t, lines.Err()); !why {
-		t.Error("mrctl did not print what the move is waiting for")
+		t.Error("partition move to a stopped node never printed 'waiting for node 4, which is not alive'")
 	}
 	if err := cmd.Wait(); err != nil {
-		t.Fatalf("mrctl: %v", err)
+		t.Fatalf("partition move to a temporarily stopped node failed: %v", err)
 	}
 }
 
@@ -240,16 +240,16 @@ func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	before := replicaNodes(ctx, t, c, "t")[0]
 	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", pickNewReplicaNodes(before, 5), "--no-wait")
 	if !strings.Contains(output, "MOVING") {
-		t.Fatal(output)
+		t.Fatalf("partition move --no-wait printed %q, want MOVING", output)
 	}
 	if output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--cancel"); !strings.Contains(output, "TAKEN BACK") {
-		t.Fatal(output)
+		t.Fatalf("partition move --cancel printed %q, want TAKEN BACK", output)
 	}
 	after := replicaNodes(ctx, t, c, "t")[0]
 	slices.Sort(before)
 	slices.Sort(after)
 	if !slices.Equal(after, before) {
-		t.Errorf("it is on nodes %v, and was on %v", after, before)
+		t.Errorf("replicas after the canceled move = %v, want %v", after, before)
 	}
 }
 
@@ -280,7 +280,7 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	testkit.Eventually(t, "the replacement is settled, and the partition goes back", func() bool {
 		output, err := c.MrctlCommand(ctx, "partition", "move", "t", "0", "--to", "1,2,3").CombinedOutput()
 		if err != nil && !strings.Contains(string(output), "MOVE_UNDER_WAY") {
-			t.Fatalf("%v: %s", err, output)
+			t.Fatalf("partition move back to node 3 = %v, want success or MOVE_UNDER_WAY: %s", err, output)
 		}
 		return err == nil
 	})
@@ -298,7 +298,7 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 	wipeAndRestart(t, c, 3)
 	logTail := wantExitWithDataDirError(ctx, t, c, 3)
 	if !strings.Contains(logTail, "mrctl node remove 3 --force") || !strings.Contains(logTail, "--join "+c.PeerAddr(1)) {
-		t.Fatalf("unexpected output from node 3:\n%s", logTail)
+		t.Fatalf("wiped node 3 logged:\n%s\nwant hints for 'node remove 3 --force' and --join with node 1's address", logTail)
 	}
 	var health string
 	// Node 3 sent messages to the other nodes during its failed start, and "mrctl cluster health"
@@ -308,7 +308,7 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 		return !strings.Contains(health, "still sends peer traffic to node")
 	})
 	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") || !strings.Contains(health, "--join") {
-		t.Fatalf("health says\n%s", health)
+		t.Fatalf("cluster health printed:\n%s\nwant 'node 3 is not alive' and hints for 'node remove 3 --force' and --join", health)
 	}
 	runMrctlExpectingExit(ctx, t, c, 1, "node", "remove", "3") // fails because node 3 still has replicas
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")
@@ -318,7 +318,7 @@ func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 	must(t, c.WaitHealthy(ctx))
 	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if !slices.Equal(nodes, []int{1, 2, 4}) {
-			t.Errorf("partition %d is on %v", p, nodes)
+			t.Errorf("replicas of partition %d after the rejoin = %v, want [1 2 4]", p, nodes)
 		}
 	}
 	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
@@ -338,7 +338,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	l.waitForMoreAcks(t, 200)
 	code, err := c.Stop(3)
 	if must(t, err); code != 0 {
-		t.Fatalf("node 3 ended with %d", code)
+		t.Fatalf("Stop(node 3) = exit code %d, want 0", code)
 	}
 	copied := filepath.Join(t.TempDir(), "copy")
 	must(t, os.CopyFS(copied, os.DirFS(c.DataDir(3))))
@@ -359,7 +359,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 		}
 		must(t, c.Start(3))
 		if logTail := wantExitWithDataDirError(ctx, t, c, 3); !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
-			t.Fatalf("start %d: unexpected output from node 3:\n%s", try+1, logTail)
+			t.Fatalf("start %d on a stale data directory logged:\n%s\nwant 'started from a copy' and a 'node remove 3 --force' hint", try+1, logTail)
 		}
 	}
 	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")

@@ -60,10 +60,10 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 			out, err := cmd.CombinedOutput()
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || exit.ExitCode() != exitDataDirError {
-				t.Errorf("%v, want exit %d", err, exitDataDirError)
+				t.Errorf("multiraftd start --data-dir / = %v, want exit code %d", err, exitDataDirError)
 			}
 			if want := fmt.Sprintf(`msg="memory limit applied" bytes=%d `, 512<<20); !strings.Contains(string(out), want) {
-				t.Errorf("output does not contain %q:\n%s", want, out)
+				t.Errorf("multiraftd start output lacks %q:\n%s", want, out)
 			}
 		})
 	}

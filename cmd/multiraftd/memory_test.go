@@ -15,11 +15,11 @@ func TestSetGCPercentRespectsGOGC(t *testing.T) {
 	defer debug.SetGCPercent(before)
 	t.Setenv("GOGC", "100")
 	if setGCPercent(); debug.SetGCPercent(100) != 100 {
-		t.Error("a given GOGC does not count")
+		t.Error("setGCPercent() with GOGC=100 changed the GC percent, want it left at 100")
 	}
 	t.Setenv("GOGC", "")
 	if setGCPercent(); debug.SetGCPercent(100) != gcPercent {
-		t.Error("nothing was set")
+		t.Errorf("setGCPercent() without GOGC did not set the GC percent to %d", gcPercent)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestMemoryLimitPrecedence(t *testing.T) {
 		debug.SetMemoryLimit(test.given)
 		memory := applyMemoryLimit(test.set, func() (uint64, error) { return test.found, test.err }, slog.New(slog.DiscardHandler))
 		if heap := debug.SetMemoryLimit(-1); memory != test.memory || heap != test.heap {
-			t.Errorf("%s: a node of %d bytes with %d of heap, want %d and %d", name, memory, heap, test.memory, test.heap)
+			t.Errorf("%s: applyMemoryLimit() = %d bytes with heap limit %d, want %d and %d", name, memory, heap, test.memory, test.heap)
 		}
 	}
 }

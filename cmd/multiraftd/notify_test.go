@@ -50,7 +50,7 @@ func awaitNotification(ctx context.Context, t *testing.T, notifications <-chan s
 				return all
 			}
 		case <-ctx.Done():
-			t.Fatalf("no notification starts with %q, got %q", prefix, all)
+			t.Fatalf("received systemd notifications %q before the timeout, want one that starts with %q", all, prefix)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestSystemdNotificationSequence(t *testing.T) {
 	awaitNotification(ctx, t, notifications, "STATUS=starting")
 	for _, s := range awaitNotification(ctx, t, notifications, "STATUS=not ready yet: ") {
 		if strings.HasPrefix(s, "READY=1") {
-			t.Fatal("ready without a leader")
+			t.Fatal("the node sent READY=1 without a leader, want it to wait for one")
 		}
 	}
 	must(t, os.Unsetenv("NOTIFY_SOCKET")) // only node 1 may send notifications, not node 2
@@ -80,7 +80,7 @@ func TestSystemdNotificationSequence(t *testing.T) {
 	code, err := c.Stop(1)
 	must(t, err)
 	if code != exitOK {
-		t.Errorf("ended with %d:\n%s", code, c.LogTail(1))
+		t.Errorf("Stop(node 1) = exit code %d, want exitOK:\n%s", code, c.LogTail(1))
 	}
 	awaitNotification(ctx, t, notifications, "STOPPING=1")
 }
@@ -102,7 +102,7 @@ func TestWatchdogPingsOnlyOnProgress(t *testing.T) {
 	close(failed)
 	<-ended
 	if pings != 3 {
-		t.Errorf("fed %d times, want 3", pings)
+		t.Errorf("pingWatchdog() sent %d pings, want 3, one per tick with progress", pings)
 	}
 }
 
@@ -111,6 +111,6 @@ func TestSystemdStatusIsOneLine(t *testing.T) {
 	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(state string) (bool, error) { got = state; return true, nil }}
 	s.notifyNotReadyReason(errors.Join(context.DeadlineExceeded, errors.New("READY=1")))
 	if want := "STATUS=not ready yet: context deadline exceeded READY=1"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("notifyNotReadyReason() sent %q, want %q", got, want)
 	}
 }

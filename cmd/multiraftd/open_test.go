@@ -19,7 +19,7 @@ func TestConfigEditPreservesComments(t *testing.T) {
 	must(t, text.setKey("node-id", "3"))
 	want := "# mine\n# bootstrap:\n#   - 1=a:1\n# - 2=b:1\n# where\nrack: r2\nhttp-addr: \"\"\nnode-id: \"3\""
 	if got := strings.Join(text, "\n"); got != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
+		t.Errorf("config file after the edits:\n%s\nwant:\n%s", got, want)
 	}
 }
 
@@ -53,7 +53,7 @@ func runWithStdin(t *testing.T, stdin string, args ...string) (output string, er
 func wantErrorContaining(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%v, want a refusal with %q", err, want)
+		t.Errorf("the command returned %v, want an error containing %q", err, want)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 	must(t, err)
 	secret := filepath.Join(filepath.Dir(first), "join", "machine-2.example")
 	if !strings.Contains(output, "ssh machine-2.example multiraftd join < "+secret+"\n") && os.Getenv("SUDO_USER") == "" {
-		t.Errorf("it prints no line to type:\n%s", output)
+		t.Errorf("multiraftd open printed:\n%s\nwant an ssh command that runs multiraftd join < %s", output, secret)
 	}
 	invitation, err := os.ReadFile(secret)
 	must(t, err)
@@ -96,11 +96,11 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 	must(t, err)
 	for key, want := range map[string]string{"join": "127.0.0.1:" + port, "bootstrap": "", "node-id": "0", "advertise-peer": "machine-2.example:7081", "peer-addr": ":7081"} {
 		if got := e.Text(key); got != want {
-			t.Errorf("%s is %q, want %q", key, got, want)
+			t.Errorf("setting %s after multiraftd join = %q, want %q", key, got, want)
 		}
 	}
 	if data := e.Text("data-dir"); pathExists(data) || !pathExists(data+"-before-join") {
-		t.Error("what the node had stored by itself is not aside")
+		t.Errorf("multiraftd join did not rename the data directory %s to %[1]s-before-join", data)
 	}
 	_, err = runWithStdin(t, string(invitation), "join", "--config", second)
 	wantErrorContaining(t, err, "already advertises the peer address")
@@ -124,6 +124,6 @@ func TestRemoteAccessUsesExternalCA(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(file), "join", "machine-2.example"))
 	must(t, err)
 	if want := `{"host":"machine-2.example","join":"machine-1.example:7081"}` + "\n"; string(text) != want {
-		t.Errorf("the invitation is %s, want %s", text, want)
+		t.Errorf("multiraftd open wrote the join file %s, want %s", text, want)
 	}
 }

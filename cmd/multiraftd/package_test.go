@@ -37,7 +37,7 @@ func generatePackagedConfig(t *testing.T) []byte {
 		key, _, _ := strings.Cut(strings.TrimPrefix(line, commentPrefix), ":")
 		usage := strings.ReplaceAll(findSetting(key).flagUsage, "`", "")
 		if usage == "" {
-			t.Fatalf("%s is no setting", key)
+			t.Fatalf("packagedConfigSettings lists %q, want a known setting with usage text", key)
 		}
 		fmt.Fprintf(b, "\n# %s\n%s\n", flagUsageToSentence(usage), line)
 	}

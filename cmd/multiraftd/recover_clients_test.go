@@ -49,7 +49,7 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 	wantRange := func(value string, from, to int) {
 		for i := from; i < to; i++ {
 			if r, err := reader.Next(ctx); err != nil || string(r.Value) != fmt.Sprint(value, i) {
-				t.Fatalf("read %q at offset %d, want %s%d: %v", r.Value, r.Offset, value, i, err)
+				t.Fatalf("Next() = %q at offset %d, %v, want %s%d", r.Value, r.Offset, err, value, i)
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 	appendRange("new", 3, 10)
 	wantRange("new", 3, 10)
 	if _, err := backup.Backup(ctx, cl, options); !errors.Is(err, backup.ErrShorter) {
-		t.Errorf("adding to the backup from before the recovery: %v", err)
+		t.Errorf("incremental Backup() after a recovery lost records = %v, want ErrShorter", err)
 	}
 	options.Dir += "-new"
 	for range 2 {

@@ -42,7 +42,7 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 	deleteKeyAndAwaitCompaction(ctx, t, cl)
 	deleteKeyAndAwaitCompaction(ctx, t, cl)
 	if _, err := backup.Backup(ctx, cl, options); !errors.Is(err, backup.ErrShorter) {
-		t.Errorf("adding to the backup from before the recovery: %v", err)
+		t.Errorf("incremental Backup() after a recovery lost records = %v, want ErrShorter", err)
 	}
 	options.Dir += "-new"
 	for range 2 {
@@ -51,7 +51,7 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 		deleteKeyAndAwaitCompaction(ctx, t, cl)
 	}
 	if out := mrctlStdout(ctx, t, c, "backup", "rehearse", options.Dir, "--work-dir", t.TempDir(), "-o", "json"); !strings.Contains(out, `"records":1,`) {
-		t.Errorf("test restore of the new backup: %s", out)
+		t.Errorf("backup rehearse of the new backup printed %s, want 1 record", out)
 	}
 }
 

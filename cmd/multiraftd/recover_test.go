@@ -28,7 +28,7 @@ func runRecover(ctx context.Context, t *testing.T, c *localcluster.Cluster, code
 	cmd.Dir = filepath.Dir(c.DataDir(1))
 	out, err := cmd.CombinedOutput()
 	if got := cmd.ProcessState.ExitCode(); got != code {
-		t.Fatalf("multiraftd recover %s: exit %d, not %d, %v\n%s", strings.Join(args, " "), got, code, err, out)
+		t.Fatalf("multiraftd recover %s exited with %d (%v), want %d\n%s", strings.Join(args, " "), got, err, code, out)
 	}
 	return string(out)
 }
@@ -46,7 +46,7 @@ func lastSuggestedCommandArgs(t *testing.T, output, subcommand string) []string 
 		}
 	}
 	if last == nil {
-		t.Fatalf("it prints no line with multiraftd %s:\n%s", subcommand, output)
+		t.Fatalf("multiraftd recover printed:\n%s\nwant a suggested 'multiraftd %s' command", output, subcommand)
 	}
 	return last
 }
@@ -113,7 +113,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	before := hashFiles(t, c.DataDir(1))
 	report := runRecover(ctx, t, c, 0, "--data-dir", c.DataDir(1))
 	if after := hashFiles(t, c.DataDir(1)); !maps.Equal(before, after) {
-		t.Error("the report has changed the disk")
+		t.Error("multiraftd recover without --apply modified the data directory, want it unchanged")
 	}
 	applied := runRecover(ctx, t, c, 0, lastSuggestedCommandArgs(t, report, "recover")...)
 	t.Logf("%s%s", report, applied)
@@ -123,7 +123,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	for p := range 2 {
 		got := mrctlCombinedOutput(ctx, t, c, "read", "orders", "--partition", fmt.Sprint(p), "--from", "start", "--to", "end")
 		if strings.Count(got, "before") != 10 || strings.Count(got, "after") != 10 {
-			t.Errorf("partition %d has\n%s", p, got)
+			t.Errorf("read of partition %d printed:\n%s\nwant 10 records from before the recovery and 10 from after", p, got)
 		}
 	}
 
@@ -139,7 +139,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	}
 	for _, id := range []int{2, 3} {
 		if code, err := c.Wait(ctx, id); code != exitDataDirError || err != nil || !strings.Contains(c.LogTail(id), "must not be started again") {
-			t.Errorf("node %d came back on its old disk and ended with %d, %v:\n%s", id, code, err, c.LogTail(id))
+			t.Errorf("lost node %d, restarted on its old disk, exited with %d, %v, want exitDataDirError with 'must not be started again':\n%s", id, code, err, c.LogTail(id))
 		}
 	}
 	wantExcludedNodeFailsToStart(ctx, t, c)
@@ -167,7 +167,7 @@ func wantExcludedNodeFailsToStart(ctx context.Context, t *testing.T, c *localclu
 	_, err := c.Stop(1)
 	must(t, errors.Join(err, c.Start(2)))
 	if code, err := c.Wait(ctx, 2); code != exitDataDirError || err != nil || !strings.Contains(c.LogTail(2), "EXCLUDED-BY-RECOVERY") {
-		t.Errorf("node 2 exited with %d, %v:\n%s", code, err, c.LogTail(2))
+		t.Errorf("excluded node 2 exited with %d, %v, want exitDataDirError with EXCLUDED-BY-RECOVERY:\n%s", code, err, c.LogTail(2))
 	}
 	must(t, c.Start(1))
 }
@@ -214,7 +214,7 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 	refused(exitDataDirError, "is listed as lost but also has a report", "--data-dir", one, "--reports", "two.json", "--lost", "2,3")
 	refused(exitUsage, "not a report written by multiraftd recover", "--data-dir", one, "--reports", c.DataDir(1)+".log")
 	if after := hashFiles(t, one); !maps.Equal(before, after) {
-		t.Error("what was refused has changed the disk")
+		t.Error("a refused multiraftd recover modified the data directory, want it unchanged")
 	}
 	must(t, c.Start(1))
 	must(t, c.Start(2))

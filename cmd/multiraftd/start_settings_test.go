@@ -32,17 +32,17 @@ func TestStartCommandsOmitSecrets(t *testing.T) {
 	e["config"], e["log-level"] = settingValue{filepath.Join(t.TempDir(), "node.yaml"), flagSourceLabel("config")}, settingValue{"warn", "node.yaml:1"}
 	text, err := e.encodeStartSettings()
 	if err != nil || strings.Contains(text, "hunter2") {
-		t.Fatalf("recorded %s, %v", text, err)
+		t.Fatalf("encodeStartSettings() = %s, %v, want settings without the secret hunter2", text, err)
 	}
 	const envVars = "[MULTIRAFT_OTLP_ENDPOINT MULTIRAFT_OAUTH_KEYS MULTIRAFT_PASSWORD]"
 	s := decodeStartSettings(text)
 	if got := fmt.Sprint(s.restartCommand("/my data")); got != "multiraftd start --data-dir '/my data' --node-id 1 --http-addr '' --kafka-addr 'a.test:1,a.test:2' --kafka-auto-create=false "+
 		`--rack "$(printf 'it\047s\012here')" --log-level warn --user root --insecure`+envVars {
-		t.Errorf("restart: %s", got)
+		t.Errorf("restartCommand() = %s, want the settings as shell-quoted flags and the secrets as variables %s", got, envVars)
 	}
 	if got := fmt.Sprint(s.replacementNodeCommand("[::1]:1")); got != "multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr 'HOST:PORT,HOST:PORT' --kafka-auto-create=false "+
 		"--rack RACK --log-level warn --user root --insecure --join '[::1]:1'"+envVars {
-		t.Errorf("replacement: %s", got)
+		t.Errorf("replacementNodeCommand() = %s, want placeholders for per-node settings, --join and the variables %s", got, envVars)
 	}
 }
 
@@ -51,7 +51,7 @@ func FuzzStartSettings(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if s := decodeStartSettings(text); s != nil {
 			if command, _ := s.replacementNodeCommand("a:1"); !strings.HasPrefix(command, "multiraftd start ") {
-				t.Error(command)
+				t.Errorf("replacementNodeCommand() = %q, want prefix 'multiraftd start '", command)
 			}
 		}
 	})
@@ -107,7 +107,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	code, stdout, stderr := runCommand(t, "recover", "--data-dir", dataDir, "--lost", "2", "--apply")
 	lines := suggestedCommandPattern.FindAllString(stdout, -1)
 	if code != exitOK || len(lines) != 2 || !strings.Contains(lines[0], " --config ") || !strings.Contains(stdout, "mrctl cert node DIR any") {
-		t.Fatalf("exit %d\n%s%s", code, stdout, stderr)
+		t.Fatalf("recover --apply exited with %d, want exitOK, 2 suggested commands (the first with --config) and a 'mrctl cert node' hint:\n%s%s", code, stdout, stderr)
 	}
 	t.Log(stdout)
 	_, awaitOne = startInShell(t, t.TempDir(), lines[0], http1)
@@ -134,7 +134,7 @@ func verifyConfigCheckOnLiveNode(t *testing.T, dataDir, ownAddr, otherAddr strin
 	t.Helper()
 	for arg, want := range map[string]string{"--node-id=1": "ok\n", "--node-id=2": "belongs to node 1", "--http-addr=" + otherAddr: "already in use"} {
 		if _, stdout, stderr := runCommand(t, "config", "check", "--data-dir", dataDir, "--client-addr=127.0.0.1:0", "--peer-addr", ownAddr, arg); !strings.Contains(stdout+stderr, want) {
-			t.Errorf("config check %s: %s%s", arg, stdout, stderr)
+			t.Errorf("config check %s on a running node printed %q, want it to contain %q", arg, stdout+stderr, want)
 		}
 	}
 }

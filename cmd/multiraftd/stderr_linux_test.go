@@ -32,7 +32,7 @@ func newFullPipe(t *testing.T) (r, w *os.File) {
 	must(t, err)
 	must(t, w.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
 	if _, err := w.Write(make([]byte, 2*stderrPipeBytes)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("filling a pipe: %v", err)
+		t.Fatalf("Write() of twice the pipe's capacity = %v, want ErrDeadlineExceeded", err)
 	}
 	return r, w
 }
@@ -77,7 +77,7 @@ func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 			}
 			must(t, cmd.Process.Signal(syscall.SIGTERM))
 			if err := cmd.Wait(); err != nil {
-				t.Errorf("after SIGTERM: %v", err)
+				t.Errorf("Wait() after SIGTERM = %v, want exit code 0", err)
 			}
 		})
 	}
@@ -100,10 +100,10 @@ func TestCrashExitsDespiteFullStderr(t *testing.T) {
 			must(t, cmd.Process.Signal(signal))
 			var exit *exec.ExitError
 			if err := cmd.Wait(); !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGABRT {
-				t.Errorf("after %v: %v, want an end by SIGABRT", signal, err)
+				t.Errorf("Wait() after signal %q = %v, want termination by SIGABRT", signal, err)
 			}
 			if ctx.Err() != nil {
-				t.Error("it had to be killed")
+				t.Errorf("the node ran until the test timeout after signal %q, want it to exit by itself", signal)
 			}
 		})
 	}

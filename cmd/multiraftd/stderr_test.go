@@ -43,14 +43,14 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 	q := newStderrQueue(v)
 	logger, problems := newLogger(q, "error", "json")
 	if len(problems) > 0 {
-		t.Fatal(problems)
+		t.Fatalf("newLogger() reported %v, want no problems", problems)
 	}
 	padding, lines := strings.Repeat("x", 1000), 0
 	for ; droppedLinesCounter(q)() < 3; lines++ {
 		logger.Error("line", "n", lines, "padding", padding)
 	}
 	if most := stderrQueueBytesMax / len(padding); lines < most/2 || lines > most {
-		t.Errorf("%d lines until three were lost, want somewhat below %d", lines, most)
+		t.Errorf("logged %d lines before the queue had dropped 3, want %d to %d", lines, most/2, most)
 	}
 	close(v.unblock)
 	<-v.dropNoticeWritten
@@ -58,13 +58,13 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 	q.close(e2eTimeout)
 	all := v.lines()
 	if len(all) != lines-3+2 {
-		t.Fatalf("%d lines were written, want %d, the notice and the last", len(all), lines-3)
+		t.Fatalf("the queue wrote %d lines, want %d plus the drop notice and the final line", len(all), lines-3)
 	}
 	if notice := all[len(all)-2]; !strings.HasPrefix(notice, "{") || !strings.Contains(notice, `"lines":3`) {
-		t.Errorf("got notice %s, want a count of 3 dropped lines", notice)
+		t.Errorf("drop notice = %s, want JSON with a count of 3 lines", notice)
 	}
 	if last := all[len(all)-1]; !strings.Contains(last, fmt.Sprintf(`"n":%d`, lines)) {
-		t.Errorf("the last line is %s", last)
+		t.Errorf("last line written = %s, want line n=%d, logged after the drop notice", last, lines)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestStderrQueueResumesAfterWriteError(t *testing.T) {
 	}
 	q.close(e2eTimeout)
 	if all := v.lines(); len(all) != 2 || all[0] != "multiraftd: 2 "+droppedLinesMessage || all[1] != "line 2" || droppedLinesCounter(q)() != 2 {
-		t.Errorf("two lines had no reader, %d are counted, and the next one reads %q", droppedLinesCounter(q)(), all)
+		t.Errorf("after write errors, the queue dropped %d lines and wrote %q, want 2 dropped, then the drop notice and 'line 2'", droppedLinesCounter(q)(), all)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestStderrQueueCloseTimesOut(t *testing.T) {
 	q.close(time.Millisecond)
 	fmt.Fprintln(q, "too late")
 	if droppedLinesCounter(q)() != 1 {
-		t.Errorf("%d lines are lost after the end, want 1", droppedLinesCounter(q)())
+		t.Errorf("dropped lines after a write to the closed queue = %d, want 1", droppedLinesCounter(q)())
 	}
 	close(v.unblock)
 	<-q.writerDone
@@ -110,7 +110,7 @@ func TestGRPCLoggerHonorsEnvironment(t *testing.T) {
 		l.Warning("a warning")
 		l.Errorf("an error: %s", "x")
 		if got := regexp.MustCompile(`(?m)^[0-9/]+ [0-9:]+ `).ReplaceAllString(output.String(), ""); got != test.want {
-			t.Errorf("level %q, formatter %q: got %q, want %q", test.level, test.formatter, got, test.want)
+			t.Errorf("the gRPC logger with level %q and formatter %q wrote %q, want %q", test.level, test.formatter, got, test.want)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestStorageFailureIsLiveButNotReady(t *testing.T) {
 		text, err := io.ReadAll(resp.Body)
 		must(t, errors.Join(err, resp.Body.Close()))
 		if resp.StatusCode != want.status || !strings.Contains(string(text), want.text) {
-			t.Errorf("%s: %d %s", path, resp.StatusCode, text)
+			t.Errorf("GET %s after a storage failure = %d %q, want %d with %q", path, resp.StatusCode, text, want.status, want.text)
 		}
 	}
 	cancel()
@@ -40,7 +40,7 @@ func TestConfigValidatesShutdownWait(t *testing.T) {
 		settings["shutdown-wait"] = settingValue{text, sourceDefault}
 		_, _, problems := buildConfig(settings, io.Discard)
 		if strings.Contains(strings.Join(problems, "; "), "--shutdown-wait") == isValid {
-			t.Errorf("%s: %v", text, problems)
+			t.Errorf("buildConfig(--shutdown-wait %s) reported %v, want a --shutdown-wait error: %t", text, problems, !isValid)
 		}
 	}
 }

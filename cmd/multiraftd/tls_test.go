@@ -38,7 +38,7 @@ func newTestCA(ctx context.Context, t *testing.T) *testCA {
 func (o *testCA) runCertCommand(args ...string) {
 	o.t.Helper()
 	if out, err := exec.CommandContext(o.ctx, filepath.Join(binDir, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
-		o.t.Fatalf("mrctl cert %v: %v\n%s", args, err, out)
+		o.t.Fatalf("mrctl cert %v failed: %v\n%s", args, err, out)
 	}
 }
 
@@ -113,7 +113,7 @@ func (o *testCA) openTLSClient(c *localcluster.Cluster, addr string) *client.Cli
 	o.t.Helper()
 	cfg, problems := tlsfiles.ForClient(tlsfiles.Paths{Cert: o.filePath("client-test.crt"), Key: o.filePath("client-test.key"), CA: o.filePath("ca.crt")}, "")
 	if len(problems) > 0 {
-		o.t.Fatal(problems)
+		o.t.Fatalf("tlsfiles.ForClient() reported %v, want no problems", problems)
 	}
 	cl, err := client.Open(client.Config{Addrs: strings.Split(addr, ","), TLS: cfg})
 	must(o.t, err)
@@ -149,7 +149,7 @@ func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 		// Read through each node to test forwarding over TLS. Every node forwards Describe to the
 		// leader. Node 4 has no replica, so it forwards all requests.
 		if out := mrctlCombinedOutput(ctx, t, c, "read", "t", "--from", "start", "--to", "end", "--addr", c.ClientAddr(id)); strings.Count(out, "record ") != n {
-			t.Errorf("node %d gives %d records, want %d", id, strings.Count(out, "record "), n)
+			t.Errorf("read through node %d returned %d records, want %d", id, strings.Count(out, "record "), n)
 		}
 	}
 	must(t, killNode(c, leader))
@@ -204,7 +204,7 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 				code, err := c.Wait(ctx, 3)
 				must(t, err)
 				if code != tc.code || !strings.Contains(c.LogTail(3), tc.words) {
-					t.Errorf("it ended with %d, want %d and %q:\n%s", code, tc.code, tc.words, c.LogTail(3))
+					t.Errorf("node 3 exited with %d, want %d and %q in its log:\n%s", code, tc.code, tc.words, c.LogTail(3))
 				}
 			} else {
 				waitForLogText(t, c, 3, tc.words)
@@ -257,7 +257,7 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	l.waitForMoreAcks(t, 200) // existing connections keep working
 	for _, id := range []int{1, 3} {
 		if out := scrapeMetrics(ctx, t, c.HTTPAddr(id)); !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
-			t.Errorf("node %d has noticed nothing:\n%s", id, c.LogTail(id))
+			t.Errorf("node %d counted no peer reload in multiraft_tls_reloads_total after the rotation, want at least 1:\n%s", id, c.LogTail(id))
 		}
 	}
 	// An invalid certificate file is ignored, and the error is logged only once.
@@ -267,7 +267,7 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	}
 	// The client and peer listeners use the same certificate file, and each may log the error once.
 	if n := strings.Count(c.LogTail(1), "node-1.crt: the file contains no certificate"); n < 1 || n > 2 {
-		t.Errorf("logged %d times, want 1 or 2:\n%s", n, c.LogTail(1))
+		t.Errorf("node 1 logged the invalid certificate file %d times, want 1 or 2:\n%s", n, c.LogTail(1))
 	}
 	l.stopAndCountAcked(t)
 }

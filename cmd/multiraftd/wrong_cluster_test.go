@@ -37,7 +37,7 @@ func startMrctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, stdi
 func (r *mrctlProcess) readLine(t *testing.T) string {
 	t.Helper()
 	if !r.lines.Scan() {
-		t.Fatalf("%v has ended: %v\n%s", r.cmd.Args, r.cmd.Wait(), r.stderr.String())
+		t.Fatalf("%v exited (%v), want another line of output\n%s", r.cmd.Args, r.cmd.Wait(), r.stderr.String())
 	}
 	return r.lines.Text()
 }
@@ -47,11 +47,11 @@ func (r *mrctlProcess) readLine(t *testing.T) string {
 func (r *mrctlProcess) wantFailure(t *testing.T, wantTexts ...string) {
 	t.Helper()
 	for r.lines.Scan() {
-		t.Errorf("%v printed an unexpected line: %s", r.cmd.Args, r.lines.Text())
+		t.Errorf("%v printed %q, want no more output", r.cmd.Args, r.lines.Text())
 	}
 	var exit *exec.ExitError
 	if err := r.cmd.Wait(); !errors.As(err, &exit) || exit.ExitCode() != 1 {
-		t.Errorf("%v: %v, want exit 1\n%s", r.cmd.Args, err, r.stderr.String())
+		t.Errorf("%v exited with %v, want exit code 1\n%s", r.cmd.Args, err, r.stderr.String())
 	}
 	for _, w := range wantTexts {
 		if !strings.Contains(r.stderr.String(), w) {
@@ -73,7 +73,7 @@ func restartAsDifferentCluster(ctx context.Context, t *testing.T, c *localcluste
 		// If there is no saved directory to restore, the nodes start empty and bootstrap a new
 		// cluster.
 		if err := os.Rename(c.DataDir(id)+restoreSuffix, c.DataDir(id)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			t.Fatal(err)
+			t.Fatalf("Rename(saved data directory of node %d) = %v, want nil or ErrNotExist", id, err)
 		}
 	}
 	must(t, c.StartAll())
@@ -106,10 +106,10 @@ func TestClientsFailWhenClusterIsReplaced(t *testing.T) {
 		_, err := fmt.Fprintln(orders, order)
 		must(t, err)
 		if receipt := producer.readLine(t); !strings.HasPrefix(receipt, fmt.Sprintf("0\t%d\t1\t", i)) {
-			t.Fatalf("%s is acknowledged with %q", order, receipt)
+			t.Fatalf("append of %q printed receipt %q, want 1 record at offset %d of partition 0", order, receipt, i)
 		}
 		if got := follower.readLine(t); got != order {
-			t.Fatalf("%q follows, want %q", got, order)
+			t.Fatalf("read --follow printed %q, want %q", got, order)
 		}
 	}
 
