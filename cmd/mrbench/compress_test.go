@@ -9,10 +9,10 @@ func TestVerifyWorksWithCompression(t *testing.T) {
 	cluster := startCluster(t)
 	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 5000 --size 200 --clients 2 --window 4000 --verify --compress zstd", exitOK)
 	if r.Verification.AckedRecords != 5000 || r.Verification.failed() || !r.Workload.TextPayload || r.Workload.Compression != "zstd" {
-		t.Errorf("%+v, %+v", r.Verification, r.Workload)
+		t.Errorf("append --compress zstd: verification %+v, workload %+v, want 5000 verified records with a zstd text payload", r.Verification, r.Workload)
 	}
 	if n := cluster.Compressed("t", 0); n == 0 {
-		t.Error("nothing is compressed")
+		t.Error("append --compress zstd stored no compressed batch, want at least one")
 	}
 }
 
@@ -21,7 +21,7 @@ func TestAppendRejectsUnsupportedCompression(t *testing.T) {
 	cluster.SetPlainOnly(true)
 	for line, want := range map[string]int{"--compress lz4": exitFailed, "--compress brotli": exitUsage} {
 		if code, _, errs := runBench(t, cluster, "append --topic t --create --partitions 1 --records 10 "+line); code != want || !strings.Contains(errs, "--compress") {
-			t.Errorf("%s: exit %d, %s", line, code, errs)
+			t.Errorf("append %s: exit code %d, stderr %q, want %d and an error naming --compress", line, code, errs, want)
 		}
 	}
 }

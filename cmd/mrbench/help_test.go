@@ -24,7 +24,7 @@ func TestHelpExamples(t *testing.T) {
 				continue
 			}
 			if err := validateExampleCommandLine(words); err != nil {
-				t.Errorf("%s: %v", strings.Join(words, " "), err)
+				t.Errorf("parsing the example %q failed: %v", strings.Join(words, " "), err)
 			}
 		}
 	}

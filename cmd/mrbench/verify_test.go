@@ -30,7 +30,7 @@ func verifyRecords(p *load.Payload, records []client.Record, failedSequences loa
 func TestVerifyPassesWhenAllRecordsStored(t *testing.T) {
 	p := load.NewPayload(1, 40)
 	if v := verifyRecords(p, makeStoredRecords(p, 100), nil); v.failed() || v.AckedRecords != 200 || v.FirstProblem != "" {
-		t.Errorf("%+v", v)
+		t.Errorf("verifyRecords(all stored) = %+v, want 200 acknowledged records and no problems", v)
 	}
 }
 
@@ -79,10 +79,10 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 		v := verifyRecords(p, c.damage(makeStoredRecords(p, 100)), nil)
 		c.want.AckedRecords, c.want.FirstProblem = 200, v.FirstProblem
 		if *v != c.want {
-			t.Errorf("%s: %+v, want %+v", name, *v, c.want)
+			t.Errorf("verifyRecords(%s) = %+v, want %+v", name, *v, c.want)
 		}
 		if v.failed() != (v.FirstProblem != "") {
-			t.Errorf("%s: failed %v, example %q", name, v.failed(), v.FirstProblem)
+			t.Errorf("verifyRecords(%s) = failed %v, FirstProblem %q, want FirstProblem set exactly on failure", name, v.failed(), v.FirstProblem)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestCheckerAllowsUnacknowledgedRecords(t *testing.T) {
 	// 98 was stored anyway, and the slice leaves out record 99.
 	v := verifyRecords(p, makeStoredRecords(p, 100)[:199], refused)
 	if v.failed() || v.AckedRecords != 198 || v.FailedButStoredRecords != 1 {
-		t.Errorf("%+v", v)
+		t.Errorf("verifyRecords() with 2 failed appends = %+v, want success, 198 acknowledged and 1 failed but stored", v)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestVerifyAllowsGapsOfCompactedTopic(t *testing.T) {
 		read := &countingSink{}
 		read.records.Store(3)
 		if err := j.verifyConsumedRecordCount(read, false); (err == nil) != isCompacted {
-			t.Errorf("3 records at 10 offsets, compacted %v: %v", isCompacted, err)
+			t.Errorf("verifyConsumedRecordCount(3 records in 10 offsets, compacted %v) = %v, want nil exactly when compacted", isCompacted, err)
 		}
 	}
 }

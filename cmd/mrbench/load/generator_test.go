@@ -86,14 +86,14 @@ func newTestGenerator(window int, records uint64) *Generator {
 func TestGeneratorLimitsInFlightRecords(t *testing.T) {
 	for _, size := range []int{1, 7, 64} {
 		g := newTestGenerator(size, 5000)
-		g.onFailure = func(err error) { t.Error(err) }
+		g.onFailure = func(err error) { t.Errorf("the generator reported %v, want no failures", err) }
 		p := newFakeProducer(g.CompleteOldestRecords, nil)
 		g.run(t.Context(), p)
 		if p.maxInFlight > size || p.maxInFlight == 0 {
-			t.Errorf("window %d: %d in flight", size, p.maxInFlight)
+			t.Errorf("run() had a peak of %d records in flight, want 1 to the window size %d", p.maxInFlight, size)
 		}
 		if g.appendedRecordCount != 5000 || g.ackedRecordCount.Load() != 5000 || g.latencyHistogram.sampleCount != 5000 || g.ackedBatchCount == 0 {
-			t.Errorf("window %d: appended %d, acknowledged %d, %d latencies", size, g.appendedRecordCount, g.ackedRecordCount.Load(), g.latencyHistogram.sampleCount)
+			t.Errorf("run() with window %d: %d appended, %d acknowledged, %d latency samples, %d batches, want 5000 of the first three and at least 1 batch", size, g.appendedRecordCount, g.ackedRecordCount.Load(), g.latencyHistogram.sampleCount, g.ackedBatchCount)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func TestGeneratorTracksFailedRecords(t *testing.T) {
 	g.onFailure = func(error) { failures++ }
 	g.run(t.Context(), newFakeProducer(g.CompleteOldestRecords, errors.New("invalid batch")))
 	if g.failedSequences.count() != 100 || g.ackedRecordCount.Load() != 0 || failures == 0 {
-		t.Errorf("%d refused, %d acknowledged, %d failures", g.failedSequences.count(), g.ackedRecordCount.Load(), failures)
+		t.Errorf("run() with a failing producer: %d records failed, %d acknowledged, %d onFailure calls, want 100, 0 and at least 1", g.failedSequences.count(), g.ackedRecordCount.Load(), failures)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestGeneratorCancelWithFullWindow(t *testing.T) {
 	}()
 	g.run(ctx, p)
 	if g.appendedRecordCount != 4 || !p.closed {
-		t.Errorf("%d appended, closed %v", g.appendedRecordCount, p.closed)
+		t.Errorf("canceled run() appended %d records, producer closed: %v, want 4 and true", g.appendedRecordCount, p.closed)
 	}
 }
 
@@ -148,7 +148,7 @@ func TestGeneratorFailsOnUnexpectedAck(t *testing.T) {
 	g.inFlight.add(2, 0, 0)
 	g.CompleteOldestRecords(2, 2, nil)
 	if failure == nil || g.ackedRecordCount.Load() != 0 {
-		t.Errorf("failure %v, %d acknowledged", failure, g.ackedRecordCount.Load())
+		t.Errorf("completing 2 records with 1 in flight reported %v and acknowledged %d, want an error and 0", failure, g.ackedRecordCount.Load())
 	}
 }
 
@@ -160,15 +160,15 @@ func TestGeneratorFollowsTargetRate(t *testing.T) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	if !g.waitForScheduledTime(t.Context(), timer, 9) || g.maxScheduleLag != 0 {
-		t.Errorf("record 9 is due at 10 s; behind %v", g.maxScheduleLag)
+		t.Errorf("waitForScheduledTime() for a record due now returned false or the wrong lag (%v), want true and 0s", g.maxScheduleLag)
 	}
 	if !g.waitForScheduledTime(t.Context(), timer, 6) || g.maxScheduleLag != 3*time.Second {
-		t.Errorf("record 6 was due at 7 s; behind %v", g.maxScheduleLag)
+		t.Errorf("waitForScheduledTime() for a record due 3s ago returned false or the wrong lag (%v), want true and 3s", g.maxScheduleLag)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if g.waitForScheduledTime(ctx, timer, 10) {
-		t.Error("record 10 is taken in too early")
+		t.Error("canceled waitForScheduledTime() for a future record = true, want false")
 	}
 }
 
@@ -183,10 +183,10 @@ func TestGeneratorRotatesPartitionPerBatch(t *testing.T) {
 		return visited
 	}
 	if v := visit(20, 0); v[0] != v[9] || v[10] != v[19] || v[9] == v[10] {
-		t.Errorf("batches of ten: %v", v)
+		t.Errorf("choosePartition() chose %v, want a new partition after each batch of 10 records", v)
 	}
 	if a, b := visit(5, 0), visit(1, 2*time.Second); a[4] == b[0] {
-		t.Errorf("after the linger: %v then %v", a, b)
+		t.Errorf("choosePartition() chose %v, then %v after the linger expired, want a different partition", a, b)
 	}
 }
 
@@ -198,7 +198,7 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 	for range 10000 {
 		if p := rng.IntN(3); rng.IntN(2) == 0 && inFlight < 16 {
 			if only := w.add(p, seq, 0); only != (len(model[p]) == 0) {
-				t.Fatalf("only %v beside %d others", only, len(model[p]))
+				t.Fatalf("add() = %v with %d other records in flight on the partition, want true exactly when there are none", only, len(model[p]))
 			}
 			model[p] = append(model[p], seq)
 			inFlight++
@@ -208,21 +208,21 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 			var got []uint64
 			taken, empty := w.removeOldest(p, n, func(s *inFlightSlot) { got = append(got, s.sequence) })
 			if taken != min(n, len(model[p])) || taken != len(got) {
-				t.Fatalf("%d taken of %d in flight", taken, len(model[p]))
+				t.Fatalf("removeOldest(%d) with %d in flight removed %d and visited %d, want %d", n, len(model[p]), taken, len(got), min(n, len(model[p])))
 			}
 			for i := range got {
 				if got[i] != model[p][i] {
-					t.Fatalf("took %v, want %v", got, model[p][:taken])
+					t.Fatalf("removeOldest() removed sequences %v, want %v", got, model[p][:taken])
 				}
 			}
 			model[p] = model[p][taken:]
 			inFlight -= taken
 			if empty != (len(model[p]) == 0) {
-				t.Fatalf("empty %v with %d left", empty, len(model[p]))
+				t.Fatalf("removeOldest() = empty %v with %d records left, want %v", empty, len(model[p]), !empty)
 			}
 		}
 		if w.isFull() != (inFlight == 16) {
-			t.Fatalf("full %v with %d in flight", w.isFull(), inFlight)
+			t.Fatalf("isFull() = %v with %d of 16 records in flight, want %v", w.isFull(), inFlight, inFlight == 16)
 		}
 	}
 }
@@ -245,26 +245,26 @@ func TestWindowAcceptsOutOfOrderAcks(t *testing.T) {
 		model[p] = slices.Delete(model[p], at, at+1)
 		taken, empty := w.removeBySequence(p, want, func(s *inFlightSlot) {
 			if s.sequence != want || s.appendedAt != time.Duration(want) {
-				t.Fatalf("settled %+v, want %d", s, want)
+				t.Fatalf("removeBySequence() removed %+v, want sequence and append time %d", s, want)
 			}
 		})
 		if taken != 1 || empty != (len(model[p]) == 0) {
-			t.Fatalf("taken %d, empty %v with %d left", taken, empty, len(model[p]))
+			t.Fatalf("removeBySequence() = %d, empty %v with %d records left, want 1, %v", taken, empty, len(model[p]), len(model[p]) == 0)
 		}
 	}
 	for p := range model { // the remaining records must still be in order
 		w.removeOldest(p, 16, func(s *inFlightSlot) {
 			if s.sequence != model[p][0] {
-				t.Fatalf("%d is first, want %d", s.sequence, model[p][0])
+				t.Fatalf("removeOldest() removed sequence %d, want %d", s.sequence, model[p][0])
 			}
 			model[p] = model[p][1:]
 		})
 		if len(model[p]) != 0 || w.headSlotByPartition[p] != noSlotIndex || w.tailSlotByPartition[p] != noSlotIndex {
-			t.Errorf("partition %d: %v left", p, model[p])
+			t.Errorf("draining partition %d left sequences %v, want none and the head and tail slots cleared", p, model[p])
 		}
 	}
 	if taken, _ := w.removeBySequence(0, 12345, func(*inFlightSlot) {}); taken != 0 {
-		t.Error("a record is settled that is not in flight")
+		t.Errorf("removeBySequence(unknown sequence) removed %d records, want 0", taken)
 	}
 }
 

@@ -14,15 +14,15 @@ func TestHistogramBucketWidth(t *testing.T) {
 			b := bucketIndex(v)
 			if b == bucketCount-1 {
 				if v < 1<<maxDurationBits {
-					t.Errorf("%d shares the last bucket", v)
+					t.Errorf("bucketIndex(%d) = the overflow bucket, want a regular bucket", v)
 				}
 				continue
 			}
 			if edge := bucketUpperEdge(b); edge < v || float64(edge-v) > float64(v)/128 {
-				t.Errorf("%d is in bucket %d up to %d", v, b, edge)
+				t.Errorf("bucketIndex(%d) = %d with upper edge %d, want an edge from the value to 1/128 above it", v, b, edge)
 			}
 			if b > 0 && bucketUpperEdge(b-1) >= v {
-				t.Errorf("%d is in bucket %d, but the one before goes up to %d", v, b, bucketUpperEdge(b-1))
+				t.Errorf("bucketIndex(%d) = %d, want a lower bucket because the previous one reaches %d", v, b, bucketUpperEdge(b-1))
 			}
 		}
 	}
@@ -42,22 +42,22 @@ func TestHistogramQuantileAccuracy(t *testing.T) {
 	for _, q := range []float64{0, 0.001, 0.5, 0.9, 0.99, 0.999, 1} {
 		want := values[max(int(math.Ceil(q*float64(len(values))))-1, 0)]
 		if got := a.quantile(q); got < want || float64(got-want) > float64(want)/128 {
-			t.Errorf("quantile %g is %d, want %d", q, got, want)
+			t.Errorf("quantile(%g) = %d, want %d or at most 1/128 more", q, got, want)
 		}
 	}
 	if a.maxSample != values[len(values)-1] || a.sampleCount != 20000 {
-		t.Errorf("max %v, total %d", a.maxSample, a.sampleCount)
+		t.Errorf("the merged histogram has maximum %v and %d samples, want %v and 20000", a.maxSample, a.sampleCount, values[len(values)-1])
 	}
 }
 
 func TestHistogramEmptyAndExtremeValues(t *testing.T) {
 	h := newHistogram()
 	if h.quantile(0.99) != 0 {
-		t.Error("nothing has a quantile")
+		t.Errorf("quantile(0.99) of an empty histogram = %v, want 0", h.quantile(0.99))
 	}
 	h.record(-1)
 	h.record(time.Hour)
 	if h.quantile(0.5) != 0 || h.quantile(0.99) != time.Hour {
-		t.Errorf("%v, %v", h.quantile(0.5), h.quantile(0.99))
+		t.Errorf("p50 and p99 of the samples -1ns and 1h = %v and %v, want 0s and 1h", h.quantile(0.5), h.quantile(0.99))
 	}
 }

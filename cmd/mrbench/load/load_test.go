@@ -24,7 +24,7 @@ func TestLoadEndsAtInputEOF(t *testing.T) {
 	var progress strings.Builder
 	res := l.Run(t.Context(), []Producer{newFakeProducer(g.CompleteOldestRecords, nil)}, 0, r, &progress)
 	if res.Err != nil || res.AckedRecords == 0 || res.AckedRecords != g.appendedRecordCount {
-		t.Errorf("%+v", res)
+		t.Errorf("Run() until input EOF = %+v, want no error and all %d appended records (at least 1) acknowledged", res, g.appendedRecordCount)
 	}
 }
 
@@ -37,17 +37,17 @@ func TestLoadSumsResultsOfAllClients(t *testing.T) {
 	res := l.Run(t.Context(), producers, 0, nil, io.Discard)
 	f := res.Stats(16)
 	if res.Err != nil || f.Records != 1000 || f.FailedRecords != 0 || f.RecordsPerS <= 0 || math.Abs(f.MBPerS/f.RecordsPerS-16e-6) > 1e-12 || f.LatencyMillis.Max < f.LatencyMillis.P50 {
-		t.Errorf("%+v, %v", f, res.Err)
+		t.Errorf("Run() = stats %+v, %v, want 1000 records, no failures, and consistent rates and latencies", f, res.Err)
 	}
 	appended := uint64(0)
 	for i, o := range l.ClientOutcomes() {
 		appended += o.AppendedRecords
 		if o.ClientID != i || o.FailedSequences != nil {
-			t.Errorf("outcome %d is %+v", i, o)
+			t.Errorf("ClientOutcomes()[%d] = %+v, want that client ID and no failed sequences", i, o)
 		}
 	}
 	if appended != 1000 {
-		t.Errorf("%d appended", appended)
+		t.Errorf("ClientOutcomes() sums to %d appended records, want 1000", appended)
 	}
 }
 
@@ -73,6 +73,6 @@ func TestLoadReportsFailureDuringClose(t *testing.T) {
 		_ = w.Close() // closing a pipe never fails
 	}()
 	if res := l.Run(t.Context(), []Producer{p}, 0, r, io.Discard); res.FailedRecords != 1 || !errors.Is(res.Err, errFailedOnClose) {
-		t.Errorf("%d errors, %v", res.FailedRecords, res.Err)
+		t.Errorf("Run() = %d failed records, %v, want 1 and errFailedOnClose", res.FailedRecords, res.Err)
 	}
 }

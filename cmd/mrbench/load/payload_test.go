@@ -26,7 +26,7 @@ func TestPayloadBatchIsIncompressible(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeRatioMin {
-		t.Errorf("%d bytes become %d, %.3f", len(batch), len(small), ratio)
+		t.Errorf("zstd compressed the batch from %d to %d bytes, ratio %.3f, want at least %v", len(batch), len(small), ratio, compressedSizeRatioMin)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestPayloadIncompressibleAtAnySize(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ratio := float64(len(small)) / float64(len(batch)); ratio < compressedSizeRatioMin {
-			t.Errorf("of %d bytes each, %d become %d, %.3f", size, len(batch), len(small), ratio)
+			t.Errorf("zstd compressed %d-byte values from %d to %d bytes, ratio %.3f, want at least %v", size, len(batch), len(small), ratio, compressedSizeRatioMin)
 		}
 	}
 }
@@ -60,15 +60,15 @@ func TestParseValueDetectsBitFlips(t *testing.T) {
 			value := p.NewValueBuffer()
 			p.FillValue(value, ClientsMax-1, sequence)
 			if client, seq, ours, intact := p.ParseValue(value); client != ClientsMax-1 || seq != sequence || !ours || !intact || SequenceFromValue(value) != sequence {
-				t.Errorf("%d bytes: record %d of client %d, ours: %v, intact: %v", size, seq, client, ours, intact)
+				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want %d, %d, true, true, with SequenceFromValue agreeing", size, client, seq, ours, intact, ClientsMax-1, sequence)
 			}
 			if _, _, ours, _ := NewPayload(4, size).ParseValue(value); ours {
-				t.Errorf("%d bytes: taken for another run's", size)
+				t.Errorf("ParseValue(%d bytes from another run) = ours true, want false", size)
 			}
 			for bit := range size * 8 {
 				value[bit/8] ^= 1 << (bit % 8)
 				if _, _, ours, intact := p.ParseValue(value); ours && intact {
-					t.Errorf("%d bytes: bit %d changed, and the value is taken for intact", size, bit)
+					t.Errorf("ParseValue(%d bytes with bit %d flipped) = ours and intact, want the flip detected", size, bit)
 				}
 				value[bit/8] ^= 1 << (bit % 8)
 			}
@@ -89,7 +89,7 @@ func BenchmarkPayload(b *testing.B) {
 		b.SetBytes(int64(len(value)))
 		for b.Loop() {
 			if _, _, _, intact := p.ParseValue(value); !intact {
-				b.Fatal("changed")
+				b.Fatal("ParseValue(unmodified value) = intact false, want true")
 			}
 		}
 	})

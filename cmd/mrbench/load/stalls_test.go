@@ -22,10 +22,10 @@ func TestStallsExcludeIdleTime(t *testing.T) {
 	s.recordAck(0, 1021, true)
 	got := s.report(at)
 	if len(got.LongestByPartition) != 2 || got.LongestByPartition[0].Partition != 0 || got.LongestByPartition[0].DurationMillis != 21e-6 || !got.LongestByPartition[0].StartedAt.Equal(at.Add(1000)) {
-		t.Errorf("the longest stop of a partition is %+v", got.LongestByPartition)
+		t.Errorf("report().LongestByPartition = %+v, want 2 stalls, the first of 21ns on partition 0 starting at 1000ns", got.LongestByPartition)
 	}
 	if got.LongestOverall.DurationMillis != 17e-6 || !got.LongestOverall.StartedAt.Equal(at.Add(1004)) {
-		t.Errorf("the longest stop of all is %+v", got.LongestOverall)
+		t.Errorf("report().LongestOverall = %+v, want a stall of 17ns starting at 1004ns", got.LongestOverall)
 	}
 }
 
@@ -45,6 +45,6 @@ func TestStallReportSortedByStartTime(t *testing.T) {
 		got = append(got, fmt.Sprint(l.Partition, " ", l.DurationMillis, " ", l.StartedAt.Sub(at)))
 	}
 	if want := []string{"1 30 0s", "0 41 19ms", "1 25 30ms"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("report().StallsByStartTime (partition, ms, start) = %q, want %q", got, want)
 	}
 }
