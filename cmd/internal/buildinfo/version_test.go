@@ -10,7 +10,7 @@ func TestVersionSourcePrecedence(t *testing.T) {
 		{"", "", "devel"},
 	} {
 		if got := chooseVersion(tt.linked, tt.module, "devel"); got != tt.want {
-			t.Errorf("linked %q, module %q: %q, want %q", tt.linked, tt.module, got, tt.want)
+			t.Errorf("chooseVersion(linked %q, module %q) = %q, want %q", tt.linked, tt.module, got, tt.want)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func TestUsageErrorsAndSuggestions(t *testing.T) {
 		root.SetArgs(strings.Fields(line))
 		err := root.Execute()
 		if want == "" && err != nil || want != "" && (err == nil || !strings.HasSuffix(err.Error(), want)) {
-			t.Errorf("%s: %v, want %q", line, err, want)
+			t.Errorf("Execute(%q) = %v, want an error ending in %q (nil if empty)", line, err, want)
 		}
 	}
 }
@@ -68,14 +68,14 @@ func TestPathExpandsTilde(t *testing.T) {
 		"~/x": filepath.Join(home, "x"), "~": home, "~/": home, "x/~": "x/~", "/~/x": "/~/x", "": "", "./~/x": "./~/x", "~nobody-has-this-name/x": "~nobody-has-this-name/x",
 	} {
 		if got, err := ExpandHome(typed); err != nil || got != want {
-			t.Errorf("%q is %q, %v, want %q", typed, got, err, want)
+			t.Errorf("ExpandHome(%q) = %q, %v, want %q", typed, got, err, want)
 		}
 	}
 	if err := os.MkdirAll("~/data", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := ExpandHome("~/x"); err != nil || got != "~/x" {
-		t.Errorf("beside a directory named ~: %q, %v", got, err)
+		t.Errorf("ExpandHome(~/x) with a local directory named ~ = %q, %v, want it unchanged", got, err)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestPathFailsWithoutHomeDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	path := "~/x"
 	if err := ExpandHomeInPaths(&path); err == nil || !strings.Contains(err.Error(), "use an absolute path") {
-		t.Errorf("%q, %v", path, err)
+		t.Errorf("ExpandHomeInPaths(~/x) without HOME = %q, %v, want an error with 'use an absolute path'", path, err)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestDirArgumentExpandsTilde(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := cmd.ValidateArgs(args); err != nil || args[0] != "~/name" || args[1] != filepath.Join(home, "dir") {
-		t.Errorf("%q, %v", args, err)
+		t.Errorf("ValidateArgs() = %v with arguments %q, want nil and ~ expanded only in DIR", err, args)
 	}
 }
 
@@ -120,9 +120,9 @@ func FuzzExpandHome(f *testing.F) {
 		rest, atHome := strings.CutPrefix(s, "~/")
 		switch {
 		case err != nil:
-			t.Errorf("%q: %v", s, err)
+			t.Errorf("ExpandHome(%q) failed: %v", s, err)
 		case !strings.HasPrefix(s, "~") && got != s, atHome && got != s && got != filepath.Join(home, rest):
-			t.Errorf("%q is %q", s, got)
+			t.Errorf("ExpandHome(%q) = %q, want at most a leading ~ replaced by %q", s, got, home)
 		}
 	})
 }

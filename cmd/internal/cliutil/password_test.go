@@ -19,7 +19,7 @@ func TestPasswordFileEncodings(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := ReadPasswordFile(file); err != nil || got != "s3cret ü" {
-			t.Errorf("%s: got %q, %v", name, got, err)
+			t.Errorf("ReadPasswordFile(saved %s) = %q, %v, want %q", name, got, err, "s3cret ü")
 		}
 	}
 }
@@ -31,10 +31,10 @@ func TestPasswordFileErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := ReadPasswordFile(file); err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("%.20q: got %q, %v", saved, got, err)
+			t.Errorf("ReadPasswordFile(contents %.20q) = %q, %v, want an error containing %q", saved, got, err, why)
 		}
 	}
 	if _, err := ReadPasswordFile(filepath.Join(t.TempDir(), "none")); err == nil {
-		t.Error("a file that is not there has a password")
+		t.Error("ReadPasswordFile() succeeded on a missing file, want an error")
 	}
 }

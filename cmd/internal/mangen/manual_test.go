@@ -17,7 +17,7 @@ func TestWriteManPagesAndCompletions(t *testing.T) {
 	}
 	for _, name := range []string{"man1/prog.1", "man1/prog-work.1", "bash/prog", "zsh/_prog", "fish/prog.fish"} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Size() == 0 {
-			t.Errorf("%s: %v, %v", name, info, err)
+			t.Errorf("Stat(%s) = %v, %v, want a nonempty generated file", name, info, err)
 		}
 	}
 }
