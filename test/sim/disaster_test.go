@@ -17,11 +17,11 @@ func TestDisasterRecoveryFencesLostDisks(t *testing.T) {
 	for seed := from; seed < from+disasterSeedCount; seed++ {
 		r := runDisasterScenario(seed, nil)
 		if r.Violation != "" {
-			t.Errorf("seed %d: %s", seed, r.Violation)
+			t.Errorf("seed %d violated an invariant: %s", seed, r.Violation)
 		}
 		recovered, returned = recovered+r.FaultCounts[disksLost], returned+r.FaultCounts[lostDisksReturned]
 	}
 	if recovered < disasterSeedCount/4 || returned != recovered {
-		t.Errorf("of %d clusters %d had something to recover, and the old disks of %d came back", disasterSeedCount, recovered, returned)
+		t.Errorf("%d seeds had %d disaster recoveries and %d returns of lost disks, want at least %d recoveries and as many returns", disasterSeedCount, recovered, returned, disasterSeedCount/4)
 	}
 }

@@ -63,7 +63,7 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 	t.Logf("seeds %d to %d", o.FirstSeed, o.FirstSeed+o.SeedCount-1)
 	var out bytes.Buffer
 	if err := sweep.Run(t.Context(), o, &out, io.Discard); err != nil {
-		t.Errorf("%s%v", &out, err)
+		t.Errorf("%ssweep.Run failed: %v", &out, err)
 	}
 	t.Logf("%s", &out)
 }
@@ -80,7 +80,7 @@ func TestSeedsExerciseCompaction(t *testing.T) {
 		}
 		r := runStandardScenario(seed, nil)
 		if r.Violation != "" {
-			t.Fatalf("seed %d: %s", seed, r.Violation)
+			t.Fatalf("seed %d violated an invariant: %s", seed, r.Violation)
 		}
 		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
 	}
@@ -100,7 +100,7 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		r := runTransactionScenario(seed, nil)
 		if r.Violation != "" {
-			t.Fatalf("seed %d: %s", seed, r.Violation)
+			t.Fatalf("seed %d violated an invariant: %s", seed, r.Violation)
 		}
 		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
 	}
@@ -121,7 +121,7 @@ func TestSeedsExerciseRebalancing(t *testing.T) {
 	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
 		r := runRackScenario(seed, nil)
 		if r.Violation != "" {
-			t.Fatalf("seed %d: %s", seed, r.Violation)
+			t.Fatalf("seed %d violated an invariant: %s", seed, r.Violation)
 		}
 		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
 	}
@@ -134,7 +134,7 @@ func TestRackScenarioIsDeterministic(t *testing.T) {
 	testkit.SkipUnlessLong(t, "runs a simulation twice")
 	seed := testkit.Seed()
 	if first, second := runRackScenario(seed, nil), runRackScenario(seed, nil); first.TraceHash != second.TraceHash {
-		t.Errorf("seed %d has the traces %x and %x", seed, first.TraceHash, second.TraceHash)
+		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestRackScenarioIsDeterministic(t *testing.T) {
 // one rack.
 func TestPausingRebalancerAddsNoMetadataVoters(t *testing.T) {
 	if r := runRackScenario(111, nil); r.Violation != "" {
-		t.Error(r.Violation)
+		t.Errorf("seed 111 violated an invariant: %s", r.Violation)
 	}
 }
 
@@ -151,21 +151,21 @@ func TestPausingRebalancerAddsNoMetadataVoters(t *testing.T) {
 // loop forever while it built the key map of a partition that has transactions.
 func TestCompactionFinishesWithTransactions(t *testing.T) {
 	if r := runTransactionScenario(1165, nil); r.Violation != "" {
-		t.Error(r.Violation)
+		t.Errorf("seed 1165 violated an invariant: %s", r.Violation)
 	}
 }
 
 func TestTransactionScenarioIsDeterministic(t *testing.T) {
 	seed := testkit.Seed()
 	if first, second := runTransactionScenario(seed, nil), runTransactionScenario(seed, nil); first.TraceHash != second.TraceHash {
-		t.Errorf("seed %d has the traces %x and %x", seed, first.TraceHash, second.TraceHash)
+		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
 	}
 }
 
 func TestOverloadedClusterElectsLeaders(t *testing.T) {
 	r := runOverloadScenario(1, 200, func(string) {})
 	if r.Violation != "" || r.FaultCounts[nodeCrashed] != 1 || r.AckedRecords == 0 {
-		t.Errorf("%s; %d crashes, %d records acknowledged", r.Violation, r.FaultCounts[nodeCrashed], r.AckedRecords)
+		t.Errorf("overload scenario had violation %q, %d crashes and %d acknowledged records, want none, 1 and at least 1", r.Violation, r.FaultCounts[nodeCrashed], r.AckedRecords)
 	}
 }
 
@@ -175,7 +175,7 @@ func TestSeedRunnerPrintsSummaryOnInterrupt(t *testing.T) {
 	var out bytes.Buffer
 	err := sweep.Run(ctx, sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 1, FaultNames: faultNames[:]}, &out, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "interrupted after") || !strings.Contains(out.String(), "simulated hours") {
-		t.Errorf("%v\n%s", err, &out)
+		t.Errorf("sweep.Run(canceled context) = %v, want an \"interrupted after\" error and a summary in:\n%s", err, &out)
 	}
 }
 
@@ -183,7 +183,7 @@ func TestSeedRunnerEndsWhenWorkersDie(t *testing.T) {
 	var out bytes.Buffer
 	err := sweep.Run(t.Context(), sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 2, WorkerBinary: "false", FaultNames: faultNames[:]}, &out, io.Discard)
 	if err == nil || !strings.Contains(out.String(), "the worker died") {
-		t.Errorf("%v\n%s", err, &out)
+		t.Errorf("sweep.Run(failing workers) = %v, want an error and \"the worker died\" in:\n%s", err, &out)
 	}
 }
 
@@ -192,7 +192,7 @@ func TestSeedRunnerFailsHangingSeed(t *testing.T) {
 	testkit.Must(t, os.WriteFile(worker, []byte("#!/bin/sh\nread seed\nread never\n"), 0o700))
 	err := sweep.Run(t.Context(), sweep.Options{FirstSeed: 17, SeedCount: 100, WorkerCount: 1, WorkerBinary: worker, SeedTimeout: 10 * time.Millisecond, FaultNames: faultNames[:]}, io.Discard, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "seed 17 ") || !strings.Contains(err.Error(), "did not end") {
-		t.Errorf("got %v", err)
+		t.Errorf("sweep.Run(hanging worker) = %v, want an error that seed 17 did not end", err)
 	}
 }
 
@@ -272,12 +272,12 @@ func TestRegressionSeedsPass(t *testing.T) {
 		t.Error(err)
 	}
 	if len(results) != len(regressionSeeds) {
-		t.Errorf("%d of %d seeds have run", len(results), len(regressionSeeds))
+		t.Errorf("RunWorker returned results for %d seeds, want %d", len(results), len(regressionSeeds))
 	}
 	close(results)
 	for r := range results {
 		if r.Violation != "" {
-			t.Errorf("seed %d (once: %s): %s", r.Seed, regressionSeeds[r.Seed], r.Violation)
+			t.Errorf("seed %d (original bug: %s) violated an invariant: %s", r.Seed, regressionSeeds[r.Seed], r.Violation)
 		}
 	}
 }
@@ -289,14 +289,14 @@ func TestSeedTraceIsDeterministic(t *testing.T) {
 		third := runSeed(seed, nil)
 		runtime.GOMAXPROCS(before)
 		if first.TraceHash != second.TraceHash || first.TraceHash != third.TraceHash {
-			t.Errorf("seed %d: traces %x, %x, and on one processor %x", seed, first.TraceHash, second.TraceHash, third.TraceHash)
+			t.Errorf("three runs of seed %d have trace hashes %x, %x and %x (GOMAXPROCS=1), want them equal", seed, first.TraceHash, second.TraceHash, third.TraceHash)
 		}
 		if first.AckedRecords == 0 || first.TraceHash == fnvOffset {
-			t.Errorf("seed %d: %d records acknowledged: this compared nothing", seed, first.AckedRecords)
+			t.Errorf("seed %d acknowledged %d records with trace hash %x, want at least 1 record and a non-empty trace", seed, first.AckedRecords, first.TraceHash)
 		}
 	}
 	if a, b := runSeed(1, nil), runSeed(2, nil); a.TraceHash == b.TraceHash {
-		t.Error("seeds 1 and 2 have the same trace")
+		t.Error("seeds 1 and 2 have the same trace hash, want different hashes")
 	}
 }
 
@@ -304,7 +304,7 @@ func TestVerboseLoggingKeepsTraceHash(t *testing.T) {
 	lines := 0
 	verbose, quiet := runSeed(3, func(string) { lines++ }), runSeed(3, nil)
 	if verbose.TraceHash != quiet.TraceHash || lines == 0 {
-		t.Fatalf("traces %x and %x, %d lines", verbose.TraceHash, quiet.TraceHash, lines)
+		t.Fatalf("verbose run has trace hash %x and %d log lines, want the non-verbose hash %x and at least 1 line", verbose.TraceHash, lines, quiet.TraceHash)
 	}
 }
 
@@ -317,12 +317,12 @@ func TestMutationsAreDetected(t *testing.T) {
 		t.Fatal(err)
 	}
 	if bugs, err := planted.Bugs(); err != nil || len(bugs) < 20 {
-		t.Errorf("%d planted bugs, %v", len(bugs), err)
+		t.Errorf("planted.Bugs() = %d mutations, %v, want at least 20", len(bugs), err)
 	}
 	for _, name := range []string{"ack-before-fsync", "vote-not-synced", "waiters-kept", "session-not-stored"} {
 		found, seeds, err := sweep.FindFailingSeed(sweep.Options{FirstSeed: 1, SeedCount: 100, WorkerCount: 1, WorkerBinary: binary, MutationName: name})
 		if err != nil || found == nil {
-			t.Errorf("%s is not found in %d seeds (%v)", name, seeds, err)
+			t.Errorf("mutation %s was not detected in %d seeds (error: %v)", name, seeds, err)
 			continue
 		}
 		t.Logf("%s: %d seeds: %s", name, seeds, found.Violation)
@@ -358,13 +358,13 @@ func TestMutationFailsIfSourceChanged(t *testing.T) {
 	// replaced the text that it looks for.
 	twice := append(bugs[:1:1], bugs[0], bugs[0])
 	if _, err := planted.WriteBuildOverlay(root, t.TempDir(), twice); err == nil || !strings.Contains(err.Error(), bugs[0].Name) {
-		t.Fatalf("%v", err)
+		t.Fatalf("WriteBuildOverlay(repeated mutation) = %v, want an error that names %s", err, bugs[0].Name)
 	}
 }
 
 func TestUnmutatedBinaryRejectsMutation(t *testing.T) {
 	if err := planted.Activate("ack-before-fsync"); err == nil {
-		t.Fatal("a bug is on")
+		t.Fatal("Activate(ack-before-fsync) succeeded in a build without mutations, want an error")
 	}
 }
 
@@ -372,7 +372,7 @@ func TestParseFlagsRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{{"-nonsense"}, {"17"}, {"-seeds", "0"}, {"-jobs", "0"}, {"-v"}, {"-seeds", "x"}} {
 		var out bytes.Buffer
 		if _, err := parseFlags(args, &out); err == nil || out.Len() == 0 {
-			t.Errorf("%v: %v, %q", args, err, &out)
+			t.Errorf("parseFlags(%v) = %v with output %q, want an error and a printed message", args, err, &out)
 		}
 	}
 }
@@ -382,18 +382,18 @@ func TestSeedRunnerErrorNamesFailedSeed(t *testing.T) {
 	tot.Add(sweep.Result{Seed: 17, Violation: "at 1s: rule: text"})
 	tot.Add(sweep.Result{Seed: 18, AckedRecords: 5})
 	if err := tot.Err(); err == nil || !strings.Contains(err.Error(), "SEED=17 V=1") {
-		t.Fatalf("%v", err)
+		t.Fatalf("Err() after seed 17 failed = %v, want an error containing SEED=17 V=1", err)
 	}
 	empty := sweep.NewResultTotals(sweep.Options{})
 	empty.Add(sweep.Result{Seed: 1})
 	if empty.Err() == nil {
-		t.Fatal("a run in which nothing was acknowledged counts as success")
+		t.Fatal("Err() for a run without acknowledged records = nil, want an error")
 	}
 	var names []string
 	for k := range numFaultKinds {
 		names = append(names, fmt.Sprint(k))
 	}
 	if strings.Contains(strings.Join(names, ";"), ";;") {
-		t.Fatalf("a fault without a name: %q", names)
+		t.Fatalf("fault names = %q, want none empty", names)
 	}
 }

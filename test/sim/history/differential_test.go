@@ -103,15 +103,15 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 		perturbHistory(h, rng)
 		err := Check(h)
 		if errors.Is(err, ErrInvalidRecording) {
-			t.Fatal(err)
+			t.Fatalf("seed %d: Check(perturbed history) = %v, want nil or a violation", seed, err)
 		}
 		for _, answers := range []int{1, 4, 16, 1000} {
 			stats, other := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: answers})
 			if stats.UndecidedWindows > 0 {
-				t.Fatalf("seed %d: undecided: %+v", seed, stats)
+				t.Fatalf("seed %d: CheckWithPorcupine stats = %+v, want no undecided windows", seed, stats)
 			}
 			if isDetectableByPorcupine(err) != (other != nil) {
-				t.Fatalf("seed %d, windows of %d answers: Check: %v; Porcupine: %v", seed, answers, err, other)
+				t.Fatalf("seed %d, %d responses per window: Check = %v, CheckWithPorcupine = %v, want them to agree", seed, answers, err, other)
 			}
 		}
 		if isDetectableByPorcupine(err) {
@@ -121,7 +121,7 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 		}
 	}
 	if good < 400 || bad < 400 {
-		t.Errorf("%d good and %d bad histories: the test is one-sided", good, bad)
+		t.Errorf("generated %d linearizable and %d non-linearizable histories, want at least 400 each", good, bad)
 	}
 	t.Logf("%d good, %d bad", good, bad)
 }
@@ -206,7 +206,7 @@ func TestCheckAgreesWithReferenceModel(t *testing.T) {
 		case !decided:
 			undecided++
 		case isDetectableByPorcupine(err) == ok:
-			t.Fatalf("seed %d: Check: %v; the search: %v", seed, err, ok)
+			t.Fatalf("seed %d: Check = %v, reference model accepts = %v, want them to agree", seed, err, ok)
 		case ok:
 			good++
 		default:
@@ -214,7 +214,7 @@ func TestCheckAgreesWithReferenceModel(t *testing.T) {
 		}
 	}
 	if good < 300 || bad < 300 || undecided > 60 {
-		t.Errorf("%d good, %d bad, %d undecided histories", good, bad, undecided)
+		t.Errorf("reference model accepted %d histories, rejected %d and left %d undecided, want at least 300, at least 300 and at most 60", good, bad, undecided)
 	}
 	t.Logf("%d good, %d bad, %d undecided", good, bad, undecided)
 }

@@ -19,10 +19,10 @@ func expectViolation(t *testing.T, h *History, rule string) {
 	err := Check(h)
 	var v *Violation
 	if rule == "" && err != nil || rule != "" && (!errors.As(err, &v) || v.Rule != rule) {
-		t.Errorf("Check finds %v, want %q", err, rule)
+		t.Errorf("Check = %v, want a violation of %q (empty means none)", err, rule)
 	}
 	if err := checkLinearizable(t, h); (err != nil) != (rule != "") {
-		t.Errorf("Porcupine finds %v, want %q", err, rule)
+		t.Errorf("CheckWithPorcupine = %v, want a violation: %t (rule %q)", err, rule != "", rule)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestCheckDetectsConflictBelowLogStart(t *testing.T) {
 	h.RecordReadResponse(h.RecordRead(3, 2, 0), 4, []uint64{2})
 	expectViolation(t, withFinalLog(h, 1), RuleChangedRecord)
 	if err := Check(h); err == nil || !strings.Contains(err.Error(), "told to {client 1") {
-		t.Errorf("%v does not name the client that read a different value", err)
+		t.Errorf("Check = %v, want a violation that names client 1, whose acknowledged record changed", err)
 	}
 }
 
@@ -213,13 +213,13 @@ func TestViolationDescribesOperations(t *testing.T) {
 	for _, err := range []error{Check(h), searched} {
 		for _, want := range []string{"client 6 asks for the end at 300ns #3", "told [0, 0) at 350ns #4"} {
 			if err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%v does not contain %q", err, want)
+				t.Errorf("checker returned %v, want a violation containing %q", err, want)
 			}
 		}
 	}
 	want := "{client 1 appends [71 72] as producer 4 epoch 2 sequence 0 at 100ns #1, acknowledged as [0, 2) at 250ns #2}"
 	if err := Check(h); !strings.Contains(err.Error(), want) {
-		t.Errorf("%v does not contain %q", err, want)
+		t.Errorf("Check = %v, want a violation containing %q", err, want)
 	}
 }
 
@@ -254,10 +254,10 @@ func TestCheckersRejectMisrecordedHistory(t *testing.T) {
 			h.SetFinalLog(0, log)
 			record(h)
 			if err := Check(h); !errors.Is(err, ErrInvalidRecording) {
-				t.Errorf("Check: %v", err)
+				t.Errorf("Check = %v, want ErrInvalidRecording", err)
 			}
 			if _, err := CheckWithPorcupine(h, PorcupineLimits{}); !errors.Is(err, ErrInvalidRecording) {
-				t.Errorf("Porcupine: %v", err)
+				t.Errorf("CheckWithPorcupine = %v, want ErrInvalidRecording", err)
 			}
 		})
 	}
@@ -270,11 +270,11 @@ func TestPorcupineStepLimitIsNotViolation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if stats.Windows < 2 || stats.UndecidedWindows == 0 {
-		t.Errorf("with 40 steps a window, all is decided: %+v", stats)
+		t.Errorf("CheckWithPorcupine(SearchStepsMax 40) = %+v, want at least 2 windows, some undecided", stats)
 	}
 	full, err := CheckWithPorcupine(h, PorcupineLimits{})
 	if err != nil || full.UndecidedWindows != 0 || full.Windows != stats.Windows || full.MostStepsPerWindow <= 40 {
-		t.Errorf("%+v, %v", full, err)
+		t.Errorf("CheckWithPorcupine(default limits) = %+v, %v, want %d windows, none undecided, and MostStepsPerWindow above 40", full, err, stats.Windows)
 	}
 }
 
@@ -291,6 +291,6 @@ func TestPorcupineCountsSkippedWindows(t *testing.T) {
 	h.ops[i].HighWatermark = math.MaxInt64
 	stats, err := CheckWithPorcupine(h, PorcupineLimits{ResponsesPerWindowMin: 20})
 	if err == nil || stats.Windows+stats.SkippedWindows != whole.Windows || stats.SkippedWindows == 0 {
-		t.Errorf("%+v of %+v: %v", stats, whole, err)
+		t.Errorf("CheckWithPorcupine(corrupted history) = %+v, %v, want a violation, some skipped windows, and the window total of %+v", stats, err, whole)
 	}
 }

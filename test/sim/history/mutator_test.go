@@ -109,7 +109,7 @@ func TestCheckersDetectEachMutation(t *testing.T) {
 			applied := 0
 			for seed := uint64(0); applied < runsPerMutation; seed++ {
 				if seed > 100*runsPerMutation {
-					t.Fatalf("planted only %d times in %d histories", applied, seed)
+					t.Fatalf("mutation applied to %d of %d histories, want %d", applied, seed, runsPerMutation)
 				}
 				m := newMutator(t, seed)
 				if !p.apply(m) {
@@ -118,10 +118,10 @@ func TestCheckersDetectEachMutation(t *testing.T) {
 				applied++
 				var v *Violation
 				if err := Check(m.History); !errors.As(err, &v) || !slices.Contains(p.rules, v.Rule) {
-					t.Fatalf("seed %d: Check finds %v, want one of %q", seed, err, p.rules)
+					t.Fatalf("seed %d: Check = %v, want a violation of one of %q", seed, err, p.rules)
 				}
 				if err := checkLinearizable(t, m.History); p.checkOnly == "" && (!errors.As(err, &v) || v.Rule != RuleLinearizability) {
-					t.Fatalf("seed %d: Porcupine finds %v; Check found %v", seed, err, Check(m.History))
+					t.Fatalf("seed %d: CheckWithPorcupine = %v, want a linearizability violation (Check = %v)", seed, err, Check(m.History))
 				}
 			}
 		})
