@@ -79,7 +79,7 @@ func TestManifestsMatchChart(t *testing.T) {
 func TestChartIsValidForEachSetOfValues(t *testing.T) {
 	files, err := filepath.Glob(valuesDir + "/*.yaml")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no values in %s: %v", valuesDir, err)
+		t.Fatalf("found no values files in %s (error: %v)", valuesDir, err)
 	}
 	for _, file := range append(files, chartDir+"/values.yaml") {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -94,25 +94,25 @@ func TestChartIsValidForEachSetOfValues(t *testing.T) {
 func TestChartRendersOptionalObjects(t *testing.T) {
 	c := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
 	if len(c.jobs) != 1 || len(c.cronJobs) != 1 || len(c.serviceMonitors) != 1 {
-		t.Fatalf("%d Jobs, %d CronJobs, %d ServiceMonitors", len(c.jobs), len(c.cronJobs), len(c.serviceMonitors))
+		t.Fatalf("secure.yaml rendered %d Jobs, %d CronJobs and %d ServiceMonitors, want 1 each", len(c.jobs), len(c.cronJobs), len(c.serviceMonitors))
 	}
 	if spread := c.statefulSets[0].Spec.Template.Spec.TopologySpreadConstraints[0]; spread.WhenUnsatisfiable != corev1.DoNotSchedule {
-		t.Errorf("zones.required gives %+v", spread)
+		t.Errorf("topology spread constraint with zones.required = %+v, want DoNotSchedule", spread)
 	}
 	same := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
 	changed := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml", "--set=topics[0].name=other")
 	if name := c.jobs[0].Name; name != same.jobs[0].Name || name == changed.jobs[0].Name {
-		t.Errorf("Job %s is %s with the same values, and %s with another topic", name, same.jobs[0].Name, changed.jobs[0].Name)
+		t.Errorf("Job %s is named %s with the same values and %s with another topic, want a new name only for the latter", name, same.jobs[0].Name, changed.jobs[0].Name)
 	}
 
 	c = renderChart(t, "log", chartDir, "--values", valuesDir+"/customized.yaml")
 	if len(c.services) != 4 || c.services[1].Spec.Ports[0].NodePort != 30002 {
-		t.Errorf("the Services for two nodes are %v", c.services)
+		t.Errorf("customized.yaml rendered the Services %v, want 4, the second with node port 30002", c.services)
 	}
 	var settings map[string]any
 	must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data["no-2.yaml"]), &settings))
 	if settings["oauth-issuer"] != "a\n---\nb: c" || settings["advertise-kafka"] != "no-2.no-peers.default.svc:9092,192.0.2.1:30002" {
-		t.Errorf("pod 2 has the settings %v", settings)
+		t.Errorf("settings of pod 2 = %v, want the multi-line oauth-issuer intact, and its internal and external address in advertise-kafka", settings)
 	}
 }
 
@@ -124,10 +124,10 @@ func TestChartRestartsPodsOnlyWhenNeeded(t *testing.T) {
 	}
 	before := podTemplate("nodes=3")
 	if podTemplate("nodes=6") != before {
-		t.Error("scaling up changes the pod template")
+		t.Error("scaling from 3 to 6 nodes changed the pod template, want no pod restart")
 	}
 	if podTemplate("settings.replace-after=10m") == before {
-		t.Error("a changed setting leaves the pod template unchanged")
+		t.Error("changing a setting left the pod template unchanged, want a pod restart")
 	}
 }
 
@@ -139,7 +139,7 @@ func TestChartWorksAsSubchart(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(parent, "values.yaml"), []byte("{global: {team: shop}, kafka: {enabled: true, nodes: 1, topics: [{name: orders}]}}"), 0o644))
 	set := renderChart(t, "shop", parent).statefulSets[0]
 	if got := flagValue(set, "--bootstrap"); *set.Spec.Replicas != 1 || got != "1=shop-kafka-1.shop-kafka-peers:7080" {
-		t.Errorf("%d pods with --bootstrap=%s", *set.Spec.Replicas, got)
+		t.Errorf("subchart rendered %d pods with --bootstrap=%s, want 1 with 1=shop-kafka-1.shop-kafka-peers:7080", *set.Spec.Replicas, got)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		oneAddress + ",nodes=2,external.addresses[1].host=a,external.addresses[1].port=9094": "twice",
 	} {
 		if _, err := runHelm(t, "template", "log", chartDir, "--set", values); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want %q", values, err, want)
+			t.Errorf("helm template --set %s = %v, want an error containing %q", values, err, want)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestComposeFileIsValid(t *testing.T) {
 	for name, s := range project.Services {
 		if s.Build != nil {
 			if _, err := os.Stat(filepath.Join(s.Build.Context, s.Build.Dockerfile)); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("service %s: cannot find the Dockerfile: %v", name, err)
 			}
 		}
 		for _, v := range s.Volumes {
@@ -39,7 +39,7 @@ func TestComposeFileIsValid(t *testing.T) {
 				continue
 			}
 			if _, err := os.Stat(v.Source); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("service %s: cannot find the bind mount source: %v", name, err)
 			}
 		}
 		for _, p := range s.Ports {
@@ -49,10 +49,10 @@ func TestComposeFileIsValid(t *testing.T) {
 		}
 	}
 	if want := []string{"grafana", "jaeger", "mrctl", "node1", "node2", "node3", "prometheus"}; !slices.Equal(slices.Sorted(slices.Values(project.ServiceNames())), want) {
-		t.Errorf("services %v", project.ServiceNames())
+		t.Errorf("Compose services = %v, want %v", project.ServiceNames(), want)
 	}
 	if _, err := loadComposeProject(t, []byte(strings.Replace(string(text), "stop_grace_period", "stop_grace", 1))); err == nil {
-		t.Error("a misspelt key is taken")
+		t.Error("loading a Compose file with a misspelled key succeeded, want an error")
 	}
 }
 
@@ -69,7 +69,7 @@ func TestGrafanaProvisioningMatchesCompose(t *testing.T) {
 	for _, s := range sources.Datasources {
 		host, _, _ := strings.Cut(strings.TrimPrefix(s.URL, "http://"), ":")
 		if _, ok := project.Services[host]; !ok {
-			t.Errorf("data source %s is at %s, which is no service", s.UID, s.URL)
+			t.Errorf("data source %s has URL %s, want a Compose service as its host", s.UID, s.URL)
 		}
 	}
 	var boards struct {
@@ -78,11 +78,11 @@ func TestGrafanaProvisioningMatchesCompose(t *testing.T) {
 	readYAML(t, "../../../deploy/grafana/provisioning/dashboards/multiraftd.yaml", &boards)
 	for _, p := range boards.Providers {
 		if !slices.ContainsFunc(project.Services["grafana"].Volumes, func(v types.ServiceVolumeConfig) bool { return v.Target == p.Options.Path }) {
-			t.Errorf("no volume at %s", p.Options.Path)
+			t.Errorf("service grafana has no volume at the dashboard path %s", p.Options.Path)
 		}
 	}
 	if len(sources.Datasources) != 2 || len(boards.Providers) != 1 {
-		t.Errorf("%+v %+v", sources, boards)
+		t.Errorf("Grafana provisioning = %+v and %+v, want 2 data sources and 1 dashboard provider", sources, boards)
 	}
 }
 

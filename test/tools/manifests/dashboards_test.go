@@ -15,7 +15,7 @@ func TestDashboardsMatchGrafanaSchema(t *testing.T) {
 	files, err := filepath.Glob("../../../deploy/grafana/dashboards/*.json")
 	must(t, err)
 	if len(files) != 2 {
-		t.Fatalf("dashboards %v", files)
+		t.Fatalf("dashboard files = %v, want 2", files)
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -23,13 +23,13 @@ func TestDashboardsMatchGrafanaSchema(t *testing.T) {
 		var d dashboard.Dashboard
 		// On success, UnmarshalJSONStrict returns an empty error list instead of nil.
 		if err := d.UnmarshalJSONStrict(text); err != nil && err.Error() != "" {
-			t.Errorf("%s: %v", file, err)
+			t.Errorf("UnmarshalJSONStrict(%s) failed: %v", file, err)
 		}
 		if err := d.Validate(); err != nil {
-			t.Errorf("%s: %v", file, err)
+			t.Errorf("validating %s failed: %v", file, err)
 		}
 		if err := new(dashboard.Dashboard).UnmarshalJSONStrict(bytes.Replace(text, []byte(`"gridPos"`), []byte(`"gridPlace"`), 1)); err == nil || err.Error() == "" {
-			t.Errorf("%s: a misspelt key is taken", file)
+			t.Errorf("UnmarshalJSONStrict(%s with a misspelled key) succeeded, want an error", file)
 		}
 	}
 }

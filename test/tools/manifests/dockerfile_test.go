@@ -33,12 +33,12 @@ func parseDockerfileStages(t *testing.T) (build, image instructions.Stage) {
 	parsed, err := parser.Parse(bytes.NewReader(text))
 	must(t, err)
 	for _, w := range parsed.Warnings {
-		t.Errorf("Dockerfile: %s", w.Short)
+		t.Errorf("unexpected Dockerfile parser warning: %s", w.Short)
 	}
 	all, args, err := instructions.Parse(parsed.AST, nil)
 	must(t, err)
 	if len(all) != 2 || len(args) != 0 || all[0].Name != "build" {
-		t.Fatalf("%d stages", len(all))
+		t.Fatalf("Dockerfile has %d stages and %d global ARGs, want 2 (the first named build) and 0", len(all), len(args))
 	}
 	return all[0], all[1]
 }
@@ -46,7 +46,7 @@ func parseDockerfileStages(t *testing.T) (build, image instructions.Stage) {
 func TestImageIsScratchAndNonRoot(t *testing.T) {
 	_, image := parseDockerfileStages(t)
 	if image.BaseName != "scratch" {
-		t.Errorf("the image is built on %s", image.BaseName)
+		t.Errorf("base image = %s, want scratch", image.BaseName)
 	}
 	var user, entry string
 	for _, cmd := range image.Commands {
@@ -56,14 +56,14 @@ func TestImageIsScratchAndNonRoot(t *testing.T) {
 		case *instructions.EntrypointCommand:
 			entry = strings.Join(c.CmdLine, " ")
 			if c.PrependShell {
-				t.Error("the entry point needs a shell")
+				t.Error("ENTRYPOINT uses the shell form, want the exec form")
 			}
 		case *instructions.RunCommand:
-			t.Errorf("the image has nothing that could run %v", c.CmdLine)
+			t.Errorf("final stage has RUN %v, want no RUN in a scratch image", c.CmdLine)
 		}
 	}
 	if user != "65532:65532" || entry != "/multiraftd" {
-		t.Errorf("user %q, entry point %q", user, entry)
+		t.Errorf("USER = %q, ENTRYPOINT = %q, want 65532:65532, /multiraftd", user, entry)
 	}
 }
 
@@ -102,7 +102,7 @@ func (o *stageRunner) execute(cmd instructions.Command) {
 		run := exec.CommandContext(o.t.Context(), "/bin/sh", "-c", line)
 		run.Dir, run.Env = o.hostPath("."), append(os.Environ(), o.env...)
 		if out, err := run.CombinedOutput(); err != nil {
-			o.t.Fatalf("%s: %v\n%s", line, err, out)
+			o.t.Fatalf("RUN %s failed: %v\n%s", line, err, out)
 		}
 	default:
 		o.t.Fatalf("unsupported Dockerfile instruction %s", cmd.Name())
@@ -200,7 +200,7 @@ func buildImageRoot(t *testing.T) (dir string, env []string) {
 			}
 			must(t, os.MkdirAll(to, 0o755))
 			if c.Chown != "65532:65532" {
-				t.Errorf("%s belongs to %q", to, c.Chown)
+				t.Errorf("COPY to %s has --chown=%q, want 65532:65532", to, c.Chown)
 			}
 			must(t, os.Chown(to, nonRootID, nonRootID))
 		}
@@ -229,7 +229,7 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 	for _, program := range []string{"/multiraftd", "/mrctl"} {
 		out, err := commandInImage(ctx, root, program, "version").CombinedOutput()
 		if err != nil || !strings.Contains(string(out), program[1:]+" unknown ") {
-			t.Errorf("%s version: %v: %s", program, err, out)
+			t.Errorf("%s version = %q, %v, want the program name and version \"unknown\"", program, out, err)
 		}
 	}
 	addrs := freeAddrs(t, 3)
@@ -246,10 +246,10 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 	}
 	must(t, node.Process.Signal(syscall.SIGTERM))
 	if err := node.Wait(); err != nil || ready != nil {
-		t.Fatalf("%v, %v:\n%s", ready, err, stderr.String())
+		t.Fatalf("multiraftd start: readiness error %v, exit error %v, want both nil:\n%s", ready, err, stderr.String())
 	}
 	if entries, err := os.ReadDir(filepath.Join(root, "data")); err != nil || !slices.ContainsFunc(entries, fs.DirEntry.IsDir) {
-		t.Errorf("the data are elsewhere: %v %v", entries, err)
+		t.Errorf("ReadDir(/data) after the node ran = %v, %v, want at least one subdirectory", entries, err)
 	}
 	checkDevCommandStarts(ctx, t, root, env)
 }
@@ -266,7 +266,7 @@ func checkDevCommandStarts(ctx context.Context, t *testing.T, root string, env [
 	ready := waitUntilReady(ctx, fmt.Sprintf("http://127.0.0.1:%d/readyz", base+21))
 	must(t, dev.Process.Signal(syscall.SIGTERM))
 	if err := dev.Wait(); err != nil || ready != nil {
-		t.Errorf("multiraftd dev: %v, %v:\n%s", ready, err, stderr.String())
+		t.Errorf("multiraftd dev: readiness error %v, exit error %v, want both nil:\n%s", ready, err, stderr.String())
 	}
 }
 
@@ -285,7 +285,7 @@ func freeDevBasePort(t *testing.T) int {
 			return base
 		}
 	}
-	t.Fatal("no free ports")
+	t.Fatal("found no free --base-port in 100 attempts")
 	return 0
 }
 
@@ -297,7 +297,7 @@ func freeAddrs(t *testing.T, n int) (addrs []string) {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 10000+rand.IntN(22000)))
 		if err != nil {
 			if tries > 100 {
-				t.Fatal(err)
+				t.Fatalf("found no free port in %d attempts: %v", tries, err)
 			}
 			continue
 		}

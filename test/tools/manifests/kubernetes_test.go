@@ -104,7 +104,7 @@ func (c *manifestObjects) decodeDocuments(t *testing.T, text []byte) {
 		}
 		must(t, err)
 		if err := c.decodeObject(doc); err != nil {
-			t.Fatalf("%v in:\n%s", err, doc)
+			t.Fatalf("decoding a manifest failed: %v\n%s", err, doc)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func loadManifests(t *testing.T) *manifestObjects {
 	files, err := filepath.Glob(filepath.Join(kubernetesDir, "*.yaml"))
 	must(t, err)
 	if len(files) != len(list.Resources)+1 {
-		t.Errorf("the kustomization lists %v, and there are %v", list.Resources, files)
+		t.Errorf("kustomization.yaml lists %v, want all of %v except itself", list.Resources, files)
 	}
 	c := &manifestObjects{}
 	for _, file := range list.Resources {
@@ -131,7 +131,7 @@ func loadManifests(t *testing.T) *manifestObjects {
 		c.decodeDocuments(t, text)
 	}
 	if len(c.statefulSets) != 1 || len(c.services) != 2 || len(c.configMaps) != 1 || len(c.disruptionBudgets) != 1 || len(c.networkPolicies) != 1 {
-		t.Fatalf("%+v", c)
+		t.Fatalf("manifests = %+v, want 1 StatefulSet, 2 Services, 1 ConfigMap, 1 PodDisruptionBudget and 1 NetworkPolicy", c)
 	}
 	return c
 }
@@ -159,7 +159,7 @@ volumeClaimTemplates:
 `), &want))
 	got := appsv1.StatefulSetSpec{ServiceName: set.Spec.ServiceName, PodManagementPolicy: set.Spec.PodManagementPolicy, Selector: set.Spec.Selector, VolumeClaimTemplates: set.Spec.VolumeClaimTemplates}
 	if set.Name != "multiraftd" || set.Spec.Ordinals.Start != 1 || !reflect.DeepEqual(got, want) {
-		t.Errorf("StatefulSet %s, first ordinal %d: %+v", set.Name, set.Spec.Ordinals.Start, got)
+		t.Errorf("StatefulSet %s has first ordinal %d and immutable fields %+v, want multiraftd, 1 and %+v", set.Name, set.Spec.Ordinals.Start, got, want)
 	}
 }
 
@@ -167,7 +167,7 @@ volumeClaimTemplates:
 func checkSelectorMatchesPods(t *testing.T, s labels.Selector, set *appsv1.StatefulSet) {
 	t.Helper()
 	if s.Empty() || !s.Matches(labels.Set(set.Spec.Template.Labels)) {
-		t.Errorf("%s does not select the pods of %s", s, set.Name)
+		t.Errorf("selector %q is empty or does not match the pods of %s", s, set.Name)
 	}
 }
 
@@ -185,7 +185,7 @@ func (c *manifestObjects) check(t *testing.T) {
 	// The nodes must be in one StatefulSet, because Kubernetes would restart the pods of several
 	// StatefulSets at the same time.
 	if len(c.statefulSets) != 1 {
-		t.Fatalf("%d StatefulSets", len(c.statefulSets))
+		t.Fatalf("manifests have %d StatefulSets, want 1", len(c.statefulSets))
 	}
 	set := c.statefulSets[0]
 	checkSelectorMatchesPods(t, parseSelector(t, set.Spec.Selector), set)
@@ -204,7 +204,7 @@ func (c *manifestObjects) check(t *testing.T) {
 	for _, pod := range jobPods {
 		checkPod(t, pod.Spec)
 		if parseSelector(t, c.disruptionBudgets[0].Spec.Selector).Matches(labels.Set(pod.Labels)) {
-			t.Errorf("a Job's pod has the labels of a node: %v", pod.Labels)
+			t.Errorf("the PodDisruptionBudget selects a Job's pod with labels %v, want only node pods", pod.Labels)
 		}
 	}
 }
@@ -223,7 +223,7 @@ func (c *manifestObjects) checkNetwork(t *testing.T, set *appsv1.StatefulSet) {
 	for _, s := range c.services {
 		selector := maps.Clone(s.Spec.Selector)
 		if pod, ok := selector[appsv1.StatefulSetPodNameLabel]; ok && s.Name != pod+"-external" {
-			t.Errorf("Service %s selects pod %s", s.Name, pod)
+			t.Errorf("Service %s selects pod %s, want it to be named %s-external", s.Name, pod, pod)
 		}
 		delete(selector, appsv1.StatefulSetPodNameLabel)
 		checkSelectorMatchesPods(t, labels.SelectorFromSet(selector), set)
@@ -277,7 +277,7 @@ func (c *manifestObjects) checkConfigFiles(t *testing.T, set *appsv1.StatefulSet
 		var settings map[string]any
 		must(t, yaml.UnmarshalStrict([]byte(c.configMaps[0].Data[file]), &settings))
 		if settings["data-dir"] != "/data" {
-			t.Errorf("%s has the settings %v", file, settings)
+			t.Errorf("ConfigMap file %s = %v, want data-dir /data", file, settings)
 		}
 	}
 }
@@ -290,13 +290,13 @@ func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
 	// The pod's grace period must cover the preStop sleep, --shutdown-wait, and the 30 further
 	// seconds that docs/configuration.md asks for.
 	if grace := *pod.TerminationGracePeriodSeconds; grace < pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds+int64(wait.Seconds())+30 {
-		t.Errorf("a grace period of %d s is too short", grace)
+		t.Errorf("terminationGracePeriodSeconds = %d, want at least the preStop sleep + --shutdown-wait (%v) + 30 s", grace, wait)
 	}
 	if r := set.Spec.PersistentVolumeClaimRetentionPolicy; r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType || r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
-		t.Errorf("volumes are deleted with their pods: %+v", r)
+		t.Errorf("PVC retention policy = %+v, want Retain when deleted and when scaled", r)
 	}
 	if u := c.disruptionBudgets[0].Spec.MaxUnavailable; u.IntValue() != 1 {
-		t.Errorf("%v nodes may be evicted at the same time", u)
+		t.Errorf("PodDisruptionBudget maxUnavailable = %v, want 1", u)
 	}
 }
 
@@ -307,11 +307,11 @@ func checkPod(t *testing.T, pod corev1.PodSpec, claims ...string) {
 	for _, container := range slices.Concat(pod.InitContainers, pod.Containers) {
 		own := container.SecurityContext
 		if !*pod.SecurityContext.RunAsNonRoot || *own.AllowPrivilegeEscalation || !*own.ReadOnlyRootFilesystem || !slices.Equal(own.Capabilities.Drop, []corev1.Capability{"ALL"}) || *pod.AutomountServiceAccountToken {
-			t.Errorf("%s: %+v %+v", container.Name, pod.SecurityContext, own)
+			t.Errorf("container %s has security contexts %+v and %+v, want non-root, no privilege escalation, a read-only root, no capabilities and no service account token", container.Name, pod.SecurityContext, own)
 		}
 		for _, m := range container.VolumeMounts {
 			if !slices.Contains(claims, m.Name) && !slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name }) {
-				t.Errorf("%s: no volume %s", container.Name, m.Name)
+				t.Errorf("container %s mounts the undefined volume %s", container.Name, m.Name)
 			}
 		}
 	}

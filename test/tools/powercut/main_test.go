@@ -24,17 +24,17 @@ func TestResultsAccumulateAcrossRuns(t *testing.T) {
 	var out strings.Builder
 	printTotals(&out, systemsUnderTest[:1], r)
 	if !strings.Contains(out.String(), "| multiraftd | 2 | 30 | 3 | 1 | 1 |") {
-		t.Error(&out)
+		t.Errorf("printTotals wrote:\n%s\nwant the row | multiraftd | 2 | 30 | 3 | 1 | 1 |", &out)
 	}
 }
 
 func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 	for _, bad := range []string{"-systems=postgres", "-rounds=0", "-load=0s"} {
 		if _, err := parseFlags([]string{bad}); err == nil {
-			t.Errorf("%s is taken", bad)
+			t.Errorf("parseFlags(%s) succeeded, want an error", bad)
 		}
 	}
 	if o, err := parseFlags(nil); err != nil || len(o.systems) != len(systemsUnderTest) {
-		t.Errorf("%+v, %v", o, err)
+		t.Errorf("parseFlags(nil) = %+v, %v, want all %d systems", o, err, len(systemsUnderTest))
 	}
 }

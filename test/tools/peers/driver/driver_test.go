@@ -60,14 +60,14 @@ func TestRunReportsAcknowledgedRecords(t *testing.T) {
 	report, err := runWithFakeSystem(t, m)
 	f := report["append"]
 	if err != nil || f.Records == 0 || f.Records != uint64(m.appendCalls.Load()) || f.FailedRecords != 0 || !m.closed {
-		t.Errorf("%+v of %d, closed %v, %v", f, m.appendCalls.Load(), m.closed, err)
+		t.Errorf("run = %+v, %v after %d appends (system closed: %v), want one record per append, at least one, no failures and a closed system", f, err, m.appendCalls.Load(), m.closed)
 	}
 	if inFlightMax := m.inFlightMax.Load(); inFlightMax > 20 {
-		t.Errorf("%d in flight", inFlightMax)
+		t.Errorf("peak records in flight = %d, want at most 20", inFlightMax)
 	}
 	for p := range 4 {
 		if m.recordsByPartition[p].Load() == 0 {
-			t.Errorf("nothing came to partition %d", p)
+			t.Errorf("partition %d received no records, want at least 1", p)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func TestRunReportsAcknowledgedRecords(t *testing.T) {
 func TestRunFailsOnRejectedRecord(t *testing.T) {
 	m := &fakeSystem{appendErr: errors.New("disk full")}
 	if report, err := runWithFakeSystem(t, m); !errors.Is(err, m.appendErr) || !m.closed {
-		t.Errorf("%+v, closed %v, %v", report, m.closed, err)
+		t.Errorf("run with failing appends = %+v, %v (system closed: %v), want error %q and a closed system", report, err, m.closed, m.appendErr)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 		bad := good
 		invalidate(&bad)
 		if bad.validate() == nil {
-			t.Errorf("%+v is taken", bad)
+			t.Errorf("validate(%+v) succeeded, want an error", bad)
 		}
 	}
 }
@@ -104,12 +104,12 @@ func TestRetryStopsOnSuccessOrCancel(t *testing.T) {
 		}
 		return nil
 	}); err != nil || asked != 3 {
-		t.Errorf("%v after %d", err, asked)
+		t.Errorf("RetryUntilSuccess = %v after %d attempts, want nil after 3", err, asked)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	never := errors.New("never")
 	if err := RetryUntilSuccess(ctx, func() error { return never }); !errors.Is(err, never) {
-		t.Error(err)
+		t.Errorf("RetryUntilSuccess(canceled context) = %v, want the last attempt's error %q", err, never)
 	}
 }

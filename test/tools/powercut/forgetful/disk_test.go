@@ -52,11 +52,11 @@ func TestPowerCutKeepsOnlyFsyncedData(t *testing.T) {
 	}
 	for name, want := range map[string]string{"synced": "one", "renamed": "two", "never": "", "overwritten": "four", "shorter": "five"} {
 		if got, err := os.ReadFile(filepath.Join(d.Dir, "folder", name)); err != nil || string(got) != want {
-			t.Errorf("%s has %q and should have %q, %v", name, got, want, err)
+			t.Errorf("ReadFile(%s) after a power cut = %q, %v, want %q", name, got, err, want)
 		}
 	}
 	if _, err := os.Stat(filepath.Join(d.Dir, "folder", "deleted")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a deleted file is back: %v", err)
+		t.Errorf("Stat(deleted file) after a power cut = %v, want ErrNotExist", err)
 	}
 }
 
@@ -70,20 +70,20 @@ func TestDiskInjectsFaults(t *testing.T) {
 		return errors.Join(d.sendCommand(fault), writePartlySyncedFile(path, strings.Repeat(value, 64<<10), ""))
 	}
 	if err := again(commandFailFsync, "b"); !errors.Is(err, syscall.EIO) {
-		t.Errorf("failing disk: got %v, want EIO", err)
+		t.Errorf("write with a failing fsync = %v, want EIO", err)
 	}
 	if err := errors.Join(again(commandIgnoreFsync, "c"), d.sendCommand(commandCutPower)); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(path); err != nil || strings.Trim(string(got), "a") != "" {
-		t.Errorf("what a lying disk had is %.20q after a power cut, %v", got, err)
+		t.Errorf("ReadFile after an ignored fsync and a power cut = %.20q, %v, want only the earlier \"a\" bytes", got, err)
 	}
 	if err := errors.Join(os.WriteFile(path, []byte(strings.Repeat("d", 64<<10)), 0o644), d.sendCommand(commandTornWrites)); err != nil {
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile(path)
 	if n := strings.Count(string(got), strings.Repeat("d", sectorBytes)); err != nil || n < 16 || n > 112 || len(got)%sectorBytes != 0 {
-		t.Errorf("%d of 128 sectors are there after a torn write, of %d bytes, %v", n, len(got), err)
+		t.Errorf("ReadFile after a torn write = %d of 128 new sectors in %d bytes, %v, want 16 to 112 and only whole sectors", n, len(got), err)
 	}
 }
 
@@ -121,6 +121,6 @@ func writePartlySyncedFile(path, synced, unsynced string) error {
 func TestLaunchReportsMountError(t *testing.T) {
 	command := exec.Command("sh", "-c", "echo no fuse >&2; exit 1")
 	if _, err := Launch(command); err == nil || !strings.Contains(err.Error(), "no fuse") {
-		t.Error(err)
+		t.Errorf("Launch(failing command) = %v, want an error containing \"no fuse\"", err)
 	}
 }
