@@ -10,7 +10,7 @@ func TestPropertiesListVotersAndListeners(t *testing.T) {
 	got := s.propertiesFileContent(1)
 	for _, line := range []string{"node.id=2\n", "voters=1@p1,2@p2,3@p3\n", "listeners=PLAINTEXT://c2,CONTROLLER://p2\n", "log.dirs=/d/kafka2\n", "min.insync.replicas=2\n"} {
 		if !strings.Contains(got, line) {
-			t.Errorf("%s is not in\n%s", line, got)
+			t.Errorf("broker properties do not contain %q:\n%s", line, got)
 		}
 	}
 }
@@ -20,7 +20,7 @@ func TestPropertiesListSASLListener(t *testing.T) {
 	got := s.propertiesFileContent(0)
 	for _, line := range []string{"\nlisteners=PLAINTEXT://c1,SASL_PLAINTEXT://s1,CONTROLLER://p1\n", "advertised.listeners=PLAINTEXT://c1,SASL_PLAINTEXT://s1\n"} {
 		if !strings.Contains(got, line) {
-			t.Errorf("%s is not in\n%s", line, got)
+			t.Errorf("broker properties do not contain %q:\n%s", line, got)
 		}
 	}
 }
@@ -30,7 +30,7 @@ func TestPropertiesListTLSListeners(t *testing.T) {
 	got := s.propertiesFileContent(0)
 	for _, line := range []string{"\nlisteners=SSL://c1,SASL_SSL://s1,CONTROLLER://p1\n", ",SSL:SSL,SASL_SSL:SASL_SSL\n", "inter.broker.protocol=SSL\n"} {
 		if !strings.Contains(got, line) {
-			t.Errorf("%s is not in\n%s", line, got)
+			t.Errorf("broker properties do not contain %q:\n%s", line, got)
 		}
 	}
 }
@@ -38,6 +38,6 @@ func TestPropertiesListTLSListeners(t *testing.T) {
 func TestJVMOptionsReplaceDefaults(t *testing.T) {
 	s := &Servers{JARDir: "/lib", JVMOptions: []string{"-Xmx256m"}}
 	if got, want := strings.Join(s.javaArgs("Main", "arg"), " "), "-cp /lib/* -Xmx256m Main arg"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("javaArgs = %q, want %q", got, want)
 	}
 }

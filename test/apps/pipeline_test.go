@@ -202,7 +202,7 @@ func (p *pipeline) checkCommitted(t *testing.T, record *kgo.Record, want bool) {
 	output := p.readOutput(t, p.client.ReadCommitted)
 	got := slices.ContainsFunc(output, func(r *kgo.Record) bool { return r.Partition == record.Partition && r.Offset == record.Offset })
 	if got != want {
-		t.Fatalf("offset %d of partition %d is committed: %t, want %t", record.Offset, record.Partition, got, want)
+		t.Fatalf("offset %d of partition %d visible to a read_committed consumer = %t, want %t", record.Offset, record.Partition, got, want)
 	}
 }
 

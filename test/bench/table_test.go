@@ -22,6 +22,6 @@ records/s              200   400   2.000, 2.000 to 2.000
 MB of memory per node  50.0  25.0  0.500, 0.500 to 0.500
 `
 	if got := out.String(); got != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
+		t.Errorf("printed table:\n%s\nwant:\n%s", got, want)
 	}
 }

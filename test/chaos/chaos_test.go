@@ -24,7 +24,7 @@ func TestSmallScenariosLoseNoRecords(t *testing.T) {
 		// Enable cgo only for the second build (multiraftd), because the race detector needs it.
 		build.Env = append(os.Environ(), fmt.Sprint("CGO_ENABLED=", cgo))
 		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("building: %v\n%s", err, out)
+			t.Fatalf("go build failed: %v\n%s", err, out)
 		}
 	}
 	t.Setenv("GORACE", "halt_on_error=1")
@@ -42,10 +42,10 @@ func TestSmallScenariosLoseNoRecords(t *testing.T) {
 
 func TestSelectScenariosRejectsUnknown(t *testing.T) {
 	if _, err := selectScenarios([]string{"rolling", "stones"}); err == nil || !strings.Contains(err.Error(), "stones") {
-		t.Errorf("got %v", err)
+		t.Errorf("selectScenarios(rolling, stones) = %v, want an error that names stones", err)
 	}
 	if all, err := selectScenarios(nil); err != nil || len(all) != len(scenarios) {
-		t.Errorf("got %d scenarios, %v", len(all), err)
+		t.Errorf("selectScenarios(nil) = %d scenarios, %v, want all %d", len(all), err, len(scenarios))
 	}
 }
 
@@ -57,10 +57,10 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 	other, none := good, good
 	other.floodKinds, none.raftGroupCount = []string{"pings", "frogs"}, 0
 	if err := other.validate(); err == nil || !strings.Contains(err.Error(), `"frogs"`) {
-		t.Errorf("got %v", err)
+		t.Errorf("validate() with the unknown flood kind frogs = %v, want an error that names it", err)
 	}
 	if err := none.validate(); err == nil {
-		t.Error("no groups at all were taken")
+		t.Error("validate() with 0 Raft groups succeeded, want an error")
 	}
 }
 
@@ -75,7 +75,7 @@ func TestExtractCommandsFromSuggestedFix(t *testing.T) {
 		"wait": nil,
 	} {
 		if got := commandsInSuggestedFix(try); !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: got %q", try, got)
+			t.Errorf("commandsInSuggestedFix(%q) = %q, want %q", try, got, want)
 		}
 	}
 }
@@ -89,23 +89,23 @@ func TestVerifyLinesDetectsBadRecords(t *testing.T) {
 		return b
 	}
 	if first, got, err := verifyNumberedLines(read(7, 8, 9)); first != 7 || got != 3 || err != nil {
-		t.Errorf("got %d, %d, %v", first, got, err)
+		t.Errorf("verifyNumberedLines(lines 7 to 9) = %d, %d, %v, want 7, 3, nil", first, got, err)
 	}
 	changed := read(7, 8)
 	changed.Bytes()[changed.Len()-20] ^= 4
 	for name, r := range map[string]*bytes.Buffer{"missing": read(7, 9), "doubled": read(7, 7), "changed": changed} {
 		if _, _, err := verifyNumberedLines(r); err == nil {
-			t.Errorf("a line that is %s passes", name)
+			t.Errorf("verifyNumberedLines succeeded with a %s line, want an error", name)
 		}
 	}
 }
 
 func TestProcReportsCPUAndMemory(t *testing.T) {
 	if d, err := cpuTime(os.Getpid()); err != nil || d < 0 {
-		t.Errorf("got %v, %v", d, err)
+		t.Errorf("cpuTime(this process) = %v, %v, want a non-negative duration", d, err)
 	}
 	if n, err := residentBytes(os.Getpid()); err != nil || n < 1<<20 {
-		t.Errorf("got %d, %v", n, err)
+		t.Errorf("residentBytes(this process) = %d, %v, want at least 1 MiB", n, err)
 	}
 }
 
@@ -120,13 +120,13 @@ func TestStallsAttributedToRestartPhase(t *testing.T) {
 		{Millis: 60, At: after(2400)}, {Millis: 70, At: after(4800)}, // during a startup
 	}, restarts)
 	if want := (longestStallByPhase{shutdown: 50 * time.Millisecond, startup: 70 * time.Millisecond, steadyState: 90 * time.Millisecond}); w != want {
-		t.Errorf("got %v, want %v", w, want)
+		t.Errorf("findLongestStallByPhase = %v, want %v", w, want)
 	}
 }
 
 func TestMedianOfEvenCount(t *testing.T) {
 	if m := medianMillis([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond}); m != 3 {
-		t.Errorf("got %v", m)
+		t.Errorf("medianMillis(4ms, 100ms, 2ms, 1ms) = %v, want 3", m)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestIsBalancedAllowsTenPercent(t *testing.T) {
 		want   bool
 	}{{[]int{90, 100, 110}, true}, {[]int{89, 105, 106}, false}, {[]int{94, 95, 111}, false}, {[]int{2, 3, 3}, true}, {[]int{2, 3, 4}, false}, {[]int{0, 0}, false}} {
 		if got := isBalanced(c.counts); got != c.want {
-			t.Errorf("isBalanced(%v) = %t", c.counts, got)
+			t.Errorf("isBalanced(%v) = %t, want %t", c.counts, got, c.want)
 		}
 	}
 }
@@ -148,6 +148,6 @@ func TestFormatLatencyFiltersByPeriod(t *testing.T) {
 		p.samples = append(p.samples, latencySample{at(i), time.Duration(i) * time.Millisecond})
 	}
 	if got, want := p.formatLatency(at(1), at(201)), "p50 100.0 ms, p99 198.0 ms, max 200 ms"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("formatLatency = %q, want %q", got, want)
 	}
 }

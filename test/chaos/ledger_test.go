@@ -52,7 +52,7 @@ func TestLedgerAcceptsCorrectHistories(t *testing.T) {
 		"aborted marker0 marker1 end",
 	} {
 		if err := runLedgerScript(script); err != nil {
-			t.Errorf("%s: %v", script, err)
+			t.Errorf("runLedgerScript(%q) = %v, want nil", script, err)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestLedgerDetectsViolations(t *testing.T) {
 		"request reuse-offsets":                   "lost:",
 	} {
 		if err := runLedgerScript(script); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: got %v, want %q", script, err, want)
+			t.Errorf("runLedgerScript(%q) = %v, want an error containing %q", script, err, want)
 		}
 	}
 }
@@ -90,6 +90,6 @@ func TestHangingTransactionIsDetected(t *testing.T) {
 		t.Error(err)
 	}
 	if checkNoOpenTransactions([ledgerPartitionCount]int64{4, 7}, ends) == nil {
-		t.Error("a last stable offset below the high watermark was accepted")
+		t.Error("checkNoOpenTransactions succeeded with a last stable offset below the high watermark, want an error")
 	}
 }

@@ -27,11 +27,11 @@ func TestKeyGeneratorIsUniformPerCycle(t *testing.T) {
 				cycles[i] = append(cycles[i], key)
 			}
 			if slices.Min(counts) != o.updatesPerKey {
-				t.Errorf("%+v: a key occurs only %d times", o, slices.Min(counts))
+				t.Errorf("generator %+v returned a key %d times in one cycle, want %d", o, slices.Min(counts), o.updatesPerKey)
 			}
 		}
 		if o.keyCount > 1 && slices.Equal(cycles[0], cycles[1]) {
-			t.Errorf("%+v: two cycles have the same order", o)
+			t.Errorf("generator %+v returned the same key order in two cycles, want different orders", o)
 		}
 	}
 }
@@ -46,11 +46,11 @@ func TestBatchEncoderRoundTrip(t *testing.T) {
 		response := kmsg.FetchResponseTopicPartition{RecordBatches: e.encode(kmsg.RecordBatch{NumRecords: int32(n)})}
 		p, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &response, kgo.DefaultDecompressor(), nil)
 		if p.Err != nil || len(p.Records) != n {
-			t.Fatalf("decoded %d of %d records: %v", len(p.Records), n, p.Err)
+			t.Fatalf("decoding the batch = %d records, %v, want %d", len(p.Records), p.Err, n)
 		}
 		for i, r := range p.Records {
 			if len(r.Key)+len(r.Value) != recordBytes || binary.BigEndian.Uint64(r.Key) != uint64(n+i) || binary.BigEndian.Uint64(r.Value) != uint64(2*n+i) {
-				t.Fatalf("record %d of %d has key %x and value %x", i, n, r.Key, r.Value)
+				t.Fatalf("record %d of %d has key %x and value %x, want key %#x, version %#x and %d bytes in total", i, n, r.Key, r.Value, n+i, 2*n+i, recordBytes)
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func TestCheckVersionsDetectsLostWrite(t *testing.T) {
 	}
 	for _, versions := range [][]uint64{{5, 0, 7}, {5, 6, 4}} {
 		if topic.checkVersions(versions) == nil {
-			t.Errorf("versions %v were accepted", versions)
+			t.Errorf("checkVersions(%v) succeeded despite a lost write, want an error", versions)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestDiskSamplerEnforcesSizeLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := d.sample([]string{dir}, 100_000); (err != nil) != (name == "0.log") {
-			t.Errorf("after writing %s: %v", name, err)
+			t.Errorf("sample after writing %s = %v, want a size limit error only after 0.log", name, err)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"-parts disk", "-systems nats", "-keys 3", "-partitions 0", "-rate -1", "load"} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
-			t.Errorf("%q was accepted", args)
+			t.Errorf("parseFlags(%q) succeeded, want an error", args)
 		}
 	}
 }

@@ -13,11 +13,11 @@ import (
 func TestParseAckLineNeedsSixNumbers(t *testing.T) {
 	r, err := parseAckLine("2\t1000\t50\t7\t1234\t3")
 	if want := (appendAck{partition: 2, offset: 1000, recordCount: 50, term: 7, index: 1234, fsyncedReplicas: 3}); err != nil || r != want {
-		t.Errorf("got %+v, %v", r, err)
+		t.Errorf("parseAckLine = %+v, %v, want %+v", r, err, want)
 	}
 	for _, bad := range []string{"", "1\t2\t3\t4\t5", "1\t2\t3\t4\t5\tx", "1 2 3 4 5 6"} {
 		if _, err := parseAckLine(bad); err == nil {
-			t.Errorf("%q is taken for a receipt", bad)
+			t.Errorf("parseAckLine(%q) succeeded, want an error", bad)
 		}
 	}
 }
@@ -32,13 +32,13 @@ func TestAckTrackerSignalsHigherTerm(t *testing.T) {
 	l.add(appendAck{partition: 0, recordCount: 1, term: 9, fsyncedReplicas: 2}, at)
 	select {
 	case <-seen:
-		t.Fatal("notified of a receipt from another partition or the old term")
+		t.Fatal("watchForNewTerm fired for an ack from another partition or the old term")
 	default:
 	}
 	l.add(appendAck{partition: 1, recordCount: 1, term: 6, fsyncedReplicas: 2}, at.Add(time.Second))
 	l.add(appendAck{partition: 1, recordCount: 1, term: 6, fsyncedReplicas: 2}, at.Add(2*time.Second))
 	if got := <-seen; !got.Equal(at.Add(time.Second)) {
-		t.Errorf("notified of the receipt at %v, want the first one of the new term", got)
+		t.Errorf("watchForNewTerm reported time %v, want %v (first ack of the new term)", got, at.Add(time.Second))
 	}
 }
 
@@ -57,11 +57,11 @@ func TestAckTrackerChecksCountAndQuorum(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := l.checkCountAndQuorum(5); (err != nil) != c.fails {
-			t.Errorf("%q: %v", c.lines, err)
+			t.Errorf("checkCountAndQuorum(5) after acks %q = %v, want an error: %t", c.lines, err, c.fails)
 		}
 	}
 	if err := newAckTracker().readAll(strings.NewReader("appended 5 records\n")); err == nil {
-		t.Error("a line that is no receipt passes")
+		t.Error("readAll succeeded on a line that is not an ack, want an error")
 	}
 }
 
@@ -69,11 +69,11 @@ func TestReadRecordsRejectsOffsetGaps(t *testing.T) {
 	values, err := readConsecutiveRecords(strings.NewReader("0\t\tone\n1\t\t\n2\t\tt\two\n3\t\tno end"))
 	want := [][]byte{[]byte("one"), {}, []byte("t\two"), []byte("no end")}
 	if err != nil || !slices.EqualFunc(values, want, bytes.Equal) {
-		t.Errorf("got %q, %v", values, err)
+		t.Errorf("readConsecutiveRecords = %q, %v, want %q", values, err, want)
 	}
 	for _, bad := range []string{"1\t\tx\n", "0\t\tx\n0\t\tx\n", "0\t\tx\n2\t\ty\n", "0 x\n"} {
 		if _, err := readConsecutiveRecords(strings.NewReader(bad)); err == nil {
-			t.Errorf("%q passes", bad)
+			t.Errorf("readConsecutiveRecords(%q) succeeded, want an error", bad)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestCheckSameElementsFindsDifferences(t *testing.T) {
 	}
 	for _, got := range []string{"a b c", "a b b b c", "a b b d", "a a b c", "a b b c c"} {
 		if err := checkSameElements(lines("a b b c"), lines(got)); err == nil {
-			t.Errorf("%q passes for %q", got, "a b b c")
+			t.Errorf("checkSameElements(%q, %q) succeeded, want an error", "a b b c", got)
 		}
 	}
 }
@@ -101,21 +101,21 @@ func TestWriteInputWritesWholeLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	if in.lines != 1000 || bytes.Count(data, []byte("\n")) != 1000 || !bytes.HasSuffix(data, []byte("\n")) || in.bytes != int64(len(data)) {
-		t.Errorf("%+v for %d bytes", in, len(data))
+		t.Errorf("writeInput(1000) = %+v for a file of %d bytes, want 1000 complete lines and the file's size", in, len(data))
 	}
 }
 
 func TestMedianOfEvenAndOddCount(t *testing.T) {
 	if m := median([]time.Duration{1, 2, 4, 100}); m != 3 {
-		t.Errorf("got %d", m)
+		t.Errorf("median(1, 2, 4, 100) = %d, want 3", m)
 	}
 	if m := median([]time.Duration{1, 2, 4}); m != 2 {
-		t.Errorf("got %d", m)
+		t.Errorf("median(1, 2, 4) = %d, want 2", m)
 	}
 }
 
 func TestLastLineHandlesCarriageReturns(t *testing.T) {
 	if got := lastLine("10 records\r20 records\rappended 30 records\n"); got != "appended 30 records" {
-		t.Errorf("got %q", got)
+		t.Errorf("lastLine = %q, want \"appended 30 records\"", got)
 	}
 }

@@ -17,7 +17,7 @@ func TestSmallDemoLosesNothing(t *testing.T) {
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // Disable cgo, as release builds do.
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building: %v\n%s", err, out)
+		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

@@ -180,27 +180,27 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 		}
 	}
 	if len(processes) != 3 {
-		t.Errorf("spans from the node processes %v, want three", processes)
+		t.Errorf("trace has spans from the node processes %v, want 3 processes", processes)
 	}
 	for _, s := range spans {
 		parent, ok := byID[s.ParentID]
 		switch {
 		case s.ParentID != "" && !ok:
-			t.Errorf("%q is an orphan", s.Name)
+			t.Errorf("parent %s of span %q is missing from the trace", s.ParentID, s.Name)
 		case !slices.Contains(allowedParentSpans[s.Name], parent.Name):
-			t.Errorf("%q stands below %q", s.Name, parent.Name)
+			t.Errorf("span %q has parent %q, want one of %q", s.Name, parent.Name, allowedParentSpans[s.Name])
 		case s.StartMicros < parent.StartMicros:
-			t.Errorf("%q begins before %q, below which it stands", s.Name, parent.Name)
+			t.Errorf("span %q starts before its parent %q", s.Name, parent.Name)
 		}
 		for _, w := range s.Warnings {
 			// Jaeger warns about every child span that outlasts its parent. That is normal here,
 			// because the slowest replica responds after the reply to the client.
 			if !strings.HasPrefix(w, "clock skew adjustment disabled") {
-				t.Errorf("%q: Jaeger warns: %s", s.Name, w)
+				t.Errorf("span %q has an unexpected Jaeger warning: %s", s.Name, w)
 			}
 		}
 		if s.Tags["error"] == "true" {
-			t.Errorf("%q failed: %s", s.Name, s.Tags["otel.status_description"])
+			t.Errorf("span %q has an error status: %s", s.Name, s.Tags["otel.status_description"])
 		}
 		if s.Name == "log write" {
 			r.checkFsyncSpanLinks(s)
@@ -214,12 +214,12 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 	} {
 		for i, name := range order[1:] {
 			if one(name).StartMicros < one(order[i]).StartMicros {
-				t.Errorf("%q begins before %q", name, order[i])
+				t.Errorf("span %q starts before %q, want the opposite order", name, order[i])
 			}
 		}
 	}
 	if quorum := strings.Split(one("commit").Tags["multiraft.quorum"], ","); len(quorum) != 2 || quorum[0] == quorum[1] {
-		t.Errorf("quorum %v", quorum)
+		t.Errorf("multiraft.quorum of the commit span = %v, want 2 different replicas", quorum)
 	}
 	if t.Failed() {
 		t.Logf("the trace has\n%s", formatTree(spans))
@@ -231,7 +231,7 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 func (r *fixture) checkFsyncSpanLinks(write Span) {
 	r.t.Helper()
 	if len(write.Links) != 1 {
-		r.t.Errorf("a write links to %v, want one fsync", write.Links)
+		r.t.Errorf("log write span links to %v, want one fsync span", write.Links)
 		return
 	}
 	to := write.Links[0]
@@ -245,7 +245,7 @@ func (r *fixture) checkFsyncSpanLinks(write Span) {
 			return "no span " + to.SpanID
 		}
 		if f := spans[i]; f.Name != "fsync" || f.ProcessName != write.ProcessName || !slices.Contains(f.Links, Link{write.TraceID, write.ID}) {
-			r.t.Errorf("the write of %s links to %q of %s, which links to %v", write.ProcessName, f.Name, f.ProcessName, f.Links)
+			r.t.Errorf("log write span of %s links to span %q of %s with links %v, want an fsync span of the same process that links back", write.ProcessName, f.Name, f.ProcessName, f.Links)
 		}
 		return ""
 	}, func() string { return "the fsync of a write is not there" })
@@ -307,13 +307,13 @@ func TestAppendTraceCoversThreeNodes(t *testing.T) {
 	drawn := r.runMrctl("trace", spans[0].TraceID)
 	for _, name := range []string{"append receive", "log write", "fsync", "commit"} {
 		if !strings.Contains(drawn, name) {
-			t.Errorf("mrctl trace draws no %q:\n%s", name, drawn)
+			t.Errorf("mrctl trace output does not contain span %q:\n%s", name, drawn)
 		}
 	}
 	t.Logf("mrctl trace:\n%s\nmrctl trace --jaeger:\n%s", drawn, r.runMrctl("trace", spans[0].TraceID, "--jaeger", r.jaeger.BaseURL))
 	out, err := r.cluster.MrctlCommand(r.ctx, "trace", strings.Repeat("1", 32), "--jaeger", r.jaeger.BaseURL).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "not found in Jaeger") {
-		t.Errorf("a trace that Jaeger does not have: %v\n%s", err, out)
+		t.Errorf("mrctl trace with an unknown ID = %v, want a failure with \"not found in Jaeger\":\n%s", err, out)
 	}
 }
 
@@ -352,7 +352,7 @@ func (r *fixture) highWatermark() (n int) {
 	r.t.Helper()
 	m := watermarkPattern.FindStringSubmatch(r.runMrctl("topic", "describe", "orders", "-o", "json"))
 	if m == nil {
-		r.t.Fatal("no high watermark")
+		r.t.Fatal("mrctl topic describe printed no high watermark")
 	}
 	if _, err := fmt.Sscan(m[1], &n); err != nil {
 		r.t.Fatal(err)
@@ -399,7 +399,7 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 		}
 	}
 	if nodes := nodesInTrace(found); nodes[fmt.Sprint(old)] || !granted["true"] || !granted["false"] {
-		t.Errorf("spans of nodes %v, granted pre-votes and votes %v; node %d was killed", nodes, granted, old)
+		t.Errorf("election trace has nodes %v and granted votes %v (keyed by pre_vote), want both a pre-vote and a vote, and no span of the killed node %d", nodes, granted, old)
 	}
 	t.Logf("the change of leader:\n%s", formatTree(found))
 }

@@ -30,7 +30,7 @@ func TestReadOutcomesOmitsParentTests(t *testing.T) {
 	want := testOutcomes{"TestAlone": passed, "TestWhole/good": passed, "TestWhole/bad": failed,
 		"TestGuarded": failed, "TestGuarded/good": passed, "TestElsewhere": skipped, "TestHangs": unfinished}
 	if err != nil || !maps.Equal(got, want) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("readOutcomes = %v, %v, want %v", got, err, want)
 	}
 }
 
@@ -41,7 +41,7 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 		t.Fatal(err)
 	}
 	if left := list.skipPattern(); left != `^TestHangs$/^a\+b$` {
-		t.Errorf("left out: %s", left)
+		t.Errorf(`skipPattern() = %s, want ^TestHangs$/^a\+b$`, left)
 	}
 	all := testOutcomes{"TestBad": failed, "TestMended": passed, "TestFast": passed, "TestSlow": unfinished, "TestNew": failed, "TestElsewhere": skipped}
 	for whole, want := range map[bool][]string{false: {"TestMended", "TestNew"}, true: {"TestMended", "TestNew", "TestGone"}} {
@@ -52,21 +52,21 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 			found = append(found, name)
 		}
 		if v.passed != 1 || v.failedAsExpected != 2 || v.skipped != 1 || !slices.Equal(found, want) {
-			t.Errorf("whole: %v: %+v", whole, v)
+			t.Errorf("compareOutcomes(whole suite: %v) = %+v, want 1 passed, 2 expected failures, 1 skipped and unexpected results for %v", whole, v, want)
 		}
 	}
 }
 
 func TestSuiteWithoutPassingTestFails(t *testing.T) {
 	if v := compareOutcomes(testOutcomes{"TestAll": skipped}, knownFailures{}, false); len(v.unexpectedResults) != 1 {
-		t.Errorf("%+v", v)
+		t.Errorf("compareOutcomes(only skipped tests) = %+v, want 1 unexpected result", v)
 	}
 }
 
 func TestKnownFailuresRejectBadLines(t *testing.T) {
 	for _, text := range []string{"TestBad", "TestBad: ", "TestBad: one.\n~TestBad: two."} {
 		if list, err := readKnownFailures(fstest.MapFS{"known/x.txt": {Data: []byte(text)}}, "x"); err == nil {
-			t.Errorf("%q is read as %v", text, list)
+			t.Errorf("readKnownFailures(%q) = %v, want an error", text, list)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestCheckSameLinesCountsDuplicates(t *testing.T) {
 	}
 	for _, got := range []string{"a\n", "a\nb\nb\n", "a\nc\n", ""} {
 		if checkSameLines(got, "a\nb\n") == nil {
-			t.Errorf("%q passes", got)
+			t.Errorf("checkSameLines(%q, %q) succeeded, want an error", got, "a\nb\n")
 		}
 	}
 }

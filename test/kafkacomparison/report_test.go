@@ -50,7 +50,7 @@ func TestReportRows(t *testing.T) {
 		`The case keys failed: "a broker exited"`,
 	} {
 		if !strings.Contains(got, want) {
-			t.Errorf("%q is not in\n%s", want, got)
+			t.Errorf("report does not contain %q:\n%s", want, got)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestReadResultsPrefersLaterFile(t *testing.T) {
 	}
 	merged, err := readResults(files)
 	if bars := merged.bars(); err != nil || len(bars) != 2 || math.Round(bars[0].ratio) != 4 || math.Round(bars[1].ratio) != 2 {
-		t.Errorf("got %+v and error %v, want the ratios 4 and 2", bars, err)
+		t.Errorf("readResults = bars %+v, %v, want the ratios 4 and 2", bars, err)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 		newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{2}),
 	}}
 	if b := all.bars()[0]; math.Round(b.ratio) != 4 || math.Round(b.goalRatio) != 3 || b.low >= b.ratio || b.high <= b.ratio {
-		t.Errorf("got %+v, want a ratio of 4 within its interval and a goal of 3", b)
+		t.Errorf("CPU bar = %+v, want a ratio of 4 within its interval and a goal of 3", b)
 	}
 	var image struct {
 		Rects []struct {
@@ -94,7 +94,7 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 	}
 	one, drawn := newLogAxis(all.bars()).xPosition(1), image.Rects[len(image.Rects)-2:]
 	if won, lost := drawn[0], drawn[1]; won.Color != colorBetterThanKafka || math.Abs(won.X-one) > 0.1 || lost.Color != colorWorseThanKafka || lost.X > one-10 {
-		t.Errorf("got the bars %+v, with the ratio 1 at x=%v", drawn, one)
+		t.Errorf("chart bars = %+v, want a %s bar starting at x=%v (ratio 1) and a %s bar to its left", drawn, colorBetterThanKafka, one, colorWorseThanKafka)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestExplicitFlagsOverrideShortFlag(t *testing.T) {
 	t.Parallel()
 	o, err := parseFlags([]string{"-rounds", "3", "-short"})
 	if err != nil || o.rounds != 3 || o.scale != 0.1 {
-		t.Errorf("got %+v and error %v, want 3 rounds at scale 0.1", o, err)
+		t.Errorf("parseFlags(-rounds 3 -short) = %+v, %v, want 3 rounds at scale 0.1", o, err)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestFlagsRejectInvalidValues(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"-report", "file.json", "-rounds 0", "-scale 0", "-scale NaN", "-peak -1", "-cases none", "-systems nats"} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
-			t.Errorf("%q is accepted", args)
+			t.Errorf("parseFlags(%q) succeeded, want an error", args)
 		}
 	}
 }

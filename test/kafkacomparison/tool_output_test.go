@@ -38,7 +38,7 @@ func TestToolOutputParsers(t *testing.T) {
 	} {
 		got, err := tc.parse(tc.output, tc.records)
 		if !maps.Equal(got, tc.want) || (err == nil) != (tc.wantErr == "") || err != nil && !strings.Contains(err.Error(), tc.wantErr) {
-			t.Errorf("%s: got %v and error %v, want %v and error %q", tc.name, got, err, tc.want, tc.wantErr)
+			t.Errorf("%s: parsing the output = %v, %v, want %v and error %q", tc.name, got, err, tc.want, tc.wantErr)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func TestToolLogErrorsAreFound(t *testing.T) {
 		`Exception in thread "main" java.lang.OutOfMemoryError`,
 	} {
 		if got := findLoggedError(warning + line + "\n" + warning); got != line {
-			t.Errorf("found %q, want %q", got, line)
+			t.Errorf("findLoggedError = %q, want %q", got, line)
 		}
 	}
 }
@@ -67,16 +67,16 @@ func FuzzToolOutput(f *testing.F) {
 		for _, parse := range []func(string, int) (metrics, error){parseProducerOutput, parseConsumerOutput, parseLatencyOutput} {
 			m, err := parse(output, records)
 			if (err == nil) != (len(m) > 0) {
-				t.Errorf("got %v and error %v", m, err)
+				t.Errorf("parser returned %v, %v, want either metrics or an error", m, err)
 			}
 			for name, value := range m {
 				if !(value >= 0) || math.IsInf(value, 0) {
-					t.Errorf("%s is %v", name, value)
+					t.Errorf("parsed metric %s = %v, want a finite, non-negative value", name, value)
 				}
 			}
 		}
 		if line := findLoggedError(output); !strings.Contains(output, line) || strings.Contains(line, "\n") {
-			t.Errorf("%q is not a line of the log", line)
+			t.Errorf("findLoggedError = %q, want a single line of the log", line)
 		}
 	})
 }

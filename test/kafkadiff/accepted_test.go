@@ -97,7 +97,7 @@ func TestParseRejectsInvalidPatterns(t *testing.T) {
 		{"when", "if"},
 	} {
 		if _, err := parseDifferencePattern(strings.Replace(sampleDifferencePattern, c[0], c[1], 1)); err == nil {
-			t.Errorf("a case with %q instead of %q is accepted", c[1], c[0])
+			t.Errorf("parseDifferencePattern with %q instead of %q succeeded, want an error", c[1], c[0])
 		}
 	}
 }
@@ -161,7 +161,7 @@ func TestReportPassesOrListsFailures(t *testing.T) {
 		}
 		text, passed := reportText(t, c.plan, c.offered, list)
 		if passed != (c.want == nil) || slices.ContainsFunc(c.want, func(part string) bool { return !strings.Contains(text, part) }) {
-			t.Errorf("%s: passed is %v, and the report should contain %q:\n%s", c.name, passed, c.want, text)
+			t.Errorf("%s: passed() = %v, want %v and a report containing %q:\n%s", c.name, passed, c.want == nil, c.want, text)
 		}
 	}
 }
@@ -175,7 +175,7 @@ func TestReportListsUnmatchedPatterns(t *testing.T) {
 		}
 		text, _ := reportText(t, testPlan{seed: defaultSeed, randomScriptCount: fullRandomScriptCount}, apiVersions{kmsg.Produce: {9, 9}}, list)
 		if strings.Contains(text, "no script shows: Produce 3-9") != want {
-			t.Errorf("%s: the case should be reported as unmatched: %v\n%s", extra, want, text)
+			t.Errorf("pattern with %q reported as unmatched = %v, want %v:\n%s", extra, !want, want, text)
 		}
 	}
 }

@@ -201,7 +201,7 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 			// The comparison must report every change that alters the encoded response. A field
 			// that is absent from the latest response version is not encoded, so it is exempt.
 			if !slices.Equal(original.Response, changed.Response) && len(mustCompare(t, testKafka.transcript(original), testKafka.transcript(changed), nil).unacceptedDifferences()) == 0 {
-				t.Errorf("a change of %s is not found", name)
+				t.Errorf("compareTranscripts found no difference after field %s changed", name)
 			}
 		}
 	}
@@ -246,7 +246,7 @@ func TestCompareFailsIfRequestsDiffer(t *testing.T) {
 	} {
 		c := mustCompare(t, testKafka.transcript(testKafka.produce(0)), multiraftd, nil)
 		if len(c.problems) != 1 || !strings.Contains(c.problems[0], want) {
-			t.Errorf("problems are %q, want one with %q", c.problems, want)
+			t.Errorf("compareTranscripts reported the problems %q, want one containing %q", c.problems, want)
 		}
 	}
 }

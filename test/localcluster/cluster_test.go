@@ -44,17 +44,17 @@ func TestClusterRestartsKilledNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.Kill(2); err == nil {
-		t.Error("a node that does not run can be killed")
+		t.Error("second Kill(2) succeeded, want an error")
 	}
 	if err := c.UnexpectedExitError(); err != nil {
-		t.Errorf("a killed node counts as ended by itself: %v", err)
+		t.Errorf("UnexpectedExitError() after Kill = %v, want nil", err)
 	}
 	if err := c.StartAll(); err != nil {
 		t.Fatal(err)
 	}
 	for id := 1; id <= 3; id++ {
 		if !c.processByNode[id].Running() {
-			t.Errorf("node %d does not run", id)
+			t.Errorf("node %d is not running after StartAll", id)
 		}
 	}
 }
@@ -72,17 +72,17 @@ func TestAdvertisedPeerAddrAppearsInFlags(t *testing.T) {
 			t.Errorf("node %d got arguments %q, want the address of node 3 in --bootstrap", id, output)
 		}
 		if got := strings.HasSuffix(strings.TrimSpace(output), "--advertise-peer "+addr); got != (id == 3) {
-			t.Errorf("node %d is started with %q", id, output)
+			t.Errorf("node %d got arguments %q, want --advertise-peer %s only for node 3", id, output, addr)
 		}
 		if pid := c.PID(id); pid <= 0 {
-			t.Errorf("node %d has the process id %d", id, pid)
+			t.Errorf("PID(%d) = %d, want a positive process ID", id, pid)
 		}
 	}
 	if _, err := c.Kill(3); err != nil {
 		t.Fatal(err)
 	}
 	if pid := c.PID(3); pid != 0 {
-		t.Errorf("node 3 was killed and has the process id %d", pid)
+		t.Errorf("PID(3) after Kill = %d, want 0", pid)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestWaitHealthyReportsExitedNode(t *testing.T) {
 	<-c.processByNode[1].exited
 	err := c.WaitHealthy(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "node 1") || !strings.Contains(err.Error(), "exit status 4") || !strings.Contains(err.Error(), "no space left") {
-		t.Errorf("got %v", err)
+		t.Errorf("WaitHealthy = %v, want an error with \"node 1\", \"exit status 4\" and \"no space left\"", err)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestWaitHealthyStopsOnCanceledContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := c.WaitHealthy(ctx); err == nil {
-		t.Error("healthy")
+		t.Error("WaitHealthy(canceled context) succeeded, want an error")
 	}
 }
 
@@ -118,10 +118,10 @@ func TestLeaderParsesMrctlOutput(t *testing.T) {
 	c := newClusterWithFakeBinaries(t, "exit 0", `echo '{"name":"t","id":3,"partitions":[{"partition":0,"leader":1,"term":2},{"partition":1,"group":4,"leader":3,"term":7}]}'`)
 	node, term, err := c.Leader(t.Context(), "t", 1)
 	if err != nil || node != 3 || term != 7 {
-		t.Errorf("got %d, %d, %v", node, term, err)
+		t.Errorf("Leader(t, 1) = node %d, term %d, %v, want node 3, term 7", node, term, err)
 	}
 	if _, _, err := c.Leader(t.Context(), "t", 2); err == nil {
-		t.Error("a partition that does not exist has a leader")
+		t.Error("Leader(nonexistent partition) succeeded, want an error")
 	}
 }
 
@@ -131,7 +131,7 @@ func TestFreePortsBelowEphemeralRange(t *testing.T) {
 		t.Fatal(err)
 	}
 	if base < portMin || base+10 > portMax {
-		t.Errorf("base %d", base)
+		t.Errorf("FreePorts(10) = %d, want %d to %d", base, portMin, portMax-10)
 	}
 	l, err := net.Listen("tcp", loopbackAddr(base))
 	if err != nil {
@@ -139,7 +139,7 @@ func TestFreePortsBelowEphemeralRange(t *testing.T) {
 	}
 	defer l.Close()
 	if reservePortRange(base, 1) == nil {
-		t.Error("a port in use counts as free")
+		t.Error("reservePortRange(port in use) succeeded, want an error")
 	}
 }
 
@@ -155,7 +155,7 @@ func TestFreePortsNeverRepeats(t *testing.T) {
 		}
 		for port := base; port < base+each; port++ {
 			if given[port] {
-				t.Fatalf("port %d is given again", port)
+				t.Fatalf("FreePorts returned port %d twice", port)
 			}
 			given[port] = true
 		}

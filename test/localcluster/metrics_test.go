@@ -14,9 +14,9 @@ func TestMetricSamplesAreSummedByName(t *testing.T) {
 		}
 	}
 	if sums["a_total"] != 6 || sums["b_total"] != 2000 {
-		t.Errorf("got %v", sums)
+		t.Errorf("sumMetricSamples gave %v, want a_total:6 and b_total:2000", sums)
 	}
 	if err := sumMetricSamples(strings.NewReader("a_total many\n"), sums); err == nil {
-		t.Error("a value that is no number passes")
+		t.Error("sumMetricSamples succeeded on a non-numeric value, want an error")
 	}
 }

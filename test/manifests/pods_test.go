@@ -206,7 +206,7 @@ func (p *localPods) waitForExit(name string) {
 	cmd := p.processByPod[name]
 	delete(p.processByPod, name)
 	if err := cmd.Wait(); err != nil || strings.Contains(p.readLog(name), "(--shutdown-wait)") {
-		p.t.Fatalf("%s did not stop safely: %v", name, err)
+		p.t.Fatalf("pod %s exited with %v, want a clean exit before --shutdown-wait expires", name, err)
 	}
 }
 

@@ -120,7 +120,7 @@ func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, s
 		if path := e.ValueFrom.FieldRef.FieldPath; path != "" {
 			var ok bool
 			if value, ok = fields[path]; !ok {
-				r.t.Fatalf("%s: unknown field %s", pod, path)
+				r.t.Fatalf("pod %s uses fieldRef %s, which the test does not support", pod, path)
 			}
 		}
 		c.env[e.Name], expansions = value, append(expansions, "$("+e.Name+")", value)

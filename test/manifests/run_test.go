@@ -212,7 +212,7 @@ func TestChartRolloutWaitsForCatchUp(t *testing.T) {
 	r.start(podName(3), r.nodeContainer(3))
 	r.waitForHTTP(ctx, 3, r.readinessPath())
 	if got := r.fetchReplicaStatus(ctx, 3, group).Applied; got < applied {
-		t.Errorf("the readiness probe passed at index %d of %d", got, applied)
+		t.Errorf("the readiness probe passed at applied index %d, want at least %d", got, applied)
 	}
 	r.waitForExit(podName(2))
 	r.startMissingPods(ctx)

@@ -79,7 +79,7 @@ func TestChartWithTLSUsersAndBackup(t *testing.T) {
 	}
 	r.waitForHTTP(ctx, 1, "/metrics")
 	if out := r.runJob(ctx, r.objectByKind["CronJob"].Spec.JobTemplate.Spec.Template); !strings.Contains(out, "hello") {
-		t.Errorf("the backup printed %q", out)
+		t.Errorf("backup CronJob printed %q, want it to mention topic hello", out)
 	}
 }
 

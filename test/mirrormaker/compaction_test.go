@@ -54,7 +54,7 @@ func (m *migrationFixture) testCompactedTopics(t *testing.T) {
 	// MirrorMaker resends all topic settings every second. If such a request times out, the only
 	// sign is a line in MirrorMaker's log.
 	if lines := m.findInLog(t, "mirrormaker", `Could not alter configuration.*\n.*TimeoutException.*`); lines != "" {
-		t.Errorf("MirrorMaker logged: %s", lines)
+		t.Errorf("MirrorMaker timed out while altering topic settings: %s", lines)
 	}
 }
 

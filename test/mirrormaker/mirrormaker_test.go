@@ -165,7 +165,7 @@ func (m *migrationFixture) testRejectedSetting(t *testing.T) {
 func (m *migrationFixture) testNoAdvertisedAddrWarnings(t *testing.T) {
 	for id := 1; id <= harness.NodeCount; id++ {
 		if line := m.findInLog(t, fmt.Sprint("node", id), `.*never connected to an advertised address.*`); line != "" {
-			t.Errorf("node %d logged: %s", id, line)
+			t.Errorf("node %d logged an unexpected advertised address warning: %s", id, line)
 		}
 	}
 }
@@ -241,17 +241,17 @@ func (m *migrationFixture) checkRecords(t *testing.T, topic topic) {
 	for _, want := range m.producedByTopic[topic.name] {
 		where := fmt.Sprintf("%s of %s/%d", want.Key, topic.name, want.Partition)
 		if len(copies[want.Partition]) == 0 {
-			t.Fatalf("%s is missing", where)
+			t.Fatalf("record %s is missing from the target cluster", where)
 		}
 		got := copies[want.Partition][0]
 		copies[want.Partition] = copies[want.Partition][1:]
 		switch {
 		case !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Value, want.Value) || !reflect.DeepEqual(got.Headers, want.Headers):
-			t.Fatalf("%s was copied with key %q, value %.40q and headers %q", where, got.Key, got.Value, got.Headers)
+			t.Fatalf("record %s was copied with key %q, value %.40q and headers %q, want %q, %.40q and %q", where, got.Key, got.Value, got.Headers, want.Key, want.Value, want.Headers)
 		case (got.Attrs.CompressionType() == codecLZ4) != wantLZ4:
-			t.Fatalf("%s has codec %d", where, got.Attrs.CompressionType())
+			t.Fatalf("record %s has codec %d, want LZ4: %t", where, got.Attrs.CompressionType(), wantLZ4)
 		case (got.Attrs.TimestampType() == logAppendTime) != wantAppendTime:
-			t.Fatalf("%s has timestamp type %d", where, got.Attrs.TimestampType())
+			t.Fatalf("record %s has timestamp type %d, want LogAppendTime: %t", where, got.Attrs.TimestampType(), wantAppendTime)
 		case !wantAppendTime && !got.Timestamp.Equal(want.Timestamp):
 			t.Fatalf("%s has timestamp %v, want %v", where, got.Timestamp, want.Timestamp)
 		}

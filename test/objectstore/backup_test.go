@@ -167,7 +167,7 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 		Points []struct{ Ended time.Time }
 	}
 	if err := json.Unmarshal([]byte(r.mustRunMrctl(r.cluster, "backup", "show", r.backupURL, "-o", "json")), &shown); err != nil || len(shown.Points) != 8 {
-		t.Fatalf("%+v, %v", shown, err)
+		t.Fatalf("mrctl backup show = %+v, %v, want 8 restore points", shown, err)
 	}
 	t.Log(r.mustRunMrctl(r.cluster, "backup", "rehearse", r.backupURL))
 
@@ -180,10 +180,10 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 		args := []string{"--partition", fmt.Sprint(partition), "--print", "offset,key,value"}
 		want := r.mustRunMrctl(r.cluster, append([]string{"read", "orders"}, args...)...)
 		if got := r.mustRunMrctl(other, append([]string{"read", "orders"}, args...)...); got != want || want == "" {
-			t.Errorf("partition %d: %d bytes came back as %d", partition, len(want), len(got))
+			t.Errorf("partition %d: read %d bytes after the restore, want the same non-empty content as the source (%d bytes)", partition, len(got), len(want))
 		}
 		if got := r.mustRunMrctl(other, append([]string{"read", "before"}, args...)...); !strings.HasPrefix(want, got) || len(got) == 0 || len(got) >= len(want) {
-			t.Errorf("partition %d before the moment: %d bytes of %d", partition, len(got), len(want))
+			t.Errorf("partition %d: read %d bytes after restore --until, want a non-empty proper prefix of the source's %d bytes", partition, len(got), len(want))
 		}
 	}
 }
@@ -201,7 +201,7 @@ func TestBackupExplainsObjectStoreErrors(t *testing.T) {
 			cmd.Env = append(cmd.Env, tt.env)
 		}
 		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), tt.says) {
-			t.Errorf("%s %s: %v\n%s", tt.env, tt.place, err, out)
+			t.Errorf("%s mrctl backup %s = %v, want a failure with %q:\n%s", tt.env, tt.place, err, tt.says, out)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	want := "first\n"
 	checkRecords(t, first, want)
 	if took := time.Since(begin); took > installToFirstReadTimeout {
-		t.Errorf("%v from the package to the first record", took)
+		t.Errorf("installing the package and reading the first record took %v, want at most %v", took, installToFirstReadTimeout)
 	} else {
 		t.Logf("%.1f s from the package to the first record", took.Seconds())
 	}
@@ -45,7 +45,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 		settings := m.runShell("cat /etc/multiraftd/multiraftd.yaml")
 		m.install(later)
 		if m.runShell("cat /etc/multiraftd/multiraftd.yaml") != settings {
-			t.Error("the upgrade has changed the settings")
+			t.Error("the package upgrade changed /etc/multiraftd/multiraftd.yaml, want it unchanged")
 		}
 		m.startNode()
 	}
@@ -56,7 +56,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	}
 	first.runShell("dpkg -r multiraftd")
 	if fileExists(first.hostPath("usr/bin/multiraftd")) || !fileExists(first.hostPath("var/lib/multiraftd/data")) || !fileExists(first.hostPath("etc/multiraftd/tls/node.key")) {
-		t.Error("removing takes the programs, and nothing else")
+		t.Error("dpkg -r kept the binary or deleted the data or TLS key, want only the binary removed")
 	}
 	first.install(later)
 	// Start two nodes together, because neither is ready without a quorum.
@@ -69,7 +69,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	first.runShell("dpkg -P multiraftd")
 	for _, name := range []string{"var/lib/multiraftd", "etc/multiraftd"} {
 		if fileExists(first.hostPath(name)) {
-			t.Errorf("%s is there after a purge", name)
+			t.Errorf("%s still exists after dpkg -P", name)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 func checkRecords(t *testing.T, m *chrootMachine, want string) {
 	t.Helper()
 	if got := m.runShell("mrctl read hello --from start --to end | sort"); got != want {
-		t.Errorf("it reads %q, want %q", got, want)
+		t.Errorf("mrctl read printed %q, want %q", got, want)
 	}
 }
 
@@ -104,7 +104,7 @@ func growCluster(t *testing.T, first *chrootMachine, deb string) (others []*chro
 	first.startNode()
 	lines := joinCommandPattern.FindAllStringSubmatch(said, -1)
 	if len(lines) != len(others) {
-		t.Fatalf("open prints %d lines to type:\n%s", len(lines), said)
+		t.Fatalf("multiraftd open printed %d join commands, want %d:\n%s", len(lines), len(others), said)
 	}
 	for i, m := range others {
 		first.runShell(lines[i][1])
@@ -112,7 +112,7 @@ func growCluster(t *testing.T, first *chrootMachine, deb string) (others []*chro
 	}
 	first.runShell("mrctl topic alter hello --replicas 3")
 	if nodes := first.runShell("mrctl node list"); strings.Count(nodes, " true ") != 3 {
-		t.Errorf("want three nodes that are alive:\n%s", nodes)
+		t.Errorf("mrctl node list does not show exactly 3 live nodes:\n%s", nodes)
 	}
 	return others
 }

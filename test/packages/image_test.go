@@ -39,14 +39,14 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	}
 	top := readOCIIndexOrManifest(t, filepath.Join(dir, "index.json"))
 	if len(top.Manifests) != 1 {
-		t.Fatalf("%d images, want one for all platforms", len(top.Manifests))
+		t.Fatalf("OCI index lists %d images, want one for all platforms", len(top.Manifests))
 	}
 	platforms := map[string]ociDescriptor{}
 	for _, d := range readOCIIndexOrManifest(t, blob(top.Manifests[0])).Manifests {
 		platforms[d.Platform.Architecture] = d
 	}
 	if len(platforms) != 2 || platforms["amd64"].Digest == "" || platforms["arm64"].Digest == "" {
-		t.Fatalf("the image is for %v", platforms)
+		t.Fatalf("image platforms = %v, want amd64 and arm64", platforms)
 	}
 	manifest := readOCIIndexOrManifest(t, blob(platforms[runtime.GOARCH]))
 	for _, layer := range manifest.Layers {

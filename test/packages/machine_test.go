@@ -73,7 +73,7 @@ func (m *chrootMachine) startNodeAsync() (wait func()) {
 	return func() {
 		m.t.Helper()
 		if all := <-logged; !strings.Contains(all, readyLogLine) {
-			m.t.Fatalf("the node has ended:\n%s", all)
+			m.t.Fatalf("the node exited before it was ready:\n%s", all)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (m *chrootMachine) verifySystemdUnit() {
 	shown := filepath.Join(m.t.TempDir(), "multiraftd.service")
 	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.hostPath("usr/bin")+"/")), 0o644))
 	if logged := mustRunCommand(m.t, "systemd-analyze", "verify", shown); strings.Contains(logged, "multiraftd.service") {
-		m.t.Error(logged)
+		m.t.Errorf("systemd-analyze verify reported problems in the unit:\n%s", logged)
 	}
 }
 
@@ -113,7 +113,7 @@ func (m *chrootMachine) stopNode() {
 	m.t.Helper()
 	must(m.t, m.nodeProcess.Process.Signal(syscall.SIGTERM))
 	if err := m.nodeProcess.Wait(); err != nil {
-		m.t.Errorf("the node ended with %v", err)
+		m.t.Errorf("the node exited with %v after SIGTERM, want a clean exit", err)
 	}
 }
 

@@ -22,7 +22,7 @@ func distFile(t *testing.T, pattern string) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(distDir(t), pattern))
 	if err != nil || len(found) != 1 {
-		t.Fatalf("%s: %v, %v, want one file", pattern, found, err)
+		t.Fatalf("Glob(%s) in the dist directory = %v, %v, want one file", pattern, found, err)
 	}
 	return found[0]
 }
@@ -39,7 +39,7 @@ func mustRunCommand(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
+		t.Fatalf("%s %v failed: %v\n%s", name, args, err, out)
 	}
 	return string(out)
 }

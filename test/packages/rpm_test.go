@@ -9,10 +9,10 @@ import (
 func TestRPMInstallAndErase(t *testing.T) {
 	file, root := distFile(t, "*_linux_amd64.rpm"), t.TempDir()
 	if said := mustRunCommand(t, "rpm", "-qp", "--qf", "%{NAME} %{ARCH} %{LICENSE}", file); said != "multiraftd x86_64 Apache-2.0" {
-		t.Errorf("it is %q", said)
+		t.Errorf("RPM name, architecture and license = %q, want \"multiraftd x86_64 Apache-2.0\"", said)
 	}
 	if settings := mustRunCommand(t, "rpm", "-qpc", file); strings.TrimSpace(settings) != "/etc/multiraftd/multiraftd.yaml" {
-		t.Errorf("files of settings: %q", settings)
+		t.Errorf("RPM config files = %q, want /etc/multiraftd/multiraftd.yaml", settings)
 	}
 	// Skip the install scripts, which need an RPM-based distribution.
 	mustRunCommand(t, "rpm", "--root", root, "--nodeps", "--noscripts", "--ignorearch", "-i", file)
@@ -21,6 +21,6 @@ func TestRPMInstallAndErase(t *testing.T) {
 	}
 	mustRunCommand(t, "rpm", "--root", root, "--noscripts", "-e", "multiraftd")
 	if fileExists(filepath.Join(root, "usr/bin/multiraftd")) {
-		t.Error("it is there after it was erased")
+		t.Error("/usr/bin/multiraftd still exists after rpm -e")
 	}
 }

@@ -62,7 +62,7 @@ func (r *fixture) checkHTTPStatus(want int) {
 	}
 	r.eval(&got, `({status: performance.getEntriesByType("navigation")[0].responseStatus, text: document.body.innerText})`)
 	if got.Status != want {
-		r.Fatalf("got status %d, want %d; page text:\n%s", got.Status, want, got.Text)
+		r.Fatalf("HTTP status = %d, want %d; page text:\n%s", got.Status, want, got.Text)
 	}
 }
 
@@ -97,7 +97,7 @@ func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 			r.checkHTTPStatus(http.StatusForbidden)
 		}
 		if a.tookEffect() != isAllowed {
-			r.Fatalf("%s: allowed is %v, but the effect in the cluster is %v", a.name, isAllowed, !isAllowed)
+			r.Fatalf("action %s took effect in the cluster = %v, want %v", a.name, !isAllowed, isAllowed)
 		}
 	}
 	r.Log("denied and allowed:", a.name)
@@ -298,7 +298,7 @@ func (r *fixture) checkReadOnlyActions(allowed, denied identityHeaders) {
 		r.navigate(func() { r.eval(nil, "location.reload()") })
 		var text string
 		if r.eval(&text, "document.body.innerText"); strings.Contains(text, a.resultText) {
-			r.Errorf("%s is not denied:\n%s", a.name, text)
+			r.Errorf("action %s showed its result to an unauthorized user, want it denied:\n%s", a.name, text)
 		}
 		r.Log("allowed and denied:", a.name)
 	}
@@ -311,7 +311,7 @@ func (r *fixture) checkDownload(who identityHeaders, isAllowed bool) {
 	var body string
 	r.eval(&body, `fetch("/record?topic=events&partition=1&offset=3").then(response => response.text())`)
 	if (body == "secret-1-3.") != isAllowed {
-		r.Errorf("download: allowed is %v, but got %q", isAllowed, body)
+		r.Errorf("record download returned %q, want access allowed: %v", body, isAllowed)
 	}
 }
 

@@ -84,7 +84,7 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 	file := func(name string) string { return filepath.Join(cluster.Dir, "certs", name) }
 	issue := func(args ...string) {
 		if out, err := exec.CommandContext(r.ctx, filepath.Join(cluster.Bin, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
-			r.Fatalf("%v: %s", err, out)
+			r.Fatalf("mrctl cert %v failed: %v: %s", args, err, out)
 		}
 	}
 	issue("ca", file(""))
@@ -138,7 +138,7 @@ func (r *fixture) checkNoBrowserErrors() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, f := range r.browserErrors {
-		r.Error(f)
+		r.Errorf("unexpected browser error: %v", f)
 	}
 	r.browserErrors = nil
 }
@@ -169,7 +169,7 @@ func (r *fixture) waitForText(words string) {
 	if err := r.browser.WaitUntil(fmt.Sprintf("document.body.innerText.includes(%s)", quoted), 30*time.Second); err != nil {
 		var text string
 		must(r, r.browser.Eval("document.body.innerText", &text))
-		r.Fatalf("%v; page text:\n%s", err, text)
+		r.Fatalf("waiting for the text %q failed: %v; page text:\n%s", words, err, text)
 	}
 }
 
@@ -199,7 +199,7 @@ func (r *fixture) medianLatency(url string) time.Duration {
 		page, err := readAll(resp)
 		must(r, err)
 		if all = append(all, time.Since(began)); resp.StatusCode != http.StatusOK {
-			r.Fatalf("%s is answered with %s: %s", url, resp.Status, page)
+			r.Fatalf("request for %s returned %s, want 200 OK: %s", url, resp.Status, page)
 		}
 	}
 	slices.Sort(all)

@@ -20,7 +20,7 @@ func (r *fixture) checkLayout(name string) {
 	var tooWide []string
 	r.eval(&tooWide, `[...document.querySelectorAll("html, section, .scroll:has(table)")].filter(e => e.scrollWidth > Math.min(e.clientWidth, args[0])).map(e => e.tagName + " " + e.id)`, phone.Width)
 	if len(tooWide) > 0 {
-		r.Errorf("page %s does not fit a phone: %v", name, tooWide)
+		r.Errorf("page %s has elements wider than a phone screen: %v", name, tooWide)
 	}
 	must(r, r.browser.EmulateDisplay(desktop))
 }

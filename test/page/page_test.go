@@ -54,7 +54,7 @@ func (r *fixture) checkHealthyClusterOverview() {
 	bytes := 0
 	for url, n := range r.transferredBytesByURL { // Map order does not affect the sum.
 		if bytes += max(n, 0); !strings.HasPrefix(url, r.url(1, "/")) && !strings.HasPrefix(url, "data:") && url != "about:blank" {
-			r.Errorf("the page asks for %s", url)
+			r.Errorf("web console requested %s, want only URLs of its own node", url)
 		}
 	}
 	r.Logf("the first page: %d bytes, %v", bytes, r.transferredBytesByURL)
@@ -70,7 +70,7 @@ func (r *fixture) checkRecordsDisplayed() {
 	append.Stdin = strings.NewReader("customer-1\t{\"amount\":12,\"currency\":\"EUR\"}\ncustomer-2\tplain\n\x00\x01\xff\n")
 	out, err := append.CombinedOutput()
 	if err != nil {
-		r.Fatalf("%v: %s", err, out)
+		r.Fatalf("mrctl append failed: %v: %s", err, out)
 	}
 	r.openPage(r.url(2, "/topic?name=orders"))
 	r.waitForText("customer-1")
@@ -88,7 +88,7 @@ func (r *fixture) checkHTMLEscaping() {
 	append.Stdin = strings.NewReader(injectedHTML + "\n{\"" + "</pre><script>alert(3)</script>" + "\":1}\n")
 	out, err := append.CombinedOutput()
 	if err != nil {
-		r.Fatalf("%v: %s", err, out)
+		r.Fatalf("mrctl append failed: %v: %s", err, out)
 	}
 	must(r, r.commitOffset(injectedHTML, id, 0))
 	for _, path := range []string{"/topic?name=marked", "/topic?name=marked&find=%3Cscript%3E", "/tail?name=marked", "/delete-group?name=" + queryEscape(injectedHTML), "/delete-user?name=" + queryEscape(injectedHTML), "/groups", "/group?name=" + queryEscape(injectedHTML), "/reset?to=end&topic=marked&group=" + queryEscape(injectedHTML),
@@ -98,7 +98,7 @@ func (r *fixture) checkHTMLEscaping() {
 		var images int
 		must(r, r.browser.Eval(`document.querySelectorAll("img, main script, iframe").length`, &images))
 		if images != 0 {
-			r.Errorf("%s has markup of others in it", path)
+			r.Errorf("%s has %d injected HTML elements, want 0", path, images)
 		}
 	}
 	// The last URL that this function opened names an unknown topic.
@@ -137,12 +137,12 @@ func (r *fixture) checkPageWithManyTopics() {
 	took := r.medianLatency(r.url(1, "/"))
 	r.Logf("%d topics: %v; node 1 uses %d MiB, %d before the console was opened, %d before the topics were created", topics, took, r.residentBytes(1)>>20, unseen>>20, before>>20)
 	if took > overviewLatencyMax {
-		r.Errorf("the first page takes %v with %d topics", took, topics)
+		r.Errorf("median latency of / with %d topics = %v, want at most %v", topics, took, overviewLatencyMax)
 	}
 	r.screenshot("topics", desktop)
 	for _, path := range []string{"/?sort=replication", "/?sort=lag&q=tenant", "/groups", "/topic?name=orders", "/settings?name=orders", "/tail?name=orders", "/deleted", "/users", "/acls"} {
 		if took := r.medianLatency(r.url(1, path)); took > overviewLatencyMax {
-			r.Errorf("%s takes %v with %d topics", path, took, topics)
+			r.Errorf("median latency of %s with %d topics = %v, want at most %v", path, topics, took, overviewLatencyMax)
 		}
 	}
 	r.checkNoBrowserErrors()
@@ -159,7 +159,7 @@ func (r *fixture) checkDeadNodeDisplayed() {
 	took := r.medianLatency(r.url(1, "/"))
 	r.Logf("with a node down: %v", took)
 	if took > overviewLatencyMax {
-		r.Errorf("the first page takes %v with a node down", took)
+		r.Errorf("median latency of / with a node down = %v, want at most %v", took, overviewLatencyMax)
 	}
 	r.screenshot("killed", desktop)
 	r.screenshot("killed-dark", darkDesktop)

@@ -16,14 +16,14 @@ import (
 func TestFlagsSelectWorkloadsAndSystems(t *testing.T) {
 	o, err := parseFlags([]string{"-workloads", "one,16B", "-systems", "etcd,multiraftd", "-rounds", "2", "-duration", "1s"})
 	if err != nil || joinNames(o.workloads) != "one,16B" || joinNames(o.systems) != "etcd,multiraftd" || o.rounds != 2 || o.duration != time.Second {
-		t.Errorf("%+v, %v", o, err)
+		t.Errorf("parseFlags = %+v, %v, want workloads one,16B, systems etcd,multiraftd and 2 rounds of 1s", o, err)
 	}
 	if o, err = parseFlags(nil); err != nil || len(o.workloads) != len(workloads) || len(o.systems) != len(systems) {
-		t.Errorf("without flags: %+v, %v", o, err)
+		t.Errorf("parseFlags(nil) = %+v, %v, want all workloads and systems", o, err)
 	}
 	for _, bad := range []string{"-workloads=all", "-systems=", "-rounds=0", "-duration=0s", "-duration=fast"} {
 		if _, err := parseFlags([]string{bad}); err == nil {
-			t.Errorf("%s is taken", bad)
+			t.Errorf("parseFlags(%s) succeeded, want an error", bad)
 		}
 	}
 }
@@ -34,13 +34,13 @@ func TestWorkloadAdjustmentsAreDocumented(t *testing.T) {
 		for _, s := range systems {
 			l := s.runParamsFor(o, w)
 			if s.adaptWorkload == nil && l.workload != w {
-				t.Errorf("%s gets %v for %v", s.name, l, w)
+				t.Errorf("%s: runParamsFor(%v) = %v, want the workload unchanged", s.name, w, l)
 			}
 			if s.adaptWorkload != nil && l.workload != w && !strings.Contains(s.notes, "4,096") {
 				t.Errorf("%s runs %v instead of %v, but its notes do not mention this", s.name, l, w)
 			}
 			if l.partitions != w.partitions || l.recordBytes != w.recordBytes || l.recordsInFlight > w.recordsInFlight || l.recordsInFlight < l.clients {
-				t.Errorf("%s gets %v for %v", s.name, l, w)
+				t.Errorf("%s: runParamsFor(%v) = %v, want the same partitions and record size, and %d to %d records in flight", s.name, w, l, l.clients, w.recordsInFlight)
 			}
 		}
 	}
@@ -57,7 +57,7 @@ func TestSendModeSetsBatchingFlags(t *testing.T) {
 	} {
 		got := c.mode.flags(c.load)
 		if own := strings.Join(got[slices.Index(got, "3")+1:], " "); own != c.want {
-			t.Errorf("mode %d with %d in flight: %q, want %q", c.mode, c.load.recordsInFlight, own, c.want)
+			t.Errorf("mrbench flags for mode %d with %d records in flight = %q, want %q", c.mode, c.load.recordsInFlight, own, c.want)
 		}
 	}
 }
@@ -67,11 +67,11 @@ func TestNATSConfigSyncInterval(t *testing.T) {
 	always, left := natsConfig(s, 1, "always"), natsConfig(s, 1, "")
 	for _, line := range []string{"server_name: server2\n", `listen: "c2"`, `listen: "p2"`, `routes: ["nats-route://p1", "nats-route://p2", "nats-route://p3"]`, `store_dir: "/d/data2"`} {
 		if !strings.Contains(always, line) || !strings.Contains(left, line) {
-			t.Errorf("%s is not in\n%s", line, always)
+			t.Errorf("want %q in both NATS configs:\n%s\n%s", line, always, left)
 		}
 	}
 	if !strings.Contains(always, "sync_interval: always\n") || strings.Contains(left, "sync") {
-		t.Errorf("%s\n%s", always, left)
+		t.Errorf("want sync_interval: always in the first NATS config and no sync setting in the second:\n%s\n%s", always, left)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestTableOmitsEmptyColumns(t *testing.T) {
 	var out strings.Builder
 	x.print(&out)
 	if !strings.HasPrefix(out.String(), "| System | fsync before ack | records/s | MB/s | p50 ms | p99 ms | MB of memory | ours / it (95 % interval) |\n|---|---|---|---|---|---|---|---|\n") {
-		t.Errorf("%s", &out)
+		t.Errorf("printed table:\n%s\nwant a header with the memory column and without the empty columns", &out)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestTableIgnoresFailedRounds(t *testing.T) {
 		4: "| broken (3 of 3 runs failed) | on a majority | ? | ? | ? | ? | ? |",
 	} {
 		if lines[i] != want {
-			t.Errorf("line %d is %s\nwant %s", i, lines[i], want)
+			t.Errorf("table line %d = %s\nwant %s", i, lines[i], want)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func TestUnbatchedRunSkippedIfOneRecordInFlight(t *testing.T) {
 	for _, w := range workloads {
 		there := slices.ContainsFunc(newTable(w, systems).rows, func(r *resultRow) bool { return r.system.name == "multiraftd-single" })
 		if there != (w.recordsInFlight > 1) {
-			t.Errorf("%v: %v", w, there)
+			t.Errorf("table for workload %v has a multiraftd-single row = %v, want %v", w, there, w.recordsInFlight > 1)
 		}
 	}
 }
@@ -139,14 +139,14 @@ func TestCompareContinuesAfterFailedRun(t *testing.T) {
 	var out, progress strings.Builder
 	err := compareSystems(t.Context(), options{rounds: 2, workloads: workloads[:1], systems: []benchmarkedSystem{works, broken}}, &out, &progress)
 	if !errors.Is(err, errRunsFailed) || turn != 2 || !strings.Contains(out.String(), "| broken (2 of 2 runs failed) |") || !strings.Contains(progress.String(), "broken: failed: no disk") {
-		t.Errorf("%v after %d turns\n%s\n%s", err, turn, &out, &progress)
+		t.Errorf("compareSystems = %v after %d successful runs, want errRunsFailed after 2, with the failures in the table and progress log:\n%s\n%s", err, turn, &out, &progress)
 	}
 }
 
 func TestCompareReportsMissingBinaries(t *testing.T) {
 	err := compareSystems(t.Context(), options{binDir: t.TempDir(), rounds: 1, workloads: workloads, systems: systems}, io.Discard, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "make compare") {
-		t.Error(err)
+		t.Errorf("compareSystems without binaries = %v, want an error that suggests make compare", err)
 	}
 }
 
@@ -166,13 +166,13 @@ func TestCompareRunsRealSystems(t *testing.T) {
 	o := options{binDir: bin, rounds: 1, duration: 200 * time.Millisecond, systems: chosen,
 		workloads: []workload{{name: "tiny", partitions: 3, clients: 2, recordsInFlight: 16, recordBytes: 100}}}
 	if err := compareSystems(t.Context(), o, &out, &progress); err != nil {
-		t.Fatalf("%v\n%s", err, &progress)
+		t.Fatalf("compareSystems failed: %v\n%s", err, &progress)
 	}
 	t.Logf("\n%s", &out)
 	for _, s := range chosen {
 		if !strings.Contains(out.String(), "| "+s.name+" |") || strings.HasPrefix(s.name, "nats") && !strings.Contains(out.String(), "nats-server/v2 v2.") ||
 			strings.HasPrefix(s.name, "kafka") && !strings.Contains(out.String(), "kafka_2.13-4.") {
-			t.Errorf("%s is missing in\n%s", s.name, &out)
+			t.Errorf("report lacks the row or version of %s:\n%s", s.name, &out)
 		}
 	}
 }

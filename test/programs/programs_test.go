@@ -38,14 +38,14 @@ func TestGoClientDocExampleRuns(t *testing.T) {
 	text, _, _ = strings.Cut(text, "```\n")
 	const addrs = `[]string{"127.0.0.1:7071", "127.0.0.1:7072", "127.0.0.1:7073"}`
 	if !strings.Contains(text, addrs) {
-		t.Fatal("the program does not contain the cluster's addresses")
+		t.Fatalf("the example in docs/go-client.md does not contain %s", addrs)
 	}
 	w := newBuildWorkspace(t)
 	w.addSourceFile("page/main.go", strings.Replace(text, addrs, "started()", 1))
 	w.addSourceFile("page/cluster.go", readFile(t, "testdata/cluster.go.txt"))
 	w.runGoCommand("build", "-o", w.binDir+string(filepath.Separator), "./page")
 	if out := w.runBuiltProgram("page"); out != "stored at offset 0\n0 anna a chair\n" {
-		t.Errorf("the program printed %q", out)
+		t.Errorf("the example in docs/go-client.md printed %q, want %q", out, "stored at offset 0\n0 anna a chair\n")
 	}
 }
 
@@ -108,7 +108,7 @@ func (w *buildWorkspace) runCommand(dir, program string, args ...string) string 
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		w.t.Fatalf("%s %v: %v\n%s", program, args, err, out)
+		w.t.Fatalf("%s %v failed: %v\n%s", program, args, err, out)
 	}
 	return string(out)
 }

@@ -48,7 +48,7 @@ func decodeStrict(t *testing.T, file string, v any) {
 	d := yaml.NewDecoder(bytes.NewReader(readFile(t, file)))
 	d.KnownFields(true)
 	if err := d.Decode(v); err != nil {
-		t.Fatalf("%s: %v", file, err)
+		t.Fatalf("decoding %s failed: %v", file, err)
 	}
 }
 
@@ -71,7 +71,7 @@ func alertNames(t *testing.T) (names []string) {
 		for _, rule := range g.Rules {
 			names = append(names, rule.Alert)
 			if s := rule.Labels["severity"]; s != "warning" && s != "critical" {
-				t.Errorf("%s: severity %q", rule.Alert, s)
+				t.Errorf("alert %s has severity %q, want warning or critical", rule.Alert, s)
 			}
 			if rule.Annotations["summary"] == "" || rule.Annotations["description"] == "" {
 				t.Errorf("%s has no summary or no description", rule.Alert)
@@ -79,7 +79,7 @@ func alertNames(t *testing.T) (names []string) {
 		}
 	}
 	if len(names) == 0 {
-		t.Fatal("no alerts")
+		t.Fatal("alerts.yaml defines no alerts")
 	}
 	return names
 }
@@ -118,7 +118,7 @@ func TestAlertsHaveFiringAndNonFiringTests(t *testing.T) {
 	}
 	for _, name := range alertNames(t) {
 		if !fires[name] || !quiet[name] {
-			t.Errorf("%s: fires in a test: %v, is quiet in one: %v", name, fires[name], quiet[name])
+			t.Errorf("alert %s has a firing test: %v, a non-firing test: %v, want both", name, fires[name], quiet[name])
 		}
 	}
 }
@@ -206,18 +206,18 @@ func TestPromtoolDetectsNeverFiringAlerts(t *testing.T) {
 	for _, rule := range r.Groups[0].Rules {
 		line := []byte("expr: " + rule.Expr + "\n")
 		if bytes.Count(text, line) != 1 {
-			t.Fatalf("%s: its expression is not on a line of its own", rule.Alert)
+			t.Fatalf("alerts.yaml has the expr line of %s %d times, want exactly once", rule.Alert, bytes.Count(text, line))
 		}
 		text = bytes.Replace(text, line, []byte("expr: vector(0) > 1\n"), 1)
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), text, 0o644))
 	out, err := runPromtool(args...)
 	if err == nil {
-		t.Error("promtool finds no fault")
+		t.Error("promtool test rules passed with alerts that never fire, want a failure")
 	}
 	for _, rule := range r.Groups[0].Rules {
 		if !strings.Contains(out, "alertname: "+rule.Alert+",") {
-			t.Errorf("%s never fires, and no unit test notices", rule.Alert)
+			t.Errorf("no promtool test failed after alert %s was changed to never fire", rule.Alert)
 		}
 	}
 }

@@ -34,12 +34,12 @@ func loadDashboards(t *testing.T) map[string]dashboard {
 	for _, file := range files {
 		var d dashboard
 		if err := json.NewDecoder(bytes.NewReader(readFile(t, file))).Decode(&d); err != nil {
-			t.Fatalf("%s: %v", file, err)
+			t.Fatalf("decoding %s failed: %v", file, err)
 		}
 		all[filepath.Base(file)] = d
 	}
 	if len(all) == 0 {
-		t.Fatal("no dashboards")
+		t.Fatal("no files match ../grafana/dashboards/*.json")
 	}
 	return all
 }
@@ -61,28 +61,28 @@ func TestDashboardPanelsAreWellFormed(t *testing.T) {
 		}
 		for i, p := range d.Panels {
 			if ids[p.ID] || p.ID == 0 {
-				t.Errorf("%s: %q: id %d", name, p.Title, p.ID)
+				t.Errorf("%s: panel %q has ID %d, want a unique, non-zero ID", name, p.Title, p.ID)
 			}
 			ids[p.ID] = true
 			if p.Type != "row" && len(p.Targets) == 0 {
-				t.Errorf("%s: %q asks nothing", name, p.Title)
+				t.Errorf("%s: panel %q has no queries", name, p.Title)
 			}
 			for _, other := range d.Panels[:i] {
 				if panelsOverlap(p, other) {
-					t.Errorf("%s: %q lies over %q", name, p.Title, other.Title)
+					t.Errorf("%s: panel %q overlaps panel %q", name, p.Title, other.Title)
 				}
 			}
 			for _, q := range p.Targets {
 				for _, v := range variablePattern.FindAllStringSubmatch(q.Expr+p.Datasource.UID, -1) {
 					if !vars[v[1]] && !builtInVariables[v[1]] {
-						t.Errorf("%s: %q uses $%s, which the dashboard does not have", name, p.Title, v[1])
+						t.Errorf("%s: panel %q uses the undefined variable $%s", name, p.Title, v[1])
 					}
 				}
 			}
 		}
 		for _, l := range d.Links {
 			if uid, ok := strings.CutPrefix(l.URL, "/d/"); !ok || !uids[uid] {
-				t.Errorf("%s: the link to %s leads nowhere", name, l.URL)
+				t.Errorf("%s: link URL = %s, want /d/ and the UID of an existing dashboard", name, l.URL)
 			}
 		}
 	}
@@ -105,7 +105,7 @@ func TestQueriesUseDocumentedMetrics(t *testing.T) {
 				plain = strings.TrimSuffix(plain, suffix)
 			}
 			if !strings.Contains(table, "| `"+m+"` |") && !strings.Contains(table, "| `"+plain+"` |") {
-				t.Errorf("%s asks for %s, which docs/metrics.md does not have", where, m)
+				t.Errorf("%s queries metric %s, which docs/metrics.md does not list", where, m)
 			}
 		}
 	}

@@ -41,7 +41,7 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 	t.Helper()
 	bin, dir := t.TempDir(), t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl", "../../cmd/mrbench").CombinedOutput(); err != nil {
-		t.Fatalf("building: %v\n%s", err, out)
+		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir()})
 	must(t, err)
@@ -70,7 +70,7 @@ func startLoad(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Cleanup(func() {
 		cancel()
 		if err := load.Wait(); err == nil {
-			t.Error("the load ended before the test did")
+			t.Error("mrbench exited early, want it to run until the test ends")
 		}
 	})
 }
@@ -132,7 +132,7 @@ func readPartitionFromLeader(ctx context.Context, t *testing.T, c *localcluster.
 		}
 		return id
 	}
-	t.Fatal("nodes 1 and 2 lead nothing")
+	t.Fatal("nodes 1 and 2 lead no partition of topic events, want at least one")
 	return 0
 }
 
@@ -140,7 +140,7 @@ func readPartitionFromLeader(ctx context.Context, t *testing.T, c *localcluster.
 func createLaggingConsumerGroup(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	if out, err := c.MrctlCommand(ctx, "consumer", "reset", "audit", "--topic", "events", "--to", "start").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("mrctl consumer reset failed: %v: %s", err, out)
 	}
 }
 
@@ -154,7 +154,7 @@ func checkAllQueriesReturnData(t *testing.T, prom *promServer, instance string, 
 				asked++
 				n, err := prom.countSamples(t, values.Replace(shortenDurations(t, q.Expr)), since)
 				if err != nil || n == 0 {
-					t.Errorf("%s: %q has no data: %v: %s", name, p.Title, err, q.Expr)
+					t.Errorf("%s: query of panel %q returned no data (error: %v): %s", name, p.Title, err, q.Expr)
 					continue
 				}
 				answered++
@@ -168,6 +168,6 @@ func lintMetrics(ctx context.Context, t *testing.T, addr string) {
 	t.Helper()
 	cmd := exec.CommandContext(ctx, "sh", "-ec", `curl -sf "http://$0/metrics" | promtool check metrics`, addr)
 	if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
-		t.Errorf("promtool check metrics: %v\n%s", err, out)
+		t.Errorf("promtool check metrics = %v, want success and no output:\n%s", err, out)
 	}
 }

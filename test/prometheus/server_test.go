@@ -39,7 +39,7 @@ func startPrometheus(ctx context.Context, t *testing.T, config string) *promServ
 	t.Cleanup(func() {
 		must(t, cmd.Process.Signal(syscall.SIGTERM))
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("prometheus: %v\n%s", err, s.logTail())
+			t.Errorf("Prometheus exited with %v after SIGTERM, want a clean exit:\n%s", err, s.logTail())
 		}
 		must(t, out.Close())
 	})
@@ -89,7 +89,7 @@ func (s *promServer) get(t *testing.T, path string, params url.Values, data any)
 		Data          any
 	}{Data: data}
 	if err := json.Unmarshal(text, &answer); err != nil {
-		t.Fatalf("%s: %v: %s", path, err, text)
+		t.Fatalf("decoding the response to GET %s failed: %v: %s", path, err, text)
 	}
 	if answer.Status != "success" {
 		return fmt.Errorf("%s", answer.Error)

@@ -34,7 +34,7 @@ func extractCodeBlock(t *testing.T, page, language string) string {
 	t.Helper()
 	found := regexp.MustCompile("(?s)```"+language+"\n(.*?)```\n").FindAllStringSubmatch(page, -1)
 	if len(found) != 1 {
-		t.Fatalf("the page has %d blocks of %s", len(found), language)
+		t.Fatalf("docs/grpc.md has %d %s code blocks, want 1", len(found), language)
 	}
 	return found[0][1]
 }
@@ -47,7 +47,7 @@ func installPythonClient(t *testing.T) (dir string) {
 	dir = t.TempDir()
 	_, protoc, ok := strings.Cut(extractCodeBlock(t, string(text), "sh"), "\nprotoc ")
 	if !ok {
-		t.Fatal("the page does not run protoc")
+		t.Fatal("the sh block in docs/grpc.md has no protoc command")
 	}
 	definitions, err := filepath.Abs("../../proto")
 	must(t, err)
@@ -68,7 +68,7 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	defer cancel()
 	bin, dir := t.TempDir(), installPythonClient(t)
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
-		t.Fatalf("building: %v\n%s", err, out)
+		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir()})
 	must(t, err)
@@ -93,21 +93,21 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	}
 	must(t, lines.Err())
 	if err := client.Wait(); err != nil {
-		t.Fatalf("%v after %q\n%s", err, last, stderr.String())
+		t.Fatalf("Python client failed with %v after printing %q:\n%s", err, last, stderr.String())
 	}
 	var read, retries int
 	if _, err := fmt.Sscanf(last, "read %d after %d retries", &read, &retries); err != nil || read != recordCount || retries == 0 || killed == 0 {
-		t.Errorf("the client ends with %q; node %d was killed", last, killed)
+		t.Errorf("Python client's last line = %q (killed node: %d), want %d records read with at least 1 retry after a leader kill", last, killed, recordCount)
 	}
 	t.Logf("node %d killed; the client: %s", killed, last)
 	out, err := c.MrctlCommand(ctx, "read", "numbers", "--partition", "0", "--from", "start", "--to", "end").Output()
 	must(t, err)
 	for i, value := range strings.Fields(string(out)) {
 		if value != fmt.Sprint(i) {
-			t.Fatalf("record %d is %q", i, value)
+			t.Fatalf("mrctl read: record %d = %q, want %d", i, value, i)
 		}
 	}
 	if n := len(strings.Fields(string(out))); n != recordCount {
-		t.Errorf("mrctl reads %d records", n)
+		t.Errorf("mrctl read returned %d records, want %d", n, recordCount)
 	}
 }

@@ -86,11 +86,11 @@ func TestHistogramQuantilesPerWindow(t *testing.T) {
 	}
 	for _, want := range []float64{1, 50, 99, 100} {
 		if got := total.quantileMillis(want / 100); got < want || got > want*bucketGrowthFactor {
-			t.Errorf("percentile %v is %v ms", want, got)
+			t.Errorf("percentile %v = %v ms, want %v to %v", want, got, want, want*bucketGrowthFactor)
 		}
 	}
 	if got := r.takeWindow().quantileMillis(0.99); !math.IsInf(got, 1) {
-		t.Errorf("an empty window has a p99 of %v ms", got)
+		t.Errorf("p99 of an empty window = %v ms, want +Inf", got)
 	}
 	r.record(-time.Second)
 	r.record(24 * time.Hour)
@@ -122,7 +122,7 @@ multiraft_transactions_ended_total{result="aborted_by_operator"} 5
 	}
 	got := []float64{s[goroutines], s[transactionsCommitted], s[transactionsAborted], s[compactionPasses]}
 	if want := []float64{7, 18, 2, 4}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("goroutines, commits, aborts and compaction passes after addMetrics for 2 nodes = %v, want %v", got, want)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestSummaryReportsUnmetRequirements(t *testing.T) {
 		text, err := summarize(samples, 1000)
 		checkError(t, c.name, err, c.want)
 		if got := strings.Count(text, "| no |"); got != min(1, len(c.want)) {
-			t.Errorf("%s: %d rows are not met:\n%s", c.name, got, text)
+			t.Errorf("%s: summary has %d unmet requirements, want %d:\n%s", c.name, got, min(1, len(c.want)), text)
 		}
 	}
 }

@@ -101,7 +101,7 @@ func TestUneditedSampleConfigIsRejected(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), buildDaemon(t), "start", "--config", sampleConfigFileName, "--data-dir", t.TempDir()).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
-		t.Errorf("%v, want exit 2", err)
+		t.Errorf("multiraftd start with the unedited sample config = %v, want exit status 2", err)
 	}
 	for _, want := range []string{"--node-id is missing", "--advertise-client must be a host:port", "--advertise-peer must be a host:port"} {
 		if !bytes.Contains(out, []byte(want)) {
@@ -125,7 +125,7 @@ func TestDeployGuideBootstrapsCluster(t *testing.T) {
 		defer func() {
 			must(t, cmd.Process.Signal(syscall.SIGTERM))
 			if err := cmd.Wait(); err != nil {
-				t.Errorf("machine %d: %v", i, err)
+				t.Errorf("node %d exited with %v after SIGTERM, want a clean exit", i, err)
 			}
 		}()
 	}
@@ -137,7 +137,7 @@ func TestDeployGuideBootstrapsCluster(t *testing.T) {
 		output := m.runMrctl(t, "--addr", m.addr(i, "7071"), "--tls-ca", certs+"/ca.crt", "--tls-cert", certs+"/client-me.crt", "--tls-key", certs+"/client-me.key", "node", "list")
 		for j := 1; j <= 3; j++ {
 			if !strings.Contains(output, m.addr(j, "7071")) {
-				t.Errorf("machine %d does not know machine %d:\n%s", i, j, output)
+				t.Errorf("mrctl node list on node %d does not list node %d:\n%s", i, j, output)
 			}
 		}
 	}

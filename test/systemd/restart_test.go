@@ -34,7 +34,7 @@ var cleanExitSignals = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.
 func wouldRestart(t *testing.T, exit syscall.WaitStatus) bool {
 	t.Helper()
 	if got := readUnitFileSetting(t, "Restart"); got != "on-failure" {
-		t.Fatalf("Restart=%s: the test knows on-failure", got)
+		t.Fatalf("unit has Restart=%s, want on-failure (the only policy that this test models)", got)
 	}
 	if exit.Signaled() {
 		return !slices.Contains(cleanExitSignals, exit.Signal())
@@ -62,12 +62,12 @@ func TestUnitRestartsOnlyAfterCrash(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			end := runAndSignalDaemon(t, m, test.signal, test.args...)
 			if got := wouldRestart(t, end); got != test.wantRestart {
-				t.Errorf("after exit %d, signal %d: systemd starts it again: %v", end.ExitStatus(), end.Signal(), got)
+				t.Errorf("wouldRestart(exit status %d, signal %d) = %v, want %v", end.ExitStatus(), end.Signal(), got, test.wantRestart)
 			}
 		})
 	}
 	if got := readUnitFileSetting(t, "LimitCORE"); got != "0" {
-		t.Errorf("LimitCORE=%s: each SIGABRT would write out all memory", got)
+		t.Errorf("unit has LimitCORE=%s, want 0, so that SIGABRT writes no core dump", got)
 	}
 }
 
@@ -92,7 +92,7 @@ func runAndSignalDaemon(t *testing.T, m *loopbackCluster, signal syscall.Signal,
 	}
 	_ = cmd.Wait() // the caller checks the exit status
 	if ctx.Err() != nil {
-		t.Fatal("it did not end")
+		t.Fatal("multiraftd did not exit within 1 minute")
 	}
 	return cmd.ProcessState.Sys().(syscall.WaitStatus)
 }

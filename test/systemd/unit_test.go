@@ -49,7 +49,7 @@ func buildDaemon(t *testing.T) (daemon string) {
 	t.Helper()
 	daemon = filepath.Join(t.TempDir(), "multiraftd")
 	if out, err := exec.Command("go", "build", "-o", filepath.Dir(daemon)+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
-		t.Fatalf("building: %v\n%s", err, out)
+		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 	return daemon
 }
@@ -73,14 +73,14 @@ func TestUnitPassesSystemdVerify(t *testing.T) {
 	file := writeUnitFile(t, buildDaemon(t))
 	out, err := exec.Command("systemd-analyze", "verify", "--man=no", file).CombinedOutput()
 	if err != nil || len(out) > 0 {
-		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
+		t.Errorf("systemd-analyze verify = %v, want success and no output:\n%s", err, out)
 	}
 	// Check that the same command detects a deliberate mistake.
 	text, err := os.ReadFile(file)
 	must(t, err)
 	must(t, os.WriteFile(file, bytes.Replace(text, []byte("ProtectSystem="), []byte("ProtectSistem="), 1), 0o644))
 	if out, err := exec.Command("systemd-analyze", "verify", "--man=no", file).CombinedOutput(); err == nil && len(out) == 0 {
-		t.Error("systemd-analyze verify finds nothing in a unit with a misspelt key")
+		t.Error("systemd-analyze verify accepted a unit with a misspelled key, want an error or warning")
 	}
 }
 
@@ -163,11 +163,11 @@ func TestDaemonObeysSyscallFilter(t *testing.T) {
 	must(t, syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM))
 	if err := cmd.Wait(); err != nil {
 		output, _ := os.ReadFile(log)
-		t.Fatalf("%v\n%s", err, output)
+		t.Fatalf("multiraftd under strace exited with %v after SIGTERM, want a clean exit:\n%s", err, output)
 	}
 	made, allowed := tracedSyscalls(t, trace), allowedSyscalls(t)
 	if len(made) < 20 {
-		t.Errorf("strace saw only %v", made)
+		t.Errorf("strace recorded the system calls %v, want at least 20", made)
 	}
 	for _, call := range made {
 		if !allowed[call] {

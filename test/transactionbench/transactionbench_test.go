@@ -51,7 +51,7 @@ func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"-parts disk", "-parts overhead", "-systems nats", "-rounds 0", "-producers 0", "-duration 0", "latency"} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
-			t.Errorf("%q was accepted", args)
+			t.Errorf("parseFlags(%q) succeeded, want an error", args)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestBaselineFlagEnablesOverheadBenchmark(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]bool{"": false, "-baseline old": true, "-baseline old -parts latency": false} {
 		if o, err := parseFlags(strings.Fields(args)); err != nil || o.isBenchmarkSelected(overheadBenchmark) != want {
-			t.Errorf("%q: got %+v, %v", args, o, err)
+			t.Errorf("parseFlags(%q) = %+v, %v, want the overhead benchmark selected: %t", args, o, err, want)
 		}
 	}
 }

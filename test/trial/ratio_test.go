@@ -11,7 +11,7 @@ func TestRatioConfidenceInterval(t *testing.T) {
 	base := []float64{100, 200, 400, 100}
 	ratio, low, high := RatioWithConfidenceInterval([]float64{90, 180, 360, 90}, base)
 	if math.Abs(ratio-0.9) > 1e-9 || math.Abs(low-0.9) > 1e-6 || math.Abs(high-0.9) > 1e-6 {
-		t.Errorf("pairs that all have the ratio 0.9: %v, %v to %v", ratio, low, high)
+		t.Errorf("RatioWithConfidenceInterval(constant ratio) = %v (%v to %v), want 0.9 (0.9 to 0.9)", ratio, low, high)
 	}
 	// The logarithms of the four ratios below are +0.1 or -0.1, so their mean has a standard error
 	// of 0.057735. Multiplied by the Student's t quantile 3.182, that gives a confidence interval
@@ -19,16 +19,16 @@ func TestRatioConfidenceInterval(t *testing.T) {
 	up, down := math.Exp(0.1), math.Exp(-0.1)
 	ratio, low, high = RatioWithConfidenceInterval([]float64{100 * up, 200 * down, 400 * up, 100 * down}, base)
 	if math.Abs(ratio-1) > 1e-9 || math.Abs(math.Log(high)-0.18371) > 1e-4 || math.Abs(math.Log(low)+0.18371) > 1e-4 {
-		t.Errorf("%v, %v to %v", ratio, low, high)
+		t.Errorf("RatioWithConfidenceInterval(varying ratios) = %v (%v to %v), want 1 (0.8322 to 1.2017)", ratio, low, high)
 	}
 	if a, b, c := studentTQuantile(19), studentTQuantile(20), studentTQuantile(1000); a < b || b < c || c < 1.960 || b < 2.086 {
-		t.Errorf("quantiles %v %v %v", a, b, c)
+		t.Errorf("studentTQuantile of 19, 20, 1000 = %v, %v, %v, want non-increasing values, the last two at least 2.086 and 1.960", a, b, c)
 	}
 }
 
 func TestRatioIntervalIsInfiniteForOneSample(t *testing.T) {
 	if ratio, low, high := RatioWithConfidenceInterval([]float64{3}, []float64{2}); math.Abs(ratio-1.5) > 1e-9 || low != 0 || !math.IsInf(high, 1) {
-		t.Errorf("%v, %v to %v", ratio, low, high)
+		t.Errorf("RatioWithConfidenceInterval([3], [2]) = %v (%v to %v), want 1.5 (0 to +Inf)", ratio, low, high)
 	}
 }
 
@@ -41,13 +41,13 @@ func TestRoundsRotateConfigurationOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := [][2]int{{0, 0}, {0, 1}, {0, 2}, {1, 1}, {1, 2}, {1, 0}, {2, 2}, {2, 0}, {2, 1}}; !slices.Equal(turns, want) {
-		t.Errorf("turns %v", turns)
+		t.Errorf("RunInRotatingOrder ran the (round, configuration) pairs %v, want %v", turns, want)
 	}
 	failed, turn := errors.New("failed"), 0
 	if err := RunInRotatingOrder(3, 3, func(int, int) error {
 		turn++
 		return failed
 	}); !errors.Is(err, failed) || turn != 1 {
-		t.Errorf("%v after %d turns", err, turn)
+		t.Errorf("RunInRotatingOrder(failing callback) = %v after %d calls, want the callback's error after 1", err, turn)
 	}
 }

@@ -13,7 +13,7 @@ func (r *upgradeCluster) runOldMrctl(stdin string, args ...string) string {
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.Output()
 	if err != nil {
-		r.t.Fatalf("the earlier mrctl %v: %v, %s", args, err, out)
+		r.t.Fatalf("old mrctl %v failed: %v, %s", args, err, out)
 	}
 	return string(out)
 }
@@ -24,7 +24,7 @@ func (r *upgradeCluster) verifyOldAndNewMrctlRead(topic, want string) {
 	r.t.Helper()
 	for build, ctl := range map[string]func(string, ...string) string{"this": r.runMrctl, "the earlier": r.runOldMrctl} {
 		if got := ctl("", "read", topic, "--from", "start", "--to", "end"); got != want {
-			r.t.Errorf("%s build reads %d bytes of %s, want %d", build, len(got), topic, len(want))
+			r.t.Errorf("mrctl read %s with %s build returned %d bytes that differ from the expected %d bytes", topic, build, len(got), len(want))
 		}
 	}
 }

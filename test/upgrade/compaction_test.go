@@ -57,12 +57,12 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 	r.createCompactTopic("old")
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	if _, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)}); err == nil || !strings.Contains(err.Error(), "finalize") {
-		t.Errorf("opting in before the upgrade is finalized: %v", err)
+		t.Errorf("AlterTopic(Compacting) before finalizing = %v, want an error that mentions finalize", err)
 	}
 	r.runMrctl("", "cluster", "finalize")
 	resp, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}})
 	if err != nil || resp.GetCompacting() {
-		t.Errorf("setting the same policy again: %v, %v", resp, err)
+		t.Errorf("AlterTopic(unchanged cleanup.policy=compact) = %v, %v, want success with Compacting false", resp, err)
 	}
 	r.createCompactTopic("new")
 	r.awaitTopicCompacted("new")
@@ -74,7 +74,7 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 	for _, args := range [][]string{{"read", "old"}, {"read", "old", "--group", "g"}, {"backup", filepath.Join(t.TempDir(), "backup"), "--topic", "old"}} {
 		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...).CombinedOutput()
 		if t.Logf("the earlier mrctl %v: %v, %s", args, err, out); err == nil || !strings.Contains(string(out), "Upgrade the client") {
-			t.Errorf("the earlier mrctl %v does not ask for an upgrade", args)
+			t.Errorf("old mrctl %v on a compacted topic = %v, want a failure with \"Upgrade the client\"", args, err)
 		}
 	}
 }

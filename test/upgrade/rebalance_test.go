@@ -34,7 +34,7 @@ func (r *upgradeCluster) countPartitionReplicas(id int) int {
 func (r *upgradeCluster) wantMrctlError(text string, args ...string) {
 	r.t.Helper()
 	if out, err := r.MrctlCommand(r.ctx, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), text) {
-		r.t.Errorf("mrctl %v: %v, want %q in: %s", args, err, text, out)
+		r.t.Errorf("mrctl %v = %v, want a failure with %q in: %s", args, err, text, out)
 	}
 }
 
@@ -78,7 +78,7 @@ func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 	})
 	r.must(r.WaitHealthy(r.ctx))
 	if replicas := r.countPartitionReplicas(joined); s.Enabled || s.Running.Count > 0 || replicas > 0 {
-		t.Fatalf("before opting in: %+v, and %d replicas on the new node", s, replicas)
+		t.Fatalf("rebalance status before opting in = %+v with %d replicas on the new node, want disabled, no running moves and 0 replicas", s, replicas)
 	}
 
 	r.runMrctl("", "cluster", "rebalance", "--resume")

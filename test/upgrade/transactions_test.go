@@ -23,7 +23,7 @@ func TestTransactionsRequireFinalize(t *testing.T) {
 		return cl
 	}
 	if _, _, err := newClient(kgo.TransactionalID("early")).ProducerID(r.ctx); !errors.Is(err, kerr.InvalidRequest) {
-		t.Errorf("before finalizing: got %v, want INVALID_REQUEST", err)
+		t.Errorf("ProducerID with a transactional ID before finalizing = %v, want INVALID_REQUEST", err)
 	}
 	r.rollingRestart(r.oldBinary, 1)
 	r.rollingRestart("", 1)

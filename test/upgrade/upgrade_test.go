@@ -128,7 +128,7 @@ func (r *upgradeCluster) rollingRestart(build string, ids ...int) {
 	r.t.Helper()
 	for _, id := range ids {
 		if code, err := r.Stop(id); err != nil || code != 0 {
-			r.t.Fatalf("node %d ended with %d: %v", id, code, err)
+			r.t.Fatalf("Stop(node %d) = exit status %d, %v, want 0", id, code, err)
 		}
 		r.SetNodeBinary(id, build)
 		r.must(r.Start(id))
@@ -159,7 +159,7 @@ func (r *upgradeCluster) verifyTopicRecords(topic string) {
 	got := strings.Fields(r.runMrctl("", "read", topic, "--from", "start", "--to", "end"))
 	slices.Sort(got)
 	if strings.Join(got, "\n")+"\n" != numberedLines() {
-		r.t.Errorf("topic %s has %d records, want 1000 to %d", topic, len(got), 999+recordsPerTopic)
+		r.t.Errorf("topic %s has %d records, want exactly the values 1000 to %d", topic, len(got), 999+recordsPerTopic)
 	}
 }
 
@@ -181,11 +181,11 @@ func (r *upgradeCluster) verifyTopicsAndMetadata() {
 	r.must(json.Unmarshal([]byte(r.runMrctl("", "group", "describe", "1", "-o", "json")), &group))
 	for _, one := range group.Replicas {
 		if first := group.Replicas[0]; one.Applied == first.Applied && one != first {
-			r.t.Errorf("replicas of the metadata differ: %+v", group.Replicas)
+			r.t.Errorf("metadata replicas have different hashes at the same applied index: %+v", group.Replicas)
 		}
 	}
 	if len(group.Replicas) != 5 {
-		r.t.Errorf("%d replicas of the metadata", len(group.Replicas))
+		r.t.Errorf("metadata Raft group has %d replicas, want 5", len(group.Replicas))
 	}
 }
 
@@ -210,18 +210,18 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 	r.rollingRestart(r.oldBinary, 2, 4)
 	r.createAndVerifyTopic()
 	if out, err := r.MrctlCommand(r.ctx, "cluster", "finalize").CombinedOutput(); err == nil || !strings.Contains(string(out), "upgrade") {
-		t.Errorf("finalized with two nodes of the earlier build: %v, %s", err, out)
+		t.Errorf("mrctl cluster finalize with 2 nodes on the old build = %v, want a failure that mentions upgrade:\n%s", err, out)
 	}
 	r.rollingRestart("", 2, 4)
 	r.verifyTopicsAndMetadata()
 	if v := r.clusterVersion(); v != r.oldRelease.clusterVersion || r.servesKafka(1) != (v >= firstKafkaClusterVersion) {
-		t.Errorf("before finalizing: version %d, Kafka clients served: %v", v, r.servesKafka(1))
+		t.Errorf("before finalizing: cluster version %d, Kafka clients served: %v, want %d, %v", v, r.servesKafka(1), r.oldRelease.clusterVersion, r.oldRelease.clusterVersion >= firstKafkaClusterVersion)
 	}
 	r.verifyIPRangeACLIsRejected()
 	r.runMrctl("", "cluster", "finalize")
 	r.createAndVerifyTopic()
 	if v := r.clusterVersion(); v < 8 {
-		t.Errorf("version %d", v)
+		t.Errorf("cluster version after finalizing = %d, want at least 8", v)
 	}
 	verifyRangeACLInactive()
 	for id := range r.kafkaAddrs { // The order does not matter.
@@ -235,7 +235,7 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
 		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.LogTail(id), r.oldRelease.dataDirTooNewError) {
-			t.Errorf("the earlier build on node %d ends with %d: %v, %s", id, code, err, r.LogTail(id))
+			t.Errorf("old build on finalized node %d exited with status %d, %v, want 3 and %q in the log:\n%s", id, code, err, r.oldRelease.dataDirTooNewError, r.LogTail(id))
 		}
 		r.createAndVerifyTopic()
 		r.SetNodeBinary(id, "")

@@ -59,7 +59,7 @@ func (j *JVM) Kill(t *testing.T) {
 	t.Helper()
 	j.killed = true
 	if !j.process.Running() {
-		t.Errorf("the program that writes %s exited by itself", filepath.Base(j.logFile))
+		t.Errorf("JVM with log %s exited before the test killed it", filepath.Base(j.logFile))
 	} else if _, err := j.process.Kill(); err != nil {
 		t.Error(err)
 	}
@@ -70,7 +70,7 @@ func (j *JVM) WaitUntil(t *testing.T, what string, check func() error) {
 	t.Helper()
 	testkit.Eventually(t, what, func() error {
 		if !j.process.Running() {
-			t.Fatalf("the program that writes %s exited while the test waited until %s", filepath.Base(j.logFile), what)
+			t.Fatalf("JVM with log %s exited while the test waited until %s", filepath.Base(j.logFile), what)
 		}
 		return check()
 	}, waitTimeout)
