@@ -49,7 +49,7 @@ func (c *testMetadata) applyCommand(command *metav1.Command) {
 	}
 	o := c.machine.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version5, Payloads: [][]byte{b}}, new(store.Batch))
 	if o[0].Verdict != raftcore.Accepted {
-		c.t.Fatalf("%v: %v", o[0].Verdict, o[0].Value)
+		c.t.Fatalf("Apply(metadata command) = %v: %v, want Accepted", o[0].Verdict, o[0].Value)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestGateAllowsAllWhenDisabled(t *testing.T) {
 	var none *Gate
 	for _, g := range []*Gate{none, NewGate(Config{}), NewGate(Config{Meta: c.machine.State})} {
 		if err := g.May(ContextWithCaller(t.Context(), Caller{}), acl.Write, ordersTopic); err != nil {
-			t.Error(err)
+			t.Errorf("May(write) with authorization disabled = %v, want nil", err)
 		}
 	}
 }
@@ -90,29 +90,29 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	}
 	for _, user := range []string{"billing", "root"} {
 		if err := g.May(as(user), acl.Read, ordersTopic); err != nil {
-			t.Errorf("%s: %v", user, err)
+			t.Errorf("May(read) as user %s = %v, want nil", user, err)
 		}
 	}
 	err := g.May(as("billing"), acl.Write, ordersTopic)
 	if err == nil || !strings.Contains(err.Error(), "mrctl acl allow User:billing write topic:orders") {
-		t.Errorf("got %v", err)
+		t.Errorf("May(write) without an ACL = %v, want a denial that suggests the mrctl acl allow command", err)
 	}
 	if err := g.May(as("a 'b; c"), acl.Write, ordersTopic); err == nil || !strings.Contains(err.Error(), `mrctl acl allow 'User:a '\''b; c' write topic:orders`) {
-		t.Errorf("a name that a shell would not take for one: %v", err)
+		t.Errorf("May(write) as a user with shell metacharacters = %v, want a denial with the name shell-quoted", err)
 	}
 	if !g.Sees(as("billing"), ordersTopic) || g.Sees(as("else"), ordersTopic) || !g.Sees(t.Context(), ordersTopic) {
-		t.Error("a list shows what it should not, or lacks what it should have")
+		t.Error("Sees(topic) is wrong for a caller, want true for a user with an ACL and the local node, false for another user")
 	}
 	informed = false
 	var denied *DeniedError
 	if err := g.May(as("billing"), acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
-		t.Errorf("before metadata is confirmed: got %v, want Denied with Unsure", err)
+		t.Errorf("May(read) with unconfirmed ACLs = %v, want a DeniedError with ACLsMayBeStale", err)
 	}
 	if err := errors.Join(g.May(as("root"), acl.Read, ordersTopic), g.May(as("root"), acl.Delete, ordersTopic)); err != nil {
-		t.Errorf("admin denied before metadata is confirmed: %v", err)
+		t.Errorf("May() as a super user with unconfirmed ACLs = %v, want nil", err)
 	}
 	if want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders refused, root delete topic:orders allowed"; strings.Join(noted, ", ") != want {
-		t.Errorf("noted %q, want %q", noted, want)
+		t.Errorf("audit events = %q, want %q", noted, want)
 	}
 }
 
@@ -120,11 +120,11 @@ func TestForcedAuthorizationDeniesByDefault(t *testing.T) {
 	c := newTestMetadata(t)
 	g := NewGate(Config{Meta: c.machine.State, Insists: true})
 	if err := g.May(ContextWithCaller(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
-		t.Error("an anonymous caller is allowed to read")
+		t.Error("anonymous May(read) with forced authorization = nil, want a denial")
 	}
 	for name, ctx := range map[string]context.Context{"the node itself": t.Context(), "another node": ContextWithCaller(t.Context(), Caller{Node: 2})} {
 		if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("May(read) as %s = %v, want nil", name, err)
 		}
 	}
 }
@@ -136,20 +136,20 @@ func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 	read := func() error { return g.May(ContextWithCaller(t.Context(), Caller{User: "ada"}), acl.Read, ordersTopic) }
 	var denied *DeniedError
 	if err := read(); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
-		t.Errorf("before metadata is known: got %v, want Denied with Unsure", err)
+		t.Errorf("May(read) with empty metadata = %v, want a DeniedError with ACLsMayBeStale", err)
 	}
 	c.applyCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	if err := read(); err != nil {
-		t.Errorf("there are no users: %v", err)
+		t.Errorf("May(read) in a cluster without users = %v, want nil", err)
 	}
 	c.applyAccessChange(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "one")}})
 	if err := read(); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
-		t.Errorf("when authorization may have been enabled: got %v, want Denied with Unsure", err)
+		t.Errorf("May(read) with users and stale metadata = %v, want a DeniedError with ACLsMayBeStale", err)
 	}
 	caughtUp = true
 	if err := read(); err != nil {
-		t.Errorf("it knows that they are not: %v", err)
+		t.Errorf("May(read) with current metadata and authorization disabled = %v, want nil", err)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestPasswordCachedUntilUserChanges(t *testing.T) {
 		t.Helper()
 		for range 2 { // the first check hashes the password, the second hits the cache
 			if _, err := p.Check(name, password); (err == nil) != right || err != nil && !errors.Is(err, ErrInvalidCredentials) {
-				t.Errorf("%s with %q: %v", name, password, err)
+				t.Errorf("Check(%q, %q) = %v, want success = %v (otherwise ErrInvalidCredentials)", name, password, err, right)
 			}
 		}
 	}
@@ -182,7 +182,7 @@ func TestUnknownUserGetsFakeSCRAMKeys(t *testing.T) {
 	_, one := p.Keys("eve", scram.SHA512)
 	_, two := p.Keys("eve", scram.SHA512)
 	if string(one.Salt) != string(two.Salt) || len(one.Salt) != scram.SaltBytes || one.Iterations != scram.Iterations || len(one.Stored) != 64 {
-		t.Errorf("%+v, then %+v", one, two)
+		t.Errorf("Keys(unknown user) = %+v, then %+v, want the same %d-byte salt, %d iterations and a 64-byte stored key", one, two, scram.SaltBytes, scram.Iterations)
 	}
 }
 
@@ -199,13 +199,13 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	quota.Quota = &metav1.Quota{ReadBytes: 1}
 	c.applyAccessChange(&metav1.ChangeAccess{Users: []*metav1.User{quota}})
 	if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
-		t.Errorf("only the quota has changed: %v", err)
+		t.Errorf("May(read) after a quota change = %v, want nil", err)
 	}
 	for _, change := range []*metav1.ChangeAccess{{Users: []*metav1.User{userWithPassword(t, "ada", "two")}}, {Gone: []string{"ada"}}} {
 		c.applyAccessChange(change)
 		var denied *DeniedError
 		if err := g.May(ctx, acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.LoginInvalidated {
-			t.Errorf("got %v", err)
+			t.Errorf("May(read) after a password change or user deletion = %v, want a DeniedError with LoginInvalidated", err)
 		}
 	}
 }
@@ -215,11 +215,11 @@ func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 	g := NewGate(Config{Meta: newTestMetadata(t).machine.State, Insists: true, Informed: func() bool { return informed }})
 	ctx, group := ContextWithCaller(t.Context(), Caller{User: "ada"}), acl.Resource{Kind: acl.Group, Name: "g"}
 	if err := g.CheckCurrent(ctx, group); err != nil {
-		t.Errorf("with current ACLs that allow nothing: %v", err)
+		t.Errorf("CheckCurrent() with current ACLs that allow nothing = %v, want nil", err)
 	}
 	informed = false
 	if err := g.CheckCurrent(ctx, group); err == nil || IsDeniedByACL(err) {
-		t.Errorf("with stale ACLs: %v", err)
+		t.Errorf("CheckCurrent() with stale ACLs = %v, want an error other than an ACL denial", err)
 	}
 }
 
@@ -230,7 +230,7 @@ func TestDenialSuggestsNoWildcardGrant(t *testing.T) {
 	for name, want := range map[string]string{"b*": "no ACL allows it", "*": "'group:*' (this applies to every group)"} { // order does not matter
 		d := &DeniedError{Principal: "User:eve", Operation: acl.Read, Resource: acl.Resource{Kind: acl.Group, Name: name}}
 		if !strings.HasSuffix(d.Error(), want) {
-			t.Errorf("consumer group %q: got %q, want the ending %q", name, d.Error(), want)
+			t.Errorf("denial for consumer group %q = %q, want suffix %q", name, d.Error(), want)
 		}
 	}
 }
@@ -239,6 +239,6 @@ func TestDenialShortensOverlongName(t *testing.T) {
 	t.Parallel()
 	d := &DeniedError{Principal: "User:eve", Operation: acl.Read, Resource: acl.Resource{Kind: acl.Topic, Name: strings.Repeat("n", 1<<20)}}
 	if n := len(d.Error()); n > 500 {
-		t.Errorf("the message has %d bytes", n)
+		t.Errorf("denial for a 1 MiB topic name has %d bytes, want at most 500", n)
 	}
 }

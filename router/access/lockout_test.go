@@ -46,7 +46,7 @@ func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 		m.applyAccessChange(tt.before)
 		g := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:root", "User:spare"}})
 		if got := g.LocksOut(ContextWithCaller(t.Context(), tt.caller), m.machine.State().Access(), tt.change); got != tt.want {
-			t.Errorf("%s: LocksOut returns %v", tt.name, got)
+			t.Errorf("%s: LocksOut() = %v, want %v", tt.name, got, tt.want)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func contextAsUser(t *testing.T, user string) context.Context {
 func (m *quotaFixture) wantThrottleDelay(ctx context.Context, bytes int, want time.Duration) {
 	m.t.Helper()
 	if wait, err := m.Take(ctx, Appends, bytes, ThrottleWaitMax); err != nil || wait != want {
-		m.t.Fatalf("%d bytes wait %v, %v; want %v", bytes, wait, err, want)
+		m.t.Fatalf("Take(%d bytes) = %v, %v, want a delay of %v", bytes, wait, err, want)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestQuotaDelaysNextRequest(t *testing.T) {
 	m.currentTime = m.currentTime.Add(time.Second)
 	m.wantThrottleDelay(ctx, 1, 2*time.Second)
 	if owed := m.Owed(ctx, Appends); owed != 2*time.Second+time.Millisecond {
-		t.Errorf("it owes %v", owed)
+		t.Errorf("Owed(Appends) = %v, want 2.001s", owed)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestQuotaRateSharedAcrossClients(t *testing.T) {
 				}
 			}
 			if taken < 19_500_000 || taken > 20_600_000 {
-				t.Errorf("in 20 s it got %d bytes of 20000000", taken)
+				t.Errorf("Take() admitted %d bytes in 20 s at 1 MB/s, want 19.5 to 20.6 MB", taken)
 			}
 		})
 	}
@@ -90,19 +90,19 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 		_, err := m.Take(ctx, Appends, 1000, ThrottleWaitMax)
 		over := new(QuotaExceededError)
 		if !errors.As(err, &over) {
-			t.Fatalf("%v, want a refusal", err)
+			t.Fatalf("Take() far over quota = %v, want a QuotaExceededError", err)
 		}
 		back = append(back, over.RetryAfter)
 	}
 	if got, want := fmt.Sprint(back), "[3s 4s 5s]"; got != want {
-		t.Errorf("they come back after %s, want %s", got, want)
+		t.Errorf("RetryAfter of three rejected requests = %s, want %s", got, want)
 	}
 	over := new(QuotaExceededError)
 	if _, err := m.Take(ctx, Reads, 1000, 0); err != nil {
-		t.Errorf("a user without quota debt is refused: %v", err)
+		t.Errorf("Take(Reads) with an unused read quota = %v, want nil", err)
 	}
 	if _, err := m.Take(ctx, Reads, 1000, 0); !errors.As(err, &over) || over.RetryAfter != 800*time.Millisecond {
-		t.Errorf("with no wait allowed: got %v and retry after %v, want OverQuota and 800ms", err, over.RetryAfter)
+		t.Errorf("Take(Reads) over quota with no wait allowed = %v with RetryAfter %v, want a QuotaExceededError with 800ms", err, over.RetryAfter)
 	}
 	m.currentTime = m.currentTime.Add(back[0])
 	// The rejected request did not count against the quota.
@@ -136,10 +136,10 @@ func TestQuotaDependsOnCallerIdentity(t *testing.T) {
 	} {
 		m.Count(c.ctx, Appends, 200) // use up the burst allowance
 		if wait := m.Count(c.ctx, Appends, 10_000); wait != c.want {
-			t.Errorf("%s waits %v, want %v", who, wait, c.want)
+			t.Errorf("%s: Count(Appends, 10000) = delay %v, want %v", who, wait, c.want)
 		}
 		if wait := m.Count(c.ctx, Reads, 1<<30); wait != 0 {
-			t.Errorf("%s waits %v to read", who, wait)
+			t.Errorf("%s: Count(Reads) without a read quota = delay %v, want 0", who, wait)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestQuotaDependsOnCallerIdentity(t *testing.T) {
 func TestQuotaCapsReadSize(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("a", 0, 1000))
 	if a, b := m.AtOnce(contextAsUser(t, "a"), Reads, 1<<20), m.AtOnce(contextAsUser(t, "b"), Reads, 1<<20); a != 200 || b != 1<<20 {
-		t.Errorf("they get %d and %d at once", a, b)
+		t.Errorf("AtOnce(Reads, 1 MiB) = %d with a quota and %d without, want 200 and 1048576", a, b)
 	}
 }
 
@@ -158,13 +158,13 @@ func TestQuotaListsThrottledUsers(t *testing.T) {
 	m.Count(contextAsUser(t, "b"), Reads, 1200)
 	m.Count(contextAsUser(t, "a"), Appends, 2200)
 	if got, want := fmt.Sprint(m.Slowed()), "[{a append 2s} {b read 1s}]"; got != want {
-		t.Errorf("slowed: %s, want %s", got, want)
+		t.Errorf("Slowed() = %s, want %s", got, want)
 	}
 	for i := range 2 * throttledUsersMax {
 		m.Count(contextAsUser(t, fmt.Sprint(i)), Appends, 2000)
 	}
 	if all := m.Slowed(); len(all) != throttledUsersMax || all[0].User != "a" {
-		t.Errorf("%d are slowed, the first one is %v", len(all), all[0])
+		t.Errorf("Slowed() = %d users starting with %v, want %d starting with user a", len(all), all[0], throttledUsersMax)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestQuotaEvictsIdleMeters(t *testing.T) {
 		m.currentTime = m.currentTime.Add(100 * time.Millisecond)
 	}
 	if n := len(m.meters); n > meterEvictionThresholdMin {
-		t.Errorf("there are %d meters, and 10 users are not idle", n)
+		t.Errorf("%d quota meters are kept for 10 active users, want at most %d", n, meterEvictionThresholdMin)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestNoQuotaSkipsLockAndAllocation(t *testing.T) {
 	m.mu.Lock() // any attempt to take the lock would deadlock
 	defer m.mu.Unlock()
 	if spent := testing.AllocsPerRun(100, func() { m.wantThrottleDelay(ctx, 1<<20, 0) }); spent != 0 {
-		t.Errorf("it allocates %v times", spent)
+		t.Errorf("Take() without a quota made %v allocations, want 0", spent)
 	}
 }
 

@@ -14,12 +14,12 @@ func TestKafkaMetadataHidesRebalancingMove(t *testing.T) {
 	g := metadata.Group{Current: []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}}, Moving: true,
 		Open: metadata.Target{Voters: []metadata.Member{{ID: 1, Node: 1}, {ID: 3, Node: 3}}}}
 	if v := describePlacement(g, dispatch.Leader{Node: 1}); !v.Moving || !slices.Equal(v.Adding, []raftcore.NodeID{3}) {
-		t.Errorf("an operator's move: %+v", v)
+		t.Errorf("describePlacement(operator's move) = %+v, want Moving with Adding [3]", v)
 	}
 	g.Open.Reason = metav1.MoveReason_MOVE_REASON_REPLICA_COUNT
 	for leader, want := range [][]raftcore.NodeID{0: {1, 2}, 1: {1, 2}, 2: {1, 2}, 3: {1, 3}} {
 		if v := describePlacement(g, dispatch.Leader{Node: raftcore.NodeID(leader)}); v.Moving || len(v.Adding)+len(v.Removing) > 0 || !slices.Equal(v.Replicas, want) {
-			t.Errorf("an automatic move with leader %d: %+v", leader, v)
+			t.Errorf("describePlacement(automatic move, leader %d) = %+v, want replicas %v and no visible move", leader, v, want)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestNearestReplicaNode(t *testing.T) {
 	} {
 		got := nearestReplicaNode(tc.self, &tc.st, tc.rack, func(id raftcore.NodeID) *metav1.Node { return nodes[id] })
 		if got.GetNodeId() != tc.want {
-			t.Errorf("node %d with leader %d, rack %q: node %d, want %d", tc.self, tc.st.Leader, tc.rack, got.GetNodeId(), tc.want)
+			t.Errorf("nearestReplicaNode(self %d, leader %d, rack %q) = node %d, want %d", tc.self, tc.st.Leader, tc.rack, got.GetNodeId(), tc.want)
 		}
 	}
 }
@@ -70,9 +70,9 @@ func TestRackAwareReadNeedsInSyncReplica(t *testing.T) {
 	}
 	wantReason(t, cursor("a", raftcore.LatestSupportedVersion).awaitReadable(0), reason.NoLeader)
 	if err := cursor("", raftcore.LatestSupportedVersion).checkFollowerInSync(); err != nil {
-		t.Errorf("without a rack: %v", err)
+		t.Errorf("checkFollowerInSync() without a client rack = %v, want nil", err)
 	}
 	if r := cursor("a", raftcore.Version7); r.checkFollowerInSync() != nil || r.buildRedirect() != nil {
-		t.Error("cluster version 7 does not ignore the rack")
+		t.Error("read with a client rack at cluster version 7 was rejected or redirected, want the rack ignored")
 	}
 }

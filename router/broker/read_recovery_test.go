@@ -22,7 +22,7 @@ func TestOffsetAfterTruncations(t *testing.T) {
 		"new records have expired":  {8, 7, 0, 5},
 	} {
 		if got := offsetAfterTruncations(c.offset, c.logStart, c.recovery, cuts); got != c.want {
-			t.Errorf("%s: offset %d, want %d", name, got, c.want)
+			t.Errorf("%s: offsetAfterTruncations(%d) = %d, want %d", name, c.offset, got, c.want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 	fromStart := &multiraftv1.ReadRequest{TopicId: 1, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}}
 	for name, local := range map[string]logBounds{"empty replica": {}, "lagging replica": {logStart: 50, highWatermark: 120}} {
 		if o, err := new(readCursor).resolveStartOffset(fromStart, local, logBounds{logStart: 100, highWatermark: 200}); o != 100 || err != nil {
-			t.Errorf("a replica is read from %d, %v: %s", o, err, name)
+			t.Errorf("%s: resolveStartOffset(start) = %d, %v, want the leader's log start 100", name, o, err)
 		}
 	}
 }
@@ -39,7 +39,7 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 		err := r.checkReplicaUsable(tc.offset, false, &tc.st, tc.waited, tc.leaderless)
 		if tc.want == reason.Unspecified {
 			if err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: checkReplicaUsable() = %v, want nil", name, err)
 			}
 			continue
 		}
@@ -54,7 +54,7 @@ func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
 	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableOffsetAtStart: 3, highWatermarkAtStart: 5}
 	if err := r.checkReplicaUsable(3, true, &actors.Status{Leader: 1, LastStable: 3, HighWatermark: 5}, time.Hour, 0); err != nil {
-		t.Errorf("a current replica: %v", err)
+		t.Errorf("checkReplicaUsable(up-to-date replica with an open transaction) = %v, want nil", err)
 	}
 	wantReason(t, r.checkReplicaUsable(2, true, &actors.Status{Leader: 1, LastStable: 1, HighWatermark: 4}, time.Hour, 0), reason.NoLeader)
 }
@@ -82,7 +82,7 @@ func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {
 		{"the start, and what follows: retention may have dropped what is here", start(true, nil), 5, true},
 	} {
 		if got := needsLeaderLogBounds(c.req, c.high); got != c.want {
-			t.Errorf("%s: %v", c.what, got)
+			t.Errorf("needsLeaderLogBounds(%s) = %v, want %v", c.what, got, c.want)
 		}
 	}
 }

@@ -29,10 +29,10 @@ func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
 	it := &multiraftv1.AppendItem{TopicId: 1, Content: &multiraftv1.AppendItem_Batch{Batch: make([]byte, 1024)}}
 	if per := testing.AllocsPerRun(100, func() {
 		if s.proposer.startDispatchSpan(s.StartSpan(it)) != nil || s.startBatchSpan(it, it.GetBatch()) != nil {
-			t.Error("sampled")
+			t.Error("an unsampled append started a span, want none")
 		}
 	}); per != 0 {
-		t.Errorf("%v allocations", per)
+		t.Errorf("tracing an unsampled append made %v allocations, want 0", per)
 	}
 }
 
@@ -75,12 +75,12 @@ func TestAppendSpanUsesRecordHeaderTraceContext(t *testing.T) {
 			s := newBroker(t, Config{Tracer: &fakeTracer{}, TraceFromRecordHeaders: c.headers}).Appender
 			span := s.StartSpan(it)
 			if (span != nil) != c.sampled {
-				t.Errorf("%s, encoded %v: sampled %v", c.name, encoded, span != nil)
+				t.Errorf("%s, encoded %v: StartSpan() sampled = %v, want %v", c.name, encoded, span != nil, c.sampled)
 				continue
 			}
 			want, _ := trace.Parse(c.parent)
 			if span != nil && (span.Parent != want.SpanID || len(span.Links) != c.links) {
-				t.Errorf("%s, encoded %v: below %x, links %v", c.name, encoded, span.Parent, span.Links)
+				t.Errorf("%s, encoded %v: StartSpan() = parent %x, links %v, want parent %x and %d links", c.name, encoded, span.Parent, span.Links, want.SpanID, c.links)
 			}
 		}
 	}

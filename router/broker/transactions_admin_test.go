@@ -15,6 +15,6 @@ func TestTransactionListLimitKeepsOldest(t *testing.T) {
 	resp.Transactions = append(resp.Transactions, &multiraftv1.TransactionSummary{TransactionalId: "new", StartMs: new(int64(9))}, &multiraftv1.TransactionSummary{TransactionalId: "old", StartMs: new(int64(3))})
 	sortAndLimitTransactions(resp)
 	if all := resp.GetTransactions(); len(all) != listedTransactionsMax || resp.GetOmitted() != 7 || all[0].GetTransactionalId() != "old" || all[1].GetTransactionalId() != "new" {
-		t.Errorf("got %d entries and %d omitted, starting with %v", len(all), resp.GetOmitted(), all[:2])
+		t.Errorf("sortAndLimitTransactions() kept %d and omitted %d, starting with %v, want %d and 7, starting with old, new", len(all), resp.GetOmitted(), all[:2], listedTransactionsMax)
 	}
 }

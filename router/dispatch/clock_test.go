@@ -35,7 +35,7 @@ func TestTimeAgreedByMajorityOfClocks(t *testing.T) {
 		{"three of five, one of which is off", []int64{now, now, now + millisPerYear}, 5, actors.Time{Millis: now, Known: true}},
 	} {
 		if got := medianClockReading(c.shown, c.voters); got != c.want {
-			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+			t.Errorf("%s: medianClockReading() = %+v, want %+v", c.name, got, c.want)
 		}
 	}
 }
@@ -79,16 +79,16 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	r.advanceClocks(1)
 	r.wallMillis += millisPerYear
 	if got := r.majorityAgreedTime(1, 2, 3); got.Known {
-		t.Errorf("the clock has jumped, and before the next tick it is %+v", got)
+		t.Errorf("majority time right after a local clock jump = %+v, want unknown", got)
 	}
 	if got := r.majorityAgreedTime(1); !got.Agreed || got.Millis != r.NowMillis() {
-		t.Errorf("of an only voter: %+v", got)
+		t.Errorf("majority time with a single voter = %+v, want the local time, agreed", got)
 	}
 	r.advanceClocks(electionTimeoutTicksDefault)
 	for range 3 {
 		r.advanceClocks(4 * electionTimeoutTicksDefault) // long enough for the peers to count as dead
 		if got, want := r.majorityAgreedTime(1, 2, 3), startTimeUnixMillis+70+r.monotonicMillis; !got.Agreed || exceedsClockSkewLimit(got.Millis, want) {
-			t.Errorf("after %d ms without peer clocks: got %+v, want about %d", r.monotonicMillis, got, want)
+			t.Errorf("majority time after %d ms without peer clocks = %+v, want about %d, agreed", r.monotonicMillis, got, want)
 		}
 	}
 }
@@ -128,6 +128,6 @@ func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	r.receivePeerClock(3, startTimeUnixMillis+weekend)
 	r.tick(1)
 	if got := r.majorityAgreedTime(1, 2, 3); !got.Agreed || got.Millis != r.NowMillis() {
-		t.Errorf("%+v, want %d", got, r.NowMillis())
+		t.Errorf("majority time after a suspend and a new peer reading = %+v, want %d, agreed", got, r.NowMillis())
 	}
 }

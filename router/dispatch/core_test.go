@@ -47,7 +47,7 @@ func TestStopWaitsForSlowCommit(t *testing.T) {
 		}()
 		select {
 		case <-stopped:
-			t.Error("Stop has returned while the log was being written")
+			t.Error("Stop() returned during a log commit, want it to wait for the commit")
 		case <-time.After(time.Hour): // returns immediately under synctest's fake clock
 		}
 		close(kv.releaseCommit)
@@ -82,10 +82,10 @@ func TestStopDuringTopicCreation(t *testing.T) {
 		select {
 		case <-r.core.actorsStopped:
 		default:
-			t.Errorf("stop after %d turns: the Router did not end", turns)
+			t.Errorf("Router is still running after a stop at step %d, want it stopped", turns)
 		}
 		if len(answer) == 0 {
-			t.Errorf("stop after %d turns: the Core did not respond", turns)
+			t.Errorf("CreateTopic proposal has no result after a stop at step %d, want a result", turns)
 		}
 	}
 }

@@ -66,25 +66,25 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 		r.simulatePowerLoss(nil)
 		st := r.publishedReplicaStatus(g)
 		if reported && (st.Failure == "" || st.Damage != "log" || st.Replica != old) {
-			t.Fatalf("power lost after %d steps: it had been reported, and is now %+v", steps, st)
+			t.Fatalf("status after power loss at step %d = %+v, want replica %d still failed with a corrupt log", steps, st, old)
 		}
 		if !reported {
 			continue
 		}
 		marked++
 		if _, data := r.readStoredReplica(g); !data {
-			t.Fatal("its values are gone before another one takes its place")
+			t.Fatal("corrupt replica's data was deleted before its replacement, want it kept")
 		}
 		r.replaceReplica(g)
 		r.simulatePowerLoss(func(n int) int { return n / 2 })
 		// The replacement replica is empty until the leader sends it a snapshot.
 		if st := r.publishedReplicaStatus(g); st.Replica <= old || st.Failure != "" || len(st.VoterIDs) > 0 {
-			t.Fatalf("in its place is %+v", st)
+			t.Fatalf("status of the replacement replica = %+v, want an ID above %d, no failure and no voters", st, old)
 		}
 		born++
 	}
 	if marked == 0 || born != marked {
-		t.Errorf("%d were marked, %d born in their place", marked, born)
+		t.Errorf("%d replicas were marked corrupt and %d replaced, want equal nonzero counts", marked, born)
 	}
 }
 
@@ -102,11 +102,11 @@ func TestReplacedReplicaIsReportedDeleted(t *testing.T) {
 		r.completeMove(g, target)
 		order := metadata.Removal{Group: g, Replica: old}
 		if got := r.core.Table().Deleted; len(got) != 1 || got[0] != order || r.publishedReplicaStatus(g).Replica <= old {
-			t.Fatalf("restart %v: deleted are %v, want %v; here is %+v", restart, got, order, r.publishedReplicaStatus(g))
+			t.Fatalf("restart %v: deleted replicas = %v and hosted replica = %+v, want only %v deleted and a newer replica hosted", restart, got, r.publishedReplicaStatus(g), order)
 		}
 		r.confirmDeletion(order)
 		if got := r.core.Table().Deleted; len(got) != 0 {
-			t.Errorf("after the confirmation: %v", got)
+			t.Errorf("Table().Deleted after confirming the deletion = %v, want none", got)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func TestSharedDataCorruptionStopsNode(t *testing.T) {
 	r.reportCorruption(0)
 	r.runUntilIdle()
 	if len(r.fatalErrors) != 1 || !errors.Is(r.fatalErrors[0], store.ErrDamaged) || r.publishedReplicaStatus(g).Failure != "" {
-		t.Errorf("failed with %v, the group's replica: %q", r.fatalErrors, r.publishedReplicaStatus(g).Failure)
+		t.Errorf("after shared data corruption, fatal errors = %v and replica failure = %q, want one ErrDamaged and no replica failure", r.fatalErrors, r.publishedReplicaStatus(g).Failure)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestReplacingCorruptReplicaKeepsItsData(t *testing.T) {
 	r.reportCorruption(g)
 	r.runUntilIdle()
 	if st := r.publishedReplicaStatus(g); st.Failure != "" || st.Damage == "" {
-		t.Fatalf("the status is %+v", st)
+		t.Fatalf("replica status after a corruption report = %+v, want Damage set and no Failure", st)
 	}
 	r.replaceReplica(g)
 	r.simulatePowerLoss(func(n int) int { return n })
@@ -136,6 +136,6 @@ func TestReplacingCorruptReplicaKeepsItsData(t *testing.T) {
 	testkit.Must(t, err)
 	defer v.Close()
 	if _, err := store.LoadAppliedState(v, g, 1); err != nil || r.publishedReplicaStatus(g).Replica <= old {
-		t.Errorf("the old state: %v; the replica is %+v", err, r.publishedReplicaStatus(g))
+		t.Errorf("after the replacement, LoadAppliedState(old replica) = %v and status = %+v, want nil and a replica ID above %d", err, r.publishedReplicaStatus(g), old)
 	}
 }

@@ -31,13 +31,13 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r.core.Frame(2, newFrame(2, 1).Frame)
 	const turn = electionTimeoutTicksDefault / reportsPerElectionTimeout
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups || told[1] != 0 {
-		t.Errorf("announced %d groups to a new node, want %d", len(told), groups)
+		t.Errorf("announced leadership of %d groups to a new node, want %d, excluding the metadata group", len(told), groups)
 	}
 	// The second round only repeats earlier announcements, up to repeatedAnnouncementsMax of them.
 	// It may have one fewer, because the metadata Raft group takes a place in the rotation but is
 	// never announced.
 	if told := r.countLeaderAnnouncements(turn); len(told) > repeatedAnnouncementsMax || len(told) < repeatedAnnouncementsMax-1 {
-		t.Errorf("announced %d groups in the next round, want %d", len(told), repeatedAnnouncementsMax)
+		t.Errorf("announced leadership of %d groups in the second round, want %d or one fewer", len(told), repeatedAnnouncementsMax)
 	}
 	if told := r.countLeaderAnnouncements(4 * turn); groups != 3*repeatedAnnouncementsMax || len(told) != groups {
 		t.Errorf("announced %d groups again in 4 rounds, want all", len(told))
@@ -57,21 +57,21 @@ func TestAnnouncedLeaderExpiresWhenNodeDies(t *testing.T) {
 	}
 	says(70, 5)
 	if l := r.core.Leader(70); l != (Leader{2, 5}) {
-		t.Errorf("after node 2 announced its leadership: got leader %+v", l)
+		t.Errorf("Leader() after node 2 announced term 5 = %+v, want node 2, term 5", l)
 	}
 	says(70, 4)
 	if l := r.core.Leader(70); l != (Leader{2, 5}) {
-		t.Errorf("an earlier leadership counts: %+v", l)
+		t.Errorf("Leader() after a stale announcement for term 4 = %+v, want node 2, term 5", l)
 	}
 	if l := r.core.Leader(71); l != (Leader{}) {
-		t.Errorf("got leader %+v for a group that was never announced", l)
+		t.Errorf("Leader(unannounced group) = %+v, want the zero value", l)
 	}
 	r.tick(2 * electionTimeoutTicksDefault)
 	if l := r.core.Leader(70); l != (Leader{0, 5}) {
-		t.Errorf("node 2 is silent: %+v", l)
+		t.Errorf("Leader() after the leader's node timed out = %+v, want node 0, term 5", l)
 	}
 	if st := r.publishedReplicaStatus(raftcore.MetadataGroup); r.core.Leader(raftcore.MetadataGroup) != (Leader{1, st.Term}) {
-		t.Errorf("the replica here knows better: %+v", r.core.Leader(raftcore.MetadataGroup))
+		t.Errorf("Leader(metadata group) = %+v, want node 1, term %d from the local replica", r.core.Leader(raftcore.MetadataGroup), st.Term)
 	}
 }
 
@@ -81,6 +81,6 @@ func TestLeaderCacheEvictsUnknownGroups(t *testing.T) {
 		l.recordLeader(raftcore.GroupID(g+2), Leader{2, 1}, metadata.EmptyState())
 	}
 	if len(l.byGroup) != 10 {
-		t.Errorf("%d leaders are known", len(l.byGroup))
+		t.Errorf("leader cache has %d entries after overflowing by 10 unknown groups, want 10", len(l.byGroup))
 	}
 }

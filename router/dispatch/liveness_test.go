@@ -28,7 +28,7 @@ func (r *coreFixture) addSecondNode(t *testing.T) {
 	r.tick(4 * electionTimeoutTicksDefault)
 	res := r.proposeCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}}})
 	if n, ok := res.Outcome.Value.(*metav1.Node); !ok || n.GetNodeId() != 2 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("JoinNode proposal = %+v, want node ID 2", res)
 	}
 	r.runUntilIdle()
 }
@@ -39,22 +39,22 @@ func TestLivenessDetectsSilentNode(t *testing.T) {
 	live := func() *Liveness { return r.core.cfg.Tables.Liveness() }
 	r.tick(1)
 	if !live().Alive(2) || !live().Alive(1) || !live().Alive(99) {
-		t.Fatal("a node that has only just become known counts as dead, or this one, or an unknown one")
+		t.Fatal("Alive() = false for a newly joined, the local or an unknown node, want true for all three")
 	}
 	r.tick(electionTimeoutTicksDefault)
 	r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_ALIVE}}})
 	r.tick(electionTimeoutTicksDefault)
 	if !live().Alive(2) {
-		t.Fatal("node considered dead within an election timeout of its heartbeat")
+		t.Fatal("Alive(2) within an election timeout of its heartbeat = false, want true")
 	}
 	r.tick(electionTimeoutTicksDefault - 1)
 	if silent, known := live().Silence(2); live().Alive(2) || !known || silent >= 2*electionTimeoutTicksDefault {
-		t.Fatalf("silent for %d ticks, alive: %v", silent, live().Alive(2))
+		t.Fatalf("after missed heartbeats, Silence(2) = %d, %v and Alive(2) = %v, want under %d ticks, true and false", silent, known, live().Alive(2), 2*electionTimeoutTicksDefault)
 	}
 	r.core.Frame(2, &raftv1.Frame{})
 	r.tick(1)
 	if !live().Alive(2) {
-		t.Fatal("dead though a frame came from it")
+		t.Fatal("Alive(2) after a new frame from node 2 = false, want true")
 	}
 }
 
@@ -83,19 +83,19 @@ func TestLivenessTracksStoppingNode(t *testing.T) {
 	stopping := &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}, Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_STOPPING}}}
 	r.core.Frame(2, stopping)
 	if r.runUntilIdle(); !live().Leaving(2) || live().Leaving(1) || !live().Alive(2) {
-		t.Fatalf("it is known only with the next tick: %+v", live())
+		t.Fatalf("Liveness() right after KIND_STOPPING from node 2 = %+v, want only node 2 leaving, and still alive", live())
 	}
 	r.tick(electionTimeoutTicksDefault - 1)
 	if !live().Leaving(2) {
-		t.Fatal("forgotten within an election timeout")
+		t.Fatal("Leaving(2) within an election timeout of KIND_STOPPING = false, want true")
 	}
 	if r.tick(1); live().Leaving(2) {
-		t.Fatal("node still marked as leaving an election timeout after its last notice")
+		t.Fatal("Leaving(2) an election timeout after the last KIND_STOPPING = true, want false")
 	}
 	r.core.Frame(2, stopping)
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 2}})
 	if r.tick(1); live().Leaving(2) {
-		t.Fatal("it has started again, and still counts as about to stop")
+		t.Fatal("Leaving(2) after node 2 restarted = true, want false")
 	}
 
 	r.sentControlMessages = nil
@@ -108,7 +108,7 @@ func TestLivenessTracksStoppingNode(t *testing.T) {
 		case raftv1.Control_KIND_STOPPING:
 			said++
 		case raftv1.Control_KIND_ALIVE:
-			t.Fatal("a leaving node sent KIND_ALIVE")
+			t.Fatal("node sent KIND_ALIVE after Leave(), want KIND_STOPPING instead")
 		}
 	}
 	if said != 4 || !live().Leaving(1) {
@@ -124,7 +124,7 @@ func TestLivenessTracksPeerOutageAndRecovery(t *testing.T) {
 	state := func(what string, silent, returned bool) {
 		t.Helper()
 		if r.runUntilIdle(); live().isUnresponsive(2) != silent || live().recentlyRecovered(2) != returned {
-			t.Fatalf("%s: silent %v, returned %v", what, live().isUnresponsive(2), live().recentlyRecovered(2))
+			t.Fatalf("%s: isUnresponsive(2), recentlyRecovered(2) = %v, %v, want %v, %v", what, live().isUnresponsive(2), live().recentlyRecovered(2), silent, returned)
 		}
 	}
 	for range 2 * electionTimeoutTicksDefault {
@@ -167,10 +167,10 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 	}
 	g := led[7]
 	if rep.GetLedCount() != 2 || g.GetTerm() < 2 || g.GetLeaderId() != 1 || len(g.GetConfState().GetVoters()) != 1 || len(g.GetLagging()) != 0 {
-		t.Fatalf("%v", rep)
+		t.Fatalf("buildNodeReport() = %v, want 2 led groups, and group 7 with term >= 2, leader 1, one voter and no lag", rep)
 	}
 	if len(r.sentReports) != 0 {
-		t.Fatalf("this node leads the metadata group, and sent reports away: %v", r.sentReports)
+		t.Fatalf("metadata leader sent node reports to peers: %v, want none", r.sentReports)
 	}
 	var many []raftcore.GroupID
 	for g := range raftcore.GroupID(leaderReplicasPerReportMax + 10) {
@@ -183,14 +183,14 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 	for range 2 {
 		rep := core.statusReporter.buildNodeReport()
 		if len(rep.GetLed()) != leaderReplicasPerReportMax || rep.GetLedCount() != uint32(len(many)+1) {
-			t.Fatalf("%d of %d groups in one report", len(rep.GetLed()), rep.GetLedCount())
+			t.Fatalf("buildNodeReport() lists %d of %d led groups, want %d of %d", len(rep.GetLed()), rep.GetLedCount(), leaderReplicasPerReportMax, len(many)+1)
 		}
 		for _, g := range rep.GetLed() {
 			seen[g.GetGroupId()] = true
 		}
 	}
 	if len(seen) != len(many)+1 {
-		t.Fatalf("%d groups in two reports", len(seen))
+		t.Fatalf("two node reports cover %d groups, want all %d", len(seen), len(many)+1)
 	}
 }
 
@@ -206,14 +206,14 @@ func TestStatusReportsCoverAllFailedReplicas(t *testing.T) {
 	for range 3 {
 		rep := core.statusReporter.buildNodeReport()
 		if len(rep.GetFailed()) != 2 || rep.GetFailedCount() != 3 {
-			t.Fatalf("%v", rep)
+			t.Fatalf("buildNodeReport() = %v, want 2 of 3 failed replicas listed", rep)
 		}
 		for _, f := range rep.GetFailed() {
 			seen[f.GetGroupId()]++
 		}
 	}
 	if seen[2] != 2 || seen[3] != 2 || seen[4] != 2 {
-		t.Errorf("named in three reports: %v", seen)
+		t.Errorf("failures listed per group in three node reports = %v, want 2 each for groups 2, 3 and 4", seen)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestLeaderTransferFromUnknownNodeIgnored(t *testing.T) {
 	}
 	r.runUntilIdle()
 	if len(got) != 1 || got[0].ToReplica != 2 || got[0].Term != 4 {
-		t.Fatalf("asked for %+v, want what node 2 wants; node 3 is no member", got)
+		t.Fatalf("replica received transfer requests %+v, want only the one from member node 2 (replica 2, term 4)", got)
 	}
 }
 
@@ -249,7 +249,7 @@ func TestLivenessReportsWhetherNodeIsStable(t *testing.T) {
 	l := &Liveness{stoppingNodes: []raftcore.NodeID{2}, unresponsiveNodes: []raftcore.NodeID{3}, recentlyRecoveredNodes: []raftcore.NodeID{4}}
 	for n := raftcore.NodeID(1); n <= 4; n++ {
 		if got := l.IsStable(n); got != (n == 1) {
-			t.Errorf("node %d: IsStable is %t", n, got)
+			t.Errorf("IsStable(%d) = %t, want %t", n, got, n == 1)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (r *metadataQueryFixture) commitNextEntry() {
 	r.lastMetadataLogIndex++
 	r.metadataReplicaFixture.runUntilIdle()
 	if st := r.metadataReplicaFixture.publishedReplicaStatus(raftcore.MetadataGroup); st.Leader != 2 || uint64(st.Applied) != r.lastMetadataLogIndex {
-		r.t.Fatalf("%+v, want entry %d applied", st, r.lastMetadataLogIndex)
+		r.t.Fatalf("metadata replica status after an append = %+v, want leader 2 and entry %d applied", st, r.lastMetadataLogIndex)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestMetadataConfirmationExpires(t *testing.T) {
 	want := func(what string, asked []uint64, caughtUp, informed bool) {
 		t.Helper()
 		if r.wantQueriesAfterTick(what, asked, nil); node.CaughtUp() != caughtUp || node.Informed() != informed {
-			t.Errorf("%s: caught up: %v, informed: %v", what, node.CaughtUp(), node.Informed())
+			t.Errorf("%s: CaughtUp(), Informed() = %v, %v, want %v, %v", what, node.CaughtUp(), node.Informed(), caughtUp, informed)
 		}
 	}
 	want("it has just started", []uint64{1}, false, false)
@@ -164,7 +164,7 @@ func TestOnlyLeaderRespondsToMetadataQuery(t *testing.T) {
 	r.runUntilIdle()
 	last := r.sentControlMessages[len(r.sentControlMessages)-1]
 	if last.GetKind() != raftv1.Control_KIND_METADATA || last.GetQuestion() != 3 || last.GetCommit() != uint64(r.publishedReplicaStatus(raftcore.MetadataGroup).Applied) {
-		t.Errorf("%v", last)
+		t.Errorf("leader's response to metadata query 3 = %v, want KIND_METADATA for query 3 with its applied index", last)
 	}
 	follower := newMetadataQueryFixture(t).metadataReplicaFixture
 	follower.sentControlMessages = nil

@@ -36,7 +36,7 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 		r.core.Tick()
 		r.runUntilIdle()
 		if lead, _ := r.countLeadersAndCandidates(); lead > want {
-			t.Errorf("after %d ticks %d lead, more than %d", i+1, lead, want)
+			t.Errorf("leaders %d ticks after startup = %d, want at most %d", i+1, lead, want)
 		}
 	}
 	for range electionTimeoutTicksDefault {
@@ -44,7 +44,7 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if lead, _ := r.countLeadersAndCandidates(); lead != len(groups) {
-		t.Errorf("in the end %d of %d lead", lead, len(groups))
+		t.Errorf("leaders after a further election timeout = %d, want all %d", lead, len(groups))
 	}
 }
 
@@ -74,7 +74,7 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 		r.core.Tick()
 	}
 	if led != len(groups) || most > startupCampaignsMax || most == 0 {
-		t.Errorf("%d of %d lead; at most %d of them were awake at a time, for %d turns", led, len(groups), most, startupCampaignsMax)
+		t.Errorf("startup elected %d of %d leaders with a peak of %d not quiesced, want all elected and a peak of 1 to %d", led, len(groups), most, startupCampaignsMax)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if _, n := r.countLeadersAndCandidates(); n != startupCampaignsMax {
-		t.Errorf("%d campaign while no peer answers", n)
+		t.Errorf("candidates at startup with no reachable peer = %d, want %d", n, startupCampaignsMax)
 	}
 	for range 5 {
 		r.core.Tick()
@@ -103,7 +103,7 @@ func TestStartupLetsEveryReplicaCampaign(t *testing.T) {
 	// used up their time, so the remaining 100 have started too. The first ones are still
 	// candidates, so the count includes all replicas.
 	if _, n := r.countLeadersAndCandidates(); n != startupCampaignsMax+100 {
-		t.Errorf("%d have campaigned after the first had their turn", n)
+		t.Errorf("candidates after the first campaigns timed out = %d, want %d", n, startupCampaignsMax+100)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestQuorumlessGroupsDoNotBlockStartup(t *testing.T) {
 			return
 		}
 	}
-	t.Error("it has not asked for votes")
+	t.Error("replica of a group with a quorum stayed a follower, want it to campaign despite the groups without a quorum")
 }
 
 func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
@@ -146,7 +146,7 @@ func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 	// Node 2 restarts. One batch of replicaWakesPerTickMax replicas is notified immediately. So is
 	// the fixture's own replica, which is exempt from the limit because it has no known leader.
 	if n := len(w.sendToRouter(newFrame(2, 2))); n != 1+replicaWakesPerTickMax {
-		t.Fatalf("%d replicas notified immediately", n)
+		t.Fatalf("peer restart notified %d replicas immediately, want %d", n, 1+replicaWakesPerTickMax)
 	}
 	for i, want := range []int{replicaWakesPerTickMax, 50, 0} {
 		if n := len(w.sendToRouter(&actors.ClockTick{})); n != want {
@@ -176,7 +176,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 		}
 	}
 	if len(told) != many {
-		t.Errorf("%d of %d replicas were notified about the node", len(told), many)
+		t.Errorf("repeated peer restarts sent NodeSuspectedDown to %d replicas, want all %d", len(told), many)
 	}
 }
 

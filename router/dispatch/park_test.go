@@ -34,7 +34,7 @@ func (r *undeleteFixture) appendRecord() {
 	payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v"), TimestampMillis: 1}})
 	must(r.t, err)
 	if res := r.propose(r.group, payload); res == nil || res.Err != nil || res.Outcome.Offset != r.nextOffset {
-		r.t.Fatalf("a record at offset %d: %+v", r.nextOffset, res)
+		r.t.Fatalf("append proposal = %+v, want success at offset %d", res, r.nextOffset)
 	}
 	r.nextOffset++
 }
@@ -56,7 +56,7 @@ func (r *undeleteFixture) wantStoppedWithData() {
 	r.t.Helper()
 	_, runs := r.core.Table().Hosted(r.group)
 	if id, data := r.readStoredReplica(r.group); runs || id.IsTombstone || !data || len(r.core.Table().Deleted) > 0 {
-		r.t.Fatalf("it runs: %v; stored is %+v, data %v; reported deleted is %v", runs, id, data, r.core.Table().Deleted)
+		r.t.Fatalf("replica of a soft-deleted topic: running %v, stored %+v, has data %v, reported deleted %v, want it stopped with its data and not deleted", runs, id, data, r.core.Table().Deleted)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestStoppedReplicaResumesOnUndelete(t *testing.T) {
 	r.wantStoppedWithData()
 	r.undeleteTopic()
 	if now := r.publishedReplicaStatus(r.group); now.Role != raftcore.Leader || now.Term <= term {
-		t.Fatalf("it led in term %d, and is %v in term %d", term, now.Role, now.Term)
+		t.Fatalf("replica after undelete is %v in term %d, want leader in a term above %d", now.Role, now.Term, term)
 	}
 	r.appendRecord()
 	r.deleteTopic()
@@ -76,7 +76,7 @@ func TestStoppedReplicaResumesOnUndelete(t *testing.T) {
 	r.undeleteTopic()
 	r.appendRecord()
 	if len(r.fatalErrors) > 0 {
-		t.Fatal(r.fatalErrors)
+		t.Fatalf("fatal errors after delete and undelete = %v, want none", r.fatalErrors)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestPurgingDeletedTopicRemovesReplica(t *testing.T) {
 	r.deleteTopic()
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
 	if id, data := r.readStoredReplica(r.group); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
-		t.Fatalf("stored is %+v, data %v; reported deleted is %v", id, data, r.core.Table().Deleted)
+		t.Fatalf("replica of a purged topic: stored %+v, has data %v, reported deleted %v, want a tombstone, no data and one deletion", id, data, r.core.Table().Deleted)
 	}
 }
 
@@ -129,11 +129,11 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 	r.tick(3 * electionTimeoutTicksDefault)
 	for range cap(appended) {
 		if res := <-appended; res.Err == nil {
-			t.Fatalf("a record was acknowledged: this proves nothing: %+v", res)
+			t.Fatalf("setup: append during topic deletion = %+v, want an error", res)
 		}
 	}
 	if has, stored := r.lastLogIndexes(); has != stored || r.publishedReplicaStatus(r.group).Role != raftcore.Leader || len(r.fatalErrors) > 0 {
-		t.Fatalf("its log ends at %d, and that on the disk at %d; %v", has, stored, r.fatalErrors)
+		t.Fatalf("after undelete, last index = %d in memory and %d on disk, fatal errors = %v, want a leader with equal indexes and no errors", has, stored, r.fatalErrors)
 	}
 	r.nextOffset = r.publishedReplicaStatus(r.group).HighWatermark
 	r.appendRecord()
@@ -145,7 +145,7 @@ func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
 		t.Helper()
 		shared := &routerState{cfg: r.core.cfg}
 		if got := shared.isTopicPermanentlyDeleted(1); got != deleted || !missedTo(shared.topicUnreadableUntil(1)) {
-			t.Errorf("permanently deleted: %v; missed up to %d", got, shared.topicUnreadableUntil(1))
+			t.Errorf("isTopicPermanentlyDeleted() = %v, want %v; topicUnreadableUntil() = %d, want the far future if soft-deleted, the undelete time if undeleted, else 0", got, deleted, shared.topicUnreadableUntil(1))
 		}
 	}
 	says(false, func(ms int64) bool { return ms == 0 })

@@ -102,7 +102,7 @@ func TestSilentNodeSuspectedDownOnlyOnce(t *testing.T) {
 	}
 	wantMessages(t, "silence", all, &actors.NodeSuspectedDown{Node: 2})
 	if !w.routerActor.isPresumedDown(2) || w.routerActor.isPresumedDown(1) || w.routerActor.isPresumedDown(9) {
-		t.Error("want only node 2 to be gone")
+		t.Error("isPresumedDown() is wrong for node 1, 2 or 9 after node 2 timed out, want true only for node 2")
 	}
 	wantMessages(t, "heard again", w.sendToRouter(newFrame(2, 1)), &actors.NodeReachable{Node: 2})
 	wantMessages(t, "another frame", w.sendToRouter(newFrame(2, 1)))
@@ -125,7 +125,7 @@ func TestPeerRestartNotifiesReplicas(t *testing.T) {
 	w.sendToRouter(newFrame(99, 1))
 	wantMessages(t, "a stranger", w.sendToRouter(newFrame(99, 2)))
 	if len(w.routerActor.liveness.lastSeenTick) > 1 || len(w.routerActor.liveness.peerRestartCounts) > 1 {
-		t.Errorf("unknown peers are tracked: %v, %v", w.routerActor.liveness.lastSeenTick, w.routerActor.liveness.peerRestartCounts)
+		t.Errorf("after frames from an unknown peer, lastSeenTick = %v and peerRestartCounts = %v, want only node 2 tracked", w.routerActor.liveness.lastSeenTick, w.routerActor.liveness.peerRestartCounts)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestExitedNodeSuspectedDownOnNextTick(t *testing.T) {
 	wantMessages(t, "no board yet", w.sendToRouter(&PeerProcessExited{2}))
 	wantMessages(t, "the next tick", w.sendToRouter(&actors.ClockTick{}), &actors.NodeSuspectedDown{Node: 2})
 	if !w.routerActor.isPresumedDown(2) {
-		t.Error("leaders wait for their members on node 2")
+		t.Error("isPresumedDown(2) after its process exited = false, want true")
 	}
 	wantMessages(t, "heard again", w.sendToRouter(newFrame(2, 1)), &actors.NodeReachable{Node: 2})
 }
@@ -177,7 +177,7 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 		return n
 	}
 	if n := said(); n != 0 {
-		t.Fatalf("sent %d failure notices for a healthy replica", n)
+		t.Fatalf("sent %d failure notices for a healthy replica, want 0", n)
 	}
 	h.Board.Fail(7, 1, 1, "broken")
 	if n := said(); n != 3 {

@@ -34,7 +34,7 @@ func newClusterFixture(t *testing.T) *clusterFixture {
 func (r *clusterFixture) mustApplyMetadataCommand(c *metav1.Command) {
 	r.t.Helper()
 	if res := r.proposeCommand(c); res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
-		r.t.Fatalf("%v: %+v", c, res)
+		r.t.Fatalf("proposal of %v = %+v, want Accepted", c, res)
 	}
 }
 
@@ -45,7 +45,7 @@ func (r *clusterFixture) createPartition(name string) raftcore.GroupID {
 	r.createTopic(name, 1)
 	topic, ok := r.core.Table().Meta.TopicByName(name)
 	if !ok {
-		r.t.Fatal("no topic")
+		r.t.Fatalf("TopicByName(%q) found nothing, want the created topic", name)
 	}
 	return raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
 }
@@ -55,7 +55,7 @@ func (r *clusterFixture) startMove(g raftcore.GroupID, to ...uint64) metadata.Ta
 	r.mustApplyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: to}}})
 	t, ok := r.core.Table().Meta.Target(g)
 	if !ok {
-		r.t.Fatal("no target")
+		r.t.Fatalf("Target(group %d) after SetTarget found nothing, want a move in progress", g)
 	}
 	return t
 }
@@ -112,29 +112,29 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if st := r.publishedReplicaStatus(g); st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) || st.Waits != raftcore.WaitForLearnerCatchUp {
-		t.Fatalf("the group is not on its way to %+v: %+v", target, st)
+		t.Fatalf("status during the move to %+v = %+v, want a leader waiting for the new learner to catch up", target, st)
 	}
 	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {
-		t.Fatal("deleted without an order")
+		t.Fatal("replica was deleted before the move completed, want it still hosted")
 	}
 	r.completeMove(g, target) // as if the other nodes had completed the move
 	if _, ok := r.core.Table().Hosted(g); ok {
-		t.Fatal("still here")
+		t.Fatal("replica is still hosted after the move completed, want it deleted")
 	}
 	if id, data := r.readStoredReplica(g); !id.IsTombstone || id.Replica != 1 || data {
-		t.Fatalf("stored is %+v, data %v", id, data)
+		t.Fatalf("stored replica after the move = %+v, has data %v, want a tombstone for replica 1 and no data", id, data)
 	}
 	order := metadata.Removal{Group: g, Replica: 1}
 	if got := r.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{order}) {
-		t.Fatalf("reports %v", got)
+		t.Fatalf("Table().Deleted after the move = %v, want only %v", got, order)
 	}
 	commits := r.kv.commitCount
 	r.confirmDeletion(order)
 	if got := r.core.Table().Deleted; len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.fatalErrors) != 0 {
-		t.Fatalf("after the confirmation it reports %v, counted %d", got, r.counters.ReplicasDeleted.Load())
+		t.Fatalf("after confirming the deletion, Deleted = %v, ReplicasDeleted = %d, fatal errors = %v, want none, 1, none", got, r.counters.ReplicasDeleted.Load(), r.fatalErrors)
 	}
 	if r.kv.commitCount-commits > 3 { // more commits would mean that the tombstone was written again
-		t.Fatalf("%d commits", r.kv.commitCount-commits)
+		t.Fatalf("confirming the deletion took %d store commits, want at most 3", r.kv.commitCount-commits)
 	}
 }
 
@@ -169,7 +169,7 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 		r.memStore = r.memStore.Crash(keep)
 		r.kv = &commitCountingKV{KV: r.memStore}
 		if id, _ := r.readStoredReplica(g); reported && !id.IsTombstone {
-			t.Fatalf("after %d steps it was reported deleted, and is not: %+v", steps, id)
+			t.Fatalf("power loss at step %d: replica reported as deleted is stored as %+v, want a tombstone", steps, id)
 		}
 		r.startCoreAndElectLeaders()
 		if _, open := r.core.Table().Meta.Target(g); open {
@@ -179,14 +179,14 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 		id, data := r.readStoredReplica(g)
 		_, hosted := r.core.Table().Hosted(g)
 		if !id.IsTombstone || data || hosted || !slices.Equal(r.core.Table().Deleted, []metadata.Removal{{Group: g, Replica: 1}}) {
-			t.Fatalf("power lost after %d steps: stored %+v, data %v, hosted %v, reports %v", steps, id, data, hosted, r.core.Table().Deleted)
+			t.Fatalf("power loss at step %d: stored %+v, has data %v, hosted %v, reported deleted %v, want only a tombstone and replica 1 reported", steps, id, data, hosted, r.core.Table().Deleted)
 		}
 		if points++; all {
 			break
 		}
 	}
 	if t.Logf("%d points, at %d of them the tombstone was not there yet", points, unfinished); unfinished < 3 || points-unfinished < 2 {
-		t.Errorf("%d points, %d before the tombstone: not in the middle", points, unfinished)
+		t.Errorf("tested %d crash points, %d before the tombstone, want at least 3 before and 2 after", points, unfinished)
 	}
 }
 
@@ -197,7 +197,7 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 		r.completeMove(g, r.startMove(g, 2))
 		again := &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{1}}}}
 		if res := r.proposeCommand(again); res == nil || res.Outcome.Verdict != raftcore.Refused {
-			t.Fatalf("it may come back before the deletion is confirmed: %+v", res)
+			t.Fatalf("moving the replica back before its deletion is confirmed = %+v, want Refused", res)
 		}
 		r.confirmDeletion(metadata.Removal{Group: g, Replica: 1})
 		if restart {
@@ -206,24 +206,24 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 		target := r.startMove(g, 1)
 		me := target.Voters[0]
 		if id, _ := r.readStoredReplica(g); id.IsTombstone || id.Replica != me.ID || me.ID < 3 {
-			t.Fatalf("stored is %+v, placed was %+v", id, me)
+			t.Fatalf("stored replica after moving back = %+v, want the assigned replica %+v, live and with an ID of at least 3", id, me)
 		}
 		if st := r.publishedReplicaStatus(g); st.Replica != me.ID || st.Applied != 0 || len(st.VoterIDs) != 0 || st.Role != raftcore.Follower {
-			t.Fatalf("it is not empty: %+v", st)
+			t.Fatalf("status of the reassigned replica = %+v, want an empty follower with replica ID %d", st, me.ID)
 		}
 		for range 100 { // an empty replica has no membership and must not campaign
 			r.core.Tick()
 			r.runUntilIdle()
 		}
 		if st := r.publishedReplicaStatus(g); st.Role != raftcore.Follower || st.Term != 0 {
-			t.Fatalf("it campaigned: %+v", st)
+			t.Fatalf("status of the empty replica after 100 ticks = %+v, want a follower in term 0", st)
 		}
 		// Deliver the metadata again. A repeated request to delete the old replica must not delete
 		// the new one.
 		r.core.system.Root.Send(r.core.routerPID, &MetadataApplied{r.core.Table().Meta})
 		r.runUntilIdle()
 		if _, ok := r.core.Table().Hosted(g); !ok {
-			t.Fatal("gone again")
+			t.Fatal("redelivering the metadata deleted the new replica, want it still hosted")
 		}
 	}
 }
@@ -246,13 +246,13 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 	r2.runUntilIdle()
 	id := target.Voters[1].ID
 	if got := r2.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{{Group: g, Replica: id}}) {
-		t.Fatalf("reports %v", got)
+		t.Fatalf("Table().Deleted on a node that missed the moves = %v, want only replica %d of group %d", got, id, g)
 	}
 	// Deliver older metadata, which still assigns the deleted replica to this node.
 	r2.core.system.Root.Send(r2.core.routerPID, &MetadataApplied{placed})
 	r2.runUntilIdle()
 	if _, ok := r2.core.Table().Hosted(g); ok {
-		t.Fatal("it was born after its deletion")
+		t.Fatal("stale metadata recreated a deleted replica, want it to stay deleted")
 	}
 }
 
@@ -262,10 +262,10 @@ func TestReplicaKeptWhenAbsentFromMetadata(t *testing.T) {
 	r.core.system.Root.Send(r.core.routerPID, &MetadataApplied{metadata.EmptyState()})
 	r.runUntilIdle()
 	if _, ok := r.core.Table().Hosted(g); !ok {
-		t.Fatal("gone with the metadata")
+		t.Fatal("applying empty metadata removed the replica, want it still hosted")
 	}
 	if id, data := r.readStoredReplica(g); id.IsTombstone || !data {
-		t.Fatalf("stored is %+v", id)
+		t.Fatalf("stored replica after applying empty metadata = %+v, has data %v, want a live replica with data", id, data)
 	}
 }
 
@@ -276,13 +276,13 @@ func TestDeletedReplicaRejectsMessages(t *testing.T) {
 	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{GroupId: uint64(g), FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9}}})
 	r.runUntilIdle()
 	if len(r.sentControlMessages) == 0 || r.sentControlMessages[len(r.sentControlMessages)-1].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
-		t.Fatalf("controls %v", r.sentControlMessages)
+		t.Fatalf("control messages after an append to a deleted replica = %v, want KIND_GROUP_UNKNOWN last", r.sentControlMessages)
 	}
 	if res := r.propose(g, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
-		t.Fatalf("a proposal: %+v", res)
+		t.Fatalf("proposal to a deleted replica = %+v, want ErrNotHosted", res)
 	}
 	if id, data := r.readStoredReplica(g); !id.IsTombstone || data {
-		t.Fatalf("it came back: %+v", id)
+		t.Fatalf("deleted replica after receiving messages = %+v, has data %v, want a tombstone and no data", id, data)
 	}
 }
 
@@ -294,10 +294,10 @@ func TestFailedReplicaCanBeDeleted(t *testing.T) {
 	r.propose(g, []byte("x"))
 	r.panicOnClockRead = false
 	if r.publishedReplicaStatus(g).Failure == "" {
-		t.Fatal("it has not failed")
+		t.Fatal("replica status has no Failure after an injected panic, want a failure")
 	}
 	r.completeMove(g, target)
 	if id, data := r.readStoredReplica(g); !id.IsTombstone || data || len(r.core.Table().Deleted) != 1 {
-		t.Fatalf("stored is %+v, reports %v", id, r.core.Table().Deleted)
+		t.Fatalf("failed replica after the move: stored %+v, has data %v, reported deleted %v, want a tombstone, no data and one deletion", id, data, r.core.Table().Deleted)
 	}
 }

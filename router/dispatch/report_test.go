@@ -13,6 +13,6 @@ func TestAutoFinalizeDelayExcludesDowntime(t *testing.T) {
 	r := newRouter(Config{KnownSince: 1, Replica: actors.ReplicaConfig{Clock: clock}, monotonicClock: clock})
 	r.statusReporter.nodeStartedAtMillis = 2000
 	if got := r.statusReporter.buildNodeReport().GetKnownSeconds(); got != 5 {
-		t.Errorf("reported %d seconds, want 5", got)
+		t.Errorf("node report KnownSeconds after 2 days down and 5 s up = %d, want 5", got)
 	}
 }

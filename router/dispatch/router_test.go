@@ -163,7 +163,7 @@ func (r *coreFixture) createTopic(name string, partitions uint32) {
 	res := r.proposeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: name, Partitions: partitions, Replicas: 1, RequestId: []byte(name + "0123456789abcdef")[:16]}}})
 	if res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
-		r.t.Fatalf("%+v", res)
+		r.t.Fatalf("CreateTopic(%q) proposal = %+v, want Accepted", name, res)
 	}
 }
 
@@ -171,7 +171,7 @@ func (r *coreFixture) publishedReplicaStatus(g raftcore.GroupID) *actors.Status 
 	r.t.Helper()
 	h, ok := r.core.Table().Hosted(g)
 	if !ok || h.Board.Load() == nil {
-		r.t.Fatalf("group %d has no replica", g)
+		r.t.Fatalf("group %d has no published replica status, want a hosted replica", g)
 	}
 	return h.Board.Load()
 }
@@ -187,10 +187,10 @@ func TestUnknownGroupMessageCreatesNoReplica(t *testing.T) {
 		t.Fatalf("the sender received %v, want KIND_GROUP_UNKNOWN for groups 78 and 77", r.sentControlMessages)
 	}
 	if r.core.Table() != table || r.kv.commitCount != commits || r.counters.UnknownGroup.Load() != 2 {
-		t.Fatalf("table %v, %d commits, counted %d", r.core.Table() == table, r.kv.commitCount-commits, r.counters.UnknownGroup.Load())
+		t.Fatalf("after messages for unknown groups, table unchanged = %v, commits = %d, UnknownGroup = %d, want true, 0, 2", r.core.Table() == table, r.kv.commitCount-commits, r.counters.UnknownGroup.Load())
 	}
 	if res := r.propose(77, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
-		t.Fatalf("a proposal to it: %+v", res)
+		t.Fatalf("proposal to an unknown group = %+v, want ErrNotHosted", res)
 	}
 }
 
@@ -203,13 +203,13 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	r.createTopic("t", 4) // two partitions on this node, two on the other
 	r.createTopic("u", 2) // one on each node
 	if got := r.core.Table().Groups(); len(got) != 1+2+1 {
-		t.Fatalf("groups %v", got)
+		t.Fatalf("hosted groups after creating two topics = %v, want 4 groups", got)
 	}
 	before := map[raftcore.GroupID]*Hosted{}
 	for _, g := range r.core.Table().Groups() {
 		before[g], _ = r.core.Table().Hosted(g)
 		if st := r.publishedReplicaStatus(g); st.Role != raftcore.Leader {
-			t.Errorf("group %d does not lead itself: %+v", g, st)
+			t.Errorf("status of the only replica of group %d = %+v, want leader", g, st)
 		}
 	}
 	// Applying the same metadata again changes nothing.
@@ -219,7 +219,7 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	r.runUntilIdle()
 	for g, h := range before {
 		if now, _ := r.core.Table().Hosted(g); now != h {
-			t.Errorf("group %d was spawned again", g)
+			t.Errorf("reapplying the same metadata respawned group %d, want the existing replica kept", g)
 		}
 	}
 	// After a restart the replicas are loaded with their data, not created again.
@@ -230,7 +230,7 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	was := r.publishedReplicaStatus(mine)
 	r.startCoreAndElectLeaders()
 	if got := r.core.Table().Groups(); len(got) != len(before) || r.publishedReplicaStatus(mine).Applied < was.Applied || r.publishedReplicaStatus(mine).Term <= was.Term {
-		t.Fatalf("after a restart: groups %v, and group %d went from %+v to %+v", got, mine, was, r.publishedReplicaStatus(mine))
+		t.Fatalf("after a restart, groups = %v and group %d went from %+v to %+v, want %d groups, no lost entries and a higher term", got, mine, was, r.publishedReplicaStatus(mine), len(before))
 	}
 }
 
@@ -242,14 +242,14 @@ func TestTopicCreationBatchesRoutingUpdates(t *testing.T) {
 	r.createTopic("t", 200)
 	after := r.core.Table()
 	if n := len(after.Groups()) - len(before.Groups()); n != 200 || !slices.IsSorted(after.Groups()) {
-		t.Fatalf("%d groups were born: %v", n, after.Groups())
+		t.Fatalf("creating a topic added %d groups: %v, want 200 in sorted order", n, after.Groups())
 	}
 	if copies := after.changeCount - before.changeCount; copies > 10 {
-		t.Errorf("the table of groups was copied %d times", copies)
+		t.Errorf("creating 200 partitions copied the routing table %d times, want at most 10", copies)
 	}
 	r.proposeCommand(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
 	if now := r.core.Table(); now == after || !now.SameGroups(after) {
-		t.Error("what does not concern the groups has copied their table, or was not published")
+		t.Error("AllocateProducers published no new table or copied its groups, want a new table that shares the groups")
 	}
 }
 
@@ -264,13 +264,13 @@ func TestDeletedReplicaNeverRecreated(t *testing.T) {
 	must(t, r.kv.Commit(b, true))
 	r.startCoreAndElectLeaders() // the metadata still assigns the Raft group to this node
 	if got := r.core.Table().Groups(); len(got) != 1 {
-		t.Fatalf("groups %v", got)
+		t.Fatalf("hosted groups after a restart with a tombstoned replica = %v, want only the metadata group", got)
 	}
 	v, err := r.kv.View()
 	must(t, err)
 	defer v.Close()
 	if _, err := store.CurrentKeyGeneration(v, g); !errors.Is(err, store.ErrReplicaDeleted) {
-		t.Fatalf("%v", err)
+		t.Fatalf("CurrentKeyGeneration(tombstoned group) = %v, want ErrReplicaDeleted", err)
 	}
 }
 
@@ -282,7 +282,7 @@ func TestMessagesDroppedDuringReplicaCreation(t *testing.T) {
 	birth := newRouter(r.core.cfg)
 	birth.reconciler.groupsBeingCreated[9] = true
 	if in := birth.inboundBatchForGroup(nil, 2, 9); in != nil || len(r.sentControlMessages) != 0 {
-		t.Fatalf("%v, %v", in, r.sentControlMessages)
+		t.Fatalf("inboundBatchForGroup(group being created) = %v and sent %v, want nil and no control messages", in, r.sentControlMessages)
 	}
 }
 
@@ -292,19 +292,19 @@ func TestReplicaPanicIsIsolated(t *testing.T) {
 	lost := r.propose(2, []byte("x"))
 	r.panicOnClockRead = false
 	if st := r.publishedReplicaStatus(2); st.Failure != "planted" || st.Leader != 0 || r.counters.ReplicasFailed.Load() != 1 {
-		t.Fatalf("unexpected published status %+v", st)
+		t.Fatalf("replica status after a panic = %+v, want Failure \"planted\", no leader and ReplicasFailed 1", st)
 	}
 	if lost != nil && lost.Err == nil {
-		t.Fatal("what it held was acknowledged")
+		t.Fatal("proposal that made the replica panic succeeded, want an error or no result")
 	}
 	if res := r.propose(2, []byte("x")); res == nil || !errors.Is(res.Err, actors.ErrStopped) {
-		t.Fatalf("a later proposal: %+v", res)
+		t.Fatalf("proposal to the failed replica = %+v, want ErrStopped", res)
 	}
 	if res := r.propose(3, []byte("x")); res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Invalid {
-		t.Fatalf("the other group: %+v", res)
+		t.Fatalf("malformed proposal to another group after the panic = %+v, want it processed with result Invalid", res)
 	}
 	if len(r.fatalErrors) != 0 {
-		t.Fatalf("it took the node with it: %v", r.fatalErrors)
+		t.Fatalf("fatal node errors after a replica panic = %v, want none", r.fatalErrors)
 	}
 }
 
@@ -322,15 +322,15 @@ func TestReplicaOpenFailureReported(t *testing.T) {
 	r.kv = gone
 	r.startCoreAndElectLeaders()
 	if st := r.publishedReplicaStatus(2); st.Failure == "" {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status of a replica with erased state = %+v, want a Failure", st)
 	}
 	core := newRouter(r.core.cfg)
 	core.replicasByGroup, core.groupIDs = r.core.Table().replicasByGroup, r.core.Table().groupIDs
 	if failed := core.statusReporter.buildNodeReport().GetFailed(); len(failed) != 1 || failed[0].GetGroupId() != 2 || failed[0].GetReplicaId() != 5 {
-		t.Fatalf("reported, for the Controller to replace it: %v", failed)
+		t.Fatalf("failed replicas in the node report = %v, want only replica 5 of group 2", failed)
 	}
 	if st := r.publishedReplicaStatus(raftcore.MetadataGroup); st.Role != raftcore.Leader {
-		t.Fatalf("%+v", st)
+		t.Fatalf("metadata replica status after another replica failed to open = %+v, want leader", st)
 	}
 }
 
@@ -338,10 +338,10 @@ func TestLogWriterFailureStopsNode(t *testing.T) {
 	r := newCoreFixture(t, 2)
 	r.kv.injectedCommitErr = errors.New("disk is gone")
 	if res := r.propose(2, []byte("x")); res != nil {
-		t.Fatalf("the proposal ended with %+v", res)
+		t.Fatalf("proposal with a failing log writer = %+v, want no result", res)
 	}
 	if len(r.fatalErrors) != 1 || !errors.Is(r.fatalErrors[0], r.kv.injectedCommitErr) {
-		t.Fatalf("reported %v", r.fatalErrors)
+		t.Fatalf("fatal errors after a failed commit = %v, want only the injected error", r.fatalErrors)
 	}
 }
 
@@ -350,12 +350,12 @@ func TestRouterPanicStopsNode(t *testing.T) {
 	r.core.Dispatch(Routed{99, &actors.Propose{}}) // a nil Reply makes the Router panic
 	r.runUntilIdle()
 	if len(r.fatalErrors) != 1 {
-		t.Fatalf("reported %v", r.fatalErrors)
+		t.Fatalf("fatal errors after a Router panic = %v, want exactly one", r.fatalErrors)
 	}
 	r.core.Tick()
 	r.runUntilIdle()
 	if len(r.fatalErrors) != 1 {
-		t.Fatalf("it came back and reported %v", r.fatalErrors)
+		t.Fatalf("fatal errors one tick after a Router panic = %v, want still exactly one", r.fatalErrors)
 	}
 }
 
@@ -364,7 +364,7 @@ func TestProposalAfterStopFails(t *testing.T) {
 	r.core.system.Root.Stop(r.core.routerPID)
 	r.runUntilIdle()
 	if res := r.propose(2, []byte("x")); res == nil || !errors.Is(res.Err, actors.ErrStopped) {
-		t.Fatalf("%+v", res)
+		t.Fatalf("proposal after the Router stopped = %+v, want ErrStopped", res)
 	}
 	r.core.Stop() // a second Stop must return immediately
 }
@@ -376,7 +376,7 @@ func TestReplicaKeepsRunningAfterPeerErrors(t *testing.T) {
 		{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 2}, {Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 2}, {Kind: 99}}})
 	r.runUntilIdle()
 	if r.counters.PeerGroupUnknown.Load() != 1 || r.counters.PeerReplicaFailed.Load() != 1 || r.publishedReplicaStatus(2).Failure != "" {
-		t.Fatalf("%d, %d, %+v", r.counters.PeerGroupUnknown.Load(), r.counters.PeerReplicaFailed.Load(), r.publishedReplicaStatus(2))
+		t.Fatalf("after peer errors, PeerGroupUnknown = %d, PeerReplicaFailed = %d, status = %+v, want 1, 1 and no Failure", r.counters.PeerGroupUnknown.Load(), r.counters.PeerReplicaFailed.Load(), r.publishedReplicaStatus(2))
 	}
 }
 
@@ -397,17 +397,17 @@ func TestFrameProcessedCallbackRunsOnce(t *testing.T) {
 	for i, f := range []*raftv1.Frame{of(), of(77), of(3), of(2), of(1, 2, 3, 77)} {
 		r.core.FrameThen(2, f, func() { done++ })
 		if done != i {
-			t.Fatalf("frame %d is done before it was looked at", i)
+			t.Fatalf("FrameThen(frame %d) ran its callback before processing the frame, want it run afterwards", i)
 		}
 		if r.runUntilIdle(); done != i+1 {
-			t.Fatalf("frame %d was done %d times", i, done-i)
+			t.Fatalf("FrameThen(frame %d) ran its callback %d times, want 1", i, done-i)
 		}
 	}
 	r.core.system.Root.Stop(r.core.routerPID)
 	r.runUntilIdle()
 	r.core.FrameThen(2, of(3), func() { done++ })
 	if r.runUntilIdle(); done != 6 {
-		t.Errorf("a frame for a core that has stopped was done %d times", done-5)
+		t.Errorf("FrameThen() on a stopped Core ran its callback %d times, want 1", done-5)
 	}
 }
 
@@ -442,6 +442,6 @@ func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if len(log.messages) != 1 || r.counters.PeerReplicaFailed.Load() != 300 {
-		t.Errorf("logged %q and counted %d, want one message and 300", log.messages, r.counters.PeerReplicaFailed.Load())
+		t.Errorf("300 peer failure notices logged %q and counted %d, want one message and 300", log.messages, r.counters.PeerReplicaFailed.Load())
 	}
 }

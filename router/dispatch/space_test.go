@@ -21,7 +21,7 @@ func TestQuorumHasSpace(t *testing.T) {
 		{ids(1), ids(1), false},
 	} {
 		if got := quorumHasSpace(c.full, c.voters); got != c.room {
-			t.Errorf("%+v: %v", c, got)
+			t.Errorf("quorumHasSpace(full %v, voters %v) = %v, want %v", c.full, c.voters, got, c.room)
 		}
 	}
 }
@@ -33,7 +33,7 @@ func TestPeerDiskFullReportExpires(t *testing.T) {
 	r.runUntilIdle()
 	for tick := range 11 {
 		if got, want := len(r.core.Table().Full) == 1, tick < 10; got != want {
-			t.Fatalf("after %d ticks: %v", tick, r.core.Table().Full)
+			t.Fatalf("Table().Full %d ticks after KIND_DISK_FULL = %v, want the node listed: %v", tick, r.core.Table().Full, want)
 		}
 		r.core.Tick()
 		r.runUntilIdle()

@@ -20,7 +20,7 @@ func TestStatusCacheTracksReplicaChanges(t *testing.T) {
 			got = append(got, h.Group)
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("failed are the replicas of groups %v, want %v", got, want)
+			t.Errorf("groups with failed replicas in the status cache = %v, want %v", got, want)
 		}
 	}
 	here := map[raftcore.GroupID]*Hosted{}

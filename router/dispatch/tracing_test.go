@@ -30,14 +30,14 @@ func TestBadOrExcessTraceContextsIgnored(t *testing.T) {
 	s := &parentBasedTracer{}
 	junk := []*raftv1.TraceContext{nil, {}, {Traceparent: "00-junk"}, {Traceparent: unsampledTraceparent}, {GroupId: 7, Index: 9, Traceparent: sampledTraceparent}}
 	if got := startReceiveSpans(s, 2, junk); len(got) != 1 || got[0].group != 7 || got[0].index != 9 {
-		t.Errorf("%+v", got)
+		t.Errorf("startReceiveSpans(one sampled context among invalid ones) = %+v, want one span for group 7, index 9", got)
 	}
 	var many []*raftv1.TraceContext
 	for range 100_000 {
 		many = append(many, &raftv1.TraceContext{Traceparent: sampledTraceparent})
 	}
 	if got := startReceiveSpans(s, 2, many); len(got) != tracesPerFrameMax {
-		t.Errorf("%d contexts of one frame are traced", len(got))
+		t.Errorf("startReceiveSpans(100000 contexts) = %d spans, want %d", len(got), tracesPerFrameMax)
 	}
 }
 
@@ -56,7 +56,7 @@ func FuzzReceive(f *testing.F) {
 		}
 		for _, r := range startReceiveSpans(&parentBasedTracer{}, 2, frame.GetTraces()) {
 			if !r.span.Above().Valid() {
-				t.Fatalf("a span below nothing, of group %d", r.group)
+				t.Fatalf("startReceiveSpans() returned a span with an invalid parent context for group %d, want a valid one", r.group)
 			}
 		}
 	})

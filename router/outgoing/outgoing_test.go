@@ -63,7 +63,7 @@ func TestMessageBuffersMatchInput(t *testing.T) {
 		var m Memory
 		packed, want := buildResponse(t, v, &m, rnd)
 		if got := slices.Concat(packed.NetBuffers()...); !bytes.Equal(got, want) || packed.Len() != len(want) {
-			t.Fatalf("%d bytes, want %d", len(got), len(want))
+			t.Fatalf("NetBuffers() has %d bytes and Len() = %d, want exactly the %d input bytes", len(got), packed.Len(), len(want))
 		}
 		packed.Release()
 		m.Release()
@@ -101,7 +101,7 @@ func readLikeGRPC(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) 
 		n := min(r.Remaining(), 1+rnd.IntN(16<<10))
 		pieces, err := r.Peek(n, nil)
 		if got := slices.Concat(pieces...); err != nil || !bytes.Equal(got, want[:n]) {
-			t.Errorf("%d bytes are others, %v", n, err)
+			t.Errorf("Peek(%d) returned wrong bytes or failed (error %v), want the next bytes of the message", n, err)
 		}
 		if _, err := r.Discard(n); err != nil {
 			t.Error(err)
@@ -115,7 +115,7 @@ func TestPreallocateCapsHugeSizeHint(t *testing.T) {
 	for _, bytes := range []int{math.MinInt, 0, math.MaxInt} {
 		var m Memory
 		if m.Expect(bytes); len(m.freeBufferSpace) > 2*preallocatedBytesMax {
-			t.Errorf("%d bytes are expected, and there is room for %d", bytes, len(m.freeBufferSpace))
+			t.Errorf("Expect(%d) preallocated %d bytes, want at most %d", bytes, len(m.freeBufferSpace), 2*preallocatedBytesMax)
 		}
 		m.Release()
 	}
@@ -136,7 +136,7 @@ func TestReleaseReturnsBuffersOnce(t *testing.T) {
 	m.Expect(1 << 20)
 	m.Release()
 	if m.Release(); counting.putCount != 2 || m.freeBufferSpace != nil {
-		t.Errorf("returned %d buffers and kept %d bytes, want 2 and 0", counting.putCount, len(m.freeBufferSpace))
+		t.Errorf("two Release() calls returned %d buffers and kept %d bytes, want 2 and 0", counting.putCount, len(m.freeBufferSpace))
 	}
 }
 
@@ -161,7 +161,7 @@ func TestMemoryReleasedIfMostlyUnused(t *testing.T) {
 		m.ReleaseIfMostlyUnused(values)
 		released, copied := len(m.borrowedBuffers) == 0, &values[0][0] != &buffer[0]
 		if want := usedBytes < expectedBytes; released != want || copied != want || len(values[0]) != usedBytes || string(values[0][:5]) != "batch" {
-			t.Errorf("%d bytes used: released %v, copied %v, value %.5q", usedBytes, released, copied, values[0])
+			t.Errorf("ReleaseIfMostlyUnused(%d bytes used): released %v, copied %v, value %.5q, want both %v and the value \"batch\" intact", usedBytes, released, copied, values[0], want)
 		}
 		m.Release()
 	}

@@ -33,25 +33,25 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 			f := strings.Split(line, "\t")
 			names[f[0]] = true
 			if s, ok := FindByName(f[0]); !ok || s.Type != kinds[f[1]] {
-				t.Errorf("%s: %s is a %s, and here %+v", file, f[0], f[1], s)
+				t.Errorf("%s: FindByName(%q) = %+v, want a setting of type %s", file, f[0], s, f[1])
 			}
 			if value := strings.Trim(f[2], "[]\n"); value != "null" {
 				if _, err := newTopic().parseSetting(f[0], value); err != nil {
-					t.Errorf("%s: %v", file, err)
+					t.Errorf("%s: parseSetting(%q, %q) = %v, want Kafka's default accepted", file, f[0], value, err)
 				}
 			}
 		}
 	}
 	for _, s := range KafkaTopicSettings {
 		if !names[s.Name] {
-			t.Errorf("Kafka has no %s", s.Name)
+			t.Errorf("KafkaTopicSettings lists %s, want only settings that a Kafka release in testdata has", s.Name)
 		}
 		if !strings.HasSuffix(s.Description, ".") || len(s.Description) < 20 {
-			t.Errorf("%s: %q is no sentence", s.Name, s.Description)
+			t.Errorf("description of %s = %q, want at least 20 characters and a final period", s.Name, s.Description)
 		}
 	}
 	if len(names) != len(KafkaTopicSettings) || !slices.IsSortedFunc(KafkaTopicSettings, func(a, b Setting) int { return strings.Compare(a.Name, b.Name) }) {
-		t.Errorf("%d settings in Kafka, %d here, which must be in the order of their names", len(names), len(KafkaTopicSettings))
+		t.Errorf("KafkaTopicSettings has %d settings, want Kafka's %d, sorted by name", len(KafkaTopicSettings), len(names))
 	}
 }
 
@@ -136,12 +136,12 @@ func TestValuesAreParsedAsInKafka(t *testing.T) {
 			got = wantRejected
 		}
 		if got != x.want {
-			t.Errorf("%s=%.40q: got %q (%v), want %q", x.name, x.value, got, err, x.want)
+			t.Errorf("parseSetting(%s=%.40q) = %q, %v, want %q", x.name, x.value, got, err, x.want)
 		}
 		topic.ClusterVersion = raftcore.Version7
 		_, err = topic.parseSetting(x.name, x.value)
 		if invalid, ok := errors.AsType[*InvalidSettingError](err); (ok && invalid.NeedsUpgrade) != x.needsVersion8 {
-			t.Errorf("%s=%.40q at version 7: %v", x.name, x.value, err)
+			t.Errorf("parseSetting(%s=%.40q) at version 7 = %v, want NeedsUpgrade = %v", x.name, x.value, err, x.needsVersion8)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func TestApplyOmitsResetsOfUnknownNames(t *testing.T) {
 	topic.ClusterVersion = raftcore.Version7
 	_, changes, err := ApplyChanges(topic, parseSettings("no.such= message.format.version= segment.ms="))
 	if err != nil || len(changes) != 1 || changes[0].GetName() != "segment.ms" {
-		t.Errorf("got %v, %v", changes, err)
+		t.Errorf("ApplyChanges(three resets) at version 7 = %v, %v, want only the segment.ms change", changes, err)
 	}
 }
 
@@ -162,10 +162,10 @@ func TestAppendRulesOfDoesNotAllocate(t *testing.T) {
 		"message.timestamp.after.max.ms=9223372036854775806 message.timestamp.difference.max.ms=30")}
 	var rules AppendRules
 	if n := testing.AllocsPerRun(10, func() { rules = AppendRulesOf(config) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("AppendRulesOf() made %v allocations, want 0", n)
 	}
 	if earliest, latest := rules.TimestampRange(100); !rules.RequiresCodec || rules.CompressionLevel != 1 || earliest != 70 || latest != math.MaxInt64 {
-		t.Errorf("%+v accepts timestamps from %d to %d", rules, earliest, latest)
+		t.Errorf("AppendRulesOf() = %+v with TimestampRange(100) = %d to %d, want a required codec at level 1 and 70 to MaxInt64", rules, earliest, latest)
 	}
 }
 
@@ -181,10 +181,10 @@ func FuzzApplyChanges(f *testing.F) {
 			return
 		}
 		if again, _, err := ApplyChanges(newTopic(), changes); err != nil || !proto.Equal(again, config) {
-			t.Errorf("%v became %v, %v", config, again, err)
+			t.Errorf("ApplyChanges(normalized changes) = %v, %v, want %v", again, err, config)
 		}
 		if r := AppendRulesOf(config); min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 || min(r.TimestampPastMillisMax, r.TimestampFutureMillisMax) < 0 {
-			t.Errorf("%v has the rules %+v", config, r)
+			t.Errorf("AppendRulesOf(%v) = %+v, want no negative limit", config, r)
 		}
 	})
 }
@@ -195,21 +195,21 @@ func TestDefaultsCanBeSetExplicitly(t *testing.T) {
 		s := &KafkaTopicSettings[i]
 		held, set := s.EffectiveValue(topic)
 		if set || held != s.Default(topic) {
-			t.Errorf("%s of a new topic is %q, set: %v", s.Name, held, set)
+			t.Errorf("EffectiveValue(%s) of a new topic = %q, set %v, want the default, not set", s.Name, held, set)
 		}
 		next, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: s.Name, Value: &held}})
 		if err != nil {
-			t.Errorf("%s=%s: %v", s.Name, held, err)
+			t.Errorf("ApplyChanges(%s=%s) = %v, want the default value accepted", s.Name, held, err)
 			continue
 		}
 		after := topic
 		after.Config = next
 		if v, set := s.EffectiveValue(after); v != held || !set {
-			t.Errorf("%s=%s is shown as %q, set: %v", s.Name, held, v, set)
+			t.Errorf("EffectiveValue(%s) after setting it = %q, %v, want %q, true", s.Name, v, set, held)
 		}
 		if s.Support == Unsupported {
 			if _, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: s.Name, Value: proto.String("17")}}); err == nil {
-				t.Errorf("%s=17 is taken, though it would have no effect", s.Name)
+				t.Errorf("ApplyChanges(%s=17) succeeded for an unsupported setting, want an error", s.Name)
 			}
 		}
 	}
@@ -249,7 +249,7 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		topic := TopicProperties{Config: &metav1.TopicConfig{RetentionMs: week}, ReplicationFactor: max(3, x.replicas), RecordBytesMax: 1000, ClusterVersion: raftcore.Version8}
 		config, _, err := ApplyChanges(topic, parseSettings(x.before))
 		if err != nil {
-			t.Errorf("%s: %v", x.name, err)
+			t.Errorf("%s: setup: ApplyChanges(%q) = %v, want nil", x.name, x.before, err)
 			continue
 		}
 		topic.Config, topic.ReplicationFactor = config, x.replicas
@@ -257,9 +257,9 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		var refused *InvalidSettingError
 		switch {
 		case x.want == "" && (err != nil || next.GetRetentionMs() != x.kept):
-			t.Errorf("%s: %v, %v", x.name, next, err)
+			t.Errorf("%s: ApplyChanges(%q) = %v, %v, want a retention of %d ms", x.name, x.change, next, err, x.kept)
 		case x.want != "" && (!errors.As(err, &refused) || !strings.Contains(err.Error(), x.want)):
-			t.Errorf("%s: %v", x.name, err)
+			t.Errorf("%s: ApplyChanges(%q) = %v, want an InvalidSettingError containing %q", x.name, x.change, err, x.want)
 		}
 	}
 }
@@ -271,7 +271,7 @@ func TestVersion7RejectsCompactWithRetention(t *testing.T) {
 	topic.ClusterVersion = raftcore.Version7
 	for _, limit := range []string{"retention.ms=5", "retention.bytes=5"} {
 		if _, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+limit)); err == nil || !strings.Contains(err.Error(), "while the topic has a retention limit") {
-			t.Errorf("%s: %v", limit, err)
+			t.Errorf("ApplyChanges(cleanup.policy=compact %s) at version 7 = %v, want an error about the retention limit", limit, err)
 		}
 	}
 }
@@ -305,7 +305,7 @@ func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 		}
 		after, _ := retentionMs.EffectiveValue(topic)
 		if before != x.wantBefore || set != (x.settings != "") || after != x.wantAfter || formatRetentionLimit(topic.Config.GetRetentionMs()) != after {
-			t.Errorf("%+v: retention.ms was %s (set: %v), and is now %s with %v", x, before, set, after, topic.Config)
+			t.Errorf("%+v: policy change took retention.ms from %s (set: %v) to %s with config %v, want %s (set: %v) to %s", x, before, set, after, topic.Config, x.wantBefore, x.settings != "", x.wantAfter)
 		}
 	}
 }

@@ -104,7 +104,7 @@ func TestCheckVerifiesSignatureAndClaims(t *testing.T) {
 	} {
 		h, err := c.Check(tt.token)
 		if (err == nil) != (tt.says == "") || h.User != tt.user || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.says)) {
-			t.Errorf("got %q, %v; want %q, %q", h.User, err, tt.user, tt.says)
+			t.Errorf("Check(token) = user %q, %v, want user %q and ErrInvalid containing %q (nil if empty)", h.User, err, tt.user, tt.says)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestCheckUsesCustomUserClaim(t *testing.T) {
 	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one")))
 	c.cfg.UserClaim = "azp"
 	if h, err := c.Check(signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"azp": "billing"}))); err != nil || h.User != "billing" {
-		t.Errorf("got %v, %v", h, err)
+		t.Errorf("Check(token) with user claim azp = %v, %v, want user billing", h, err)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestLoadKeysFromURL(t *testing.T) {
 		keys, err := Config{Keys: server.URL}.loadKeys(t.Context())
 		server.Close()
 		if tt.fails == "" && (err != nil || len(keys) != 1) || tt.fails != "" && (err == nil || !strings.Contains(err.Error(), tt.fails)) {
-			t.Errorf("%s: %d keys, %v", name, len(keys), err)
+			t.Errorf("%s: loadKeys() = %d keys, %v, want an error containing %q (1 key if empty)", name, len(keys), err, tt.fails)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func TestKeysKeptWhenReloadFails(t *testing.T) {
 	must(t, err)
 	token := signToken(t, jose.ES256, key, "one", validClaimsWith(nil))
 	if _, err := c.Check(token); !errors.Is(err, ErrKeysNotLoaded) || c.HasKeys() {
-		t.Errorf("without keys: %v", err)
+		t.Errorf("Check() before loading keys = %v, want ErrKeysNotLoaded and HasKeys() false", err)
 	}
 	must(t, c.reloadKeys(t.Context()))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -172,7 +172,7 @@ func TestKeysKeptWhenReloadFails(t *testing.T) {
 	cancel()
 	<-ended
 	if h, err := c.Check(token); err != nil || h.User != "ada" {
-		t.Errorf("with the keys from before: %v, %v", h, err)
+		t.Errorf("Check() after a failed key reload = %v, %v, want user ada", h, err)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestValidateRejectsUnsafeConfig(t *testing.T) {
 			faults = append(faults, strings.TrimSpace(format)+" "+strings.TrimSpace(joinErrorMessages(args)))
 		})
 		if len(faults) != 1 || !strings.Contains(faults[0], says) {
-			t.Errorf("want %q, got %q", says, faults)
+			t.Errorf("Validate() reported %q, want one error containing %q", faults, says)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func TestParseOAuthBearerMessage(t *testing.T) {
 	} { // cases are independent, so order does not matter
 		token, as, err := ParseOAuthBearer([]byte(message))
 		if got := token + " for " + as; err == nil && got != want || err != nil && want != "" {
-			t.Errorf("%q: got %q, %v; want %q", message, got, err, want)
+			t.Errorf("ParseOAuthBearer(%q) = %q, %v, want %q (an error if empty)", message, got, err, want)
 		}
 	}
 }
@@ -223,7 +223,7 @@ func FuzzParseOAuthBearer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodetest.Bounded(t, len(b), 64, func() {
 			if token, _, err := ParseOAuthBearer(b); err == nil && (token == "" || strings.Contains(token, "\x01")) {
-				t.Errorf("%q has the token %q", b, token)
+				t.Errorf("ParseOAuthBearer(%q) = token %q, want a nonempty token without the 0x01 separator", b, token)
 			}
 		})
 	})
@@ -236,11 +236,11 @@ func FuzzParseKeySet(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		keys, err := parseKeySet(b)
 		if err == nil && len(keys) == 0 || len(keys) > keysPerSetMax {
-			t.Errorf("%d keys, %v", len(keys), err)
+			t.Errorf("parseKeySet() = %d keys, %v, want an error or 1 to %d keys", len(keys), err, keysPerSetMax)
 		}
 		for _, k := range keys {
 			if !k.IsPublic() {
-				t.Errorf("%q has a key that is not public", b)
+				t.Errorf("parseKeySet(%q) returned a non-public key, want only public keys", b)
 			}
 		}
 	})

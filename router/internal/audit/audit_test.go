@@ -41,7 +41,7 @@ func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 		request.LogActionResult(ActionResult{Action: NewAction(TransferLeader, "topic:t/0"), Err: errs[len(errs)-1], Decision: access.Failed})
 		request.End()
 		if !slices.Equal(lines, []string{want + " transfer-leader topic:t/0"}) {
-			t.Errorf("after %v: got %q, want one %s line", errs, lines, want)
+			t.Errorf("audit log after calls returning %v = %q, want one %q line", errs, lines, want)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestAppliedChangeLoggedDespiteError(t *testing.T) {
 	request.LogResult(ActionsForRequest(nil, req), err)
 	request.End()
 	if !slices.Equal(lines, []string{"done alter-topic topic:t"}) {
-		t.Errorf("got %q", lines)
+		t.Errorf("audit log of an applied change that returned an error = %q, want only \"done alter-topic topic:t\"", lines)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestRedundantACLChangeLoggedAsUnchanged(t *testing.T) {
 	SetAccessChange(ctx, nil, &metav1.ChangeAccess{})
 	call.LogIfSucceeded(nil, nil)
 	if !slices.Equal(lines, []string{"unchanged remove-acl acl:allow User:a alter cluster", "unchanged remove-acl acl:allow User:b alter cluster"}) {
-		t.Errorf("got %q", lines)
+		t.Errorf("audit log after removing two absent ACLs = %q, want one \"unchanged remove-acl\" line each", lines)
 	}
 }
 
@@ -81,20 +81,20 @@ func TestRequestLimitsAuditLines(t *testing.T) {
 	}
 	request.LogActionResult(ActionResult{Decision: access.Done})
 	if len(lines) != linesPerRequestMax+1 || lines[linesPerRequestMax] != "done" {
-		t.Errorf("got %d lines, of which the last is %q", len(lines), lines[len(lines)-1])
+		t.Errorf("audit log of an oversized request has %d lines ending in %q, want %d ending in \"done\"", len(lines), lines[len(lines)-1], linesPerRequestMax+1)
 	}
 }
 
 func TestAuditDetailsQuoteAmbiguousText(t *testing.T) {
 	got := NewAction(AlterTopic, ClusterTarget).WithDetail("a b", "c=d").WithDetail("e", "").WithDetail("f", 1).toAuditEvent(access.Caller{}, access.Done, nil).Details
 	if want := `"a b"="c=d" e="" f=1`; got != want {
-		t.Errorf("got %s, want %s", got, want)
+		t.Errorf("audit event details = %s, want %s", got, want)
 	}
 }
 
 func TestMemberOffsetCommitNotAudited(t *testing.T) {
 	o, req := newOrigin(new([]string)), &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
 	if allocations := testing.AllocsPerRun(10, func() { StartCall(t.Context(), o, req) }); allocations != 0 {
-		t.Errorf("a member's commit costs %v allocations", allocations)
+		t.Errorf("StartCall(member's offset commit) made %v allocations, want 0", allocations)
 	}
 }

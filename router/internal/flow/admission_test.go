@@ -37,6 +37,6 @@ func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 		p.OnProposalResult(actors.ProposeResult{}) // a second result is ignored
 	}
 	if node.bytes.Load() != 0 || node.proposals.Load() != 0 || replicaProposalListOf(h).bytes.Load() != 0 || replicaProposalListOf(h).listHead != nil {
-		t.Fatalf("left: %d bytes, %d items", node.bytes.Load(), node.proposals.Load())
+		t.Fatalf("after all proposals completed, the node counts %d bytes and %d proposals, want none on the node or the replica", node.bytes.Load(), node.proposals.Load())
 	}
 }

@@ -56,7 +56,7 @@ func (l *fakeDispatcher) pendingPayloads() string {
 func (l *fakeDispatcher) checkPendingPayloads(payloads string) {
 	l.t.Helper()
 	if got := l.pendingPayloads(); got != payloads {
-		l.t.Fatalf("with the log: %q, want %q", got, payloads)
+		l.t.Fatalf("dispatched appends = %q, want %q", got, payloads)
 	}
 }
 
@@ -101,7 +101,7 @@ func (q *queueFixture) admitAndSend(h *dispatch.Hosted, bytes int64, names ...st
 func (q *queueFixture) checkQueueEmpty() {
 	q.fakeDispatcher.t.Helper()
 	if q.proposals.Load() != 0 || q.bytes.Load() != 0 || q.backpressureQueue.dispatchedBytes.Load() != 0 || q.backpressureQueue.queuedCount.Load() != 0 || q.backpressureQueue.queuedProposals != nil {
-		q.fakeDispatcher.t.Fatalf("left: %d appends, %d bytes, %d dispatched, %d waiting", q.proposals.Load(), q.bytes.Load(), q.backpressureQueue.dispatchedBytes.Load(), q.backpressureQueue.queuedCount.Load())
+		q.fakeDispatcher.t.Fatalf("disk queue has %d appends, %d bytes, %d dispatched bytes and %d queued appends, want it empty", q.proposals.Load(), q.bytes.Load(), q.backpressureQueue.dispatchedBytes.Load(), q.backpressureQueue.queuedCount.Load())
 	}
 }
 
@@ -160,7 +160,7 @@ func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 	q.admitAndSend(one, 1, "d")
 	q.backpressureQueue.rejectExpiredAppends(q.now.Add(diskQueueTimeout - time.Second))
 	if len(q.errorsByAppendName) != 0 {
-		t.Fatalf("refused early: %v", q.errorsByAppendName)
+		t.Fatalf("rejectExpiredAppends() before the timeout passed rejected %v, want none", q.errorsByAppendName)
 	}
 	q.backpressureQueue.rejectExpiredAppends(q.now.Add(diskQueueTimeout - time.Second/2))
 	checkErrorReason(t, q.errorsByAppendName["b"], reason.Overloaded)
@@ -183,7 +183,7 @@ func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 	q.fakeDispatcher.replicaStopped = true
 	q.fakeDispatcher.completeOldest(1)
 	if i := slices.IndexFunc(names, func(n string) bool { return !errors.Is(q.errorsByAppendName[n], actors.ErrStopped) }); i >= 0 {
-		t.Fatalf("append %d ended with %v", i, q.errorsByAppendName[names[i]])
+		t.Fatalf("queued append %d after the replica stopped = %v, want ErrStopped", i, q.errorsByAppendName[names[i]])
 	}
 	q.checkQueueEmpty()
 }
@@ -213,12 +213,12 @@ func TestBytesAwaitingCoordinatorAreLimited(t *testing.T) {
 		must(t, last.BeginCoordinatorWait())
 	}
 	if err, ok := errors.AsType[*reason.Error](send().BeginCoordinatorWait()); !ok || err.Reason != reason.Overloaded {
-		t.Errorf("beyond the limit: got %v, want OVERLOADED", err)
+		t.Errorf("BeginCoordinatorWait() over the byte limit = %v, want OVERLOADED", err)
 	}
 	last.Release() // release the proposal while it still waits for the coordinator
 	last.EndCoordinatorWait()
 	q.fakeDispatcher.completeOldest(fitting + 1)
 	if q.checkQueueEmpty(); q.bytesAwaitingCoordinator.Load() != 0 {
-		t.Errorf("%d bytes are still counted as waiting", q.bytesAwaitingCoordinator.Load())
+		t.Errorf("bytesAwaitingCoordinator after all proposals completed = %d, want 0", q.bytesAwaitingCoordinator.Load())
 	}
 }

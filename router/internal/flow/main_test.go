@@ -14,7 +14,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func checkErrorReason(t *testing.T, err error, want reason.Reason) {
 	t.Helper()
 	if got := reason.FromError(err); err == nil || got != want {
-		t.Fatalf("%q %v, want %s", got.Name(), err, want.Name())
+		t.Fatalf("call returned %v with reason %q, want %s", err, got.Name(), want.Name())
 	}
 }
 

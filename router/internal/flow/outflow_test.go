@@ -32,12 +32,12 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 		since time.Duration
 	}{node: {16 << 20, 0}, idle: {0, 0}, first: {8 << 20, time.Second / 2}, second: {8 << 20, time.Second}} {
 		if !s.TryTake(has.bytes) {
-			t.Fatal("the initial reservation failed")
+			t.Fatalf("setup: TryTake(%d) = false, want true", has.bytes)
 		}
 		s.setLastSendProgress(at(has.since))
 	}
 	if !newClientReservation(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
-		t.Fatal("64 MiB, and no more")
+		t.Fatal("TryTake() failed within 64 MiB or succeeded above it, want a total limit of exactly 64 MiB")
 	}
 	for _, step := range []struct {
 		wanted  int64
@@ -58,7 +58,7 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 	} {
 		victims, next := o.selectStalledClients(elsewhere, step.wanted, at(step.now))
 		if !slices.Equal(victims, step.victims) || next != step.next {
-			t.Errorf("%d MiB after %v: %+v and %v, want %+v and %v", step.wanted>>20, step.now, victims, next, step.victims, step.next)
+			t.Errorf("selectStalledClients(%d MiB, after %v) = %+v, %v, want %+v, %v", step.wanted>>20, step.now, victims, next, step.victims, step.next)
 		}
 	}
 }
@@ -85,10 +85,10 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	_, err = io.CopyN(io.Discard, client, int64(len(part)))
 	must(t, errors.Join(err, <-written))
 	if victims, _ := o.selectStalledClients(waiting, 1, began); len(victims) != 0 {
-		t.Error("evicted a client that is making progress")
+		t.Error("selectStalledClients() evicted a client that is making progress, want it kept")
 	}
 	if victims, _ := o.selectStalledClients(waiting, 1, time.Now().Add(clientStallTimeout)); len(victims) != 1 {
-		t.Error("kept a client that has stopped making progress")
+		t.Errorf("selectStalledClients() after the stall timeout = %d clients, want 1", len(victims))
 	}
 }
 
@@ -97,13 +97,13 @@ func TestBufferEvictsOnlyFromHostAtLimit(t *testing.T) {
 	other, own := newClientReservation(t.Context(), o, "other"), newClientReservation(t.Context(), o, "host")
 	for _, s := range []*BufferReservation{other, own} {
 		if !s.TryTake(hostBufferBytesMax - 10) {
-			t.Fatal("the initial reservation failed")
+			t.Fatal("setup: TryTake() below the per-host limit = false, want true")
 		}
 		s.setLastSendProgress(time.Now())
 	}
 	waiting := newClientReservation(t.Context(), o, "host")
 	if waiting.TryTake(11) || !waiting.TryTake(10) || !newClientReservation(t.Context(), o, "third").TryTake(10) {
-		t.Error("a host may have half of it")
+		t.Error("TryTake() with 10 bytes left for the host is wrong, want 11 rejected, 10 granted, and 10 granted to another host")
 	}
 	if victims, _ := o.selectStalledClients(waiting, 1, long); !slices.Equal(victims, []*BufferReservation{own}) {
 		t.Errorf("evicted %+v, want only the client on the same host", victims)
@@ -164,14 +164,14 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 	must(t, <-much)
 	select {
 	case <-little:
-		t.Error("a waiter was served although its bytes do not fit")
+		t.Error("waiter was served although its bytes do not fit, want it still blocked")
 	default:
 	}
 	b.Give(1 << 20)
 	a.Give(1)
 	must(t, <-little)
 	if len(o.waitersByHost)+len(o.waitingHosts) != 0 {
-		t.Errorf("hosts still waiting: %v", o.waitingHosts)
+		t.Errorf("waiting hosts after all waiters were served = %v, want none", o.waitingHosts)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 	behind := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 5, true)
 	cancel()
 	if err := <-left; !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("enqueueAndWait() after cancel = %v, want context.Canceled", err)
 	}
 	must(t, <-behind)
 }
@@ -199,7 +199,7 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 	short, cancel := context.WithCancel(ctx)
 	cancel()
 	if err := waiting.Take(short, 1); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Take(canceled context) at the host limit = %v, want context.Canceled", err)
 	}
 	taken := make(chan error)
 	go func() { taken <- waiting.Take(ctx, 5) }()
@@ -207,13 +207,13 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 	full.Give(1)
 	must(t, <-taken)
 	if bytes, _ := o.currentUsage(); bytes != hostBufferBytesMax {
-		t.Errorf("%d bytes are held", bytes)
+		t.Errorf("buffer usage after releasing and retaking 5 bytes = %d, want %d", bytes, hostBufferBytesMax)
 	}
 	waiting.Close()
 	full.Close()
 	full.Give(7) // a release after Close is ignored
 	if !full.TryTake(7) || o.usedBytes != 0 || len(o.bytesByHost) != 0 {
-		t.Errorf("%d bytes are held, %v", o.usedBytes, o.bytesByHost)
+		t.Errorf("TryTake() after Close() left %d bytes in use (by host: %v), want it to succeed and reserve nothing", o.usedBytes, o.bytesByHost)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestFullBufferRejectsExcessCalls(t *testing.T) {
 	must(t, full.Take(ctx, hostBufferBytesMax-10))
 	must(t, s.AwaitSpace(ctx, 10))
 	if must(t, s.TakeOrReject(10)); s.reservedBytes != 10 {
-		t.Errorf("it holds %d bytes", s.reservedBytes)
+		t.Errorf("TakeOrReject(10) reserved %d bytes, want 10", s.reservedBytes)
 	}
 	checkErrorReason(t, s.TakeOrReject(1), reason.Overloaded)
 	waited := make(chan error)
@@ -235,7 +235,7 @@ func TestFullBufferRejectsExcessCalls(t *testing.T) {
 	full.Close()
 	must(t, <-waited)
 	if n := o.adjustCallsAwaitingSpace(0); n != BufferWaitersMax-1 {
-		t.Errorf("%d wait", n)
+		t.Errorf("calls awaiting space after one was served = %d, want %d", n, BufferWaitersMax-1)
 	}
 }
 

@@ -42,18 +42,18 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 		after(time.Second-1, "a b c")
 		after(1, "a b c d")
 		if held.Load() != 2 {
-			t.Errorf("%d bytes are held", held.Load())
+			t.Errorf("throttled bytes with two appends still delayed = %d, want 2", held.Load())
 		}
 		after(2*time.Second, "a b c d e f")
 		l.Send(q.admitWithQuotaDelays("g", 3600))
 		l.Flush()
 		after(0, "a b c d e f g")
 		if since := q.fakeDispatcher.pendingProposals[6].AdmittedAtNanos; since != 7 {
-			t.Errorf("it has been with the node since %d", since)
+			t.Errorf("AdmittedAtNanos of a flushed append = %d, want the flush time 7", since)
 		}
 		q.fakeDispatcher.completeOldest(7)
 		if q.checkQueueEmpty(); held.Load() != 0 || l.queuedCount.Load() != 0 {
-			t.Errorf("%d bytes are held of %d appends", held.Load(), l.queuedCount.Load())
+			t.Errorf("drained quota queue holds %d bytes in %d appends, want none", held.Load(), l.queuedCount.Load())
 		}
 	})
 }

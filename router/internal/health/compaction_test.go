@@ -20,7 +20,7 @@ func TestHealthReportsUncompactedTopics(t *testing.T) {
 			t.Fatalf("version %d: the notes are %v, want the topics old and paused", version, notes)
 		}
 		if strings.Contains(notes[0].GetTry(), "cluster finalize") != (version == raftcore.Version7) {
-			t.Errorf("version %d: the advice is %q", version, notes[0].GetTry())
+			t.Errorf("version %d: advice for an uncompacted topic = %q, want \"cluster finalize\" in it exactly at version 7", version, notes[0].GetTry())
 		}
 	}
 }

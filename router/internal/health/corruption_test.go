@@ -32,7 +32,7 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 		c := &ClusterView{meta: metadata.EmptyState(), localClusterVersion: row.raised, nodes: []*metav1.Node{{NodeId: 1}}, raftGroups: []raftGroupState{row.group}}
 		reasons := c.corruptionProblems()
 		if len(reasons) != 1 || reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is corrupt: 000007.seg" || !strings.Contains(reasons[0].GetTry(), row.try) {
-			t.Errorf("got %v, want %q", reasons, row.try)
+			t.Errorf("corruptionProblems() = %v, want one problem for 000007.seg on node 3 with advice containing %q", reasons, row.try)
 		}
 	}
 }

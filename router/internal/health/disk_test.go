@@ -21,13 +21,13 @@ func TestHealthReportsFullAndStalledDisks(t *testing.T) {
 	got := c.diskProblems()
 	want := []string{"node 3 has stalled group 5 iostat", "node 2 is nearly full 300 MiB of 9216 MiB topic alter", "node 3 is nearly full deleted its reserve file topic delete"}
 	if len(got) != len(want) {
-		t.Fatalf("%v", got)
+		t.Fatalf("diskProblems() = %v, want %d problems", got, len(want))
 	}
 	for i, words := range want {
 		text := strings.Join([]string{got[i].GetWhat(), got[i].GetWhy(), got[i].GetTry()}, " ")
 		for word := range strings.FieldsSeq(words) {
 			if !strings.Contains(text, word) {
-				t.Errorf("%q lacks %q", text, word)
+				t.Errorf("diskProblems()[%d] = %q, want it to contain %q", i, text, word)
 			}
 		}
 	}

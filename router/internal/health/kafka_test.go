@@ -24,36 +24,36 @@ func TestHealthReportsMissingKafkaAddress(t *testing.T) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1})
 	}
 	if reasons, notes := c.kafkaAddressFindings(); len(reasons)+len(notes) > 0 {
-		t.Errorf("without Kafka listeners, health reports %v %v", reasons, notes)
+		t.Errorf("kafkaAddressFindings() without Kafka listeners = %v, %v, want none", reasons, notes)
 	}
 	c.nodes[0].KafkaAddrs = []string{"kafka-1:9092"}
 	reasons, notes := c.kafkaAddressFindings()
 	if len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") || !strings.Contains(reasons[0].GetWhy(), "leads 2 Raft groups") || !strings.Contains(reasons[0].GetTry(), "kafka-1:9092") {
-		t.Errorf("of a node that leads something without an address health reports %v", reasons)
+		t.Errorf("kafkaAddressFindings() problems = %v, want one for node 2, which leads 2 Raft groups, with kafka-1:9092 in the advice", reasons)
 	}
 	if len(notes) != 1 || !strings.HasPrefix(notes[0].GetWhat(), "node 3 ") {
-		t.Errorf("of one that leads nothing it notes %v", notes)
+		t.Errorf("kafkaAddressFindings() notes = %v, want one for node 3, which leads no group", notes)
 	}
 }
 
 func TestHealthReportsClosedKafkaListener(t *testing.T) {
 	c := ClusterView{nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {KafkaClosed: true}}}
 	if reasons := c.closedKafkaListenerProblems(); len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") {
-		t.Errorf("health reports %v", reasons)
+		t.Errorf("closedKafkaListenerProblems() = %v, want one problem for node 2", reasons)
 	}
 }
 
 func TestHealthReportsKafkaNeedsUpgrade(t *testing.T) {
 	c := ClusterView{meta: metadata.EmptyState(), nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}}}
 	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
-		t.Errorf("without Kafka addresses, health reports %v", notes)
+		t.Errorf("kafkaUpgradeRequiredNotes() without Kafka addresses = %v, want none", notes)
 	}
 	c.statusByNode[2].KafkaAddrs = []string{"kafka-2:9092"}
 	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) != 1 || !strings.Contains(notes[0].GetWhy(), "[2]") || !strings.Contains(notes[0].GetTry(), "cluster finalize") {
-		t.Errorf("health notes %v", notes)
+		t.Errorf("kafkaUpgradeRequiredNotes() = %v, want one note that names node 2 and advises cluster finalize", notes)
 	}
 	c.localClusterVersion = raftcore.Version4
 	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
-		t.Errorf("once the version is raised health reports %v", notes)
+		t.Errorf("kafkaUpgradeRequiredNotes() at cluster version 4 = %v, want none", notes)
 	}
 }

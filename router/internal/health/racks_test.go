@@ -74,7 +74,7 @@ func TestRackFindings(t *testing.T) {
 		check.rebalancingEverEnabled = tt.view != upgrading
 		problems, notes := check.findings()
 		if joinFindingSummaries(problems) != tt.problems || joinFindingSummaries(notes) != tt.notes {
-			t.Errorf("%s: problems %q, notes %q", tt.name, joinFindingSummaries(problems), joinFindingSummaries(notes))
+			t.Errorf("%s: findings() = problems %q, notes %q, want %q, %q", tt.name, joinFindingSummaries(problems), joinFindingSummaries(notes), tt.problems, tt.notes)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestRackRepairAdvice(t *testing.T) {
 		{func() { r.view.localClusterVersion-- }, "automatic repair requires cluster version 8"},
 	} {
 		if step.change(); !strings.HasPrefix(r.rebalancingAdvice(), step.want) {
-			t.Errorf("got %q, want %q", r.rebalancingAdvice(), step.want)
+			t.Errorf("rebalancingAdvice() = %q, want prefix %q", r.rebalancingAdvice(), step.want)
 		}
 	}
 }
@@ -100,12 +100,12 @@ func TestReasonsNotToStopRack(t *testing.T) {
 	c := newViewWithRacks("abcabc", nodeIDs{1, 2, 3}, nodeIDs{1, 4, 2})
 	for rack, want := range map[string]string{"a": "the partition would lose its quorum without rack a", "b": "", "c": ""} { // order does not matter
 		if got := joinFindingSummaries(c.ReasonsNotToStopRack(rack)); got != want {
-			t.Errorf("rack %s: %q", rack, got)
+			t.Errorf("ReasonsNotToStopRack(%q) = %q, want %q", rack, got, want)
 		}
 	}
 	c.raftGroups[1].laggingNodes = nodeIDs{4}
 	if got := c.ReasonsNotToStopRack("b"); len(got) != 1 || !strings.HasPrefix(got[0].GetTry(), "wait for nodes [4]") {
-		t.Errorf("with a lagging voter in another rack: %v", got)
+		t.Errorf("ReasonsNotToStopRack(\"b\") with a lagging voter in another rack = %v, want one reason advising to wait for node 4", got)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestHealthIgnoresLearnerOfAutomaticMove(t *testing.T) {
 		g := mergeReplicaStatuses(raftGroupState{placement: metadata.Group{Moving: true, Open: metadata.Target{Reason: reason}}}, []*multiraftv1.ReplicaStatus{
 			{NodeId: 1, Role: multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER, Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, {NodeId: 2}})
 		if g.ignoreLearnersOfAutomaticMove(); !slices.Equal(g.nodesWithoutRunningReplica, want) {
-			t.Errorf("%v: missing on nodes %v, want %v", reason, g.nodesWithoutRunningReplica, want)
+			t.Errorf("%v: nodes without a running replica = %v, want %v", reason, g.nodesWithoutRunningReplica, want)
 		}
 	}
 }

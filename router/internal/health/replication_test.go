@@ -36,7 +36,7 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 			s.raftGroups = append(s.raftGroups, raftGroupState{leader: 1, topic: "t", partition: i, placement: g, voters: voters, assignedNodes: voters})
 		}
 		if got := s.underReplicationFindings()[0].GetTry(); got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
-			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+			t.Errorf("%s: advice for an under-replicated partition = %q, want %q", c.name, got, c.want)
 		}
 	}
 }

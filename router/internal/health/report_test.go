@@ -14,7 +14,7 @@ func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 	members := []raftcore.NodeID{1, 2, 3}
 	c := ClusterView{raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, displayName: "the metadata Raft group", assignedNodes: members, nodesWithoutRunningReplica: members[:2]}}}
 	if r := c.availabilityProblems(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") || !strings.Contains(r[0].GetWhy(), "[1 2 3]") {
-		t.Errorf("health reports %v", r)
+		t.Errorf("availabilityProblems() with no registered node = %v, want one \"still bootstrapping\" problem naming [1 2 3]", r)
 	}
 	c.nodes = []*metav1.Node{{NodeId: 1, ClientAddr: "a:1"}}
 	var all []string
@@ -22,7 +22,7 @@ func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 		all = append(all, r.GetWhat())
 	}
 	if text := strings.Join(all, "; "); !strings.Contains(text, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
-		t.Errorf("when one is registered health reports %s", text)
+		t.Errorf("availabilityProblems() with only node 1 registered = %q, want nodes 2 and 3 unregistered and no metadata leader", text)
 	}
 }
 
@@ -50,15 +50,15 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 	for _, r := range c.availabilityProblems() {
 		try, ok := want[r.GetWhat()]
 		if !ok {
-			t.Errorf("health reports %v", r)
+			t.Errorf("availabilityProblems() includes %v, want only one problem per failed replica", r)
 		}
 		if !strings.HasSuffix(r.GetTry(), "replace it: "+try) {
-			t.Errorf("%s: try %q, which should end with %q", r.GetWhat(), r.GetTry(), try)
+			t.Errorf("advice for %q = %q, want suffix \"replace it: %s\"", r.GetWhat(), r.GetTry(), try)
 		}
 		delete(want, r.GetWhat())
 	}
 	if len(want) > 0 {
-		t.Errorf("health does not report %v", want)
+		t.Errorf("availabilityProblems() omits %v, want every failed replica reported", want)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestQuorumReportedLostOnlyWhenCertain(t *testing.T) {
 		{"one in their place knows newer voters", moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2), status(3, 1, 2, 3)}, false},
 	} {
 		if got := hasLostQuorum(&c.group, c.replicas, func(n raftcore.NodeID) bool { return n > 3 }); got != c.want {
-			t.Errorf("%s: lost is %v", c.name, got)
+			t.Errorf("%s: hasLostQuorum() = %v, want %v", c.name, got, c.want)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestLostQuorumExportCommandHasEndOffset(t *testing.T) {
 	} {
 		g := mergeReplicaStatuses(raftGroupState{topic: "t", partition: 4}, c.replicas)
 		if got := g.lostQuorumAdvice(); !strings.Contains(got, c.want) {
-			t.Errorf("%q, want %q", got, c.want)
+			t.Errorf("lostQuorumAdvice() = %q, want it to contain %q", got, c.want)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestHealthAdviceQuotesTopicAndAddress(t *testing.T) {
 		{c.cliCommandsToReplaceNode(2), "--join '[::1]:7071'"},
 	} {
 		if !strings.Contains(tt.advice, tt.want) {
-			t.Errorf("%q does not contain %q", tt.advice, tt.want)
+			t.Errorf("health advice = %q, want it to contain %q", tt.advice, tt.want)
 		}
 	}
 }

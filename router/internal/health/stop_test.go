@@ -51,11 +51,11 @@ func TestDrainAdvisedOnlyWithSpareNode(t *testing.T) {
 	} {
 		needs := want.c.ReasonsNotToStopNode(2)
 		if len(needs) == 0 || !strings.HasPrefix(needs[len(needs)-1].GetTry(), want.try) {
-			t.Errorf("%s: %v, want %q", want.name, needs, want.try)
+			t.Errorf("%s: ReasonsNotToStopNode(2) = %v, want the last advice to start with %q", want.name, needs, want.try)
 		}
 	}
 	if needs := newTestClusterView(3, three).ReasonsNotToStopNode(2); len(needs) != 0 {
-		t.Errorf("all are well, and it may not stop: %v", needs)
+		t.Errorf("ReasonsNotToStopNode(2) in a healthy cluster = %v, want none", needs)
 	}
 }
 
@@ -72,12 +72,12 @@ func TestHealthReportsTooFewMetadataVoters(t *testing.T) {
 		{3, []raftcore.NodeID{1, 2, 3}, 0, 0},
 	} {
 		if reasons, notes := newTestClusterView(c.nodes, c.votes).metadataVoterFindings(); len(reasons) != c.reasons || len(notes) != c.notes {
-			t.Errorf("%d nodes, votes on %v: %v, and notes %v", c.nodes, c.votes, reasons, notes)
+			t.Errorf("metadataVoterFindings(%d nodes, voters %v) = %v, %v, want %d problems and %d notes", c.nodes, c.votes, reasons, notes, c.reasons, c.notes)
 		}
 	}
 	drained := newTestClusterView(3, []raftcore.NodeID{1})
 	drained.nodes[2].State = metav1.NodeState_NODE_STATE_DRAINING
 	if reasons, _ := drained.metadataVoterFindings(); !strings.HasPrefix(reasons[0].GetTry(), "cancel the drain: mrctl node drain 3 --cancel") {
-		t.Errorf("%v", reasons)
+		t.Errorf("metadataVoterFindings() with node 3 draining = %v, want advice to cancel the drain", reasons)
 	}
 }

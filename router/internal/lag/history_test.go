@@ -62,7 +62,7 @@ func TestHistoryDiagnosesLagCause(t *testing.T) {
 	} {
 		v := test.consumerScenario.diagnoseAfter(test.after)
 		if v.cause != test.cause || test.soon != 0 && v.catchUpTime.Round(time.Second) != test.soon {
-			t.Errorf("%s: %v, caught up in %v, want %v and %v", name, v.cause, v.catchUpTime, test.cause, test.soon)
+			t.Errorf("%s: diagnosed lag cause = %v with catch-up time %v, want %v and %v (0s: any)", name, v.cause, v.catchUpTime, test.cause, test.soon)
 		}
 	}
 }
@@ -73,6 +73,6 @@ func TestHistoryIsBounded(t *testing.T) {
 		h.add(lagSample{sinceTrackerStart: time.Duration(i)})
 	}
 	if n := len(h.samples); n != historySamplesMax || h.samples[n-1].sinceTrackerStart != 10*historySamplesMax-1 {
-		t.Errorf("%d points, the last %v", n, h.samples[n-1])
+		t.Errorf("overfilled lag history has %d samples ending in %v, want %d ending in the newest", n, h.samples[n-1], historySamplesMax)
 	}
 }

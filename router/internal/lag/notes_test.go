@@ -50,11 +50,11 @@ func TestHealthNotesExplainLagOncePerMember(t *testing.T) {
 		notes[0].What != "consumer group billing is 2m behind on topic orders: member m1 is too slow" ||
 		notes[0].Why != "the lag is 14 records on partitions 0, 2, and at the current rate the consumer will catch up in 3h0m" ||
 		!strings.Contains(notes[0].Try, "biller on 10.0.0.7") {
-		t.Errorf("%q", notes)
+		t.Errorf("lag notes = %q, want one for slow member m1 (2m, 14 records on partitions 0, 2), then one for no consumer (2d2h)", notes)
 	}
 	for cause, want := range map[multiraftv1.LagCause]string{causeNotFetching: "restart that consumer", causeNotCommitting: "enable.auto.commit"} {
 		if notes := of(laggingPosition(0, cause, time.Minute, 0, 0)); len(notes) != 1 || !strings.Contains(notes[0].Try, want) || !strings.Contains(notes[0].What, "member m1") {
-			t.Errorf("%v: %q", cause, notes)
+			t.Errorf("lag notes for %v = %q, want one for member m1 with advice containing %q", cause, notes, want)
 		}
 	}
 	var many []*multiraftv1.ConsumerPosition
@@ -62,7 +62,7 @@ func TestHealthNotesExplainLagOncePerMember(t *testing.T) {
 		many = append(many, laggingPosition(p, causeSlow, time.Minute, 0, 0))
 	}
 	if notes := of(many...); !strings.Contains(notes[0].Why, "partitions 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more") || !strings.Contains(notes[0].Why, "will not catch up") {
-		t.Errorf("%q", notes)
+		t.Errorf("lag notes for 12 slow partitions = %q, want 10 listed, \"and 2 more\" and \"will not catch up\"", notes)
 	}
 }
 
@@ -84,11 +84,11 @@ func TestHealthNotesReportOnlyActionableLag(t *testing.T) {
 		w.storeMeasurements([]*multiraftv1.DescribeConsumerGroupResponse{newTestConsumerGroup(test.p)}, nil, 0)
 		notes, more := w.HealthNotes()
 		if (len(notes) == 1) != test.worth || more != 0 {
-			t.Errorf("%s: %q", name, notes)
+			t.Errorf("%s: HealthNotes() = %q, %d omitted, want none omitted and one note: %v", name, notes, more, test.worth)
 		}
 		nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {ConsumerNotes: notes}}
 		if notes := health.MergeConsumerLagNotes(nodes, answers); (len(notes) == 1) != test.worth {
-			t.Errorf("%s: health reports %q", name, notes)
+			t.Errorf("%s: MergeConsumerLagNotes() = %q, want one note: %v", name, notes, test.worth)
 		}
 	}
 }
@@ -102,12 +102,12 @@ func TestOmittedLagNotesAreCounted(t *testing.T) {
 	w.storeMeasurements(append(groups, newTestConsumerGroup(laggingPosition(0, causeNotFetching, 20*time.Minute, 0, 0))), nil, 0)
 	notes, more := w.HealthNotes()
 	if len(notes) != health.FindingsPerKindMax || more != 51-health.FindingsPerKindMax || !strings.Contains(notes[0].What, "is not fetching") {
-		t.Errorf("%d and %d more, the first %v", len(notes), more, notes[0])
+		t.Errorf("HealthNotes() = %d notes and %d omitted, first %v, want %d of 51 notes, \"is not fetching\" first", len(notes), more, notes[0], health.FindingsPerKindMax)
 	}
 	answer := &multiraftv1.NodeStatusResponse{ConsumerNotes: notes, ConsumerNotesMore: uint32(more)}
 	nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: answer, 2: answer}
 	if all := health.MergeConsumerLagNotes(nodes, answers); len(all) != health.FindingsPerKindMax+1 || all[health.FindingsPerKindMax].What != "82 more like this" {
-		t.Errorf("%d, the last %v", len(all), all[len(all)-1])
+		t.Errorf("MergeConsumerLagNotes() = %d notes ending in %v, want %d ending in \"82 more like this\"", len(all), all[len(all)-1], health.FindingsPerKindMax+1)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestSlowMemberIsNotReportedAsStalled(t *testing.T) {
 		causes = append(causes, st.Position.GetCause())
 	}
 	if !slices.Equal(causes, []multiraftv1.LagCause{causeSlow, causeSlow, causeSlow, causeNotFetching, causeNoMember, causeSlow, 0}) || all[0].Position.GetCatchesUpMs() != time.Minute.Milliseconds() {
-		t.Errorf("%v", causes)
+		t.Errorf("causes after propagateSlowConsumerCause() = %v, want SLOW for partitions 0 (catching up in 1m), 1, 2 and 5, others unchanged", causes)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestRecentCommitImpliesActiveConsumer(t *testing.T) {
 	} {
 		st := &Measurement{groupState: test.state, Position: laggingPosition(0, 0, test.age, 0, test.committed), leaderRespondedAtMillis: now.UnixMilli()}
 		if st.hasNoConsumer(defaultMeasurementInterval) != test.left {
-			t.Errorf("%s: %v", name, !test.left)
+			t.Errorf("%s: hasNoConsumer() = %v, want %v", name, !test.left, test.left)
 		}
 	}
 }
@@ -153,12 +153,12 @@ func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 	old.Lag, other.Topic = &more, "another"
 	got := lagByTopic(newTestConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
 	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, causeSlow}) {
-		t.Errorf("%+v", got)
+		t.Errorf("lagByTopic() = %+v, want only group billing on topic orders: 100 records, 2h, slow", got)
 	}
 	alone := newTestConsumerGroup(other)
 	alone.Members = nil
 	if got := lagByTopic(alone); len(got) != 1 || got[0].Age != 48*time.Hour {
-		t.Errorf("a group without members: %+v", got)
+		t.Errorf("lagByTopic(group without members) = %+v, want one entry with age 48h", got)
 	}
 }
 
@@ -175,14 +175,14 @@ func TestMemberChurnReportedUntilGroupIsStable(t *testing.T) {
 	}
 	for i, member := range []string{"a", "a", "", "b", "c"} {
 		if p := measure(member, 200*time.Second-time.Duration(i)*20*time.Second); p.GetCause() != 0 {
-			t.Errorf("look %d: %v", i, p)
+			t.Errorf("position at measurement %d = %v, want no lag cause yet", i, p)
 		}
 	}
 	if p := measure("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
-		t.Errorf("the third one in two minutes: %v", p)
+		t.Errorf("position after three members in two minutes = %v, want cause UNSETTLED", p)
 	}
 	if p := measure("c", 50*time.Second); p.GetCause() != causeNotCommitting {
-		t.Errorf("it has stayed for a minute: %v", p)
+		t.Errorf("position after a minute with the same member = %v, want cause NOT_COMMITTING", p)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestHealthNotesQuoteGroupInCommand(t *testing.T) {
 		_, command, _ := strings.Cut(notes[0].Try, "needed: ")
 		out, err := exec.CommandContext(t.Context(), "sh", "-c", `mrctl() { printf '<%s>' "$@"; }; `+command).CombinedOutput()
 		if err != nil || string(out) != "<consumer><delete>"+wantArgs || strings.ContainsAny(notes[0].What+notes[0].Try, "\n\x1b") {
-			t.Errorf("group %q: sh reads %q as %q: %v", group, notes[0], out, err)
+			t.Errorf("group %q: sh parsed the command in %q as %q, %v, want %q and no control characters in the note", group, notes[0], out, err, "<consumer><delete>"+wantArgs)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	ts.recordFetch(tracer, f.recordFetch(late, nil, 12, stored), stored)
 	ts.recordFetch(tracer, f.recordFetch(late, nil, 20, stored), stored)
 	if len(tracer.spans) > 0 {
-		t.Fatalf("%q emitted before any complete fetch", tracer.spanNames())
+		t.Fatalf("spans before any complete fetch = %q, want none", tracer.spanNames())
 	}
 	got, done := stored.Add(time.Second), stored.Add(3*time.Second).Truncate(time.Millisecond)
 	// A commit before any fetch, as in a manual offset reset, must emit no span.
@@ -51,14 +51,14 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 		ts.recordCommit(tracer, q)
 	}
 	if want := []string{trace.SpanFetch, trace.SpanConsume, trace.SpanConsume}; !slices.Equal(tracer.spanNames(), want) {
-		t.Fatalf("%q, want %q", tracer.spanNames(), want)
+		t.Fatalf("spans after a fetch and commits by two groups = %q, want %q", tracer.spanNames(), want)
 	}
 	fetch, consume := tracer.spans[0], tracer.spans[1]
 	if fetch.Parent != appended.Context.SpanID || !fetch.Began.Equal(stored) || !fetch.Over.Equal(got) {
-		t.Errorf("%+v", fetch)
+		t.Errorf("fetch span = %+v, want a child of the append span from %v to %v", fetch, stored, got)
 	}
 	if consume.Parent != fetch.Context.SpanID || !consume.Began.Equal(got) || !consume.Over.Equal(done) || consume.Attrs[0].Text != "billing" {
-		t.Errorf("%+v", consume)
+		t.Errorf("consume span = %+v, want a child of the fetch span for group billing from %v to %v", consume, got, done)
 	}
 }
 
@@ -73,10 +73,10 @@ func TestTracedAppendsAreBoundedAndExpire(t *testing.T) {
 		ts.add(&trace.Span{}, &multiraftv1.Receipt{FirstOffset: int64(i), Count: 1}, now)
 	}
 	if len(ts.appends) != tracedAppendsMax || ts.appends[0].firstOffset != 2*tracedAppendsMax {
-		t.Errorf("%d are remembered, from offset %d on", len(ts.appends), ts.appends[0].firstOffset)
+		t.Errorf("after exceeding the limit, %d traced appends are kept from offset %d, want %d from offset %d", len(ts.appends), ts.appends[0].firstOffset, tracedAppendsMax, 2*tracedAppendsMax)
 	}
 	ts.add(&trace.Span{}, &multiraftv1.Receipt{Count: 1}, now.Add(2*tracedAppendTTL))
 	if len(ts.appends) != 1 {
-		t.Errorf("%d are remembered for ever", len(ts.appends))
+		t.Errorf("add() after the TTL left %d traced appends, want 1", len(ts.appends))
 	}
 }

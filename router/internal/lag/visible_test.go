@@ -18,7 +18,7 @@ func TestSkippableRangeKeepsHighestOffsets(t *testing.T) {
 		{31, 32, 31, 35},
 	} {
 		if r.add(step.from, step.to); r.advancePastRange(step.skipFrom) != step.want {
-			t.Errorf("%+v: got offset %d", step, r.advancePastRange(step.skipFrom))
+			t.Errorf("after add(%d, %d), advancePastRange(%d) = %d, want %d", step.from, step.to, step.skipFrom, r.advancePastRange(step.skipFrom), step.want)
 		}
 	}
 }

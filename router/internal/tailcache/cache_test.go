@@ -37,7 +37,7 @@ func TestCacheHitEqualsReadFromStore(t *testing.T) {
 	c, key := new(Cache), Key{RaftGroup: 7}
 	c.Put(key, 12, readToEnd(t, 12, 1))
 	if _, ok := c.Get(key, 12, slotBytesMax); ok {
-		t.Error("the first read was cached")
+		t.Error("Get() after a single Put() hit, want a miss")
 	}
 	// Of these three reads, the cache must keep the one that starts earliest, at offset 11.
 	for _, from := range []raftcore.Offset{14, 11, 13} {
@@ -48,9 +48,9 @@ func TestCacheHitEqualsReadFromStore(t *testing.T) {
 	for from := raftcore.Offset(10); from <= 17; from++ {
 		got, ok := c.Get(key, from, slotBytesMax)
 		if want := 11 <= from && from < 16; ok != want {
-			t.Errorf("offset %d: hit %v, want %v", from, ok, want)
+			t.Errorf("Get(offset %d) hit = %v, want %v", from, ok, want)
 		} else if ok && !reflect.DeepEqual(got, readToEnd(t, from, 1)) {
-			t.Errorf("offset %d: got %+v, want %+v", from, got, readToEnd(t, from, 1))
+			t.Errorf("Get(offset %d) = %+v, want %+v", from, got, readToEnd(t, from, 1))
 		} else if ok {
 			// Overwriting the result must not affect later hits.
 			clear(got.Batches[len(got.Batches)-1])
@@ -63,18 +63,18 @@ func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
 	putTwice(c, key, 10, chunk)
 	for _, other := range []Key{{RaftGroup: 7 + slotCount}, {RaftGroup: 7, CommittedOnly: true}, {RaftGroup: 7, WithMarkers: true}, {RaftGroup: 7, WithAppendTimes: true}} {
 		if _, ok := c.Get(other, 10, slotBytesMax); ok {
-			t.Errorf("hit for %+v", other)
+			t.Errorf("Get(%+v) hit another key's entry, want a miss", other)
 		}
 	}
 	_, atLimit := c.Get(key, 10, totalBytes(chunk.Batches))
 	_, overLimit := c.Get(key, 10, totalBytes(chunk.Batches)-1)
 	if !atLimit || overLimit {
-		t.Errorf("hit at the byte limit %v, and over it %v", atLimit, overLimit)
+		t.Errorf("Get() hit = %v at the byte limit and %v over it, want true and false", atLimit, overLimit)
 	}
 	sameSlot := Key{RaftGroup: 7 + slotCount}
 	c.Put(sameSlot, 10, chunk)
 	if _, ok := c.Get(sameSlot, 10, slotBytesMax); ok {
-		t.Error("a group received the records of the slot's previous group")
+		t.Error("Get() hit after a group's first Put() into another group's slot, want a miss")
 	}
 }
 
@@ -93,7 +93,7 @@ func TestCacheKeepsOnlySmallTailReads(t *testing.T) {
 		c := new(Cache)
 		putTwice(c, tc.key, 10, tc.chunk)
 		if _, ok := c.Get(tc.key, 10, 2*slotBytesMax); ok != tc.cached {
-			t.Errorf("%s: hit %v, want %v", name, ok, tc.cached)
+			t.Errorf("%s: Get() hit = %v, want %v", name, ok, tc.cached)
 		}
 	}
 }
