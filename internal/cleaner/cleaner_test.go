@@ -64,7 +64,7 @@ func TestCleanerLimitsWriteRate(t *testing.T) {
 	for seconds := uint64(1); seconds <= 10*commandBytesMax/bytesPerSecond+1; seconds++ {
 		f.applyProposals()
 		if written := f.counters.BytesWritten.Load(); written > seconds*bytesPerSecond+commandBytesMax {
-			t.Fatalf("wrote %d bytes in %d s at %d bytes per second", written, seconds, bytesPerSecond)
+			t.Fatalf("cleaner wrote %d bytes in %d s, want at most %d bytes per second plus one command", written, seconds, bytesPerSecond)
 		}
 		f.advanceSeconds(1)
 	}
@@ -179,7 +179,7 @@ func TestCleanerContinuesAfterReadError(t *testing.T) {
 		f.wantJobFinished(inPass, nowMillis+1000+retryDelayMillis)
 		f.wantJobFinished(inPlanning, nowMillis+retryDelayMillis)
 		if reported := len(f.corruptions) == 2; reported != errors.Is(err, store.ErrDamaged) {
-			t.Errorf("%v: %d reports of corruption", err, len(f.corruptions))
+			t.Errorf("read error %q caused %d corruption reports, want 2 if and only if it is ErrDamaged", err, len(f.corruptions))
 		}
 		f.viewErr = nil
 		f.deliver(f.newJob(2, ""))

@@ -133,7 +133,7 @@ func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob 
 		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Key: []byte{key}, Value: make([]byte, valueBytes)}})
 		testkit.Must(f.t, err)
 		if v := f.appendAndApplyEntry(g, batch); v != raftcore.Accepted {
-			f.t.Fatalf("an append got the verdict %v", v)
+			f.t.Fatalf("append to group %d = %v, want Accepted", g, v)
 		}
 	}
 	return &actors.CompactionJob{Group: g, NowMillis: nowMillis, Policy: compaction.Policy{Enabled: true, MaxLagMillis: math.MaxInt64}}
@@ -188,14 +188,14 @@ func (f *fixture) runAllCompactions() (groups []raftcore.GroupID) {
 func (f *fixture) wantJobFinished(job *actors.CompactionJob, wantRecheckAtMillis int64) {
 	f.t.Helper()
 	if at, finished := job.Result(); !finished || at != wantRecheckAtMillis {
-		f.t.Errorf("group %d: finished is %v with a recheck at %d, want a recheck at %d", job.Group, finished, at, wantRecheckAtMillis)
+		f.t.Errorf("group %d: job.Result() = recheck at %d, finished %v, want %d, true", job.Group, at, finished, wantRecheckAtMillis)
 	}
 }
 
 func (f *fixture) wantCompactionCounts(passes, failures uint64) {
 	f.t.Helper()
 	if p, n := f.counters.Passes.Load(), f.counters.Failures.Load(); p != passes || n != failures {
-		f.t.Errorf("%d passes and %d failures, want %d and %d", p, n, passes, failures)
+		f.t.Errorf("cleaner counted %d compaction passes and %d failures, want %d and %d", p, n, passes, failures)
 	}
 }
 

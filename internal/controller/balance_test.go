@@ -22,7 +22,7 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	r.blockReplicaMoves = true
 	r.tick(600)
 	if r.countLoggedActions("target") < 2 {
-		t.Fatalf("no automatic move has started: %v", r.controllerActionLog)
+		t.Fatalf("controller actions after adding node 4 = %v, want an automatic replica move", r.controllerActionLog)
 	}
 	takeLeadersFromNode3 := func() {
 		for i, id := range groups {
@@ -36,17 +36,17 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	// Node 3 must get only a quarter of the leaders, although nodes 1 and 2 then still have too
 	// many. Another quarter is reserved for node 4, which is still receiving its replicas.
 	if got := r.countLoggedActions("transfer"); got != len(groups)/4 {
-		t.Errorf("got %d transfers, want %d: %v", got, len(groups)/4, r.controllerActionLog)
+		t.Errorf("leader transfers during automatic moves = %d, want %d; actions: %v", got, len(groups)/4, r.controllerActionLog)
 	}
 	for _, m := range r.healthFindings.Rebalancing.Load().Planned {
 		if m.From == 3 && r.countLoggedActions(fmt.Sprintf("transfer %d ", m.Group)) > 0 {
-			t.Errorf("node 3 became the leader of group %d, which is about to leave it", m.Group)
+			t.Errorf("leadership of group %d, which is planned to leave node 3, was transferred, want no transfer", m.Group)
 		}
 	}
 
 	r.moveReplicas(groups[0], 4, 2, 1)
 	takeLeadersFromNode3()
 	if r.countLoggedActions("transfer") > 0 {
-		t.Errorf("leaders were moved during an operator's move: %v", r.controllerActionLog)
+		t.Errorf("controller actions during an operator's move = %v, want no leader transfers", r.controllerActionLog)
 	}
 }

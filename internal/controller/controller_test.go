@@ -19,16 +19,16 @@ func TestControllerWaitsForLeadershipAndWarmup(t *testing.T) {
 	r.drainNode(1)
 	r.tick(100)
 	if len(r.controllerActionLog) != 0 {
-		t.Fatalf("a follower's controller acts: %v", r.controllerActionLog)
+		t.Fatalf("controller actions on a metadata follower = %v, want none", r.controllerActionLog)
 	}
 	r.isMetadataLeader = true
 	r.tick(warmupElectionTimeouts*testElectionTicks - 1)
 	if len(r.controllerActionLog) != 0 {
-		t.Fatalf("it acts before it has looked around: %v", r.controllerActionLog)
+		t.Fatalf("controller actions during warmup = %v, want none", r.controllerActionLog)
 	}
 	r.tick(20)
 	if r.countLoggedActions("target 1 [1 2 3]") != 1 {
-		t.Fatalf("the voters of the metadata group are not recorded: %v", r.controllerActionLog)
+		t.Fatalf("controller actions after warmup = %v, want metadata voters [1 2 3] recorded once", r.controllerActionLog)
 	}
 	r.tick(200)
 	r.wantReplicasOn(2, 2, 3, 4)
@@ -38,7 +38,7 @@ func TestControllerWaitsForLeadershipAndWarmup(t *testing.T) {
 	r.drainNode(2)
 	r.tick(200)
 	if len(r.controllerActionLog) != 0 {
-		t.Fatalf("controller acted after losing leadership: %v", r.controllerActionLog)
+		t.Fatalf("controller actions after losing leadership = %v, want none", r.controllerActionLog)
 	}
 }
 
@@ -50,22 +50,22 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 	r.tick(400)
 	for _, g := range groups {
 		if on, atRest := r.replicaNodesOf(g); slices.Contains(on, 1) || !atRest || r.groups[g].leader == 1 {
-			t.Errorf("group %d is on %v, at rest: %v, led by %d", g, on, atRest, r.groups[g].leader)
+			t.Errorf("after draining node 1, group %d is on %v (stable: %v) with leader %d, want it stable and off node 1", g, on, atRest, r.groups[g].leader)
 		}
 	}
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{2, 3, 4}) {
-		t.Errorf("voters %v", r.metadataVoters)
+		t.Errorf("metadata voters after draining node 1 = %v, want [2 3 4]", r.metadataVoters)
 	}
 	first := func(what string) int {
 		return slices.IndexFunc(r.controllerActionLog, func(l string) bool { return strings.HasPrefix(l, what) })
 	}
 	for _, g := range groups {
 		if asked, moved := first(fmt.Sprintf("transfer %d from 1", g)), first(fmt.Sprintf("target %d ", g)); asked >= 0 && moved >= 0 && asked > moved {
-			t.Errorf("group %d: its replica moved before its leader: %v", g, r.controllerActionLog)
+			t.Errorf("drain moved the replica of group %d before its leadership, want the leader transfer first; actions: %v", g, r.controllerActionLog)
 		}
 	}
 	if f := r.healthFindings.Load(); len(f) != 0 {
-		t.Errorf("findings %v", f)
+		t.Errorf("health findings after the drain = %v, want none", f)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestPlanLimitsConcurrentMoves(t *testing.T) {
 		return true
 	})
 	if open != concurrentMovesMax {
-		t.Fatalf("%d targets are open, want %d", open, concurrentMovesMax)
+		t.Fatalf("drain started %d concurrent replica moves, want %d", open, concurrentMovesMax)
 	}
 }
 
@@ -96,15 +96,15 @@ func TestDrainWithoutSpareNodeIsReported(t *testing.T) {
 	r.tick(100)
 	f := r.healthFindings.Load()
 	if len(f) != 1 || !strings.Contains(f[0].What, "2 replicas cannot be moved off node 3") || !strings.Contains(f[0].Try, "--join node1:1") || !strings.Contains(f[0].Try, "mrctl node drain 3 --cancel") {
-		t.Fatalf("%+v", f)
+		t.Fatalf("health findings for a drain without a spare node = %+v, want one for 2 replicas on node 3, advising --join or --cancel", f)
 	}
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 3}) {
-		t.Fatalf("voters %v: it costs a vote all the same", r.metadataVoters)
+		t.Fatalf("metadata voters after a drain without a spare node = %v, want [1 2 3]", r.metadataVoters)
 	}
 	r.drainNode(2)
 	r.tick(100)
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 3}) {
-		t.Fatalf("voters %v after another one", r.metadataVoters)
+		t.Fatalf("metadata voters after a second drain without a spare node = %v, want [1 2 3]", r.metadataVoters)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestDrainProceedsIfLeaderTransferFails(t *testing.T) {
 	r.tick(200)
 	r.wantReplicasOn(2, 2, 3, 4)
 	if r.countLoggedActions("transfer 2 from 1") < 2 {
-		t.Fatalf("%v", r.controllerActionLog)
+		t.Fatalf("controller actions with failing leader transfers = %v, want at least 2 transfer attempts for group 2", r.controllerActionLog)
 	}
 }
 
@@ -136,16 +136,16 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 	r.tick(100)
 	for g := range r.groups {
 		if on, atRest := r.replicaNodesOf(g); slices.Contains(on, 2) || !atRest {
-			t.Errorf("group %d is on %v", g, on)
+			t.Errorf("after the replacement timeout, group %d is on %v (stable: %v), want it stable and off dead node 2", g, on, atRest)
 		}
 	}
 	if slices.Contains(r.metadataVoters, 2) || len(r.metadataVoters) != 3 {
-		t.Errorf("voters %v", r.metadataVoters)
+		t.Errorf("metadata voters after the replacement timeout = %v, want 3 voters without dead node 2", r.metadataVoters)
 	}
 	// The cluster metadata must still list the dead node's two old replicas, so that the node
 	// deletes them if it ever returns.
 	if got := len(r.metadataStateMachine.State().Removals(2)); got != 2 {
-		t.Errorf("%d removals", got)
+		t.Errorf("pending replica removals on the dead node = %d, want 2", got)
 	}
 }
 
@@ -181,7 +181,7 @@ func TestReplaceRemovedNodeImmediately(t *testing.T) {
 	r.tick(40)
 	r.wantReplicasOn(2, 1, 2, 4)
 	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 4}) {
-		t.Fatalf("voters %v", r.metadataVoters)
+		t.Fatalf("metadata voters after removing node 3 = %v, want [1 2 4]", r.metadataVoters)
 	}
 }
 
@@ -222,7 +222,7 @@ func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
 		t.Helper()
 		r.tick(40)
 		if r.countLoggedActions("settled") != 0 {
-			t.Fatalf("settled %s", why)
+			t.Fatalf("move was completed %s, want it still in progress", why)
 		}
 	}
 	wantOpen("where it was")
@@ -252,7 +252,7 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	}
 	r.tick(60)
 	if r.countLoggedActions("settled") != 0 {
-		t.Fatal("settled by a deposed leader")
+		t.Fatal("a deposed leader's report completed the move, want the report ignored")
 	}
 }
 
@@ -264,7 +264,7 @@ func TestLeaderBalancingAvoidsUnhealthyNodes(t *testing.T) {
 	}
 	r.tick(95)
 	if r.countLoggedActions("transfer") != 0 {
-		t.Fatalf("it moves leaders before it has listened for a minute: %v", r.controllerActionLog)
+		t.Fatalf("controller actions in its first minute = %v, want no leader transfers", r.controllerActionLog)
 	}
 	r.tick(60)
 	count := map[raftcore.NodeID]int{}
@@ -272,12 +272,12 @@ func TestLeaderBalancingAvoidsUnhealthyNodes(t *testing.T) {
 		count[r.groups[g].leader]++
 	}
 	if count[1] != 4 || count[2] != 4 || count[3] != 4 {
-		t.Fatalf("leaders: %v after %v", count, r.controllerActionLog)
+		t.Fatalf("leaders per node after balancing = %v, want 4 each; actions: %v", count, r.controllerActionLog)
 	}
 	moves := len(r.controllerActionLog)
 	r.tick(300)
 	if len(r.controllerActionLog) != moves {
-		t.Fatalf("controller acted on a balanced cluster: %v", r.controllerActionLog[moves:])
+		t.Fatalf("controller actions on a balanced cluster = %v, want none", r.controllerActionLog[moves:])
 	}
 	// Node 2 is shutting down and has transferred its leaderships. The balancer must not move any
 	// back.
@@ -289,18 +289,18 @@ func TestLeaderBalancingAvoidsUnhealthyNodes(t *testing.T) {
 	}
 	r.tick(150)
 	if len(r.controllerActionLog) != moves {
-		t.Fatalf("leadership is given back to a node that is about to stop: %v", r.controllerActionLog[moves:])
+		t.Fatalf("controller actions while node 2 is stopping = %v, want none", r.controllerActionLog[moves:])
 	}
 	r.stoppingNodes, r.possiblyDownNodes = nil, []raftcore.NodeID{2}
 	r.tick(150)
 	if len(r.controllerActionLog) != moves {
-		t.Fatalf("leadership is given to a node that may be down, or is just back: %v", r.controllerActionLog[moves:])
+		t.Fatalf("controller actions while node 2 may be down = %v, want none", r.controllerActionLog[moves:])
 	}
 	r.possiblyDownNodes = nil
 	r.nodeReportMutators[2] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(150)
 	if len(r.controllerActionLog) != moves {
-		t.Fatalf("leadership is given back to a node whose disk is full: %v", r.controllerActionLog[moves:])
+		t.Fatalf("controller actions while node 2's disk is full = %v, want none", r.controllerActionLog[moves:])
 	}
 }
 
@@ -320,11 +320,11 @@ func TestLeaderBalancingRespectsCooldown(t *testing.T) {
 		moveAllLeadersToNode3()
 	}
 	if r.countLoggedActions("transfer") == 0 {
-		t.Fatal("the balancer moved no leader")
+		t.Fatal("balancer made no transfer with all leaders on node 3, want at least one")
 	}
 	for _, g := range groups {
 		if n := r.countLoggedActions(fmt.Sprintf("transfer %d ", g)); n > 1 {
-			t.Errorf("the leader of Raft group %d moved %d times within a minute", g, n)
+			t.Errorf("leader of Raft group %d moved %d times within a minute, want at most once", g, n)
 		}
 	}
 }
@@ -348,7 +348,7 @@ func TestLeaderBalancingCountsPendingTransfers(t *testing.T) {
 		count[g.leader]++
 	}
 	if count[1] != 8 || count[2] != 8 || count[3] != 8 || r.countLoggedActions("transfer") != 16 {
-		t.Errorf("leaders: %v after %d moves, and 16 make them even", count, r.countLoggedActions("transfer"))
+		t.Errorf("leaders per node = %v after %d delayed transfers, want 8 each after 16", count, r.countLoggedActions("transfer"))
 	}
 }
 
@@ -358,13 +358,13 @@ func TestHealthCheckWarnsOfPersistentLag(t *testing.T) {
 	r.groups[2].laggingReplicas = []uint64{2}
 	r.tick(30)
 	if f := r.healthFindings.Load(); len(f) != 0 {
-		t.Fatalf("too early: %v", f)
+		t.Fatalf("health findings after brief replica lag = %v, want none", f)
 	}
 	r.tick(55)
 	r.groups[2].laggingReplicas = []uint64{2, 3} // replica 3 lags only briefly
 	r.tick(5)
 	if f := r.healthFindings.Load(); len(f) != 1 || !strings.Contains(f[0].What, "group 2 on node 2 lags behind") {
-		t.Fatalf("%v", f)
+		t.Fatalf("health findings after persistent replica lag = %v, want only one, for group 2 on node 2", f)
 	}
 	// The lag of a failed replica is not reported, because its failure is reported separately.
 	r.nodeReportMutators[2] = func(rep *raftv1.NodeReport) {
@@ -372,13 +372,13 @@ func TestHealthCheckWarnsOfPersistentLag(t *testing.T) {
 	}
 	r.tick(10)
 	if f := r.healthFindings.Load(); len(f) != 0 {
-		t.Fatalf("%v", f)
+		t.Fatalf("health findings for a lagging replica that has failed = %v, want none", f)
 	}
 	delete(r.nodeReportMutators, 2)
 	r.ticksSinceLastMessage[2] = 20 // the lag of a dead node is not reported
 	r.tick(10)
 	if f := r.healthFindings.Load(); len(f) != 0 {
-		t.Fatalf("%v", f)
+		t.Fatalf("health findings for a lagging replica on a dead node = %v, want none", f)
 	}
 }
 
@@ -390,7 +390,7 @@ func TestHealthCheckIgnoresLagOfRemovedNode(t *testing.T) {
 	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}}})
 	r.tick(100)
 	if f := r.healthFindings.Load(); len(f) != 1 || !strings.Contains(f[0].What, "cannot be moved off node 2") {
-		t.Fatalf("%v", f)
+		t.Fatalf("health findings for a lagging replica on a removed node = %v, want only \"cannot be moved off node 2\"", f)
 	}
 }
 
@@ -405,14 +405,14 @@ func TestVoterRemovalWaitsForRestartingNode(t *testing.T) {
 			r.ticksSinceLastMessage[4] = 1
 			r.tick(50)
 			if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 3}) {
-				t.Fatalf("%v while node 4 may come back; %v", r.metadataVoters, r.controllerActionLog)
+				t.Fatalf("metadata voters while spare node 4 may be restarting = %v, want [1 2 3]; actions: %v", r.metadataVoters, r.controllerActionLog)
 			}
 			if c.comes {
 				delete(r.ticksSinceLastMessage, 4)
 			}
 			r.tick(100)
 			if got := slices.Sorted(slices.Values(r.metadataVoters)); !slices.Equal(got, c.want) {
-				t.Errorf("%v, want %v; %v", got, c.want, r.controllerActionLog)
+				t.Errorf("metadata voters after draining node 2 = %v, want %v; actions: %v", got, c.want, r.controllerActionLog)
 			}
 		})
 	}
@@ -458,7 +458,7 @@ func TestMetadataVoterSelection(t *testing.T) {
 			r.blockReplicaMoves = false
 			r.tick(100)
 			if got := slices.Sorted(slices.Values(r.metadataVoters)); !slices.Equal(got, c.want) {
-				t.Fatalf("%v, want %v; %v", got, c.want, r.controllerActionLog)
+				t.Fatalf("selected metadata voters = %v, want %v; actions: %v", got, c.want, r.controllerActionLog)
 			}
 		})
 	}
@@ -480,11 +480,11 @@ func TestLeaderBalancingPrefersNodesWithKafka(t *testing.T) {
 		count[r.groups[g].leader]++
 	}
 	if count[1] != 6 || count[2] != 6 {
-		t.Fatalf("leaders: %v after %v", count, r.controllerActionLog)
+		t.Fatalf("leaders per node after balancing = %v, want 6 each on nodes 1 and 2, which have Kafka listeners; actions: %v", count, r.controllerActionLog)
 	}
 	moves := len(r.controllerActionLog)
 	r.tick(300)
 	if len(r.controllerActionLog) != moves {
-		t.Errorf("controller acted with nothing left to move: %v", r.controllerActionLog[moves:])
+		t.Errorf("controller actions after balancing finished = %v, want none", r.controllerActionLog[moves:])
 	}
 }

@@ -167,7 +167,7 @@ func (r *testCluster) createTopic(name string, partitions, replicas uint32) []ra
 		Name: name, Partitions: partitions, Replicas: replicas, RequestId: fmt.Appendf(nil, "%016s", name)}}})
 	topic, ok := out.Value.(*metav1.Topic)
 	if !ok {
-		r.t.Fatal(out.Value)
+		r.t.Fatalf("CreateTopic(%q) = %v, want a topic", name, out.Value)
 	}
 	var ids []raftcore.GroupID
 	for _, p := range topic.GetPartitions() {
@@ -250,14 +250,14 @@ func (r *testCluster) setReplicationFactor(topic uint64, replicas uint32) {
 	r.t.Helper()
 	r.clusterVersion = raftcore.Version3
 	if out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}}); out.Verdict != raftcore.Accepted {
-		r.t.Fatal(out)
+		r.t.Fatalf("AlterTopic(replication factor %d) = %v, want Accepted", replicas, out)
 	}
 }
 
 func (r *testCluster) moveReplicas(g raftcore.GroupID, nodes ...uint64) {
 	r.t.Helper()
 	if out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}}); out.Verdict != raftcore.Accepted {
-		r.t.Fatal(out)
+		r.t.Fatalf("SetTarget(group %d, nodes %v) = %v, want Accepted", g, nodes, out)
 	}
 }
 
@@ -277,7 +277,7 @@ func (r *testCluster) confirmReplicaDeletions() {
 func (r *testCluster) replicaNodesOf(g raftcore.GroupID) (nodes []raftcore.NodeID, stable bool) {
 	group, ok := r.metadataStateMachine.State().Group(g)
 	if !ok {
-		r.t.Fatalf("group %d is gone", g)
+		r.t.Fatalf("group %d is missing from the cluster metadata, want it present", g)
 	}
 	for _, m := range group.Current {
 		nodes = append(nodes, m.Node)
@@ -289,7 +289,7 @@ func (r *testCluster) replicaNodesOf(g raftcore.GroupID) (nodes []raftcore.NodeI
 func (r *testCluster) wantReplicasOn(g raftcore.GroupID, want ...raftcore.NodeID) {
 	r.t.Helper()
 	if got, atRest := r.replicaNodesOf(g); !slices.Equal(got, want) || !atRest {
-		r.t.Fatalf("group %d is on %v, at rest: %v, want %v; %s", g, got, atRest, want, strings.Join(r.controllerActionLog, "; "))
+		r.t.Fatalf("group %d is on nodes %v (stable: %v), want it stable on %v; actions: %s", g, got, atRest, want, strings.Join(r.controllerActionLog, "; "))
 	}
 }
 

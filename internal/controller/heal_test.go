@@ -30,7 +30,7 @@ func (r *testCluster) mustGetGroup(id raftcore.GroupID) metadata.Group {
 	r.t.Helper()
 	g, ok := r.metadataStateMachine.State().Group(id)
 	if !ok {
-		r.t.Fatalf("group %d is gone", id)
+		r.t.Fatalf("group %d is missing from the cluster metadata, want it present", id)
 	}
 	return g
 }
@@ -41,7 +41,7 @@ func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
 	r.tick(warmupElectionTimeouts*testElectionTicks + 10)
 	g := r.mustGetGroup(2)
 	if want := []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}, {ID: 4, Node: 3}}; !slices.Equal(g.Open.Voters, want) || g.Open.ID != 1 {
-		t.Fatalf("the target is %+v, want %v", g.Open, want)
+		t.Fatalf("move target for a corrupt replica = %+v, want target ID 1 with voters %v", g.Open, want)
 	}
 	r.blockReplicaMoves, r.groups[2].laggingReplicas = false, nil
 	r.tick(20)
@@ -51,7 +51,7 @@ func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
 	// replacement.
 	r.tick(200)
 	if g := r.mustGetGroup(2); g.Current[2].ID != 4 || g.Moving {
-		t.Errorf("%+v", g)
+		t.Errorf("group after stale corruption reports = %+v, want replacement replica 4 kept and no move", g)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestCorruptReplicaKeptIfUnsafeToReplace(t *testing.T) {
 		}
 		r.tick(200)
 		if g := r.mustGetGroup(2); g.Moving || g.Current[2].ID != 3 {
-			t.Errorf("%s: %+v", what, g)
+			t.Errorf("%s: group = %+v, want corrupt replica 3 kept and no move", what, g)
 		}
 	}
 }
@@ -89,14 +89,14 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 		report(2, 9)
 	}
 	if f := c.failedReplicas[replicaKey{2, 3}]; f.corruptFile != "x" || f.firstReportedTick != 0 {
-		t.Fatalf("%+v, while its turn may still come", c.failedReplicas)
+		t.Fatalf("failed replicas after partial reports omitting replica 3 = %+v, want its failure kept unchanged", c.failedReplicas)
 	}
 	if report(2, 9); c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
 		t.Errorf("got %+v after a full round of reports, want the failure expired", c.failedReplicas)
 	}
 	report(2, 3)
 	if report(1, 9); c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
-		t.Errorf("%+v, and the report had all", c.failedReplicas)
+		t.Errorf("failed replicas after a complete report omitting replica 3 = %+v, want its failure cleared", c.failedReplicas)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestReplaceCorruptNeedsHealthyMajority(t *testing.T) {
 		c.arrange(r)
 		r.tick(60)
 		if g := r.mustGetGroup(2); g.Moving != c.replaced {
-			t.Errorf("%s: %+v", name, g)
+			t.Errorf("%s: group with a corrupt replica = %+v, want Moving = %v", name, g, c.replaced)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 	r.reportCorruptReplica(1, false)
 	r.tick(30)
 	if g := r.mustGetGroup(2); r.groups[2].leader != 2 || g.Open.ID != 1 {
-		t.Errorf("node %d leads, the target is %+v", r.groups[2].leader, g.Open)
+		t.Errorf("after the leader reported corruption, leader = node %d and move target = %+v, want node 2 and target ID 1", r.groups[2].leader, g.Open)
 	}
 }
 
@@ -158,6 +158,6 @@ func TestCorruptLeaderTransferRetriesAreSpaced(t *testing.T) {
 	const ticks, longestTransferTicks = 90, testElectionTicks * 3 / 2
 	r.tick(ticks)
 	if requests := r.countLoggedActions("transfer 2 from 1"); requests < 2 || requests >= ticks/longestTransferTicks {
-		t.Errorf("%d requests in %d ticks", requests, ticks)
+		t.Errorf("corrupt leader received %d transfer requests in %d ticks, want at least 2 and fewer than %d", requests, ticks, ticks/longestTransferTicks)
 	}
 }

@@ -23,7 +23,7 @@ func TestNoLagWarningForLearnerOfAutomaticMove(t *testing.T) {
 		r.nodeReportMutators[1] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{4} }
 		r.tick(100)
 		if f := r.healthFindings.Load(); len(f) != want || !r.mustGetGroup(2).Moving {
-			t.Errorf("%v: findings %v, group %+v", reason, f, r.mustGetGroup(2))
+			t.Errorf("%v: with a lagging learner, health findings = %v and group = %+v, want %d findings and a move in progress", reason, f, r.mustGetGroup(2), want)
 		}
 	}
 }

@@ -42,24 +42,24 @@ func TestPurgeAfterUndeletePeriod(t *testing.T) {
 	r.clusterTime = actors.Time{Millis: 10 * day, Known: true}
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) != 3 {
-		t.Fatalf("gone though no majority of clocks agrees: %v are left", got)
+		t.Fatalf("soft-deleted topics without a majority-agreed time = %v, want all 3 kept", got)
 	}
 	r.clusterTime = actors.Time{Millis: 1000 + day, Known: true, Agreed: true}
 	r.tick(50)
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"young", "undated"}) {
-		t.Fatalf("left are %v", got)
+		t.Fatalf("soft-deleted topics after the oldest expired = %v, want [young undated]", got)
 	}
 	// Topic "undated" was deleted without a deletion time. Its undelete period therefore began
 	// later, when a majority of the nodes first agreed on the time.
 	r.clusterTime.Millis = 2*day + 999
 	r.tick(50)
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"undated"}) {
-		t.Fatalf("left are %v", got)
+		t.Fatalf("soft-deleted topics 1 ms before the last expires = %v, want [undated]", got)
 	}
 	r.clusterTime.Millis++
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) > 0 {
-		t.Fatalf("left are %v", got)
+		t.Fatalf("soft-deleted topics after all expired = %v, want none", got)
 	}
 }
 
@@ -81,19 +81,19 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 		r.softDeleteTopic(name, int64(i+1), emergencyPurgeBytes)
 	}
 	if len(there) < 3 || len(elsewhere) == 0 {
-		t.Fatalf("on node 3 are %v, elsewhere %v: this proves nothing", there, elsewhere)
+		t.Fatalf("setup: topics on node 3 = %v and elsewhere = %v, want at least 3 and 1", there, elsewhere)
 	}
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) != 8 {
-		t.Fatalf("left are %v, and no disk is full", got)
+		t.Fatalf("soft-deleted topics with no full disk = %v, want all 8 kept", got)
 	}
 	r.nodeReportMutators[full] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(50)
 	if got := r.softDeletedTopics(); len(got) != 7 || slices.Contains(got, there[0]) {
-		t.Fatalf("left are %v; the oldest on the full disk is %s", got, there[0])
+		t.Fatalf("soft-deleted topics after a disk filled = %v, want only %s, the oldest on that disk, purged", got, there[0])
 	}
 	r.tick(len(there) * actors.TicksPerMinuteDefault)
 	if got := r.softDeletedTopics(); !slices.Equal(got, elsewhere) {
-		t.Fatalf("left are %v, want %v", got, elsewhere)
+		t.Fatalf("soft-deleted topics after the disk stayed full = %v, want %v", got, elsewhere)
 	}
 }

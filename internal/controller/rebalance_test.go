@@ -33,7 +33,7 @@ func (r *testCluster) joinNodes(racks ...string) {
 	for _, rack := range racks {
 		node := &metav1.Node{StoreId: string(rune('A' + len(r.metadataStateMachine.State().Nodes()))), Rack: rack, Rules: uint32(raftcore.Version8)}
 		if out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: node}}}); out.Verdict != raftcore.Accepted {
-			r.t.Fatal(out)
+			r.t.Fatalf("JoinNode(rack %q) = %v, want Accepted", rack, out)
 		}
 	}
 }
@@ -79,12 +79,12 @@ func TestNewNodesGetReplicasAfterRebalanceDelay(t *testing.T) {
 	r.tick(testRebalanceAfterTicks - 10)
 	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
 	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || s.WaitTicks == 0 {
-		t.Errorf("while waiting, the status is %+v", s)
+		t.Errorf("rebalancing status during the delay = %+v, want 36 planned moves and nonzero WaitTicks", s)
 	}
 	r.tick(300)
 	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
 	if s := r.healthFindings.Rebalancing.Load(); r.countLoggedActions("settled") != 36 || s.CompletedMoves != 36 || len(s.Planned)+len(s.Running) > 0 {
-		t.Errorf("after %d moves, the status is %+v", r.countLoggedActions("settled"), s)
+		t.Errorf("rebalancing completed %d moves with status %+v, want 36 completed and none planned or running", r.countLoggedActions("settled"), s)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestNodeChangeResetsRebalanceDelay(t *testing.T) {
 		clear(r.ticksSinceLastMessage)
 		r.tick(testRebalanceAfterTicks - 10)
 		if got := r.replicaCounts(); got[0] != 24 {
-			t.Errorf("%s: moves started early: %v", name, got)
+			t.Errorf("%s: replicas per node before the restarted rebalance delay ends = %v, want still 24 on node 1", name, got)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestPausedRebalancingPlansButDoesNotMove(t *testing.T) {
 	r.tick(testRebalanceAfterTicks + 50)
 	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
 	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || r.countLoggedActions("Refused") > 0 {
-		t.Errorf("the status is %+v after %v", s, r.controllerActionLog)
+		t.Errorf("paused rebalancing has status %+v after actions %v, want 36 planned moves and no refused command", s, r.controllerActionLog)
 	}
 	r.setRebalancing(true)
 	r.tick(300)
@@ -156,14 +156,14 @@ func TestRebalancingLimitsMovesAndCancelsStalled(t *testing.T) {
 	r.blockReplicaMoves = true
 	r.tick(50)
 	if running := r.healthFindings.Rebalancing.Load().Running; len(running) != concurrentMovesMax-movesReservedForFailedNodes {
-		t.Fatalf("running moves: %+v", running)
+		t.Fatalf("running rebalancing moves = %+v, want %d moves", running, concurrentMovesMax-movesReservedForFailedNodes)
 	}
 	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
 	r.ticksSinceLastMessage[6] = nodeDownAfterElectionTimeouts * testElectionTicks
 	r.tick(20)
 	r.wantReplicaCounts(22, 22, 24, 2, 2, 0)
 	if completed := r.healthFindings.Rebalancing.Load().CompletedMoves; completed != 0 {
-		t.Errorf("%d canceled moves count as completed", completed)
+		t.Errorf("CompletedMoves after stalled moves were canceled = %d, want 0", completed)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestRackDiversityIsRestoredAfterOutage(t *testing.T) {
 	r.confirmReplicaDeletions()
 	r.tick(testRebalanceAfterTicks + 300)
 	if exposed := countExposed(); exposed != 0 {
-		t.Errorf("%d partitions still depend on one rack", exposed)
+		t.Errorf("%d partitions depend on one rack after the outage, want 0", exposed)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 		r.joinNodes(c.later...)
 		r.tick(testRebalanceAfterTicks + 100)
 		if rack, exposed := r.rackLayout().RackWithMostVoters(r.metadataVoters); exposed || len(r.metadataVoters) != c.voters {
-			t.Errorf("racks %v then %v: the voters are %v, most of them in rack %s", c.first, c.later, r.metadataVoters, rack)
+			t.Errorf("racks %v then %v: metadata voters = %v, most in rack %s, want %d voters that survive the loss of any rack", c.first, c.later, r.metadataVoters, rack, c.voters)
 		}
 	}
 }
@@ -223,7 +223,7 @@ func TestFiveMetadataVotersWhenRebalancingOff(t *testing.T) {
 	r.setRebalancing(false)
 	r.joinNodes("b", "c")
 	if r.tick(50); len(r.metadataVoters) != 5 {
-		t.Errorf("the voters are %v, want all five nodes", r.metadataVoters)
+		t.Errorf("metadata voters with rebalancing off = %v, want all five nodes", r.metadataVoters)
 	}
 }
 
@@ -240,6 +240,6 @@ func TestStaleDiskUsageCausesNoExtraReplicaMoves(t *testing.T) {
 	}
 	r.tick(testRebalanceAfterTicks + 300)
 	if got := r.replicaCounts(); got[1] != 4 || r.countLoggedActions("settled") != 1 {
-		t.Errorf("the nodes have %v replicas after %v", got, r.controllerActionLog)
+		t.Errorf("with stale disk usage, replicas per node = %v after actions %v, want 4 on node 2 after exactly one move", got, r.controllerActionLog)
 	}
 }

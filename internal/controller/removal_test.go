@@ -20,7 +20,7 @@ func TestReplicaDeletionAwaitsNodeConfirmation(t *testing.T) {
 	r.tick(200)
 	orders := r.metadataStateMachine.State().Removals(3)
 	if len(orders) != 3 {
-		t.Fatalf("%d orders", len(orders))
+		t.Fatalf("pending replica removals after draining node 3 = %d, want 3", len(orders))
 	}
 	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
 		rep.Deleted = []*raftv1.DeletedReplica{
@@ -31,7 +31,7 @@ func TestReplicaDeletionAwaitsNodeConfirmation(t *testing.T) {
 	}
 	r.tick(30)
 	if left := r.metadataStateMachine.State().Removals(3); !slices.Equal(left, orders[1:]) {
-		t.Fatalf("left are %v of %v", left, orders)
+		t.Fatalf("pending removals after one valid confirmation = %v, want all but the first of %v", left, orders)
 	}
 }
 
@@ -56,16 +56,16 @@ func TestReplicaDeletionBacklogDoesNotBlockMoves(t *testing.T) {
 	r.tick(50)
 	for _, g := range groups {
 		if on, atRest := r.replicaNodesOf(g); slices.Contains(on, 3) || !atRest {
-			t.Errorf("group %d is on %v, at rest: %v", g, on, atRest)
+			t.Errorf("after draining node 3, group %d is on %v (stable: %v), want it stable and off node 3", g, on, atRest)
 		}
 	}
 	if left := len(r.metadataStateMachine.State().Removals(4)); left == 0 {
-		t.Error("all deletions were confirmed before: this proves nothing")
+		t.Error("setup: node 4 has no pending removals after the drain, want a backlog")
 	}
 	r.tick(50)
 	for n := range raftcore.NodeID(4) {
 		if left := r.metadataStateMachine.State().Removals(n + 1); len(left) > 0 {
-			t.Errorf("node %d has still %d orders", n+1, len(left))
+			t.Errorf("node %d has %d pending removals after confirming all deletions, want 0", n+1, len(left))
 		}
 	}
 }
@@ -82,12 +82,12 @@ func TestControllerPrunesDeletedGroups(t *testing.T) {
 		})
 	}
 	if len(c.leaderReports) != 2 || len(c.lastLeaderChangeTick) != 2 || len(c.failedReplicas) != 1 {
-		t.Fatalf("%v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
+		t.Fatalf("setup: leader reports = %v, leader changes = %v, failed replicas = %v, want 2, 2 and 1 entries", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 	newPlanningRound(c).runPlanners()
 	// Raft group 7 is not in the cluster metadata, so its state must be gone. Only the state of the
 	// metadata Raft group remains.
 	if len(c.leaderReports) != 1 || len(c.lastLeaderChangeTick) != 1 || len(c.failedReplicas) != 0 {
-		t.Errorf("remembered are %v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
+		t.Errorf("after pruning a deleted group, leader reports = %v, leader changes = %v, failed replicas = %v, want 1, 1 and 0 entries", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 }

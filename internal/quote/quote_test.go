@@ -19,7 +19,7 @@ func parseInShell(t *testing.T, shell, line string) []string {
 	cmd.Dir = t.TempDir()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s -c %s: %v: %s", shell, line, err, out)
+		t.Fatalf("%s failed to parse %s: %v, want success; output: %s", shell, line, err, out)
 	}
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
 }
@@ -31,7 +31,7 @@ func TestQuotedWordRoundTripsThroughShell(t *testing.T) {
 	}
 	for _, shell := range []string{"sh", "bash"} {
 		if got := parseInShell(t, shell, strings.Join(words, " ")); !slices.Equal(got, hardToQuoteNames) {
-			t.Errorf("%s reads\n%q, want\n%q", shell, got, hardToQuoteNames)
+			t.Errorf("%s parsed the output of Word() as\n%q, want\n%q", shell, got, hardToQuoteNames)
 		}
 	}
 }
@@ -42,12 +42,12 @@ func TestQuotedWordRoundTripsThroughShell(t *testing.T) {
 func TestQuotingKeepsSimilarNamesDistinct(t *testing.T) {
 	for _, name := range []string{"billing\n", "billing\n\n", "billing\x00", "bill\x00ing", "billing\x00\n"} {
 		if got := parseInShell(t, "sh", Word(name)); len(got) != 1 || got[0] == "billing" {
-			t.Errorf("sh reads %q as %q", name, got)
+			t.Errorf("sh parsed Word(%q) as %q, want one word other than \"billing\"", name, got)
 		}
 	}
 	for _, name := range []string{"billing\n", "\n", "a\nb\n\n"} {
 		if got := parseInShell(t, "bash", Word(name)); !slices.Equal(got, []string{name}) {
-			t.Errorf("bash reads %q as %q", name, got)
+			t.Errorf("bash parsed Word(%q) as %q, want the original name", name, got)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func TestCommandSeparatesArgumentsFromFlags(t *testing.T) {
 		{Command("multiraftd start --config %s", "-f"), "multiraftd start --config -f"},
 	} {
 		if tt.got != tt.want {
-			t.Errorf("got  %s\nwant %s", tt.got, tt.want)
+			t.Errorf("Command() = %q, want %q", tt.got, tt.want)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func FuzzWord(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		if word := Word(s); word == "" || Printable(word) != word || len(word) > 8*len(s)+20 {
-			t.Errorf("%q is quoted as %q", s, word)
+			t.Errorf("Word(%q) = %q, want a nonempty printable word of at most %d bytes", s, word, 8*len(s)+20)
 		}
 	})
 }
