@@ -51,7 +51,7 @@ func sendRequest(c *Cache, r Request, now time.Time, update func(*Session)) erro
 func requireEmpty(t *testing.T, c *Cache) {
 	t.Helper()
 	if c.usedBytes != 0 || len(c.sessions)+len(c.bytesByHost)+c.idleSessions.Len() != 0 {
-		t.Fatalf("the cache still holds %d sessions and %d bytes", len(c.sessions), c.usedBytes)
+		t.Fatalf("the cache holds %d sessions and %d bytes, want it empty", len(c.sessions), c.usedBytes)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestCacheValidatesRequests(t *testing.T) {
 		{Request{Owner: testOwner, ID: id, Epoch: 3}, ErrNotFound},
 	} {
 		if err := sendRequest(c, step.request, startTime, putPartitions(0)); !errors.Is(err, step.want) {
-			t.Errorf("step %d: %v, want %v", i, err, step.want)
+			t.Errorf("step %d: Acquire(%+v) = %v, want %v", i, step.request, err, step.want)
 		}
 	}
 	requireEmpty(t, c)
@@ -100,11 +100,11 @@ func TestCacheRejectsConcurrentSessionUse(t *testing.T) {
 	s, err := c.Acquire(Request{Owner: testOwner, ID: id, Epoch: 1}, startTime, putPartitions(0))
 	must(t, err)
 	if err := sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: 2}, startTime, putPartitions(0)); !errors.Is(err, ErrInvalidEpoch) {
-		t.Errorf("a concurrent request: %v", err)
+		t.Errorf("Acquire(session in use) = %v, want ErrInvalidEpoch", err)
 	}
 	must(t, sendRequest(c, Request{Owner: testOwner, ID: id, Epoch: epochNoSession}, startTime, putPartitions(0)))
 	if c.usedBytes != sessionBytes(1) {
-		t.Errorf("%d bytes are reserved", c.usedBytes)
+		t.Errorf("usedBytes after closing a session in use = %d, want %d", c.usedBytes, sessionBytes(1))
 	}
 	c.Release(s, startTime)
 	requireEmpty(t, c)
@@ -115,18 +115,18 @@ func TestCacheLimitsMemory(t *testing.T) {
 	second, third := Owner{Host: "second"}, Owner{Host: "third"}
 	first := createSession(t, c, testOwner, 10, startTime)
 	if first == 0 || createSession(t, c, testOwner, 1, startTime) != 0 {
-		t.Fatal("one host must get exactly half of the cache")
+		t.Fatalf("one host got less or more than half of the cache (first session ID %d), want exactly half", first)
 	}
 	later := startTime.Add(idleTimeBeforeEviction)
 	kept := createSession(t, c, second, 10, later.Add(-1))
 	if kept == 0 || createSession(t, c, third, 1, later.Add(-1)) != 0 {
-		t.Fatal("a full cache must keep its recently used sessions")
+		t.Fatalf("a second host got no session (ID %d) or a third got one, want the cache to fill up and keep its recent sessions", kept)
 	}
 	if createSession(t, c, third, 1, later) == 0 || c.sessions[first] != nil || c.sessions[kept] == nil {
-		t.Fatal("a new session must replace the least recently used one")
+		t.Fatal("creating a session in a full cache failed or evicted the wrong one, want only the least recently used evicted")
 	}
 	if err := sendRequest(c, Request{Owner: second, ID: kept, Epoch: 1}, later, putPartitions(11)); !errors.Is(err, ErrNotFound) || c.sessions[kept] != nil {
-		t.Fatalf("a session grew beyond the limit: %v", err)
+		t.Fatalf("growing a session beyond the limit = %v, want ErrNotFound and the session removed", err)
 	}
 	must(t, sendRequest(c, Request{Epoch: epochNoSession}, later.Add(idleTimeMax), putPartitions(1)))
 	requireEmpty(t, c)
@@ -137,7 +137,7 @@ func TestCacheClosesSessionWithoutPartitions(t *testing.T) {
 	s, err := c.Acquire(Request{Owner: testOwner, ID: createSession(t, c, testOwner, 2, startTime), Epoch: 1}, startTime, func(s *Session) { s.RemovePartitions(testTopic, []int32{0, 1, 1, 7}) })
 	must(t, err)
 	if s.ID() != 0 || len(s.TakePartitionsToRead()) != 0 || s.estimatedBytes != bytesPerSession {
-		t.Errorf("session %d has %d bytes", s.ID(), s.estimatedBytes)
+		t.Errorf("after removing all partitions the session has ID %d and %d bytes, want ID 0, %d bytes and nothing to read", s.ID(), s.estimatedBytes, bytesPerSession)
 	}
 	c.Release(s, startTime)
 	requireEmpty(t, c)
@@ -162,12 +162,12 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 			r.Epoch++
 			must(t, sendRequest(c, r, startTime, func(s *Session) {
 				if len(s.Changed()) != 1 || !slices.Equal(s.TakePartitionsToRead(), want) || len(s.Changed()) != 0 {
-					t.Errorf("%d partitions: the pending partitions are wrong", count)
+					t.Errorf("a session of %d partitions has the wrong pending changes, want partitions 3 and 7, and one signal that taking them clears", count)
 				}
 			}))
 		}))
 	}
 	if allocations[0] != allocations[1] {
-		t.Errorf("allocations per request: %v", allocations)
+		t.Errorf("allocations per request with 12 and 1000 partitions = %v, want them equal", allocations)
 	}
 }

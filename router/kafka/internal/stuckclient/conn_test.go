@@ -207,7 +207,7 @@ func TestWatcherLimitsTrackedHosts(t *testing.T) {
 		t.Errorf("%d hosts are tracked, want %d", len(f.hosts), trackedHostsMax)
 	}
 	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 0 {
-		t.Error("got a warning about a host that could not be tracked")
+		t.Error("the Watcher warned about a host beyond the tracking limit, want no warning")
 	}
 	f.advance(2 * warningMuteDuration)
 	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 1 {
