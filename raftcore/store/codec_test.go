@@ -17,7 +17,7 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 		return append(append(value[:len(value)-1], byte(len(pairs)/2)), pairs...)
 	}
 	if _, err := decodeState(members(1, 11, 2, 12)); err != nil {
-		t.Fatalf("what is written: %v", err)
+		t.Fatalf("decodeState(canonical value) = %v, want success", err)
 	}
 	state.AppliedIndex = raftLogIndexMax + 1
 	for name, row := range map[string]struct {
@@ -36,10 +36,10 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 		"a format record in another length": {"format", []byte(formatMagic)},
 	} {
 		if _, err := roundTripByRecordType[row.kind](row.value); !errors.Is(err, ErrDamaged) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("decoding %s (%s) = %v, want ErrDamaged", row.kind, name, err)
 		}
 	}
 	if _, err := new(Log).parseEntryIndex(appendEntryKey(nil, generationDataKey(testGroup, 1, keyKindEntry), raftLogIndexMax+1)); !errors.Is(err, ErrDamaged) {
-		t.Errorf("an entry's key near overflow: got %v", err)
+		t.Errorf("parseEntryIndex(raftLogIndexMax+1) = %v, want ErrDamaged", err)
 	}
 }

@@ -21,20 +21,20 @@ func TestCorruptReplicaCannotOpenButKeepsData(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mustLoadMarks(t, kv); !slices.Equal(got, want) {
-		t.Errorf("marks are %+v, want %+v", got, want)
+		t.Errorf("LoadCorruptMarks() = %+v, want %+v", got, want)
 	}
 	if _, err := OpenLog(kv, 5, 0); !errors.Is(err, ErrReplicaDeleted) {
-		t.Errorf("a marked replica opens: %v", err)
+		t.Errorf("OpenLog(replica marked corrupt) = %v, want ErrReplicaDeleted", err)
 	}
 	if _, err := OpenLog(kv, 6, 0); err != nil {
-		t.Errorf("another one does not: %v", err)
+		t.Errorf("OpenLog(unmarked replica) = %v, want success", err)
 	}
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := LoadAppliedState(v, 5, firstKeyGeneration); err != nil {
-		t.Errorf("its values are gone: %v", err)
+		t.Errorf("LoadAppliedState(replica marked corrupt) = %v, want success", err)
 	}
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestCorruptReplicaCannotOpenButKeepsData(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mustLoadMarks(t, kv); !slices.Equal(got, want[1:]) {
-		t.Errorf("after its deletion marks are %+v", got)
+		t.Errorf("LoadCorruptMarks() after DeleteCorruptMark() = %+v, want %+v", got, want[1:])
 	}
 }
 
@@ -55,7 +55,7 @@ func TestCorruptionErrorWrapsSentinelAndCause(t *testing.T) {
 	cause := errors.New("checksum")
 	err := error(&CorruptionError{Group: 3, File: "000001.seg", Err: cause})
 	if !errors.Is(err, ErrDamaged) || !errors.Is(err, cause) {
-		t.Errorf("%v is not both", err)
+		t.Errorf("errors.Is(%v) is false for ErrDamaged or the cause, want true for both", err)
 	}
 }
 

@@ -24,7 +24,7 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex, s.AppliedTerm, s.LastAssignmentID = 2, 3, 9 })
 
 		if err := l.ForceSoleVoter(new(Batch), 12, 5, nil); err == nil {
-			t.Fatal("PutAlone accepted a term that was already used")
+			t.Fatal("ForceSoleVoter() with a used term succeeded, want an error")
 		}
 		b := new(Batch)
 		must(t, l.ForceSoleVoter(b, 12, 1000, []byte("one more")))
@@ -35,20 +35,20 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		hs, cs, err := l.InitialState()
 		must(t, err)
 		if hs.GetTerm() != 1000 || hs.GetVote() != 0 || hs.GetCommit() != 6 || !slices.Equal(cs.GetVoters(), []uint64{2}) {
-			t.Errorf("it starts with %v and %v", hs, cs)
+			t.Errorf("InitialState() after ForceSoleVoter() = %v, %v, want term 1000, no vote, commit 6 and voters [2]", hs, cs)
 		}
 		if s := l.AppliedState(); s.AppliedIndex != 2 || s.LastAssignmentID != 0 || !maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
-			t.Errorf("state %+v", s)
+			t.Errorf("AppliedState() after ForceSoleVoter() = %+v, want index 2, assignment ID 0 and only replica 2 on node 12", s)
 		}
 		got, err := l.Entries(2, 7, 1<<20)
 		must(t, err)
 		for i, want := range []string{string(ents[0].GetData()), string(ents[1].GetData()), "", string(ents[3].GetData()), "one more"} {
 			if e := got[i]; e.GetType() != raftpb.EntryNormal || string(e.GetData()) != want {
-				t.Errorf("entry %d is %v", e.GetIndex(), e)
+				t.Errorf("entry %d after ForceSoleVoter() = %v, want a normal entry with data %q", e.GetIndex(), e, want)
 			}
 		}
 		if got[4].GetTerm() != 1000 || got[3].GetTerm() != 3 {
-			t.Errorf("the last two are of terms %d and %d", got[3].GetTerm(), got[4].GetTerm())
+			t.Errorf("the last two entries have terms %d and %d, want 3 and 1000", got[3].GetTerm(), got[4].GetTerm())
 		}
 		must(t, kv.Close())
 	})
@@ -60,7 +60,7 @@ func TestForceSoleVoterRejectsEmptyReplica(t *testing.T) {
 	PutJoiningReplica(b, testGroup, 2)
 	must(t, kv.Commit(b, true))
 	if err := openLog(t, kv, 0).ForceSoleVoter(new(Batch), 12, 1000, nil); err == nil {
-		t.Error("PutAlone succeeded on an empty log")
+		t.Error("ForceSoleVoter() on an empty log succeeded, want an error")
 	}
 }
 
@@ -74,6 +74,6 @@ func TestResetToJoiningKeepsOnlyReplicaID(t *testing.T) {
 	must(t, kv.Commit(b, true))
 	l = openLog(t, kv, 0)
 	if last, _ := l.LastIndex(); last != 0 || l.Replica() != 2 || l.AppliedState().AppliedIndex != 0 || len(l.AppliedState().ConfState.GetVoters()) != 0 {
-		t.Errorf("replica %d, log to %d, %+v", l.Replica(), last, l.AppliedState())
+		t.Errorf("after ResetReplicaToJoining(): replica %d, last index %d, state %+v, want replica 2 with an empty log and state", l.Replica(), last, l.AppliedState())
 	}
 }

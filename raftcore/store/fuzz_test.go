@@ -128,10 +128,10 @@ func FuzzStoredValue(f *testing.F) {
 			if err != nil {
 				var newer *raftcore.NewerVersionError
 				if !errors.Is(err, ErrDamaged) && !errors.As(err, &newer) {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("decoding %s = %v, want nil, ErrDamaged or NewerVersionError", name, err)
 				}
 			} else if !bytes.Equal(again, value) {
-				t.Errorf("%s %x became %x", name, value, again)
+				t.Errorf("re-encoded %s = %x, want %x", name, again, value)
 			}
 		})
 	})
@@ -176,7 +176,7 @@ func FuzzOpenLog(f *testing.F) {
 			case err == nil:
 				checkOpenedLog(t, kv, l)
 			case !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrReplicaDeleted) && !errors.As(err, &newer):
-				t.Errorf("got %v", err)
+				t.Errorf("OpenLog() = %v, want nil, ErrDamaged, ErrReplicaDeleted or NewerVersionError", err)
 			}
 		})
 	})
@@ -190,14 +190,14 @@ func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 	must(t, errors.Join(errFirst, errLast, err))
 	applied := uint64(l.AppliedState().AppliedIndex)
 	if first == 0 || first-1 != uint64(l.AppliedState().LastTruncated.Index) || first-1 > applied || applied > hs.GetCommit() || hs.GetCommit() > last {
-		t.Fatalf("first %d, applied %d, commit %d, last %d", first, applied, hs.GetCommit(), last)
+		t.Fatalf("the opened log has first %d, applied %d, commit %d, last %d, want truncated = first-1 <= applied <= commit <= last", first, applied, hs.GetCommit(), last)
 	}
 	for _, i := range []uint64{0, first - 1, first, last, last + 1, math.MaxUint64} {
 		if _, err := l.Term(i); err != nil && !isExpectedReadError(err) {
-			t.Fatalf("term of %d: %v", i, err)
+			t.Fatalf("Term(%d) = %v, want nil or a known read error", i, err)
 		}
 		if _, err := l.Entries(i, i+1, math.MaxUint64); err != nil && !isExpectedReadError(err) {
-			t.Fatalf("entry %d: %v", i, err)
+			t.Fatalf("Entries(%d) = %v, want nil or a known read error", i, err)
 		}
 	}
 	checkRaftCoreStarts(t, l, cs)
@@ -208,7 +208,7 @@ func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 	commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex = raftcore.Index(last + 1) })
 	again := openLog(t, kv, 0)
 	if end, err := again.LastIndex(); err != nil || end != last+1 || again.AppliedState().AppliedIndex != raftcore.Index(last+1) {
-		t.Fatalf("reopened, it ends at %d, applied %d, %v", end, again.AppliedState().AppliedIndex, err)
+		t.Fatalf("LastIndex() after reopening = %d, %v with applied index %d, want %d for both", end, err, again.AppliedState().AppliedIndex, last+1)
 	}
 }
 
@@ -223,7 +223,7 @@ func checkRaftCoreStarts(t *testing.T, l *Log, cs *raftpb.ConfState) {
 		Group: testGroup, SelfID: l.Replica(), Storage: l, AppliedIndex: l.AppliedState().AppliedIndex, Members: l.AppliedState().Members, ElectionTicks: 10,
 	})
 	if err != nil && !errors.Is(err, raftcore.ErrInconsistentState) && !errors.Is(err, raftcore.ErrInvalidConfig) && !errors.Is(err, ErrDamaged) {
-		t.Fatalf("on %v: %v", cs, err)
+		t.Fatalf("raftcore.New(ConfState %v) = %v, want nil, ErrInconsistentState, ErrInvalidConfig or ErrDamaged", cs, err)
 	}
 }
 
@@ -243,15 +243,15 @@ func FuzzGroups(f *testing.F) {
 		decodetest.Bounded(t, len(value1)+len(value2), decodetest.PerByte, func() {
 			groups, err := LoadReplicas(v)
 			if err != nil && !errors.Is(err, ErrDamaged) {
-				t.Errorf("got %v", err)
+				t.Errorf("LoadReplicas() = %v, want nil or ErrDamaged", err)
 			}
 			for _, g := range groups {
 				if value, err := v.Get(raftGroupKey(g.Group, keyKindReplicaIdentity)); err != nil || !bytes.Equal(value, g.encode()) {
-					t.Errorf("%+v is listed, stored is %x, %v", g, value, err)
+					t.Errorf("LoadReplicas() lists %+v, want it to match the stored value %x (error %v)", g, value, err)
 				}
 			}
 			if !slices.IsSortedFunc(groups, func(a, b StoredReplica) int { return cmp.Compare(a.Group, b.Group) }) {
-				t.Errorf("not in order: %v", groups)
+				t.Errorf("LoadReplicas() = %v, want them sorted by group", groups)
 			}
 		})
 	})
@@ -270,18 +270,18 @@ func FuzzKeys(f *testing.F) {
 		one, two := key(g1, gen1, i1), key(g2, gen2, i2)
 		want := cmp.Or(cmp.Compare(g1, g2), cmp.Compare(gen1, gen2), cmp.Compare(i1, i2))
 		if got := bytes.Compare(one, two); got != want {
-			t.Errorf("%x and %x compare as %d, want %d", one, two, got, want)
+			t.Errorf("entry keys %x and %x compare as %d, want %d", one, two, got, want)
 		}
 		if i, err := new(Log).parseEntryIndex(one); i1 <= raftLogIndexMax && (err != nil || i != raftcore.Index(i1)) || i1 > raftLogIndexMax && !errors.Is(err, ErrDamaged) {
-			t.Errorf("index %d became %d, %v", i1, i, err)
+			t.Errorf("parseEntryIndex(key of index %d) = %d, %v, want that index, or ErrDamaged above raftLogIndexMax", i1, i, err)
 		}
 		lo, hi := groupDataRange(raftcore.GroupID(g1))
 		inside := func(k []byte) bool { return bytes.Compare(lo, k) <= 0 && bytes.Compare(k, hi) < 0 }
 		if machine := StateMachineKeyPrefix(raftcore.GroupID(g1), gen1); !inside(one) || !inside(machine) || inside(two) != (g1 == g2) {
-			t.Errorf("group %d is [%x, %x): key %x of group %d is in it: %t", g1, lo, hi, two, g2, inside(two))
+			t.Errorf("groupDataRange(%d) = [%x, %x), contains key %x of group %d: %t, want exactly its own group's keys", g1, lo, hi, two, g2, inside(two))
 		}
 		if end := entryKeysUpperBound(generationDataKey(raftcore.GroupID(g1), gen1, keyKindEntry)); bytes.Compare(one, end) >= 0 || bytes.Compare(end, StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)) > 0 {
-			t.Errorf("entries end at %x", end)
+			t.Errorf("entryKeysUpperBound() = %x, want above entry key %x and at most the state machine prefix", end, one)
 		}
 	})
 }
@@ -311,10 +311,10 @@ func FuzzScanLog(f *testing.F) {
 			s := &walScanResult{map[uint32]string{}, map[uint32]uint64{}, map[uint32]uint64{}}
 			must(t, s.scanFile(log, "000003.log", bytes.NewReader(data)))
 			if s.validBytes[log] > uint64(len(data)) {
-				t.Errorf("%d bytes are valid to byte %d", len(data), s.validBytes[log])
+				t.Errorf("scanFile() found %d valid bytes, want at most the file size %d", s.validBytes[log], len(data))
 			}
 			if err := s.checkSyncedDataIsValid(); (err != nil) != (s.syncedBytes[log] > s.validBytes[log]) || err != nil && !errors.Is(err, ErrDamaged) {
-				t.Errorf("synced %v, valid %v: %v", s.syncedBytes, s.validBytes, err)
+				t.Errorf("checkSyncedDataIsValid(synced %v, valid %v) = %v, want ErrDamaged if synced > valid, else nil", s.syncedBytes, s.validBytes, err)
 			}
 		})
 	})

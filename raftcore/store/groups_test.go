@@ -27,7 +27,7 @@ func TestReplicaListIncludesTombstones(t *testing.T) {
 		must(t, err)
 		want := []StoredReplica{{2, 3, 1, false}, {7, 8, 0, true}, {300, 301, 1, false}, {1 << 60, 1<<60 + 1, 1, false}}
 		if !slices.Equal(got, want) {
-			t.Fatalf("got %v, want %v", got, want)
+			t.Fatalf("LoadReplicas() = %v, want %v", got, want)
 		}
 		must(t, v.Close())
 		must(t, kv.Close())
@@ -47,13 +47,13 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 	PutTombstone(b, testGroup, 1)
 	must(t, kv.Commit(b, true))
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrReplicaDeleted) {
-		t.Fatalf("got %v, want ErrReplicaDeleted", err)
+		t.Fatalf("OpenLog(tombstoned replica) = %v, want ErrReplicaDeleted", err)
 	}
 	v := viewOf(t, kv)
 	keys := 0
 	must(t, v.Scan([]byte{keySpaceGroups}, []byte{keySpaceData + 1}, false, func(_, _ []byte) bool { keys++; return true }))
 	if keys != 1+2*4 {
-		t.Fatalf("%d keys are left, want the tombstone and four for each neighbour", keys)
+		t.Fatalf("%d keys remain after PutTombstone(), want 9: the tombstone and 4 for each other group", keys)
 	}
 	must(t, v.Close())
 }
@@ -61,14 +61,14 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 func TestUnknownGroupReturnsErrNoGroup(t *testing.T) {
 	kv := NewMem()
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrNoGroup) {
-		t.Fatalf("OpenLog: %v", err)
+		t.Fatalf("OpenLog(unknown group) = %v, want ErrNoGroup", err)
 	}
 	v := viewOf(t, kv)
 	if _, err := CurrentKeyGeneration(v, testGroup); !errors.Is(err, ErrNoGroup) {
-		t.Fatalf("CurrentGeneration: %v", err)
+		t.Fatalf("CurrentKeyGeneration(unknown group) = %v, want ErrNoGroup", err)
 	}
 	if groups, err := LoadReplicas(v); err != nil || len(groups) != 0 {
-		t.Fatalf("Groups: %v, %v", groups, err)
+		t.Fatalf("LoadReplicas(empty store) = %v, %v, want none", groups, err)
 	}
 }
 
@@ -82,13 +82,13 @@ func TestReadEntryDataFromView(t *testing.T) {
 		must(t, err)
 		at, data, err := ReadEntryData(v, testGroup, gen, 2)
 		if err != nil || at != (raftcore.Position{Index: 2, Term: 3}) || string(data) != "data" {
-			t.Fatalf("got %v, %q, %v", at, data, err)
+			t.Fatalf("ReadEntryData(2) = %v, %q, %v, want index 2, term 3 and \"data\"", at, data, err)
 		}
 		if _, data, err := ReadEntryData(v, testGroup, gen, 3); err != nil || len(data) != 0 {
-			t.Fatalf("empty entry: %q, %v", data, err)
+			t.Fatalf("ReadEntryData(empty entry) = %q, %v, want no data and no error", data, err)
 		}
 		if _, _, err := ReadEntryData(v, testGroup, gen, 4); !errors.Is(err, ErrNotFound) {
-			t.Fatalf("missing entry: %v", err)
+			t.Fatalf("ReadEntryData(missing entry) = %v, want ErrNotFound", err)
 		}
 		must(t, v.Close())
 		must(t, kv.Close())
@@ -111,23 +111,23 @@ func TestAppliedStateRoundTrip(t *testing.T) {
 		}
 		value := want.encode()
 		if !slices.Equal(value, want.encode()) {
-			t.Fatal("two encodings differ")
+			t.Fatal("two encodings of one State differ, want identical bytes")
 		}
 		got, err := decodeState(value)
 		must(t, err)
 		if !proto.Equal(got.ConfState, want.ConfState) {
-			t.Fatalf("ConfState %v, want %v", got.ConfState, want.ConfState)
+			t.Fatalf("decoded ConfState = %v, want %v", got.ConfState, want.ConfState)
 		}
 		clone := got.Clone()
 		if got.ConfState, want.ConfState = nil, nil; !reflect.DeepEqual(got, want) {
-			t.Fatalf("got %+v, want %+v", got, want)
+			t.Fatalf("decodeState() = %+v, want %+v", got, want)
 		}
 		if clone.ConfState == nil || !reflect.DeepEqual(clone.Members, want.Members) {
-			t.Fatal("the clone differs")
+			t.Fatalf("Clone() = %+v, want a ConfState and members %v", clone, want.Members)
 		}
 		for cut := range value {
 			if _, err := decodeState(value[:cut]); !errors.Is(err, ErrDamaged) {
-				t.Fatalf("cut at %d of %d: %v", cut, len(value), err)
+				t.Fatalf("decodeState(first %d of %d bytes) = %v, want ErrDamaged", cut, len(value), err)
 			}
 		}
 	})
@@ -141,17 +141,17 @@ func TestCountersCountCommitsAndSyncs(t *testing.T) {
 	commitKeyValues(t, kv, false, "a", "1", "b", "2")
 	commitKeyValues(t, kv, true, "c", "345")
 	if c.SyncedCommits.Load()-base != 1 || c.Commits.Load()-base != 2 {
-		t.Fatalf("%d syncs, %d commits", c.SyncedCommits.Load()-base, c.Commits.Load()-base)
+		t.Fatalf("the counters rose by %d synced commits and %d commits, want 1 and 2", c.SyncedCommits.Load()-base, c.Commits.Load()-base)
 	}
 	must(t, kv.Close())
 	names := map[string]uint64{}
 	c.Each(func(name, label, value, help string, v uint64) {
 		if label != "" || value != "" || help == "" || names[name] != 0 {
-			t.Fatalf("counter %s{%s=%s}: %q", name, label, value, help)
+			t.Fatalf("Each() reported %s{%s=%s} with help %q, want a unique name, no label and a help text", name, label, value, help)
 		}
 		names[name] = v
 	})
 	if names["store_commits_total"] != c.Commits.Load() || names["store_committed_bytes_total"] == 0 {
-		t.Fatalf("counters %v", names)
+		t.Fatalf("Each() reported %v, want store_commits_total = %d and store_committed_bytes_total > 0", names, c.Commits.Load())
 	}
 }

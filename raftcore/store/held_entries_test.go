@@ -37,7 +37,7 @@ func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	gotFirst, _ := l.FirstIndex()
 	gotLast, _ := l.LastIndex()
 	if _, err := l.Entries(first-1, first, 1<<20); !slices.Equal(got, want) || gotFirst != first || gotLast != 10 || err != raft.ErrCompacted {
-		t.Errorf("stored %v, log [%d, %d], %v; want %v, log [%d, 10]", got, gotFirst, gotLast, err, want, first)
+		t.Errorf("stored entries = %v, log = [%d, %d], Entries(first-1) = %v, want %v, [%d, 10], ErrCompacted", got, gotFirst, gotLast, err, want, first)
 	}
 }
 
@@ -75,11 +75,11 @@ func TestRetainedEntriesRequireVersion8(t *testing.T) {
 	from, to := NewMem(), NewMem()
 	truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, RetainedEntries{StillNeeded: []raftcore.Index{3}})
 	if _, err := OpenLog(from, testGroup, 0); err == nil {
-		t.Error("a log with an entry before its start was opened")
+		t.Error("OpenLog() with a retained entry at cluster version 7 succeeded, want an error")
 	}
 	s, chunks := readSnapshotChunks(t, from, 1<<20)
 	b := new(Batch)
 	if openJoiningReplica(t, to).StageSnapshot(b, s.Position(), s.State.ConfState).AddChunk(b, chunks[0], true) == nil {
-		t.Error("a snapshot with an entry before its start was accepted")
+		t.Error("AddChunk() with a retained entry at cluster version 7 succeeded, want an error")
 	}
 }

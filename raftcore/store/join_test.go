@@ -23,7 +23,7 @@ func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
 		hard, conf, err := l.InitialState()
 		must(t, err)
 		if first != 1 || last != 0 || l.Replica() != 9 || hard.GetTerm() != 0 || hard.GetCommit() != 0 || len(conf.GetVoters())+len(conf.GetLearners()) != 0 {
-			t.Fatalf("entries [%d, %d], replica %d, hard state %v, membership %v", first, last, l.Replica(), hard, conf)
+			t.Fatalf("the joining replica has entries [%d, %d], ID %d, HardState %v, ConfState %v, want [1, 0], ID 9 and empty states", first, last, l.Replica(), hard, conf)
 		}
 		if _, err := l.Snapshot(); !errors.Is(err, raft.ErrSnapshotTemporarilyUnavailable) {
 			t.Fatalf("Snapshot of an empty log: got %v, want ErrSnapshotTemporarilyUnavailable", err)
@@ -33,10 +33,10 @@ func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
 			core.Tick()
 		}
 		if st := core.Status(); st.Role != raftcore.Follower || st.Term != 0 {
-			t.Fatalf("an empty replica has become %+v", st)
+			t.Fatalf("Status() of an empty replica after 50 ticks = %+v, want a follower in term 0", st)
 		}
 		if _, busy := core.Effects(); busy {
-			t.Fatal("an empty replica has something to do")
+			t.Fatal("Effects() of an empty replica reports pending work, want none")
 		}
 		must(t, kv.Close())
 	})
@@ -53,10 +53,10 @@ func TestJoiningReplicaRejectsAppends(t *testing.T) {
 		Index: new(uint64(1)), LogTerm: new(uint64(1)), Commit: new(uint64(2)), Entries: newEntries(2, 5, 1, 8)}))
 	eff, _ := core.Effects()
 	if eff.StorageAppend == nil || len(eff.StorageAppend.GetEntries()) != 0 || len(eff.StorageAppend.GetResponses()) != 1 {
-		t.Fatalf("effects %+v", eff)
+		t.Fatalf("Effects() after MsgApp to an empty replica = %+v, want a storage append with no entries and one response", eff)
 	}
 	if resp := eff.StorageAppend.GetResponses()[0]; !resp.GetReject() || resp.GetRejectHint() != 0 {
-		t.Fatalf("answered %v, want a rejection that leads the leader to a snapshot", resp)
+		t.Fatalf("an empty replica's response to MsgApp = %v, want a rejection with hint 0", resp)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestJoiningReplicaCanBeDeleted(t *testing.T) {
 	PutTombstone(b, testGroup, 9)
 	must(t, kv.Commit(b, true))
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrReplicaDeleted) {
-		t.Fatalf("got %v, want ErrReplicaDeleted", err)
+		t.Fatalf("OpenLog(tombstoned replica) = %v, want ErrReplicaDeleted", err)
 	}
 }
 

@@ -46,7 +46,7 @@ func TestIndexBufferSortsAndDeduplicates(t *testing.T) {
 	wantDump(t, dumpRange(t, v, "a", "z", false), "a=4", "b=3", "c=2")
 	must(t, v.Close())
 	if got := fmt.Sprint(index.commits); got != "[[a b c]]" {
-		t.Fatalf("the index has got %s", got)
+		t.Fatalf("the index received the commits %s, want [[a b c]]", got)
 	}
 }
 
@@ -54,11 +54,11 @@ func TestIndexBufferSizeIsBounded(t *testing.T) {
 	g, index := newTestIndexBuffer()
 	for i := range 3 * indexBufferBytesMax / 100 {
 		if must(t, g.bufferCommit(batchWithSet(fmt.Sprintf("%0100d", i), ""))); len(g.keyValueBytes) > indexBufferBytesMax {
-			t.Fatalf("%d bytes are held", len(g.keyValueBytes))
+			t.Fatalf("the index buffer holds %d bytes, want at most %d", len(g.keyValueBytes), indexBufferBytesMax)
 		}
 	}
 	if len(index.commits) != 2 {
-		t.Fatalf("the index has got %d commits", len(index.commits))
+		t.Fatalf("the index received %d commits, want 2", len(index.commits))
 	}
 }
 
@@ -72,7 +72,7 @@ func TestIndexBufferFailureIsPermanent(t *testing.T) {
 	_, second := g.View()
 	for i, err := range []error{first, second, g.bufferCommit(batchWithSet("b", "2")), g.Flush()} {
 		if !errors.Is(err, broken) {
-			t.Errorf("call %d: %v", i, err)
+			t.Errorf("call %d of [View View bufferCommit Flush] after an index failure = %v, want the injected error", i, err)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func (r *journaledFixture) crashAndVerifyContents() {
 			return
 		}
 	}
-	r.t.Fatalf("the store came back as it never was: %d keys, %d commits since the sync", len(got), len(r.acceptableStatesAfterCrash)-1)
+	r.t.Fatalf("the %d keys after the crash match no committed state, want the last synced commit or one of the %d after it", len(got), len(r.acceptableStatesAfterCrash)-1)
 }
 
 func TestJournalSurvivesCrashAfterGC(t *testing.T) {
@@ -112,7 +112,7 @@ func TestJournalSurvivesCrashAfterGC(t *testing.T) {
 			r.crashAndVerifyContents()
 		}
 		if seed == 0 && !dropped {
-			t.Fatal("no segment was ever dropped")
+			t.Fatal("garbage collection dropped no segment with seed 0, want at least one")
 		}
 		must(t, r.kv.Close())
 	}
@@ -125,7 +125,7 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 	}
 	before, v := r.kv.journal.Bytes(), viewOf(t, r.kv)
 	if v.(SpaceRetainingView).RetainsDiskSpace() {
-		t.Fatal("a view keeps space before anything is deleted")
+		t.Fatal("RetainsDiskSpace() before any deletion = true, want false")
 	}
 	b := new(Batch)
 	b.DeleteRange([]byte("k"), []byte("k090"))
@@ -142,7 +142,7 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 	must(t, v.Close())
 	must(t, r.kv.DeleteDroppedSegments())
 	if after := r.kv.journal.Bytes(); after > before/10 {
-		t.Fatalf("of %d bytes %d are left", before, after)
+		t.Fatalf("the journal has %d of %d bytes after garbage collection, want at most a tenth", after, before)
 	}
 	wantDump(t, dumpAll(t, r.kv), "k090="+strings.Repeat("x", 2000), "k091="+strings.Repeat("x", 2000))
 	must(t, r.kv.Close())
@@ -160,12 +160,12 @@ func TestGCReclaimsSparseSegments(t *testing.T) {
 	must(t, r.kv.Commit(b, true))
 	for i := 0; r.kv.MayHaveGarbage(); i++ {
 		if i == 10 {
-			t.Fatal("it does not come to rest")
+			t.Fatal("MayHaveGarbage() after 10 collections = true, want false")
 		}
 		must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	}
 	if after, left := r.kv.journal.Bytes(), len(dumpAll(t, r.kv)); after > before/5 || left != 50 {
-		t.Fatalf("of %d bytes %d are left, for %d values", before, after, left)
+		t.Fatalf("the journal has %d of %d bytes and %d values after garbage collection, want at most a fifth and 50 values", after, before, left)
 	}
 	must(t, r.kv.Close())
 }
@@ -176,7 +176,7 @@ func TestUnflushedBytesDiscountsLargeValues(t *testing.T) {
 	small := r.kv.UnflushedBytes()
 	commitKeyValues(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
 	if large := r.kv.UnflushedBytes() - small; small != 1001 || large < journal.ReplayReadBufferBytes || large > journal.ReplayReadBufferBytes+100 {
-		t.Fatalf("a small commit counts %d bytes, a large one %d", small, large)
+		t.Fatalf("UnflushedBytes() counts %d for a small commit and %d for a large one, want 1001 and %d plus at most 100", small, large, journal.ReplayReadBufferBytes)
 	}
 	must(t, r.kv.Close())
 }
@@ -194,13 +194,13 @@ func TestCorruptValueAffectsOnlyItsRaftGroup(t *testing.T) {
 	v := viewOf(t, r.kv)
 	var damage *CorruptionError
 	if _, err := v.Get(generationDataKey(7, 7, keyKindEntry)); !errors.As(err, &damage) || damage.Group != 7 || damage.File != journal.SegmentFileName(1) || !errors.Is(err, ErrDamaged) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Get(corrupt value) = %v, want a CorruptionError for group 7 in segment 1", err)
 	}
 	if got, err := v.Get(generationDataKey(8, 1, keyKindEntry)); err != nil || string(got) != value {
-		t.Fatalf("the other group: %v", err)
+		t.Fatalf("Get(another group's key) = %d bytes, %v, want the intact value", len(got), err)
 	}
 	if err := v.Scan(generationDataKey(7, 0, 0), generationDataKey(8, 0, 0), false, func(_, _ []byte) bool { return true }); !errors.As(err, &damage) {
-		t.Fatalf("a scan over it: %v", err)
+		t.Fatalf("Scan() over a corrupt value = %v, want a CorruptionError", err)
 	}
 	must(t, v.Close())
 	must(t, r.kv.Close())
@@ -219,7 +219,7 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 		must(t, r.kv.Scrub(15<<10))
 	}
 	if len(found) > 0 {
-		t.Fatalf("damage to %v, where there is none", found)
+		t.Fatalf("Scrub() of an intact store reported corrupt groups %v, want none", found)
 	}
 	v := viewOf(t, r.kv)
 	for _, g := range []raftcore.GroupID{3, 17} {
@@ -234,7 +234,7 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 	}
 	slices.Sort(found)
 	if !slices.Equal(slices.Compact(found), []raftcore.GroupID{3, 17}) {
-		t.Fatalf("found damage to %v", found)
+		t.Fatalf("Scrub() reported corrupt groups %v, want 3 and 17", found)
 	}
 	must(t, r.kv.Close())
 }
@@ -260,7 +260,7 @@ func TestJournalFailureCallsOnFatalOnce(t *testing.T) {
 	b := new(Batch)
 	b.Set([]byte("b"), []byte("2"))
 	if err := kv.Commit(b, true); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "broken") {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Commit() on a failing disk = %v, want ErrFailed with the injected cause", err)
 	}
 	fs.InjectWriteError(nil)
 	f.wantStoreFailed(t, kv)
@@ -277,7 +277,7 @@ func TestGCDoesNotCopyChangedValues(t *testing.T) {
 	b.Delete([]byte("b"))
 	must(t, r.kv.Commit(b, false))
 	if n, copied, err := r.kv.relocateBatch(live); n != 3 || copied < 1200 || copied > 1210 || err != nil {
-		t.Fatalf("%d looked at, %d bytes copied, %v", n, copied, err)
+		t.Fatalf("relocateBatch() = %d values checked, %d bytes copied, %v, want 3 values and 1200 to 1210 bytes", n, copied, err)
 	}
 	wantDump(t, dumpAll(t, r.kv), "a="+strings.Repeat("new", 300), "c="+strings.Repeat("kept", 300))
 	must(t, r.kv.Close())
@@ -301,7 +301,7 @@ func TestGCKeepsSegmentNeededForReplay(t *testing.T) {
 	crash()
 	v := viewOf(t, r.kv)
 	if got, err := v.Get([]byte("small")); err != nil || string(got) != "value" {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("Get() after garbage collection and a crash = %q, %v, want \"value\"", got, err)
 	}
 	must(t, v.Close())
 }

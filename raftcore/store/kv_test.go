@@ -112,7 +112,7 @@ func commitKeyValues(t rapid.TB, kv KV, sync bool, kvs ...string) {
 func wantDump(t rapid.TB, got []string, want ...string) {
 	t.Helper()
 	if !slices.Equal(got, want) {
-		t.Fatalf("got %v, want %v", got, want)
+		t.Fatalf("stored key-value pairs = %v, want %v", got, want)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestScanBoundsReverseAndEarlyStop(t *testing.T) {
 		n := 0
 		must(t, v.Scan([]byte("a"), []byte("z"), true, func(_, _ []byte) bool { n++; return n < 2 }))
 		if n != 2 {
-			t.Fatalf("%d keys after the scan was stopped at 2", n)
+			t.Fatalf("Scan() visited %d keys, want it to stop after 2", n)
 		}
 		must(t, v.Close())
 		must(t, kv.Close())
@@ -177,10 +177,10 @@ func TestGetReturnsCopyOrNotFound(t *testing.T) {
 		value[0] = 'x'
 		wantDump(t, dumpRange(t, v, "a", "b", false), "a=1")
 		if value, err := v.Get([]byte("e")); err != nil || value == nil || len(value) != 0 {
-			t.Fatalf("empty value: %v, %v", value, err)
+			t.Fatalf("Get(key with an empty value) = %#v, %v, want an empty non-nil slice", value, err)
 		}
 		if _, err := v.Get([]byte("b")); !errors.Is(err, ErrNotFound) {
-			t.Fatalf("got %v, want ErrNotFound", err)
+			t.Fatalf("Get(missing key) = %v, want ErrNotFound", err)
 		}
 		must(t, v.Close())
 		must(t, kv.Close())
@@ -206,10 +206,10 @@ func TestClosedStoreReturnsErrClosed(t *testing.T) {
 		must(t, kv.Close())
 		must(t, kv.Close())
 		if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrClosed) {
-			t.Fatalf("Commit: %v", err)
+			t.Fatalf("Commit() after Close() = %v, want ErrClosed", err)
 		}
 		if _, err := kv.View(); !errors.Is(err, ErrClosed) {
-			t.Fatalf("View: %v", err)
+			t.Fatalf("View() after Close() = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -247,7 +247,7 @@ func TestViewIsAtomicDuringCommits(t *testing.T) {
 					}
 					kvs := dumpAll(t, kv)
 					if len(kvs) != 2 || kvs[0][2:] != kvs[1][2:] {
-						t.Errorf("half a batch is visible: %v", kvs)
+						t.Errorf("a view during commits holds %v, want two keys from the same batch", kvs)
 						return
 					}
 				}
@@ -357,11 +357,11 @@ func TestAppendValueExtendsBuffer(t *testing.T) {
 			dst := append(make([]byte, 0, room), "a "...)
 			got, err := AppendValue(v, dst, []byte("k"))
 			if must(t, err); string(got) != "a value" || room > 0 && &got[0] != &dst[0] {
-				t.Errorf("%q, with room for %d", got, room)
+				t.Errorf("AppendValue(buffer of capacity %d) = %q, want \"a value\", in place if it fits", room, got)
 			}
 		}
 		if got, err := AppendValue(v, nil, []byte("other")); !errors.Is(err, ErrNotFound) {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf("AppendValue(missing key) = %q, %v, want ErrNotFound", got, err)
 		}
 		must(t, v.Close())
 		must(t, kv.Close())

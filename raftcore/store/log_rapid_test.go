@@ -95,16 +95,16 @@ func (p *logComparisonFixture) evictCache(t *rapid.T) {
 func (p *logComparisonFixture) compareWithReference(t *rapid.T) {
 	first, last := p.firstAndLastIndex()
 	if f, _ := p.log.FirstIndex(); f != first {
-		t.Fatalf("first %d, want %d", f, first)
+		t.Fatalf("FirstIndex() = %d, want %d", f, first)
 	}
 	if l, _ := p.log.LastIndex(); l != last {
-		t.Fatalf("last %d, want %d", l, last)
+		t.Fatalf("LastIndex() = %d, want %d", l, last)
 	}
 	for i := first - min(first, 2); i <= last+1; i++ {
 		got, err := p.log.Term(i)
 		want, wantErr := p.reference.Term(i)
 		if got != want || err != wantErr {
-			t.Fatalf("term of %d: %d, %v; want %d, %v", i, got, err, want, wantErr)
+			t.Fatalf("Term(%d) = %d, %v, want %d, %v", i, got, err, want, wantErr)
 		}
 	}
 	p.compareEntries(t, first, last)
@@ -120,11 +120,11 @@ func (p *logComparisonFixture) compareEntries(t *rapid.T, first, last uint64) {
 	got, err := p.log.Entries(lo, hi, maxSize)
 	want, wantErr := p.reference.Entries(lo, hi, maxSize)
 	if err != wantErr || len(got) != len(want) {
-		t.Fatalf("entries [%d, %d) of %d bytes: %d, %v; want %d, %v", lo, hi, maxSize, len(got), err, len(want), wantErr)
+		t.Fatalf("Entries(%d, %d, %d) = %d entries, %v, want %d, %v", lo, hi, maxSize, len(got), err, len(want), wantErr)
 	}
 	for i := range got {
 		if !proto.Equal(got[i], want[i]) {
-			t.Fatalf("entry %d: %v, want %v", lo+uint64(i), got[i], want[i])
+			t.Fatalf("Entries() at index %d = %v, want %v", lo+uint64(i), got[i], want[i])
 		}
 	}
 }

@@ -72,7 +72,7 @@ func wantPanic(t *testing.T, f func()) {
 	t.Helper()
 	defer func() {
 		if recover() == nil {
-			t.Fatal("no panic")
+			t.Fatal("the call returned normally, want a panic")
 		}
 	}()
 	f()
@@ -87,23 +87,23 @@ func TestBootstrapWritesInitialState(t *testing.T) {
 		hs, cs, err := l.InitialState()
 		must(t, err)
 		if hs.GetTerm() != 1 || hs.GetVote() != 0 || hs.GetCommit() != 1 {
-			t.Fatalf("hard state %v", hs)
+			t.Fatalf("HardState after bootstrap = %v, want term 1, no vote, commit 1", hs)
 		}
 		if !slices.Equal(cs.GetVoters(), []uint64{1, 2, 3}) || len(cs.GetLearners()) != 0 {
-			t.Fatalf("ConfState %v", cs)
+			t.Fatalf("ConfState after bootstrap = %v, want voters [1 2 3] and no learners", cs)
 		}
 		first, _ := l.FirstIndex()
 		last, _ := l.LastIndex()
 		term, err := l.Term(1)
 		if first != 2 || last != 1 || term != 1 || err != nil {
-			t.Fatalf("first %d, last %d, term of 1: %d, %v", first, last, term, err)
+			t.Fatalf("after bootstrap, FirstIndex() = %d, LastIndex() = %d, Term(1) = %d, %v, want 2, 1, 1, nil", first, last, term, err)
 		}
 		s := l.AppliedState()
 		if l.Replica() != 2 || l.KeyGeneration() != 1 || s.AppliedIndex != 1 || s.AppliedTerm != 1 || !maps.Equal(s.Members, testMembers) {
-			t.Fatalf("replica %d, generation %d, state %+v", l.Replica(), l.KeyGeneration(), s)
+			t.Fatalf("after bootstrap: replica %d, generation %d, state %+v, want replica 2, generation 1, applied index and term 1, members %v", l.Replica(), l.KeyGeneration(), s, testMembers)
 		}
 		if snap, err := l.Snapshot(); err != nil || snap.GetMetadata().GetIndex() != 1 || len(snap.GetData()) != 0 {
-			t.Fatalf("Snapshot: %v, %v", snap, err)
+			t.Fatalf("Snapshot() after bootstrap = %v, %v, want index 1 without data", snap, err)
 		}
 		must(t, kv.Close())
 	})
@@ -129,7 +129,7 @@ func TestOpenLogRaisesCommitToAppliedIndex(t *testing.T) {
 	hs, _, err := openLog(t, kv, 0).InitialState()
 	must(t, err)
 	if hs.GetCommit() != 4 {
-		t.Fatalf("commit %d, want 4", hs.GetCommit())
+		t.Fatalf("commit index after reopening = %d, want the applied index 4", hs.GetCommit())
 	}
 }
 
@@ -144,7 +144,7 @@ func TestAppendKeepsHardStateIfOmitted(t *testing.T) {
 	hs, _, err := openLog(t, kv, 0).InitialState()
 	must(t, err)
 	if hs.GetTerm() != 5 || hs.GetVote() != 3 || hs.GetCommit() != 2 {
-		t.Fatalf("hard state %v", hs)
+		t.Fatalf("HardState after an append without one = %v, want term 5, vote 3, commit 2", hs)
 	}
 }
 
@@ -157,10 +157,10 @@ func TestAppendDeletesOverwrittenTail(t *testing.T) {
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(4, 2, 1, 8)...), true)
 		for _, l := range []*Log{l, openLog(t, kv, 0)} {
 			if last, _ := l.LastIndex(); last != 4 {
-				t.Fatalf("last %d, want 4", last)
+				t.Fatalf("LastIndex() after overwriting the tail = %d, want 4", last)
 			}
 			if term, err := l.Term(4); term != 2 || err != nil {
-				t.Fatalf("term of 4: %d, %v", term, err)
+				t.Fatalf("Term(4) after overwriting the tail = %d, %v, want 2", term, err)
 			}
 		}
 		must(t, kv.Close())
@@ -178,13 +178,13 @@ func TestPutStateDeletesTruncatedEntries(t *testing.T) {
 		})
 		for _, l := range []*Log{l, openLog(t, kv, 0)} {
 			if first, _ := l.FirstIndex(); first != 6 {
-				t.Fatalf("first %d, want 6", first)
+				t.Fatalf("FirstIndex() after truncation = %d, want 6", first)
 			}
 			if _, err := l.Entries(5, 7, 1<<20); err != raft.ErrCompacted {
-				t.Fatalf("Entries(5): %v", err)
+				t.Fatalf("Entries(5, 7) after truncation = %v, want ErrCompacted", err)
 			}
 			if ents, err := l.Entries(6, 11, 1<<20); err != nil || len(ents) != 5 {
-				t.Fatalf("Entries(6, 11): %d, %v", len(ents), err)
+				t.Fatalf("Entries(6, 11) = %d entries, %v, want 5", len(ents), err)
 			}
 		}
 		must(t, kv.Close())
@@ -201,20 +201,20 @@ func TestCacheServesEntriesWithoutCopying(t *testing.T) {
 	got, err := l.Entries(4, 12, 1<<20)
 	must(t, err)
 	if !slices.Equal(got, ents[2:]) { // compares pointers, not contents
-		t.Fatal("entries were decoded")
+		t.Fatal("Entries() returned other pointers than were appended, want the cached entries")
 	}
 	if kv.Counters().ViewsOpened.Load() != views {
-		t.Fatal("the store was read")
+		t.Fatal("Entries() read the store, want a cache hit")
 	}
 	// Appending to the returned slice must not modify the cache.
 	mine := append(got[:2:2], newEntry(99, 9, nil))
 	_ = append(got, mine...)
 	if again, err := l.Entries(4, 12, 1<<20); err != nil || !slices.Equal(again, ents[2:]) {
-		t.Fatalf("the cache changed: %v", err)
+		t.Fatalf("Entries() after appending to an earlier result = %v, %v, want the original entries", again, err)
 	}
 	l.DropCache()
 	if got, err = l.Entries(4, 12, 1<<20); err != nil || len(got) != 8 || kv.Counters().ViewsOpened.Load() == views {
-		t.Fatalf("after DropCache: %d entries, %v", len(got), err)
+		t.Fatalf("Entries() after DropCache() = %d entries, %v, want 8 read from the store", len(got), err)
 	}
 }
 
@@ -229,10 +229,10 @@ func TestTermOfLastEntryIsMemoized(t *testing.T) {
 		last, err := l.LastIndex()
 		must(t, err)
 		if got, err := l.Term(last); err != nil || got != want {
-			t.Fatalf("term %d, %v", got, err)
+			t.Fatalf("Term(%d) = %d, %v, want %d", last, got, err, want)
 		}
 		if got := kv.Counters().ViewsOpened.Load() - before; got != reads {
-			t.Fatalf("the store was read %d times, not %d", got, reads)
+			t.Fatalf("Term(%d) read the store %d times, want %d", last, got, reads)
 		}
 	}
 	l.DropCache()
@@ -255,15 +255,15 @@ func TestCacheSizeIsBounded(t *testing.T) {
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(i, 1, 1, data)...), false)
 		c := &l.cache
 		if c.cachedBytes > limit || c.evictedBytesNotFreed > limit || c.cachedBytes != len(c.ents)*(data+cachedEntryOverheadBytes) {
-			t.Fatalf("at %d: %d bytes cached in %d entries, %d stale", i, c.cachedBytes, len(c.ents), c.evictedBytesNotFreed)
+			t.Fatalf("after entry %d the cache counts %d bytes for %d entries and %d evicted bytes, want an exact count and at most %d bytes each", i, c.cachedBytes, len(c.ents), c.evictedBytesNotFreed, limit)
 		}
 	}
 	if n := len(l.cache.ents); n < limit/(data+cachedEntryOverheadBytes) {
-		t.Fatalf("only %d entries are cached", n)
+		t.Fatalf("the full cache holds %d entries, want at least %d", n, limit/(data+cachedEntryOverheadBytes))
 	}
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(1000, 1, 1, limit)...), false)
 	if len(l.cache.ents) != 0 || l.cache.cachedBytes != 0 {
-		t.Fatal("an entry larger than the cache is in it")
+		t.Fatalf("after an oversized entry the cache holds %d entries and %d bytes, want none", len(l.cache.ents), l.cache.cachedBytes)
 	}
 }
 
@@ -279,7 +279,7 @@ func TestAppendAllocatesOnce(t *testing.T) {
 		l.addEntriesToBatch(b, ents)
 	})
 	if allocs > 1 {
-		t.Fatalf("%v allocations for the values of 64 entries", allocs)
+		t.Fatalf("addEntriesToBatch(64 entries) made %v allocations, want at most 1", allocs)
 	}
 }
 
@@ -330,7 +330,7 @@ func TestOpenLogRejectsInconsistentData(t *testing.T) {
 			damage(b)
 			must(t, kv.Commit(b, true))
 			if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrDamaged) {
-				t.Fatalf("got %v, want ErrDamaged", err)
+				t.Fatalf("OpenLog() = %v, want ErrDamaged", err)
 			}
 		})
 	}
@@ -345,13 +345,13 @@ func TestLogReportsMissingEntry(t *testing.T) {
 	b.Delete(appendEntryKey(nil, generationDataKey(testGroup, firstKeyGeneration, keyKindEntry), 5))
 	must(t, kv.Commit(b, true))
 	if ents, err := l.Entries(2, 10, 1<<20); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("got %d entries, %v", len(ents), err)
+		t.Fatalf("Entries() across a missing entry = %d entries, %v, want ErrDamaged", len(ents), err)
 	}
 	if _, err := l.Term(5); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("Term: %v", err)
+		t.Fatalf("Term(missing entry) = %v, want ErrDamaged", err)
 	}
 	if ents, err := l.Entries(2, 5, 1<<20); err != nil || len(ents) != 3 {
-		t.Fatalf("before it: %d entries, %v", len(ents), err)
+		t.Fatalf("Entries() before the missing entry = %d entries, %v, want 3", len(ents), err)
 	}
 }
 
@@ -365,7 +365,7 @@ func TestEntrySizeMatchesProtobuf(t *testing.T) {
 			e.Data = make([]byte, n)
 		}
 		if got, want := entryProtoSize(e), uint64(proto.Size(e)); got != want {
-			t.Fatalf("size %d, want %d", got, want)
+			t.Fatalf("entryProtoSize() = %d, want %d", got, want)
 		}
 	})
 }

@@ -17,7 +17,7 @@ func TestMemKVCrashKeepsCommitPrefix(t *testing.T) {
 		asked := -1
 		after := kv.Crash(func(n int) int { asked = n; return keep })
 		if asked != 3 {
-			t.Fatalf("%d unsynced commits, want 3", asked)
+			t.Fatalf("Crash() reported %d unsynced commits, want 3", asked)
 		}
 		want := [][]string{{"a=1"}, {"a=2", "b=2"}, {"a=2", "b=2", "c=3"}, {"c=3"}, {"c=3"}}[keep]
 		t.Run(fmt.Sprint(keep), func(t *testing.T) {
@@ -34,13 +34,13 @@ func TestMemCrashClosesStore(t *testing.T) {
 	v := viewOf(t, kv)
 	kv.Crash(nil)
 	if err := kv.Commit(new(Batch), true); err != ErrClosed {
-		t.Fatalf("Commit: %v", err)
+		t.Fatalf("Commit() after Crash() = %v, want ErrClosed", err)
 	}
 	if _, err := kv.View(); err != ErrClosed {
-		t.Fatalf("View: %v", err)
+		t.Fatalf("View() after Crash() = %v, want ErrClosed", err)
 	}
 	must(t, v.Close())
 	if _, err := v.Get([]byte("a")); err != ErrClosed {
-		t.Fatalf("Get on a closed view: %v", err)
+		t.Fatalf("Get() on a closed view = %v, want ErrClosed", err)
 	}
 }

@@ -21,7 +21,7 @@ func TestNodeRecordRoundTrip(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		if _, ok, err := loadNode(t, kv); ok || err != nil {
-			t.Fatalf("an empty store has a node: %v, %v", ok, err)
+			t.Fatalf("loading the node record of an empty store = found %v, %v, want false, nil", ok, err)
 		}
 		want := Node{
 			Format: FormatVersion, Cluster: "c", StoreID: "s", NodeID: 3, Start: 1 << 40,
@@ -33,7 +33,7 @@ func TestNodeRecordRoundTrip(t *testing.T) {
 		must(t, kv.Commit(b, true))
 		kv = kv.crash(t)
 		if got, ok, err := loadNode(t, kv); !ok || err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("got %+v, %v, %v", got, ok, err)
+			t.Fatalf("node record after a crash = %+v, found %v, %v, want %+v", got, ok, err, want)
 		}
 		must(t, kv.Close())
 	})
@@ -50,7 +50,7 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 	PutNodeRecord(b, older)
 	must(t, kv.Commit(b, true))
 	if got, ok, err := loadNode(t, kv); !ok || err != nil || !reflect.DeepEqual(got, older) {
-		t.Fatalf("got %+v, %v, %v", got, ok, err)
+		t.Fatalf("node record after a start without boot IDs = %+v, found %v, %v, want %+v", got, ok, err, older)
 	}
 	for what, value := range map[string][]byte{
 		"no id": appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), ""), "a short id": appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), "short"),
@@ -59,7 +59,7 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 		b.Set(nodeRecordKey(keyKindBootIDs), value)
 		must(t, kv.Commit(b, true))
 		if _, _, err := loadNode(t, kv); !errors.Is(err, ErrDamaged) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("loading a boot ID record with %s = %v, want ErrDamaged", what, err)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestOpenRejectsNewerFormat(t *testing.T) {
 	PutNodeRecord(b, Node{Format: uint32(raftcore.LatestSupportedVersion) + 1})
 	must(t, kv.Commit(b, true))
 	if _, _, err := loadNode(t, kv); !errors.Is(err, ErrNewerFormat) {
-		t.Fatalf("LoadNode: %v", err)
+		t.Fatalf("loading the node record of a newer format = %v, want ErrNewerFormat", err)
 	}
 	must(t, kv.Close())
 	says := fmt.Sprintf("format %d, but this build supports formats up to %d", raftcore.LatestSupportedVersion+1, raftcore.LatestSupportedVersion)
@@ -86,7 +86,7 @@ func TestOpenRejectsNewerFormat(t *testing.T) {
 	for range 2 {
 		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 		if !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), says) {
-			t.Fatalf("OpenPebble: %v", err)
+			t.Fatalf("OpenPebble() = %v, want ErrNewerFormat with %q", err, says)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestOpenRejectsMissingFormatRecord(t *testing.T) {
 	must(t, kv.Commit(b, true))
 	must(t, kv.Close())
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeignDirectory) {
-		t.Fatalf("got %v, want ErrForeign", err)
+		t.Fatalf("OpenPebble() without a format record = %v, want ErrForeignDirectory", err)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestLoadNodeRejectsTruncatedRecord(t *testing.T) {
 		b.Set(nodeRecordKey(keyKindNode), record[:cut])
 		must(t, kv.Commit(b, true))
 		if _, _, err := loadNode(t, kv); !errors.Is(err, ErrDamaged) {
-			t.Fatalf("cut at %d: %v", cut, err)
+			t.Fatalf("loading a node record truncated to %d bytes = %v, want ErrDamaged", cut, err)
 		}
 	}
 }

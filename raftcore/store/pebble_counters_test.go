@@ -32,7 +32,7 @@ func TestFailedCommitIsCounted(t *testing.T) {
 	must(t, err)
 	arm()
 	if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) || counterValue(c, "store_commit_failures_total") != 1 {
-		t.Errorf("%v, %d counted", err, counterValue(c, "store_commit_failures_total"))
+		t.Errorf("Commit() with a failing fsync = %v, store_commit_failures_total = %d, want ErrFailed and 1", err, counterValue(c, "store_commit_failures_total"))
 	}
 	f.wantStoreFailed(t, kv)
 }
@@ -45,7 +45,7 @@ func TestWriteStallIsCounted(t *testing.T) {
 	o.setDefaults()
 	k.pebbleOptions(o).EventListener.WriteStallBegin(pebble.WriteStallBeginInfo{Reason: "memtable count limit reached"})
 	if n := counterValue(k.counters, "store_write_stalls_total"); n != 1 {
-		t.Errorf("%d counted", n)
+		t.Errorf("store_write_stalls_total after a stall = %d, want 1", n)
 	}
 }
 
@@ -72,11 +72,11 @@ func TestDiskBytesReportsUsage(t *testing.T) {
 	must(t, kv.Commit(b, true))
 	must(t, k.db.Flush())
 	if now := k.DiskBytes(); before == 0 || now < before+1<<20 {
-		t.Errorf("%d bytes before, %d after a megabyte", before, now)
+		t.Errorf("DiskBytes() = %d before and %d after writing 1 MiB, want nonzero and at least 1 MiB more", before, now)
 	}
 	must(t, kv.Close())
 	if n := k.DiskBytes(); n != 0 {
-		t.Errorf("a closed store takes up %d bytes", n)
+		t.Errorf("DiskBytes() after Close() = %d, want 0", n)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestProgressAdvancesDuringFlush(t *testing.T) {
 	before := k.Progress()
 	must(t, k.db.Flush())
 	if k.Progress() == before {
-		t.Error("a flush is no progress")
+		t.Errorf("Progress() after a flush is still %v, want it to advance", before)
 	}
 	must(t, kv.Close())
 }

@@ -55,7 +55,7 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 		large := strings.Repeat("before", 1000)
 		commitKeyValues(t, kv, true, "a", large, "b", "small")
 		if hasJournal(kv) {
-			t.Fatal("a store has a journal before its version allows that: no earlier build would open it")
+			t.Fatal("the store has a journal before its format version allows one, want none")
 		}
 		v := viewOf(t, kv)
 		if !read {
@@ -71,7 +71,7 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 		}
 		commitKeyValues(t, kv, true, "c", strings.Repeat("after", 1000))
 		if !hasJournal(kv) {
-			t.Fatal("the journal is not in use after the last reader closed")
+			t.Fatal("the store has no journal after the last view closed, want it migrated")
 		}
 		want := []string{"a=" + large, "b=small", "c=" + strings.Repeat("after", 1000)}
 		wantDump(t, dumpAll(t, kv), want...)
@@ -80,7 +80,7 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 		for _, fs := range []vfs.FS{fs, after} {
 			kv = openDiskKV(t, fs)
 			if !hasJournal(kv) {
-				t.Fatal("it has moved back")
+				t.Fatal("the migrated store has no journal after reopening, want one")
 			}
 			wantDump(t, dumpAll(t, kv), want...)
 			must(t, kv.Close())
@@ -94,17 +94,17 @@ func TestLargeStoreMigratesOnlyOnReopen(t *testing.T) {
 	commitKeyValues(t, kv, true, "a", strings.Repeat("x", onlineMigrationBytesMax))
 	enableJournal(t, kv)
 	if hasJournal(kv) {
-		t.Fatal("it has moved over while it is in use")
+		t.Fatal("a large store migrated to the journal while open, want migration only on reopening")
 	}
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, kv.Close())
 	kv = openDiskKV(t, after)
 	if !hasJournal(kv) {
-		t.Fatal("it has not moved over")
+		t.Fatal("a large store has no journal after reopening, want it migrated")
 	}
 	v := viewOf(t, kv)
 	if value, err := v.Get([]byte("a")); err != nil || len(value) != onlineMigrationBytesMax {
-		t.Fatalf("%d bytes, %v", len(value), err)
+		t.Fatalf("Get() after the migration = %d bytes, %v, want %d bytes", len(value), err, onlineMigrationBytesMax)
 	}
 	must(t, v.Close())
 	must(t, kv.Close())
@@ -209,6 +209,6 @@ func TestOpenRejectsCorruptFrameHeader(t *testing.T) {
 	must(t, f.Close())
 	_, err = Open(PebbleOptions{Dir: "data/store", JournalDir: "data/journal", FS: after})
 	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), journal.SegmentFileName(1)) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Open() with a corrupt frame header = %v, want ErrDamaged naming the segment file", err)
 	}
 }

@@ -43,6 +43,6 @@ func openSegment(t *testing.T, fs vfs.FS) *segmentFile {
 func wantBytesAt(t *testing.T, f *segmentFile, at int64, want []byte) {
 	got := make([]byte, len(want))
 	if _, err := f.ReadAt(got, at); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the %d bytes from %d on are not what was written (%v)", len(want), at, err)
+		t.Errorf("ReadAt(%d bytes at offset %d) failed or returned other data (error %v), want the written bytes", len(want), at, err)
 	}
 }

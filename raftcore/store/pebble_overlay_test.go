@@ -21,7 +21,7 @@ func fileHashes(t *testing.T, fsys vfs.FS, dirs ...string) map[string][sha256.Si
 	for _, dir := range dirs {
 		names, err := fsys.List(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			t.Fatal(err)
+			t.Fatalf("List(%s) = %v, want nil or ErrNotExist", dir, err)
 		}
 		for _, name := range names {
 			f, err := fsys.Open(fsys.PathJoin(dir, name))
@@ -66,14 +66,14 @@ func TestOpenReadOnlyLeavesDiskUnchanged(t *testing.T) {
 					t.Fatal(err)
 				}
 				if _, err := OpenReadOnly(o); !errors.Is(err, ErrLocked) {
-					t.Errorf("second open: got %v, want ErrLocked", err)
+					t.Errorf("second OpenReadOnly() = %v, want ErrLocked", err)
 				}
 				checkReadOnlyStore(t, image, value)
 				if err := image.Close(); err != nil {
 					t.Fatal(err)
 				}
 				if after := fileHashes(t, o.FS, o.Dir, o.JournalDir); !maps.Equal(before, after) {
-					t.Error("looking has changed the disk")
+					t.Error("the read-only store changed files on disk, want them unchanged")
 				}
 			}
 		})
@@ -90,11 +90,11 @@ func checkReadOnlyStore(t *testing.T, kv KV, value []byte) {
 	}
 	for i := range 100 {
 		if got, err := v.Get([]byte{keySpaceData, byte(i)}); err != nil || !bytes.Equal(got, value) {
-			t.Fatalf("value %d: %d bytes, %v", i, len(got), err)
+			t.Fatalf("Get(key %d) = %d bytes, %v, want the %d written bytes", i, len(got), err, len(value))
 		}
 	}
 	if _, err := v.Get([]byte{keySpaceData, 200}); !errors.Is(err, ErrNotFound) {
-		t.Errorf("what was written to the image before is there: %v", err)
+		t.Errorf("Get(key committed only to a read-only store) after reopening = %v, want ErrNotFound", err)
 	}
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
@@ -109,9 +109,9 @@ func checkReadOnlyStore(t *testing.T, kv KV, value []byte) {
 func TestOpenReadOnlyRejectsMissingStore(t *testing.T) {
 	disk := vfs.NewMem()
 	if _, err := OpenReadOnly(PebbleOptions{Dir: "data/store", FS: disk}); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v", err)
+		t.Errorf("OpenReadOnly(missing store) = %v, want ErrNotExist", err)
 	}
 	if names, err := disk.List(""); err != nil || len(names) > 0 {
-		t.Errorf("%v are there afterwards, %v", names, err)
+		t.Errorf("List() after the failed OpenReadOnly() = %v, %v, want no files", names, err)
 	}
 }

@@ -129,7 +129,7 @@ func TestReclaimSpaceInSharedSSTables(t *testing.T) {
 	// rewrites one only after five minutes, and only if a fifth of its values are dead.
 	awaitTableBytesAtMost(t, dir, before, groups*entries*entryBytes/4*15/10)
 	if n := counters.ReclaimedKeyRanges.Load(); n == 0 || n > groups {
-		t.Errorf("%d ranges compacted", n)
+		t.Errorf("ReclaimedKeyRanges = %d, want 1 to %d", n, groups)
 	}
 	if err := kv.Close(); err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 		r.trackDeletes(b)
 	}
 	if got := r.takePendingRanges(); len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) || !bytes.Equal(got[1].lo, k(40)) {
-		t.Fatalf("%v", got)
+		t.Fatalf("takePendingRanges() = %v, want the merged range [5, 30) and a range from 40", got)
 	}
 	for i := range 2 * reclaimPendingRangesMax {
 		r.queueRange(keyRange{k(4 * i), k(4*i + 1)})
@@ -154,11 +154,11 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 	taken := 0
 	for n := len(r.takePendingRanges()); n > 0; n = len(r.takePendingRanges()) {
 		if taken += n; n > reclaimRangesPerRoundMax {
-			t.Fatalf("%d ranges in one go", n)
+			t.Fatalf("takePendingRanges() = %d ranges, want at most %d", n, reclaimRangesPerRoundMax)
 		}
 	}
 	if taken != reclaimPendingRangesMax {
-		t.Fatalf("%d ranges were remembered, want %d", taken, reclaimPendingRangesMax)
+		t.Fatalf("the reclaimer queued %d ranges, want %d", taken, reclaimPendingRangesMax)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	}
 	before := sstableAndBlobBytes(t, dir)
 	if before < 3*testLogBytes {
-		t.Fatalf("%d MiB in tables for %d MiB of entries", before>>20, 3*testLogBytes>>20)
+		t.Fatalf("SSTables and blob files hold %d MiB after the flush, want at least %d MiB", before>>20, 3*testLogBytes>>20)
 	}
 	b := new(Batch)
 	s := truncated.AppliedState().Clone()
@@ -197,7 +197,7 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	}
 	for _, i := range []raftcore.Index{entriesPerTestLog*9/10 + 1, entriesPerTestLog + 1} {
 		if _, data, err := ReadEntryData(v, 2, 1, i); err != nil || len(data) != testEntryBytes {
-			t.Errorf("entry %d, which is still there: %d bytes, %v", i, len(data), err)
+			t.Errorf("ReadEntryData(live entry %d) = %d bytes, %v, want %d bytes", i, len(data), err, testEntryBytes)
 		}
 	}
 	if err := v.Close(); err != nil {

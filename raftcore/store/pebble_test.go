@@ -58,14 +58,14 @@ func (f *fatalErrorRecorder) wantStoreFailed(t *testing.T, kv KV) {
 	<-f.called
 	for range 2 {
 		if err := kv.Commit(new(Batch), true); !errors.Is(err, ErrFailed) {
-			t.Fatalf("a commit after the failure: %v", err)
+			t.Fatalf("Commit() on a failed store = %v, want ErrFailed", err)
 		}
 	}
 	if _, err := kv.View(); !errors.Is(err, ErrFailed) {
-		t.Fatalf("a view after the failure: %v", err)
+		t.Fatalf("View() on a failed store = %v, want ErrFailed", err)
 	}
 	if err := kv.Close(); !errors.Is(err, ErrFailed) {
-		t.Fatalf("Close: %v", err)
+		t.Fatalf("Close() on a failed store = %v, want ErrFailed", err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,7 +92,7 @@ func TestWALFsyncErrorFailsStore(t *testing.T) {
 	b := new(Batch)
 	b.Set([]byte("b"), []byte("2"))
 	if err := kv.Commit(b, true); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "injected") {
-		t.Fatalf("got %v, want a failure that names its cause", err)
+		t.Fatalf("Commit() with a failing WAL fsync = %v, want ErrFailed with the injected cause", err)
 	}
 	f.wantStoreFailed(t, kv)
 }
@@ -114,7 +114,7 @@ func TestWALWriteErrorFailsStore(t *testing.T) {
 		err = kv.Commit(b, true)
 	}
 	if !errors.Is(err, ErrFailed) {
-		t.Fatalf("got %v, want ErrFailed", err)
+		t.Fatalf("Commit() with a failing WAL write = %v, want ErrFailed", err)
 	}
 	f.wantStoreFailed(t, kv)
 }
@@ -139,7 +139,7 @@ func TestOpenReturnsManifestSyncError(t *testing.T) {
 	})
 	arm()
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); err == nil {
-		t.Fatal("opened though its manifest cannot be synced")
+		t.Fatal("OpenPebble() with a failing manifest fsync succeeded, want an error")
 	}
 }
 
@@ -151,18 +151,18 @@ func TestOnlyLargeValuesGoToBlobFiles(t *testing.T) {
 	commitKeyValues(t, kv, true, "small", strings.Repeat("s", blobValueBytesMin-1))
 	must(t, db.Flush())
 	if n := countBlobFiles(t, fs); n != 0 {
-		t.Fatalf("%d blob files for small values", n)
+		t.Fatalf("flushing a small value created %d blob files, want 0", n)
 	}
 	commitKeyValues(t, kv, true, "large", strings.Repeat("l", blobValueBytesMin))
 	must(t, db.Flush())
 	if n := countBlobFiles(t, fs); n == 0 {
-		t.Fatal("no blob file: value separation is off")
+		t.Fatal("flushing a large value created no blob file, want at least one")
 	}
 	v := viewOf(t, kv)
 	value, err := v.Get([]byte("large"))
 	must(t, err)
 	if !bytes.Equal(value, bytes.Repeat([]byte("l"), blobValueBytesMin)) {
-		t.Fatal("a separated value reads differently")
+		t.Fatalf("Get(value in a blob file) returned %d different bytes, want the written value", len(value))
 	}
 	must(t, v.Close())
 	must(t, kv.Close())
@@ -194,14 +194,14 @@ func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 			after := fs.CrashClone(vfs.CrashCloneCfg{})
 			must(t, kv.Close())
 			if n := flipBitInWALFiles(t, after, fmt.Sprintf("damage-me-%02d", damaged)); n != 1 {
-				t.Fatalf("the record is in %d log files", n)
+				t.Fatalf("the record to corrupt is in %d WAL files, want 1", n)
 			}
 			kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
 			if err == nil {
-				t.Fatalf("opened with %d of 30 synced records of %d bytes after damage to record %d", len(dumpAll(t, kv)), size, damaged)
+				t.Fatalf("OpenPebble() succeeded with %d of 30 synced records of %d bytes after record %d was corrupted, want an error", len(dumpAll(t, kv)), size, damaged)
 			}
 			if errors.Is(err, ErrForeignDirectory) || errors.Is(err, ErrLocked) {
-				t.Fatalf("damage is reported as %v", err)
+				t.Fatalf("OpenPebble() with a corrupt WAL = %v, want neither ErrForeignDirectory nor ErrLocked", err)
 			}
 		}
 	}
@@ -222,7 +222,7 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, kv.Close())
 	if n := flipBitInWALFiles(t, after, "damage-me"); n != 1 {
-		t.Fatalf("the record is in %d log files", n)
+		t.Fatalf("the record to corrupt is in %d WAL files, want 1", n)
 	}
 	for range 2 { // Open twice, because the first open may leave the torn WAL file on disk.
 		kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: after})
@@ -248,7 +248,7 @@ func TestPebbleStoresOversizedBatch(t *testing.T) {
 	value, err := v.Get([]byte("large"))
 	must(t, err)
 	if len(value) != memtableBytes/2+1 {
-		t.Fatalf("%d bytes are left", len(value))
+		t.Fatalf("Get() after reopening = %d bytes, want %d", len(value), memtableBytes/2+1)
 	}
 	must(t, v.Close())
 	must(t, kv.Close())
@@ -296,11 +296,11 @@ func TestPebbleCrashKeepsCommitPrefix(t *testing.T) {
 		must(t, err)
 		kvs := dumpAll(t, kv)
 		if len(kvs) < synced+1 {
-			t.Fatalf("seed %d: %d commits survived, %d were synced", seed, len(kvs), synced+1)
+			t.Fatalf("seed %d: %d commits survived the crash, want at least the %d synced", seed, len(kvs), synced+1)
 		}
 		for i, pair := range kvs {
 			if key := string(rune('a' + i)); pair != key+"="+strings.Repeat(key, 3000) {
-				t.Fatalf("seed %d: commit %d is missing or torn, though a later one is there", seed, i)
+				t.Fatalf("seed %d: commit %d is missing or torn after the crash, want an intact prefix of the commits", seed, i)
 			}
 		}
 		must(t, kv.Close())
@@ -316,7 +316,7 @@ func TestOpenRejectsLockedDirectory(t *testing.T) {
 			kv, err := OpenPebble(o)
 			must(t, err)
 			if _, err := OpenPebble(o); !errors.Is(err, ErrLocked) {
-				t.Fatalf("got %v, want ErrLocked", err)
+				t.Fatalf("second OpenPebble() = %v, want ErrLocked", err)
 			}
 			commitKeyValues(t, kv, true, "a", "1")
 			must(t, kv.Close())
@@ -337,14 +337,14 @@ func TestOpenRejectsForeignDirectory(t *testing.T) {
 	before, err := fs.List("store")
 	must(t, err)
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeignDirectory) {
-		t.Fatalf("got %v, want ErrForeign", err)
+		t.Fatalf("OpenPebble(another application's database) = %v, want ErrForeignDirectory", err)
 	}
 	after, err := fs.List("store")
 	must(t, err)
 	slices.Sort(before)
 	slices.Sort(after)
 	if !slices.Equal(before, after) {
-		t.Fatalf("files were %v, are %v", before, after)
+		t.Fatalf("files after the failed OpenPebble() = %v, want unchanged %v", after, before)
 	}
 	db, err = pebble.Open("store", &pebble.Options{FS: fs, Logger: silentLogger{}})
 	must(t, err)
@@ -364,7 +364,7 @@ func TestPebbleLeaksNoGoroutines(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrLocked) {
-		t.Fatal(err)
+		t.Fatalf("second OpenPebble() = %v, want ErrLocked", err)
 	}
 	commitKeyValues(t, kv, true, "a", "1")
 	must(t, kv.Close())

@@ -23,7 +23,7 @@ func newStoreWithCorruptEntry(t *testing.T) (*journaledFixture, EntryRef) {
 	must(t, r.fs.FlipBit(journal.SegmentFileName(s.Position.Segment()), s.Position.Offset()+100, 2))
 	_, err = v.Get(ref.key())
 	if got, ok := AsCorruptionError(testGroup, err).CorruptEntryRef(); !ok || got != ref {
-		t.Fatalf("reading the entry: %v, at %+v", err, got)
+		t.Fatalf("Get(corrupt entry) = %v at %+v, want a corruption error at %+v", err, got, ref)
 	}
 	must(t, v.Close())
 	return r, ref
@@ -40,14 +40,14 @@ func TestRestoreEntry(t *testing.T) {
 		want bool
 	}{{4, original.GetData(), false}, {3, bytes.Repeat([]byte{0xee}, 600), false}, {3, original.GetData(), true}} {
 		if got, err := RestoreEntry(r.kv, ref, newEntry(3, c.term, c.data)); err != nil || got != c.want {
-			t.Fatalf("restoring an entry of term %d: %v, %v", c.term, got, err)
+			t.Fatalf("RestoreEntry(term %d) = %v, %v, want %v", c.term, got, err, c.want)
 		}
 	}
 	r.index, r.fs = r.index.Crash(nil), r.fs.Crash(func(uint64, int) int { return 0 })
 	r.openStore()
 	v := viewOf(t, r.kv)
 	if entries, err := ReadIntactEntryCopies(v, testGroup, 3); err != nil || len(entries) != 1 || !proto.Equal(entries[0], original) {
-		t.Errorf("after a crash: %v, %v", entries, err)
+		t.Errorf("ReadIntactEntryCopies() after a repair and a crash = %v, %v, want the original entry", entries, err)
 	}
 	must(t, v.Close())
 }
@@ -57,7 +57,7 @@ func TestRestoreSkipsTruncatedEntry(t *testing.T) {
 	r, ref := newStoreWithCorruptEntry(t)
 	commitAppliedState(t, r.kv, openLog(t, r.kv, 0), func(s *State) { s.LastTruncated.Index, s.LastTruncated.Term = 4, 3 })
 	if restored, err := RestoreEntry(r.kv, ref, newEntries(2, 3, 4, 600)[1]); restored || err != nil {
-		t.Errorf("restored: %v, %v", restored, err)
+		t.Errorf("RestoreEntry(truncated entry) = %v, %v, want false, nil", restored, err)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 		t.Helper()
 		v := viewOf(t, kv)
 		if entries, err := ReadIntactEntryCopies(v, testGroup, 3); err != nil || len(entries) != want {
-			t.Fatalf("%s: %d copies, %v", when, len(entries), err)
+			t.Fatalf("ReadIntactEntryCopies() while the replacement is %s = %d entries, %v, want %d", when, len(entries), err, want)
 		}
 		must(t, v.Close())
 	}
@@ -124,7 +124,7 @@ func TestScrubSurvivesBadSector(t *testing.T) {
 	*disk.readsFail = true
 	must(t, kv.Scrub(1<<20))
 	if len(found) != 1 || found[0].Group != testGroup || !errors.Is(found[0], syscall.EIO) {
-		t.Errorf("found %v", found)
+		t.Errorf("Scrub() of a bad sector reported %v, want one EIO for group %d", found, testGroup)
 	}
 	must(t, kv.Close())
 }

@@ -63,7 +63,7 @@ func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 		again, _, _, err := s.ReadChunk(at, bytesMax)
 		must(t, err)
 		if !bytes.Equal(data, again) || len(data) > bytesMax || !last && len(data) < bytesMax {
-			t.Fatalf("chunk of %d bytes, last %v, then %d bytes; at most %d", len(data), last, len(again), bytesMax)
+			t.Fatalf("ReadChunk() = %d bytes (last: %v), then %d bytes when repeated, want identical chunks of %d bytes, or fewer if last", len(data), last, len(again), bytesMax)
 		}
 		chunks, at = append(chunks, data), next
 		if last {
@@ -103,7 +103,7 @@ func receiveSnapshot(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
 		b = new(Batch)
 	}
 	if !staging.IsComplete() {
-		t.Fatal("not complete after the last chunk")
+		t.Fatal("IsComplete() after the last chunk = false, want true")
 	}
 }
 
@@ -136,17 +136,17 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 				delete(want, string(binary.BigEndian.AppendUint64([]byte{keyKindEntry}, i)))
 			}
 			if len(want) != 1+18+29 || len(got) != len(want) {
-				t.Fatalf("%d keys went in, %d came out", len(want), len(got))
+				t.Fatalf("the sender has %d applied keys and the installed snapshot %d, want 48 each", len(want), len(got))
 			}
 			for k, value := range want {
 				if got[k] != value {
-					t.Fatalf("key %x: %x, want %x", k, got[k], value)
+					t.Fatalf("installed value of key %x = %x, want %x", k, got[k], value)
 				}
 			}
 			hard, _, err := l.InitialState()
 			must(t, err)
 			if hard.GetVote() != 0 || hard.GetTerm() != 4 || src.hardState.GetVote() != 2 {
-				t.Fatalf("hard state %v: the sender voted for 2 in term 3", hard)
+				t.Fatalf("HardState after the snapshot = %v, sender's vote = %d, want term 4 without a vote, and 2", hard, src.hardState.GetVote())
 			}
 			must(t, errors.Join(v.Close(), w.Close(), from.Close(), to.Close()))
 		}
@@ -167,16 +167,16 @@ func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 			first, _ := log.FirstIndex()
 			last, _ := log.LastIndex()
 			if first != 13 || last != 33 || log.KeyGeneration() != 2 || log.Replica() != laggingReplica || log.AppliedState().AppliedIndex != 30 || log.AppliedState().AppliedEntriesHash != 0xfeed {
-				t.Fatalf("entries [%d, %d], %+v", first, last, log)
+				t.Fatalf("log after the snapshot = entries [%d, %d], %+v, want [13, 33], generation 2, replica %d, applied index 30, hash 0xfeed", first, last, log, laggingReplica)
 			}
 		}
 		ents, err := again.Entries(13, 34, 1<<30)
 		must(t, err)
 		if len(ents) != 21 || ents[0].GetTerm() != 3 || ents[20].GetTerm() != 4 || !bytes.HasPrefix(ents[17].GetData(), []byte("3.30")) {
-			t.Fatalf("%d entries, the first %v, the last %v", len(ents), ents[0], ents[20])
+			t.Fatalf("Entries(13, 34) = %d entries %v, want 21 from term 3 to 4, with data 3.30 at index 30", len(ents), ents)
 		}
 		if core := newRaftCore(t, again); core.Status().Commit != 30 {
-			t.Fatalf("%+v", core.Status())
+			t.Fatalf("Status() after the snapshot = %+v, want commit index 30", core.Status())
 		}
 		must(t, errors.Join(from.Close(), to.Close()))
 	})
@@ -194,14 +194,14 @@ func TestSnapshotReplacesExistingLog(t *testing.T) {
 		receiveSnapshot(t, to, l, s, chunks)
 		commitAppend(t, to, l, newSnapshotAppendMsg(s), true)
 		if term, err := l.Term(30); err != nil || term != 3 {
-			t.Fatalf("term of entry 30: %d, %v", term, err)
+			t.Fatalf("Term(30) after the snapshot = %d, %v, want 3", term, err)
 		}
 		if _, err := l.Term(31); err == nil {
-			t.Fatal("an entry of the old log is still there")
+			t.Fatal("Term(31) succeeded after a snapshot at index 30 replaced the log, want an error")
 		}
 		v := viewOf(t, to)
 		if old := keyValuesOfGeneration(t, v, 1); len(old) != 0 {
-			t.Fatalf("%d keys of the old generation are left", len(old))
+			t.Fatalf("the old generation has %d keys after the snapshot, want 0", len(old))
 		}
 		must(t, errors.Join(v.Close(), from.Close(), to.Close()))
 	})
@@ -263,13 +263,13 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 		}
 		b := new(Batch)
 		if err := openJoiningReplica(t, NewMem()).StageSnapshot(b, at, conf).AddChunk(b, row.data, true); !errors.Is(err, ErrInvalidSnapshot) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("AddChunk(%s) = %v, want ErrInvalidSnapshot", name, err)
 		}
 	}
 	for name, data := range map[string][]byte{"the snapshot as it is": whole, "a machine without keys": full} {
 		b := new(Batch)
 		if err := openJoiningReplica(t, NewMem()).StageSnapshot(b, s.Position(), s.State.ConfState).AddChunk(b, data, true); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("AddChunk(%s) = %v, want success", name, err)
 		}
 	}
 }
@@ -302,7 +302,7 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		want := keyValuesOfGeneration(t, before, 1)
 		must(t, before.Close())
 		if l.DropLeftoverData(new(Batch)) {
-			t.Fatal("a store without other generations has something to delete")
+			t.Fatal("DropLeftoverData() without a staged snapshot = true, want false")
 		}
 		receiveSnapshot(t, to, l, s, chunks)
 		must(t, to.Commit(new(Batch), true)) // simulates an fsync caused by another Raft group
@@ -310,15 +310,15 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		l = openLog(t, to, 0)
 		b := new(Batch)
 		if !l.DropLeftoverData(b) {
-			t.Fatal("nothing was staged")
+			t.Fatal("DropLeftoverData() after a crash with a staged snapshot = false, want true")
 		}
 		must(t, to.Commit(b, true))
 		v := viewOf(t, to)
 		if got := keyValuesOfGeneration(t, v, 2); len(got) != 0 {
-			t.Fatalf("%d staged keys are left", len(got))
+			t.Fatalf("%d staged keys remain after DropLeftoverData(), want 0", len(got))
 		}
 		if got := keyValuesOfGeneration(t, v, 1); len(got) != len(want) {
-			t.Fatalf("%d keys in force, want %d", len(got), len(want))
+			t.Fatalf("the current generation has %d keys after DropLeftoverData(), want %d", len(got), len(want))
 		}
 		must(t, errors.Join(v.Close(), from.Close(), to.Close()))
 	})
@@ -369,7 +369,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 				gen, applied, keys = 2, 30, 1+18+29+2*(n-activation)
 			}
 			if log.KeyGeneration() != gen || log.AppliedState().AppliedIndex != applied {
-				t.Fatalf("after commit %d: generation %d, applied %d", n, log.KeyGeneration(), log.AppliedState().AppliedIndex)
+				t.Fatalf("after commit %d the log has generation %d and applied index %d, want %d and %d", n, log.KeyGeneration(), log.AppliedState().AppliedIndex, gen, applied)
 			}
 			newRaftCore(t, log)
 			v := viewOf(t, kv)
@@ -379,7 +379,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 			must(t, v.Close())
 		}
 		if len(list.commits) != activation+2 || activation < 20 {
-			t.Fatalf("%d commits, the activation was number %d", len(list.commits), activation)
+			t.Fatalf("recorded %d commits, %d of them before the snapshot's activation, want at least 20 before and exactly 2 more", len(list.commits), activation)
 		}
 		must(t, kv.Close())
 	})
@@ -400,12 +400,12 @@ func FuzzSnapshotStaging(f *testing.F) {
 			err = staging.AddChunk(b, data[cut:], true)
 		}
 		if (err == nil) != staging.IsComplete() {
-			t.Fatalf("complete %v, error %v", staging.IsComplete(), err)
+			t.Fatalf("IsComplete() = %v after the last AddChunk() returned %v, want %v", staging.IsComplete(), err, err == nil)
 		}
 		lo, hi := newerGenerationsRange(testGroup, 1)
 		for _, op := range b.Ops() {
 			if op.Kind == Set && (bytes.Compare(op.Key, lo) < 0 || bytes.Compare(op.Key, hi) >= 0) {
-				t.Fatalf("key %x is outside of what is staged", op.Key)
+				t.Fatalf("AddChunk() wrote key %x, want it in the staging range [%x, %x)", op.Key, lo, hi)
 			}
 		}
 	})

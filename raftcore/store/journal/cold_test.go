@@ -57,7 +57,7 @@ func TestOnlyLargeTrailingValuesBypassCache(t *testing.T) {
 		"not last":   {[]Value{half, half, warm}, 0},
 	} {
 		if cold, _ := write(c.values...); !bytes.Equal(cold, newUncachedValue(c.want).Data) {
-			t.Errorf("%s: %d bytes went past the cache, want %d", name, len(cold), c.want)
+			t.Errorf("%s: %d bytes bypassed the page cache, want %d", name, len(cold), c.want)
 		}
 	}
 }
@@ -69,13 +69,13 @@ func TestReadAfterWritePausesCacheBypass(t *testing.T) {
 	_, err := j.ReadValueForMaintenance(nil, small)
 	must(t, err)
 	if cold, _ := write(run); cold == nil {
-		t.Fatal("a scrub counts as a reader")
+		t.Fatal("a write after ReadValueForMaintenance() used the page cache, want it bypassed")
 	}
 	_, err = j.ReadValueInto(nil, small)
 	must(t, err)
 	for i, past := range []bool{false, false, true} {
 		if cold, _ := write(run); (cold != nil) != past {
-			t.Errorf("run %d after the read: %d bytes went past the cache", i, len(cold))
+			t.Errorf("write %d after a read bypassed the page cache with %d bytes, want bypass = %v", i, len(cold), past)
 		}
 	}
 }

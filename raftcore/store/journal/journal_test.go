@@ -95,10 +95,10 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 		for range 4 {
 			j, replayed, err := openAndReplay(o, from)
 			if err != nil {
-				t.Fatalf("seed %d: %v", seed, err)
+				t.Fatalf("seed %d: Open() = %v, want success", seed, err)
 			}
 			if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
-				t.Fatalf("seed %d: %d commits came back, %d were there", seed, len(replayed), len(want))
+				t.Fatalf("seed %d: Open() replayed %d commits, want the %d stored commits unchanged", seed, len(replayed), len(want))
 			}
 			synced := len(want)
 			for range rnd.IntN(30) {
@@ -125,11 +125,11 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 			o.FS = simulatePowerLoss(o.FS, rnd)
 			after, replayed, err := openAndReplay(Options{FS: simulatePowerLoss(o.FS, rnd), SegmentBytes: o.SegmentBytes}, from)
 			if err != nil {
-				t.Fatalf("seed %d: after a crash: %v", seed, err)
+				t.Fatalf("seed %d: Open() after a crash = %v, want success", seed, err)
 			}
 			must(t, after.Close())
 			if len(replayed) < synced || len(replayed) > len(want) {
-				t.Fatalf("seed %d: %d of %d commits are left, %d were synced", seed, len(replayed), len(want), synced)
+				t.Fatalf("seed %d: Open() after a crash replayed %d commits, want %d (synced) to %d (appended)", seed, len(replayed), synced, len(want))
 			}
 			want = want[:len(replayed)]
 		}
@@ -160,12 +160,12 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 			continue
 		}
 		if err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
+			t.Fatalf("seed %d: Open() after a bit flip = %v, want nil or ErrDamaged", seed, err)
 		}
 		// Open reported no corruption, so it must have replayed all data unchanged. This happens if
 		// the flipped bit was in the final sync marker, which holds no data.
 		if !slices.EqualFunc(replayed, want, func(a, b appendedFrame) bool { return a.equal(&b) }) {
-			t.Fatalf("seed %d: replayed %d of %d commits without an error", seed, len(replayed), len(want))
+			t.Fatalf("seed %d: Open() after a bit flip replayed %d commits, want ErrDamaged or all %d unchanged", seed, len(replayed), len(want))
 		}
 		must(t, j.Close())
 	}
@@ -189,13 +189,13 @@ func TestWriteFailureIsPermanent(t *testing.T) {
 			_, err = j.Append([]byte("second"), nil)
 		}
 		if !errors.Is(err, broken) {
-			t.Fatalf("%s: got %v", first, err)
+			t.Fatalf("%s on a failing disk = %v, want the injected error", first, err)
 		}
 		m.InjectWriteError(nil)
 		// The order of the checks does not matter.
 		for what, err := range map[string]error{"Sync": j.Sync(), "WriteSyncMarker": j.WriteSyncMarker(), "Close": j.Close()} {
 			if !errors.Is(err, broken) {
-				t.Fatalf("a %s fails, and then %s returns %v", first, what, err)
+				t.Fatalf("%s() after a failed %s = %v, want the injected error", what, first, err)
 			}
 		}
 	}
@@ -216,18 +216,18 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 	j.Unpin(late)
 	must(t, j.DeleteDropped())
 	if _, err := j.ReadValueInto(nil, old[2].spans[0]); err != nil || len(m.files) != count || len(j.Segments()) != count-3 {
-		t.Fatalf("%v; %d files, %d segments", err, len(m.files), len(j.Segments()))
+		t.Fatalf("reading a dropped but pinned segment = %v with %d files and %d segments, want nil with %d and %d", err, len(m.files), len(j.Segments()), count, count-3)
 	}
 	j.Unpin(early)
 	must(t, j.DeleteDropped())
 	if _, err := j.ReadValueInto(nil, old[2].spans[0]); !errors.Is(err, ErrDamaged) || len(m.files) != count-3 {
-		t.Fatalf("%v; %d files", err, len(m.files))
+		t.Fatalf("reading a deleted segment = %v with %d files, want ErrDamaged with %d", err, len(m.files), count-3)
 	}
 	must(t, j.Close())
 	j, replayed, err := openAndReplay(Options{FS: m}, old[5].end)
 	must(t, err)
 	if len(replayed) != 4 {
-		t.Fatalf("%d commits", len(replayed))
+		t.Fatalf("Open() replayed %d commits, want 4", len(replayed))
 	}
 	must(t, j.Close())
 }
@@ -242,12 +242,12 @@ func TestOpenFilesAreLimited(t *testing.T) {
 	for _, c := range all {
 		v, err := j.ReadValueInto([]byte("a "), c.spans[0])
 		if err != nil || string(v) != "a value" || j.openFileCount > openFilesMax {
-			t.Fatalf("%q, %v, %d files open", v, err, j.openFileCount)
+			t.Fatalf("ReadValueInto() = %q, %v with %d open files, want \"a value\" with at most %d", v, err, j.openFileCount, openFilesMax)
 		}
 	}
 	must(t, j.Close())
 	if j.openFileCount != 0 {
-		t.Fatalf("%d files stay open", j.openFileCount)
+		t.Fatalf("%d files are open after Close(), want 0", j.openFileCount)
 	}
 }
 
@@ -256,11 +256,11 @@ func TestOpenRejectsInvalidDirectory(t *testing.T) {
 	_, err := m.Open("letter.txt")
 	must(t, err)
 	if _, _, err := openAndReplay(Options{FS: m}, 0); !errors.Is(err, ErrForeignDirectory) {
-		t.Fatal(err)
+		t.Fatalf("Open(directory with an unrelated file) = %v, want ErrForeignDirectory", err)
 	}
 	m = NewMemFS()
 	if _, _, err := openAndReplay(Options{FS: m}, PositionAt(3, 7)); !errors.Is(err, ErrDamaged) {
-		t.Fatal(err)
+		t.Fatalf("Open(position in a missing segment) = %v, want ErrDamaged", err)
 	}
 }
 
@@ -281,7 +281,7 @@ func FuzzReplay(f *testing.F) {
 		if err == nil {
 			must(t, j.Close())
 		} else if !errors.Is(err, ErrDamaged) {
-			t.Fatal(err)
+			t.Fatalf("Open() = %v, want nil or ErrDamaged", err)
 		}
 	})
 }
@@ -319,14 +319,14 @@ func TestPreallocateOnlyForSmallFrames(t *testing.T) {
 		appendTestFrame(t, j, "set", string(large))
 	}
 	if appended := 200 * (len(small) + len(large)); float64(c.writtenBytes) > 1.5*float64(appended) {
-		t.Errorf("%d bytes were written for %d", c.writtenBytes, appended)
+		t.Errorf("appending %d bytes in mixed frames wrote %d bytes, want at most 50%% more", appended, c.writtenBytes)
 	}
 	from := c.writtenBytes
 	for range 200 {
 		appendTestFrame(t, j, "set", string(small))
 	}
 	if zeros := c.writtenBytes - from - 200*len(small); zeros < 100*len(small) {
-		t.Errorf("only %d zeros were written ahead of small frames", zeros)
+		t.Errorf("appending small frames preallocated %d bytes, want at least %d", zeros, 100*len(small))
 	}
 }
 
@@ -339,7 +339,7 @@ func TestLargeFramesSkipPreallocation(t *testing.T) {
 		appendTestFrame(t, j, "set", string(make([]byte, bytes)))
 	}
 	if float64(c.writtenBytes) > 1.05*frames*bytes {
-		t.Errorf("%d bytes were written for %d", c.writtenBytes, frames*bytes)
+		t.Errorf("appending %d bytes in large frames wrote %d bytes, want at most 5%% more", frames*bytes, c.writtenBytes)
 	}
 }
 
@@ -362,12 +362,12 @@ func TestSegmentDeletionHoldsNoLock(t *testing.T) {
 	appendTestFrame(t, j, "second")
 	fs.onRemove = func() {
 		if removed++; !j.mu.TryLock() {
-			t.Fatal("the lock is held that each read takes, and each new segment")
+			t.Fatal("DeleteDropped() holds the journal's mutex while removing a file, want it unlocked")
 		}
 		j.mu.Unlock()
 	}
 	j.Drop(1)
 	if must(t, j.DeleteDropped()); removed != 1 {
-		t.Fatalf("%d files were deleted", removed)
+		t.Fatalf("DeleteDropped() removed %d files, want 1", removed)
 	}
 }
