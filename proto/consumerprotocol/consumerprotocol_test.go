@@ -11,10 +11,10 @@ func TestAssignmentRoundTrip(t *testing.T) {
 	want := []Partitions{{"a", []uint32{0, 2}}, {"b", []uint32{1}}}
 	got, err := ParseAssignment(AppendAssignment(nil, want))
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("ParseAssignment(AppendAssignment()) = %v, %v, want %v", got, err, want)
 	}
 	if got, err := ParseAssignment(nil); err != nil || got != nil {
-		t.Errorf("of nothing: %v, %v", got, err)
+		t.Errorf("ParseAssignment(nil) = %v, %v, want nil, nil", got, err)
 	}
 }
 
@@ -28,7 +28,7 @@ func TestParseSubscriptionAllVersions(t *testing.T) {
 			want.Owned = []Partitions{{"a", []uint32{3}}}
 		}
 		if got, err := ParseSubscription(m.AppendTo(nil)); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("version %d: %v, %v", version, got, err)
+			t.Errorf("ParseSubscription(v%d) = %v, %v, want %v", version, got, err, want)
 		}
 	}
 }
@@ -36,7 +36,7 @@ func TestParseSubscriptionAllVersions(t *testing.T) {
 func TestSubscriptionRoundTrip(t *testing.T) {
 	want := Subscription{Topics: []string{"a", "b"}, Owned: []Partitions{{"a", []uint32{0, 2}}}}
 	if got, err := ParseSubscription(AppendSubscription(nil, want)); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("ParseSubscription(AppendSubscription()) = %v, %v, want %v", got, err, want)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestAssignmentRejectsNegativePartition(t *testing.T) {
 	a := kmsg.NewConsumerMemberAssignment()
 	a.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: "a", Partitions: []int32{-1}}}
 	if got, err := ParseAssignment(a.AppendTo(nil)); err == nil {
-		t.Errorf("it is read as %v", got)
+		t.Errorf("ParseAssignment(partition -1) = %v, want an error", got)
 	}
 }
 
@@ -61,7 +61,7 @@ func FuzzParse(f *testing.F) {
 		}
 		again, err := ParseAssignment(AppendAssignment(nil, all))
 		if err != nil || len(again) != len(all) {
-			t.Errorf("%v is written and read as %v, %v", all, again, err)
+			t.Errorf("ParseAssignment(AppendAssignment(%v)) = %v, %v, want %d topics", all, again, err, len(all))
 		}
 	})
 }

@@ -36,7 +36,7 @@ func TestStartupIDsDetectCopiedDataDir(t *testing.T) {
 		{"no id at all, as the header of a unary call of an old node", simulateStartups(1, 2), Start{Number: 2}, false, false},
 	} {
 		if forked, follows := row.claim.ForkedFrom(row.known), row.claim.Follows(row.known); forked != row.forked || follows != row.follows {
-			t.Errorf("%s: forked %v, follows %v", row.what, forked, follows)
+			t.Errorf("%s: ForkedFrom() = %v, Follows() = %v, want %v, %v", row.what, forked, follows, row.forked, row.follows)
 		}
 	}
 }
@@ -45,17 +45,17 @@ func TestEarlierStartupIDsAreBounded(t *testing.T) {
 	s := Start{Number: 7} // a data directory from an older build has a start number but no IDs
 	for b := range byte(2*EarlierMax + 1) {
 		if s = s.Next(testStartupID(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
-			t.Fatalf("start %d: %d earlier ones", s.Number, len(s.Earlier))
+			t.Fatalf("Next() = start %d with %d earlier IDs, want a valid start with %d", s.Number, len(s.Earlier), min(int(b), EarlierMax))
 		}
 	}
 	if s.Number != 7+2*EarlierMax+1 || s.Earlier[0][0] != 2*EarlierMax-1 || s.Earlier[EarlierMax-1][0] != EarlierMax {
-		t.Errorf("start %d after %v to %v", s.Number, s.Earlier[0], s.Earlier[EarlierMax-1])
+		t.Errorf("last start = number %d with earlier IDs %v to %v, want number %d with IDs %d to %d", s.Number, s.Earlier[0], s.Earlier[EarlierMax-1], 7+2*EarlierMax+1, 2*EarlierMax-1, EarlierMax)
 	}
 	for what, bad := range map[string]Start{
 		"a short id": {ID: testStartupID(1)[1:]}, "a short earlier id": {Earlier: [][]byte{testStartupID(1), nil}}, "too many": {Earlier: append(s.Earlier, testStartupID(1))},
 	} {
 		if bad.Valid() {
-			t.Errorf("%s is valid", what)
+			t.Errorf("Valid(%s) = true, want false", what)
 		}
 	}
 }
@@ -73,14 +73,14 @@ func TestStartupIDsDetectRandomDataDirCopies(t *testing.T) {
 		}
 		original, copied := grow(common, "original", 100, 149), grow(common, "copied", 150, 199)
 		if original.ForkedFrom(common) || original.Number > common.Number && common.ForkedFrom(original) {
-			t.Fatal("a store is no copy of itself")
+			t.Fatal("ForkedFrom() between two starts of one data directory = true, want false")
 		}
 		apart := original.Number > common.Number && copied.Number >= original.Number && copied.Number-original.Number <= EarlierMax
 		if copied.ForkedFrom(original) != apart {
-			t.Fatalf("%d common starts, then to %d and %d: %v", common.Number, original.Number, copied.Number, !apart)
+			t.Fatalf("copied at start %d, original now at %d, copy at %d: ForkedFrom() = %v, want %v", common.Number, original.Number, copied.Number, !apart, apart)
 		}
 		if !original.Follows(common) || copied.Number <= original.Number+EarlierMax && copied.Follows(original) != (original.Number == common.Number) {
-			t.Fatalf("%d common starts, then to %d and %d", common.Number, original.Number, copied.Number)
+			t.Fatalf("copied at start %d, original now at %d, copy at %d: original.Follows(common) = %v, copied.Follows(original) = %v, want true, %v", common.Number, original.Number, copied.Number, original.Follows(common), copied.Follows(original), original.Number == common.Number)
 		}
 	})
 }

@@ -30,15 +30,15 @@ func TestCompressRoundTrip(t *testing.T) {
 			all.Go(func() {
 				packed, err := Compress(b, codec)
 				if err != nil || len(packed) > len(b)/2 {
-					t.Errorf("%v: %v, %d bytes of %d", codec, err, len(packed), len(b))
+					t.Errorf("Compress(%v) = %d bytes, %v, want at most half of %d", codec, len(packed), err, len(b))
 					return
 				}
 				info, err := Check(packed)
 				if err != nil || Codec(info.Compression) != codec || info.Count != 2000 {
-					t.Errorf("%v: %+v, %v", codec, info, err)
+					t.Errorf("Check(%v batch) = %+v, %v, want that codec and 2000 records", codec, info, err)
 				}
 				if plain, err := Inflate(packed); err != nil || !bytes.Equal(plain, b) {
-					t.Errorf("%v: %v, it is another batch", codec, err)
+					t.Errorf("Inflate(%v batch) = %d bytes, %v, want the original batch", codec, len(plain), err)
 				}
 			})
 		}
@@ -56,7 +56,7 @@ func TestCompressSkipsRandomOrOversizedBatch(t *testing.T) {
 		before := slices.Clone(b)
 		for _, codec := range append(compressionCodecs, Plain) {
 			if got, err := Compress(b, codec); err != nil || &got[0] != &b[0] || !bytes.Equal(b, before) {
-				t.Errorf("%s, %v: %v, %d bytes of %d", name, codec, err, len(got), len(b))
+				t.Errorf("Compress(%s, %v) = %d bytes, %v, want the unchanged input slice of %d bytes", name, codec, len(got), err, len(b))
 			}
 		}
 	}
@@ -79,7 +79,7 @@ func TestCompressIsReadableByFranzGo(t *testing.T) {
 		p.HighWatermark = 100
 		got, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t"}, &p, kgo.DefaultDecompressor(), nil)
 		if got.Err != nil || len(got.Records) != len(want) || !bytes.Equal(got.Records[99].Value, want[99].Value) {
-			t.Errorf("%v: %v, %d records", codec, got.Err, len(got.Records))
+			t.Errorf("franz-go decoded the %v batch as %d records, %v, want the %d original records", codec, len(got.Records), got.Err, len(want))
 		}
 	}
 }
@@ -87,11 +87,11 @@ func TestCompressIsReadableByFranzGo(t *testing.T) {
 func TestParseCodec(t *testing.T) {
 	for _, codec := range append(compressionCodecs, Plain) {
 		if got, err := ParseCodec(codec.String()); err != nil || got != codec {
-			t.Errorf("%v is %v, %v", codec, got, err)
+			t.Errorf("ParseCodec(%q) = %v, %v, want that codec", codec, got, err)
 		}
 	}
 	if _, err := ParseCodec("brotli"); err == nil || Codec(5).Valid() {
-		t.Error("brotli is a codec")
+		t.Errorf("ParseCodec(brotli) = %v, Codec(5).Valid() = %v, want an error and false", err, Codec(5).Valid())
 	}
 }
 
@@ -105,6 +105,6 @@ func TestZstdCompressesShortRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	if small, err := Compress(b, Zstd); err != nil || len(small) > len(b)*3/4 {
-		t.Errorf("%d bytes of %d (%v)", len(small), len(b), err)
+		t.Errorf("Compress(zstd) = %d bytes, %v, want at most 3/4 of %d", len(small), err, len(b))
 	}
 }

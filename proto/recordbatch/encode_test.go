@@ -25,7 +25,7 @@ func TestEncodeWithOffsetsKeepsGaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := Decode(b); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("decoded %+v, %v; want %+v", got, err, want)
+		t.Errorf("Decode(EncodeWithOffsets()) = %+v, %v, want %+v", got, err, want)
 	}
 }
 
@@ -33,7 +33,7 @@ func TestEncodeWithOffsetsRejectsBadOffsets(t *testing.T) {
 	t.Parallel()
 	for _, offsets := range [][]int64{{}, {-1}, {3, 3}, {3, 2}, {3, 4 + math.MaxInt32}} {
 		if _, err := EncodeWithOffsets(nil, None, recordsAtOffsets(offsets...)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("offsets %v: got %v, want ErrMalformed", offsets, err)
+			t.Errorf("EncodeWithOffsets(%v) = %v, want ErrMalformed", offsets, err)
 		}
 	}
 }

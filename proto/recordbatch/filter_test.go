@@ -39,7 +39,7 @@ func TestKeysDistinguishesNullFromEmpty(t *testing.T) {
 	err := Keys(batchWithNullAndEmptyFields(t), func(r KeyedRecord) bool { got = append(got, r); return true })
 	want := []KeyedRecord{{100, []byte("a"), false}, {101, []byte("a"), true}, {102, nil, false}, {103, []byte{}, true}, {104, []byte("b"), false}}
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("Keys() = %+v, %v, want %+v", got, err, want)
 	}
 }
 
@@ -57,7 +57,7 @@ func checkFilter(t *testing.T, b []byte, mask uint8) {
 	want := slices.DeleteFunc(slices.Clone(all), func(r Record) bool { return !offsetMaskFilter(mask)(KeyedRecord{Offset: r.Offset}) })
 	out, filterErr := Filter(b, offsetMaskFilter(mask))
 	if err = errors.Join(err, filterErr); err != nil || !bytes.Equal(b, original) || (out == nil) != (len(want) == 0) {
-		t.Fatalf("mask %b: %x, %v", mask, out, err)
+		t.Fatalf("Filter(mask %b) = %x, %v, want %d records (nil for 0) and the input unchanged", mask, out, err, len(want))
 	}
 	if out == nil || len(want) == len(all) && bytes.Equal(out, b) {
 		return
@@ -66,7 +66,7 @@ func checkFilter(t *testing.T, b []byte, mask uint8) {
 	header, headerErr := ParseStoredHeader(out)
 	computed, invalid := ValidateStored(out, noSizeLimits)
 	if err = errors.Join(err, headerErr, invalid); err != nil || !reflect.DeepEqual(got, want) || header != computed || header.EndOffset() != want[len(want)-1].Offset+1 {
-		t.Fatalf("mask %b: header %+v, records %+v, %v; want %+v", mask, header, got, err, want)
+		t.Fatalf("Filter(mask %b) = header %+v, records %+v, %v, want %+v with a matching header", mask, header, got, err, want)
 	}
 }
 
@@ -79,14 +79,14 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 	_, checkErr := Check(b)
 	_, validateErr := Validate(b, noSizeLimits)
 	if !errors.Is(parseErr, ErrMalformed) || !errors.Is(checkErr, ErrMalformed) || !errors.Is(validateErr, ErrMalformed) {
-		t.Errorf("a producer's batch may have gaps: %v, %v, %v", parseErr, checkErr, validateErr)
+		t.Errorf("ParseHeader, Check and Validate of a batch with offset gaps = %v, %v, %v, want ErrMalformed from each", parseErr, checkErr, validateErr)
 	}
 	for _, codec := range []Codec{Gzip, Snappy, LZ4, Zstd} {
 		compressed, err := Compress(b, codec)
 		info, checkErr := CheckStored(compressed)
 		plain, inflateErr := Inflate(compressed)
 		if err = errors.Join(err, checkErr, inflateErr); err != nil || !info.HasGaps() || info.EndOffset() != 104 || !bytes.Equal(plain, b) {
-			t.Errorf("%v: %+v, %v", codec, info, err)
+			t.Errorf("%v round trip of a batch with gaps = %+v, %v, want gaps, end offset 104 and the original bytes", codec, info, err)
 		}
 	}
 	// ValidateStored must reject a header whose last offset delta is not that of the last record,
@@ -95,7 +95,7 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 		binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], uint32(lastDelta))
 		updateChecksum(b)
 		if _, err := ValidateStored(b, noSizeLimits); !errors.Is(err, ErrMalformed) {
-			t.Errorf("last offset delta %d: %v", lastDelta, err)
+			t.Errorf("ValidateStored(wrong last offset delta %d) = %v, want ErrMalformed", lastDelta, err)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func FuzzFilter(f *testing.F) {
 		})
 		_, err := Decode(b)
 		if (keysErr == nil) != (err == nil) || (filterErr == nil) != (err == nil) {
-			t.Fatalf("Decode: %v, Keys: %v, Filter: %v", err, keysErr, filterErr)
+			t.Fatalf("Decode() = %v, Keys() = %v, Filter() = %v, want all or none to fail", err, keysErr, filterErr)
 		}
 		if err == nil {
 			checkFilter(t, b, mask)

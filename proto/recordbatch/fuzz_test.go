@@ -40,7 +40,7 @@ func FuzzDecode(f *testing.F) {
 			records, decodeErr := Decode(b)
 			info, headerErr := ParseHeader(b)
 			if (invalid == nil) != (decodeErr == nil && headerErr == nil) || invalid == nil && (headerErr != nil || info.Count != len(records)) {
-				t.Fatalf("Validate: %v, Decode: %v, %d records, ParseHeader: %+v, %v", invalid, decodeErr, len(records), info, headerErr)
+				t.Fatalf("Validate() = %v; Decode() = %d records, %v; ParseHeader() = %+v, %v; want them to agree on validity and count", invalid, len(records), decodeErr, info, headerErr)
 			}
 			checkTimestampsMatchDecode(t, b, records, decodeErr)
 			if invalid != nil {
@@ -57,13 +57,13 @@ func checkTimestampsMatchDecode(t *testing.T, b []byte, records []Record, decode
 	n := 0
 	err := Times(b, func(offset, millis int64) bool {
 		if decodeErr == nil && (records[n].Offset != offset || records[n].TimestampMillis != millis) {
-			t.Errorf("record %d is at %d, of %d; decoded it is %+v", n, offset, millis, records[n])
+			t.Errorf("Times() for record %d = offset %d, timestamp %d, want them to match the decoded %+v", n, offset, millis, records[n])
 		}
 		n++
 		return true
 	})
 	if (err == nil) != (decodeErr == nil) || err == nil && n != len(records) {
-		t.Errorf("Times: %v after %d records, Decode: %v, %d records", err, n, decodeErr, len(records))
+		t.Errorf("Times() = %d records, %v, want it to agree with Decode() = %d records, %v", n, err, len(records), decodeErr)
 	}
 }
 
@@ -76,7 +76,7 @@ func checkWrapsOneSentinelError(t *testing.T, err error) {
 		}
 	}
 	if n != 1 {
-		t.Errorf("%v is of %d kinds", err, n)
+		t.Errorf("error %q wraps %d sentinel errors, want 1", err, n)
 	}
 }
 
@@ -87,30 +87,30 @@ func checkReencodeRoundTrip(t *testing.T, info Info, records []Record) {
 	p := Producer{info.ProducerID, info.Epoch, info.BaseSequence}
 	b, err := Encode(nil, p, records)
 	if err != nil {
-		t.Fatalf("%d records do not encode again: %v", len(records), err)
+		t.Fatalf("Encode(%d decoded records) = %v, want success", len(records), err)
 	}
 	bytesMax := HeaderBytes
 	for i := range records {
 		bytesMax += records[i].EncodedBytesMax()
 	}
 	if len(b) > bytesMax {
-		t.Errorf("%d bytes, at most %d were promised", len(b), bytesMax)
+		t.Errorf("Encode() = %d bytes, want at most %d as EncodedBytesMax predicts", len(b), bytesMax)
 	}
 	SetBase(b, info.BaseOffset, info.LeaderEpoch)
 	again, err := Decode(b)
 	if err != nil || !reflect.DeepEqual(again, records) {
-		t.Errorf("%v became %v, %v", records, again, err)
+		t.Errorf("Decode(re-encoded batch) = %v, %v, want %v", again, err, records)
 	}
 	if other, err := ParseHeader(b); err != nil || (Producer{other.ProducerID, other.Epoch, other.BaseSequence}) != p || other.BaseOffset != info.BaseOffset {
-		t.Errorf("%+v became %+v, %v", info, other, err)
+		t.Errorf("ParseHeader(re-encoded batch) = %+v, %v, want the producer and base offset of %+v", other, err, info)
 	}
 	if twice, err := Encode(nil, p, again); err != nil || bytesCoveredByChecksum(twice) != bytesCoveredByChecksum(b) {
-		t.Errorf("the encoding of an encoding differs: %v", err)
+		t.Errorf("second re-encoding = %x, %v, want the checksummed bytes of %x", twice, err, b)
 	}
 	SetProducer(b, None)
 	anonymous, err := Encode(nil, None, again)
 	if _, bad := Check(b); err != nil || bad != nil || bytesCoveredByChecksum(anonymous) != bytesCoveredByChecksum(b) {
-		t.Errorf("another producer changes more than the producer: %v, %v", err, bad)
+		t.Errorf("SetProducer(None) gave an invalid or different batch (Encode: %v, Check: %v), want the result of Encode(None)", err, bad)
 	}
 }
 
@@ -134,14 +134,14 @@ func FuzzEncode(f *testing.F) {
 		p := Producer{id, epoch, sequence}
 		b, err := Encode(nil, p, records)
 		if good := len(records) > 0 && (id == -1 || id >= 0 && epoch >= 0 && sequence >= 0); (err == nil) != good {
-			t.Fatalf("%d records of %+v: %v", len(records), p, err)
+			t.Fatalf("Encode(%d records, producer %+v) = %v, want success = %v", len(records), p, err, good)
 		}
 		var built Builder
 		for i := range records {
 			built.Add(&records[i])
 		}
 		if other, bad := built.Batch(p); !bytes.Equal(other, b) || (bad == nil) != (err == nil) {
-			t.Fatalf("one by one %x, %v; together %x, %v", other, bad, b, err)
+			t.Fatalf("Builder.Batch() = %x, %v, want Encode's %x, %v", other, bad, b, err)
 		}
 		if err != nil {
 			checkWrapsOneSentinelError(t, err)
@@ -152,11 +152,11 @@ func FuzzEncode(f *testing.F) {
 			records[i].Offset = int64(i)
 		}
 		if err != nil || !reflect.DeepEqual(got, records) {
-			t.Fatalf("%v became %v, %v", records, got, err)
+			t.Fatalf("Decode(Encode()) = %v, %v, want %v", got, err, records)
 		}
 		var k kmsg.RecordBatch
 		if err := k.ReadFrom(b); err != nil || int(k.NumRecords) != len(records) || k.ProducerID != id || !bytes.HasSuffix(b, k.Records) {
-			t.Fatalf("kmsg reads %+v, %v", k, err)
+			t.Fatalf("kmsg decoded the batch as %+v, %v, want its %d records and producer ID %d", k, err, len(records), id)
 		}
 	})
 }

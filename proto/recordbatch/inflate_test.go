@@ -66,7 +66,7 @@ func TestInflateRestoresOriginalBatch(t *testing.T) {
 		for _, decompress := range []func([]byte) ([]byte, error){Inflate, InflateStrict} {
 			got, err := decompress(compressLikeKafkaClient(t, slices.Clone(b), codec))
 			if err != nil || !bytes.Equal(got, b) {
-				t.Errorf("codec %d: %v, %d bytes of %d", codec, err, len(got), len(b))
+				t.Errorf("inflating a %v batch = %d bytes, %v, want the original %d bytes", codec, len(got), err, len(b))
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func TestInflateStrictRejectsS2(t *testing.T) {
 			t.Errorf("InflateStrict of %x: %v, want ErrMalformed", records, err)
 		}
 		if got, err := Inflate(packed); err != nil || !bytes.Equal(got, b) {
-			t.Errorf("Inflate of %x: %v, %d of %d bytes", records, err, len(got), len(b))
+			t.Errorf("Inflate(S2 data %x) = %d bytes, %v, want the original %d bytes", records, len(got), err, len(b))
 		}
 	}
 }
@@ -98,10 +98,10 @@ func TestInflateReadsXerialSnappy(t *testing.T) {
 	}
 	got, err := Inflate(setCodecInHeader(slices.Clone(stream), Snappy))
 	if err != nil || !bytes.Equal(got, b) {
-		t.Errorf("%v, %d bytes of %d", err, len(got), len(b))
+		t.Errorf("Inflate(xerial stream) = %d bytes, %v, want the original %d bytes", len(got), err, len(b))
 	}
 	if _, err := Inflate(setCodecInHeader(stream[:len(stream)-1], Snappy)); !errors.Is(err, ErrMalformed) {
-		t.Errorf("a stream that is cut: %v", err)
+		t.Errorf("Inflate(truncated xerial stream) = %v, want ErrMalformed", err)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestInflateEnforcesSizeLimit(t *testing.T) {
 			copy(b, mustEncode(t, None, Record{}))
 			packed := compressLikeKafkaClient(t, b, codec)
 			if _, err := Inflate(packed); !errors.Is(err, x.want) {
-				t.Errorf("codec %d, %d bytes packed in %d: %v", codec, x.bytes, len(packed), err)
+				t.Errorf("Inflate(%v, %d bytes compressed to %d) = %v, want %v", codec, x.bytes, len(packed), err, x.want)
 			}
 		}
 	}
@@ -134,12 +134,12 @@ func FuzzInflate(f *testing.F) {
 		whole := setCodecInHeader(append(slices.Clone(b[:HeaderBytes]), records...), Codec(codec%(compressionCodecMax+1)))
 		decodetest.Bounded(t, 4*InflatedBytesMax, 2, func() {
 			if got, err := Inflate(whole); err == nil && len(got) > InflatedBytesMax && codec%5 != 0 {
-				t.Errorf("%d bytes", len(got))
+				t.Errorf("Inflate() = %d bytes, want at most %d", len(got), InflatedBytesMax)
 			}
 		})
 		if strict, err := InflateStrict(whole); err == nil {
 			if got, err := Inflate(whole); err != nil || !bytes.Equal(got, strict) {
-				t.Errorf("Inflate disagrees with InflateStrict: %v", err)
+				t.Errorf("Inflate() = %d bytes, %v, want the same %d bytes as InflateStrict()", len(got), err, len(strict))
 			}
 		}
 	})

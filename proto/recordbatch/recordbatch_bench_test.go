@@ -20,7 +20,7 @@ func TestEncodeAndValidateDoNotAllocate(t *testing.T) {
 		"Validate":    func() { _, _ = Validate(b, noSizeLimits) },
 	} {
 		if n := testing.AllocsPerRun(20, f); n != 0 {
-			t.Errorf("%s: %v allocations", name, n)
+			t.Errorf("%s() made %v allocations, want 0", name, n)
 		}
 	}
 }

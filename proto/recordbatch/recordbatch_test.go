@@ -58,7 +58,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(prefix, dst[:len(prefix)]) {
-			t.Fatalf("the buffer's content changed: %v", dst)
+			t.Fatalf("Encode() = %v, want it to keep the buffer's prefix %v", dst, prefix)
 		}
 		b := dst[len(prefix):]
 		base, epoch := rapid.Int64Min(0).Draw(t, "base"), rapid.Int32().Draw(t, "leader epoch")
@@ -68,7 +68,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if (Producer{info.ProducerID, info.Epoch, info.BaseSequence}) != p || info.BaseOffset != base || info.LeaderEpoch != epoch || info.Count != len(rs) {
-			t.Fatalf("header %+v", info)
+			t.Fatalf("Validate() = %+v, want producer %+v, base offset %d, leader epoch %d and %d records", info, p, base, epoch, len(rs))
 		}
 		got, err := Decode(b)
 		if err != nil {
@@ -78,7 +78,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 			rs[i].Offset = base + int64(i)
 		}
 		if !reflect.DeepEqual(rs, got) {
-			t.Fatalf("got %v, want %v", got, rs)
+			t.Fatalf("Decode(Encode()) = %v, want %v", got, rs)
 		}
 	})
 }
@@ -96,14 +96,14 @@ func TestEncodeIsReadableByKmsg(t *testing.T) {
 		}
 		if k.ProducerID != p.ID || k.ProducerEpoch != p.Epoch || k.FirstSequence != p.Sequence || int(k.NumRecords) != len(rs) ||
 			k.Magic != 2 || int(k.Length) != len(b)-12 || k.Attributes != 0 || int(k.LastOffsetDelta) != len(rs)-1 {
-			t.Fatalf("header %+v", k)
+			t.Fatalf("kmsg decoded the header as %+v, want producer %+v, %d consecutive records, magic 2, length %d and no attributes", k, p, len(rs), len(b)-12)
 		}
 		rest := k.Records
 		for i, want := range rs {
 			length, n := binary.Varint(rest)
 			var r kmsg.Record
 			if err := r.ReadFrom(rest[:n+int(length)]); err != nil {
-				t.Fatalf("record %d: %v", i, err)
+				t.Fatalf("decoding record %d with kmsg = %v, want success", i, err)
 			}
 			rest = rest[n+int(length):]
 			got := Record{Key: r.Key, Value: r.Value, TimestampMillis: k.FirstTimestamp + r.TimestampDelta64}
@@ -111,11 +111,11 @@ func TestEncodeIsReadableByKmsg(t *testing.T) {
 				got.Headers = append(got.Headers, Header{h.Key, h.Value})
 			}
 			if !reflect.DeepEqual(want, got) || int(r.OffsetDelta) != i {
-				t.Fatalf("record %d, delta %d: got %v, want %v", i, r.OffsetDelta, got, want)
+				t.Fatalf("kmsg decoded %v at offset delta %d, want %v at %d", got, r.OffsetDelta, want, i)
 			}
 		}
 		if len(rest) != 0 {
-			t.Fatalf("%d bytes left", len(rest))
+			t.Fatalf("%d bytes follow the last encoded record, want 0", len(rest))
 		}
 	})
 }
@@ -134,7 +134,7 @@ func TestDecodeReadsKmsgBatch(t *testing.T) {
 	}
 	want := []Record{{Key: []byte("k"), Value: []byte("v"), Headers: []Header{{"h", nil}}, TimestampMillis: 105, Offset: 7}}
 	if !reflect.DeepEqual(want, got) {
-		t.Fatalf("got %v, want %v", got, want)
+		t.Fatalf("Decode(kmsg batch) = %v, want %v", got, want)
 	}
 }
 
@@ -179,12 +179,12 @@ func TestParseHeaderErrorNamesInvalidField(t *testing.T) {
 			b := c.change(mustEncode(t, Producer{1, 0, 0}, Record{Value: []byte("a")}, Record{Value: []byte("b")}))
 			_, err := ParseHeader(b)
 			if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), c.field) {
-				t.Fatalf("got %v, want a malformed %s", err, c.field)
+				t.Fatalf("ParseHeader() = %v, want ErrMalformed naming %q", err, c.field)
 			}
 			// Decode must reject the same batches, except the transactional one. It accepts that
 			// because it also reads batches stored in a partition.
 			if _, err := Decode(b); c.name != "transactional" && !errors.Is(err, ErrMalformed) {
-				t.Fatalf("Decode: %v", err)
+				t.Fatalf("Decode() = %v, want ErrMalformed", err)
 			}
 		})
 	}
@@ -207,10 +207,10 @@ func TestValidateRejectsMalformedRecords(t *testing.T) {
 			change(b[HeaderBytes:])
 			updateChecksum(b)
 			if _, err := Validate(b, noSizeLimits); !errors.Is(err, ErrMalformed) {
-				t.Fatalf("Validate: %v", err)
+				t.Fatalf("Validate() = %v, want ErrMalformed", err)
 			}
 			if _, err := Decode(b); !errors.Is(err, ErrMalformed) {
-				t.Fatalf("Decode: %v", err)
+				t.Fatalf("Decode() = %v, want ErrMalformed", err)
 			}
 		})
 	}
@@ -222,14 +222,14 @@ func TestValidateDetectsEveryBitFlip(t *testing.T) {
 		for bit := range 8 {
 			b[i] ^= 1 << bit
 			if _, err := Validate(b, noSizeLimits); err == nil {
-				t.Fatalf("byte %d bit %d: passed", i, bit)
+				t.Fatalf("Validate() succeeded with byte %d, bit %d flipped, want an error", i, bit)
 			}
 			b[i] ^= 1 << bit
 		}
 	}
 	b[len(b)-1] ^= 1
 	if _, err := Validate(b, noSizeLimits); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Validate() with a bit flip in the last byte = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -238,13 +238,13 @@ func TestValidateRejectsCompressedBatch(t *testing.T) {
 	b[attributesAt+1] = 4
 	updateChecksum(b)
 	if info, err := ParseHeader(b); err != nil || info.Compression != 4 {
-		t.Fatalf("%+v, %v", info, err)
+		t.Fatalf("ParseHeader(zstd batch) = %+v, %v, want compression 4", info, err)
 	}
 	if _, err := Validate(b, noSizeLimits); !errors.Is(err, ErrCompressed) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Validate(compressed batch) = %v, want ErrCompressed", err)
 	}
 	if _, err := Decode(b); !errors.Is(err, ErrCompressed) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Decode(compressed batch) = %v, want ErrCompressed", err)
 	}
 }
 
@@ -260,7 +260,7 @@ func TestValidateEnforcesExactLimits(t *testing.T) {
 		{Limits{}, ErrTooLarge},
 	} {
 		if _, err := Validate(b, c.lim); !errors.Is(err, c.want) || (err == nil) != (c.want == nil) {
-			t.Errorf("%+v: got %v, want %v", c.lim, err, c.want)
+			t.Errorf("Validate(limits %+v) = %v, want %v", c.lim, err, c.want)
 		}
 	}
 }
@@ -277,7 +277,7 @@ func TestEncodeRejectsInvalidInput(t *testing.T) {
 		"a negative epoch":       {Producer{1, -1, 0}, []Record{{}}},
 	} {
 		if got, err := Encode(dst, c.p, c.rs); !errors.Is(err, ErrMalformed) || string(got) != "kept" {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("Encode(%s) = %q, %v, want the unchanged buffer and ErrMalformed", name, got, err)
 		}
 	}
 }
@@ -289,7 +289,7 @@ func TestNextSequenceWrapsToZero(t *testing.T) {
 		want  int32
 	}{{0, 1, 1}, {math.MaxInt32, 1, 0}, {math.MaxInt32 - 1, 1, math.MaxInt32}, {math.MaxInt32 - 1, 5, 3}, {math.MaxInt32, math.MaxInt32, math.MaxInt32 - 1}} {
 		if got := NextSequence(c.base, c.count); got != c.want {
-			t.Errorf("%d + %d: got %d, want %d", c.base, c.count, got, c.want)
+			t.Errorf("NextSequence(%d, %d) = %d, want %d", c.base, c.count, got, c.want)
 		}
 	}
 }
@@ -304,15 +304,15 @@ func TestSetProducerChangesOnlyProducer(t *testing.T) {
 		SetProducer(b, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32})
 		info, err := Check(b)
 		if err != nil || info.ProducerID != math.MaxInt64 || info.Epoch != math.MaxInt16 || info.BaseSequence != math.MaxInt32 {
-			t.Fatalf("codec %d: %+v, %v", codec, info, err)
+			t.Fatalf("codec %d: Check() after SetProducer() = %+v, %v, want the maximum producer ID, epoch and sequence", codec, info, err)
 		}
 		SetProducer(b, Producer{5, 1, 70})
 		if !bytes.Equal(b, before) {
-			t.Errorf("codec %d: there and back, it is %x and was %x", codec, b, before)
+			t.Errorf("codec %d: batch after restoring the producer = %x, want %x", codec, b, before)
 		}
 		b[len(b)-1]++
 		if _, err := Check(b); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("codec %d: a changed byte: %v", codec, err)
+			t.Errorf("codec %d: Check() with a changed byte = %v, want ErrCorrupt", codec, err)
 		}
 	}
 }
@@ -323,9 +323,9 @@ func TestSetMaxTimestampRepairsHeader(t *testing.T) {
 	SetMaxTimestamp(b, 5) // some clients send a wrong maximum timestamp
 	info, err := Validate(b, noSizeLimits)
 	if err != nil || info.MaxTimestamp != 9 {
-		t.Fatalf("%+v, %v", info, err)
+		t.Fatalf("Validate(batch with a wrong max timestamp) = %+v, %v, want MaxTimestamp 9", info, err)
 	}
 	if SetMaxTimestamp(b, info.MaxTimestamp); !bytes.Equal(b, right) {
-		t.Error("a header that was made right differs from one that was right")
+		t.Errorf("batch after SetMaxTimestamp(9) = %x, want the original %x", b, right)
 	}
 }

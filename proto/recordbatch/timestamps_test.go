@@ -30,19 +30,19 @@ func TestToCreateTimeKeepsTimestamps(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := Decode(converted); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("got %+v, %v", got, err)
+			t.Errorf("Decode(ToCreateTime()) = %+v, %v, want %+v", got, err, want)
 		}
 		wantInfo := Info{BaseOffset: 100, LeaderEpoch: 3, Count: 2, LastOffsetDelta: 1, ProducerID: 7, Epoch: 1, BaseSequence: 30, FirstTimestamp: 777, MaxTimestamp: 777}
 		if info, err := Validate(converted, noSizeLimits); err != nil || info != wantInfo {
-			t.Errorf("header %+v, %v", info, err)
+			t.Errorf("Validate(ToCreateTime()) = %+v, %v, want %+v", info, err, wantInfo)
 		}
 	}
 	if got, err := Decode(plain); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("without the conversion: %+v, %v", got, err)
+		t.Errorf("Decode(LogAppendTime batch) = %+v, %v, want %+v", got, err, want)
 	}
 	plain[len(plain)-2]++
 	if _, err := ToCreateTime(plain); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a corrupt batch: %v", err)
+		t.Errorf("ToCreateTime(corrupt batch) = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -65,7 +65,7 @@ func FuzzToCreateTime(f *testing.F) {
 			}
 			got, decodeErr := Decode(converted)
 			if err != nil || decodeErr != nil || len(converted) > len(b) || !reflect.DeepEqual(got, want) {
-				t.Fatalf("%v became %v: %v, %v", want, got, err, decodeErr)
+				t.Fatalf("ToCreateTime() = %d bytes, %v, decoding to %v, %v, want at most %d bytes decoding to %v", len(converted), err, got, decodeErr, len(b), want)
 			}
 		})
 	})
@@ -85,10 +85,10 @@ func TestCompressAtLevelUsesLevel(t *testing.T) {
 		for _, level := range x.levels {
 			b, err := CompressAtLevel(plain, x.codec, level)
 			if err != nil || bytes.Equal(b, previous) {
-				t.Fatalf("%v at level %d: %v, or the same bytes as at the level before", x.codec, level, err)
+				t.Fatalf("CompressAtLevel(%v, %d) = %d bytes, %v, want output that differs from the previous level's", x.codec, level, len(b), err)
 			}
 			if again, err := Inflate(b); err != nil || !bytes.Equal(again, plain) {
-				t.Errorf("%v at level %d does not round-trip: %v", x.codec, level, err)
+				t.Errorf("Inflate(%v at level %d) = %d bytes, %v, want the original batch", x.codec, level, len(again), err)
 			}
 			previous = b
 		}

@@ -38,7 +38,7 @@ func runSCRAMLogin(t *testing.T, m Mechanism, keys Keys, user, password string) 
 		return x.User(), err
 	}
 	if _, err := conv.Step(string(answer)); err != nil || !conv.Valid() {
-		t.Errorf("the client does not believe the server: %v", err)
+		t.Errorf("the client rejected the server-final message (error %v), want a valid server signature", err)
 	}
 	return x.User(), nil
 }
@@ -51,14 +51,14 @@ func TestExchangeWithThirdPartyClient(t *testing.T) {
 		}
 		for _, user := range []string{"billing", "a,b=c", "=2C", "ü"} {
 			if who, err := runSCRAMLogin(t, m, keys, user, "pencil"); err != nil || who != user {
-				t.Errorf("%s, %q: got %q and %v", m, user, who, err)
+				t.Errorf("%s login = user %q, %v, want %q", m, who, err, user)
 			}
 		}
 		if _, err := runSCRAMLogin(t, m, keys, "billing", "Pencil"); !errors.Is(err, ErrRefused) {
-			t.Errorf("%s with a wrong password: %v", m, err)
+			t.Errorf("%s login with a wrong password = %v, want ErrRefused", m, err)
 		}
 		if !m.Holds(keys, "pencil") || m.Holds(keys, "Pencil") {
-			t.Errorf("%s: the keys hold for the wrong password", m)
+			t.Errorf("%s: Holds() rejected the right password or accepted a wrong one, want true only for the right one", m)
 		}
 	}
 }
@@ -85,10 +85,10 @@ func TestExchangeMatchesRFCExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := x.Challenge(keys, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"); string(got) != exampleChallenge {
-		t.Errorf("got %s", got)
+		t.Errorf("Challenge() = %q, want %q", got, exampleChallenge)
 	}
 	if got, err := x.Finish([]byte(exampleClientFinal)); err != nil || string(got) != exampleServerFinal {
-		t.Errorf("got %s, %v", got, err)
+		t.Errorf("Finish() = %q, %v, want %q", got, err, exampleServerFinal)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestExchangeRejectsMalformedMessages(t *testing.T) {
 	for _, first := range []string{"", "n,,", "n,,n=user", "n,,n=,r=x", "n,,r=x,n=user", "p=tls-unique,,n=user,r=x", "q,,n=user,r=x", "n,a=other,n=user,r=x",
 		"n,,n=us=er,r=x", "n,,n=user,r=", "n,,n=user,r=x,tokenauth=true", "user\x00user\x00pencil"} {
 		if _, err := Begin(SHA256, []byte(first)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%q: got %v", first, err)
+			t.Errorf("Begin(%q) = %v, want ErrMalformed", first, err)
 		}
 	}
 	for _, last := range []string{"", "c=biws", "c=biws,r=else,p=AAAA", strings.Replace(exampleClientFinal, "biws", "eSws", 1), strings.TrimSuffix(exampleClientFinal, "ndVQ="), "c=biws,p=x"} {
@@ -106,7 +106,7 @@ func TestExchangeRejectsMalformedMessages(t *testing.T) {
 		}
 		x.Challenge(Keys{Salt: exampleSalt(), Iterations: 4096, Stored: bytes.Repeat([]byte{1}, 32), Server: bytes.Repeat([]byte{1}, 32)}, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0")
 		if _, err := x.Finish([]byte(last)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%q: got %v", last, err)
+			t.Errorf("Finish(%q) = %v, want ErrMalformed", last, err)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func FuzzExchange(f *testing.F) {
 		stored := bytes.Repeat([]byte{7}, 32) // a stored key for which no password is known
 		x.Challenge(Keys{Salt: []byte("s"), Iterations: 4096, Stored: stored, Server: stored}, "servers")
 		if _, err := x.Finish(last); err == nil {
-			t.Errorf("%q and %q prove a password", first, last)
+			t.Errorf("Begin(%q) and Finish(%q) succeeded without the password, want an error", first, last)
 		}
 	})
 }

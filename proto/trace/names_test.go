@@ -37,11 +37,11 @@ func TestNamesMatchDocumentation(t *testing.T) {
 		delete(rows, row)
 	}
 	for row := range rows {
-		t.Errorf("docs/traces.md has a row for nothing: %s", row)
+		t.Errorf("docs/traces.md has the row %s, want only rows that match Spans or Attributes", row)
 	}
 	for _, name := range declaredNameConstants(t) {
 		if !named[name] {
-			t.Errorf("%q is in no table", name)
+			t.Errorf("names.go declares %q, want it listed in Spans or Attributes", name)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func declaredNameConstants(t *testing.T) (values []string) {
 		return true
 	})
 	if len(values) == 0 {
-		t.Fatal("no constants found")
+		t.Fatal("parsing names.go found no constants, want at least one")
 	}
 	return values
 }

@@ -30,11 +30,11 @@ func TestParseTraceparent(t *testing.T) {
 	} {
 		c, got := Parse(in)
 		if got != want || c.Valid() != (want == Sampled) {
-			t.Errorf("%q: %v %v, want %v", in, got, c, want)
+			t.Errorf("Parse(%q) = %v, %v, want decision %v, with a valid context exactly if sampled", in, c, got, want)
 		}
 	}
 	if c, _ := Parse(exampleTraceparent); c.Traceparent() != exampleTraceparent || c.ID() != "0af7651916cd43dd8448eb211c80319c" {
-		t.Errorf("%q comes back as %q, id %q", exampleTraceparent, c.Traceparent(), c.ID())
+		t.Errorf("Parse(%q) has Traceparent() %q and ID() %q, want the input and its trace ID", exampleTraceparent, c.Traceparent(), c.ID())
 	}
 }
 
@@ -44,10 +44,10 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in string) {
 		c, d := Parse(in)
 		if (d == Sampled) != c.Valid() {
-			t.Fatalf("%q: %v with %v", in, d, c)
+			t.Fatalf("Parse(%q) = %v, %v, want a valid context exactly if sampled", in, c, d)
 		}
 		if again, _ := Parse(c.Traceparent()); again != c {
-			t.Fatalf("%q: %v comes back as %v", in, c, again)
+			t.Fatalf("input %q: Parse(Traceparent()) = %v, want %v", in, again, c)
 		}
 	})
 }
@@ -70,7 +70,7 @@ func TestSpanEndsOnceAndLimitsAttributes(t *testing.T) {
 	s.Fail(errors.New("late"))
 	s.End()
 	if len(k.spans) != 1 || len(s.Attrs) != attrsMax || len(s.Links) != linksMax || s.Failure != "broken" {
-		t.Errorf("ended %d times, %d attributes, %d links, failure %q", len(k.spans), len(s.Attrs), len(s.Links), s.Failure)
+		t.Errorf("the span ended %d times with %d attributes, %d links and failure %q, want once with %d, %d and \"broken\"", len(k.spans), len(s.Attrs), len(s.Links), s.Failure, attrsMax, linksMax)
 	}
 }
 
@@ -82,6 +82,6 @@ func TestNilSpanDoesNotAllocate(t *testing.T) {
 		s.Fail(err)
 		s.End()
 	}); per != 0 {
-		t.Errorf("%v allocations", per)
+		t.Errorf("calls on a nil Span made %v allocations, want 0", per)
 	}
 }
