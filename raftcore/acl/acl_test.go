@@ -63,7 +63,7 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 				rules, model[r] = rules.With(r), true
 			}
 			if got := before.List(); !equalRules(got, was) {
-				t.Fatalf("rules that were there became %v, they were %v", got, was)
+				t.Fatalf("With or Without changed its receiver to %v, want it unchanged: %v", got, was)
 			}
 		}
 		checkRuleListMatchesModel(t, rules, model)
@@ -79,14 +79,14 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 func checkRuleListMatchesModel(t *rapid.T, rules *Rules, model map[Rule]bool) {
 	all := rules.List()
 	if again := New(all); !equalRules(again.List(), all) || again.Len() != len(all) {
-		t.Fatalf("ACLs rebuilt from %v are %v", all, again.List())
+		t.Fatalf("New(%v) has ACLs %v and length %d, want the input", all, again.List(), again.Len())
 	}
 	if len(all) != len(model) || rules.Len() != len(model) {
-		t.Fatalf("%d rules, and %d are listed: want %d", rules.Len(), len(all), len(model))
+		t.Fatalf("Len() = %d and List() has %d ACLs, want %d for both", rules.Len(), len(all), len(model))
 	}
 	for _, r := range all {
 		if !model[r] || !rules.Has(r) {
-			t.Fatalf("%v is listed", r)
+			t.Fatalf("List() contains %v (in the model: %v, Has: %v), want both true", r, model[r], rules.Has(r))
 		}
 	}
 }
@@ -97,15 +97,15 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, caller Caller
 		on := Resource{kind, name}
 		d, want := rules.Decide(caller, op, on), decideByLinearScan(model, caller, op, on)
 		if d.Allowed != want || d.Allowed && d.By == nil || d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !naivePatternMatches(d.By.Pattern, on)) {
-			t.Fatalf("%v %v %v: %+v by %v, want %v of %v", caller, op, on, d.Allowed, d.By, want, rules.List())
+			t.Fatalf("Decide(%v, %v, %v) = %v by ACL %v, want %v by a matching ACL of %v", caller, op, on, d.Allowed, d.By, want, rules.List())
 		}
 		somewhere = somewhere || want
 		if e := rules.Everywhere(caller, op, kind); e.Allowed && !want {
-			t.Fatalf("%v may %v all, by %v, and not %v", caller, op, e.By, on)
+			t.Fatalf("Everywhere(%v, %v) is allowed by ACL %v, want denied because %v is denied", caller, op, e.By, on)
 		}
 	}
 	if s := rules.Somewhere(caller, op, kind); somewhere && !s.Allowed {
-		t.Fatalf("%v may %v some resource, but Somewhere denies it; ACLs: %v", caller, op, rules.List())
+		t.Fatalf("Somewhere(%v, %v) is denied, want allowed because one resource is; ACLs: %v", caller, op, rules.List())
 	}
 }
 
@@ -130,7 +130,7 @@ func TestRuleStringUsesCommandSyntax(t *testing.T) {
 		"allow User:ada idempotent-write cluster from ::1": {Principal: "User:ada", Host: "::1", Operation: IdempotentWrite, Pattern: Pattern{Resource: ClusterResource}},
 	} {
 		if got := r.String(); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("Rule.String() = %q, want %q", got, want)
 		}
 	}
 }
@@ -138,14 +138,14 @@ func TestRuleStringUsesCommandSyntax(t *testing.T) {
 func TestParseOperationAcceptsKafkaNames(t *testing.T) {
 	for _, name := range []string{"describe-configs", "DescribeConfigs", "DESCRIBE_CONFIGS"} {
 		if op, ok := ParseOperation(name); !ok || op != DescribeConfigs {
-			t.Errorf("%s is %v", name, op)
+			t.Errorf("ParseOperation(%q) = %v, %v, want DescribeConfigs", name, op, ok)
 		}
 	}
 	if op, ok := ParseOperation("fly"); ok {
-		t.Errorf("there is %v", op)
+		t.Errorf("ParseOperation(fly) = %v, true, want false", op)
 	}
 	if kind, ok := ParseResourceType("TOPIC"); !ok || kind != Topic {
-		t.Errorf("TOPIC is %v", kind)
+		t.Errorf("ParseResourceType(TOPIC) = %v, %v, want Topic", kind, ok)
 	}
 }
 

@@ -23,7 +23,7 @@ var unmatchableHosts = []string{
 func TestParseHostReturnsCanonicalForm(t *testing.T) {
 	for _, tt := range canonicalHosts {
 		if got, r, err := ParseHost(tt[0]); err != nil || got != tt[1] || r.IsSet() != strings.Contains(tt[0], "/") {
-			t.Errorf("%q: got %q, range %v, %v; want %q", tt[0], got, r.IsSet(), err, tt[1])
+			t.Errorf("ParseHost(%q) = %q, range %v, %v, want %q, and a range only for a CIDR", tt[0], got, r.IsSet(), err, tt[1])
 		}
 	}
 }
@@ -31,7 +31,7 @@ func TestParseHostReturnsCanonicalForm(t *testing.T) {
 func TestParseHostRejectsUnmatchableHosts(t *testing.T) {
 	for _, host := range unmatchableHosts {
 		if got, _, err := ParseHost(host); err == nil {
-			t.Errorf("%q was accepted as %q", host, got)
+			t.Errorf("ParseHost(%q) = %q, want an error", host, got)
 		}
 	}
 }
@@ -52,10 +52,10 @@ func FuzzParseHost(f *testing.F) {
 			return
 		}
 		if again, rangeAgain, err := ParseHost(canonical); err != nil || again != canonical || rangeAgain != r || ParseStoredHostRange(canonical) != r {
-			t.Errorf("%q became %q, then %q: %v", host, canonical, again, err)
+			t.Errorf("ParseHost(%q) = %q, which parses as %q, %v, want the same host and range", host, canonical, again, err)
 		}
 		if client, err := ParseClientAddress(host); !r.IsSet() && host != AnyHost && (err != nil || client != canonical) {
-			t.Errorf("the ACL host %q does not match the client address %q: %v", canonical, client, err)
+			t.Errorf("ParseClientAddress(%q) = %q, %v, want the canonical ACL host %q", host, client, err, canonical)
 		}
 	})
 }
@@ -75,11 +75,11 @@ func TestLegacyTextCIDRMatchesNoClient(t *testing.T) {
 		active.HostRange = ParseStoredHostRange(tt.host)
 		rules := New([]Rule{inactive})
 		if rules.Has(active) || rules.Decide(caller, Read, orders).Allowed {
-			t.Errorf("the inactive range %s matches %s", tt.host, tt.client)
+			t.Errorf("legacy ACL with host text %s equals the CIDR ACL or matches client %q, want neither", tt.host, tt.client)
 		}
 		rules = rules.With(active)
 		if got := rules.Decide(caller, Read, orders).Allowed; got != tt.want || rules.Somewhere(caller, Read, Topic).Allowed != tt.want {
-			t.Errorf("%s matches %q: %v, want %v", tt.host, tt.client, got, tt.want)
+			t.Errorf("ACL for %s, client %q: Decide() = %v, want %v from both Decide and Somewhere", tt.host, tt.client, got, tt.want)
 		}
 	}
 }

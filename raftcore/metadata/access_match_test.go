@@ -44,12 +44,12 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 	} {
 		r := acl.Rule{Principal: tt.principal, Host: tt.host, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: tt.kind, Name: tt.name}, Prefixed: tt.prefixed}}
 		if why := ReasonACLNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
-			t.Errorf("%q: got %q, want %q", r, why, tt.why)
+			t.Errorf("ReasonACLNeverMatches(%q) = %q, want a reason containing %q (empty: no reason)", r, why, tt.why)
 		}
 		w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{RuleToProto(r)}}))
 		w.reopenStateMachine()
 		if found := w.machine.State().Access().RulesToRemove(r, false); len(found) != 1 || found[0] != r {
-			t.Errorf("removing %q selects %v", r, found)
+			t.Errorf("RulesToRemove(%q) after a restart = %v, want only that ACL", r, found)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 	for _, c := range []*metav1.ChangeAccess{{Rules: []*metav1.Rule{rule}}, {AuthenticationRequired: new(true)}} {
 		w.entryClusterVersion = raftcore.Version7
 		if err := mustBeRejected(t, w.applyCommand(changeUsersAndACLsCmd(c))); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%v at version 7: %v", c, err)
+			t.Errorf("ChangeAccess(%v) at cluster version 7 = %v, want ErrInvalid", c, err)
 		}
 		w.entryClusterVersion = raftcore.Version8
 		w.mustApplyCommand(changeUsersAndACLsCmd(c))
@@ -75,7 +75,7 @@ func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 	a := w.machine.State().Access()
 	d := a.Rules().Decide(acl.Caller{Principal: "User:ada", Host: "10.1.2.3"}, acl.Read, acl.Resource{Kind: acl.Topic, Name: "orders.eu"})
 	if !d.Allowed || !a.AuthenticationRequired() {
-		t.Errorf("the range matches: %v; authentication is required: %v", d.Allowed, a.AuthenticationRequired())
+		t.Errorf("after recovery and restart: CIDR ACL matches = %v, AuthenticationRequired() = %v, want both true", d.Allowed, a.AuthenticationRequired())
 	}
 }
 
@@ -86,12 +86,12 @@ func TestTransactionalIDRuleNeedsVersion8(t *testing.T) {
 	command := changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{rule}})
 	w.entryClusterVersion = raftcore.Version7
 	if err := mustBeRejected(t, w.applyCommand(command)); !errors.Is(err, ErrInvalid) {
-		t.Errorf("at version 7: %v", err)
+		t.Errorf("ChangeAccess(transactional ID ACL) at cluster version 7 = %v, want ErrInvalid", err)
 	}
 	w.entryClusterVersion = raftcore.Version8
 	w.mustApplyCommand(command)
 	w.reopenStateMachine()
 	if d := w.machine.State().Access().Rules().Decide(acl.Caller{Principal: "User:ada"}, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: "app-1"}); !d.Allowed {
-		t.Error("the stored ACL does not match")
+		t.Error("Decide(ada, Describe, transactional ID app-1) after a restart is denied, want allowed")
 	}
 }

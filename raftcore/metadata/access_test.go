@@ -69,7 +69,7 @@ func TestDeleteUserDeletesItsACLs(t *testing.T) {
 	for range 2 {
 		a := w.machine.State().Access()
 		if len(a.Users()) != 2 || a.Users()[0].GetName() != "ada" || a.Rules().Len() != 2 || a.Revision() != 1 {
-			t.Fatalf("%v with %v at %d", a.Users(), a.Rules().List(), a.Revision())
+			t.Fatalf("initial state has users %v, ACLs %v and revision %d, want 2 users (ada first), 2 ACLs and revision 1", a.Users(), a.Rules().List(), a.Revision())
 		}
 		w.reopenStateMachine()
 	}
@@ -77,7 +77,7 @@ func TestDeleteUserDeletesItsACLs(t *testing.T) {
 	for range 2 {
 		a := w.machine.State().Access()
 		if _, ok := a.User("ada"); ok || a.Rules().Len() != 1 || len(a.Rules().Of("User:ada")) > 0 {
-			t.Fatalf("ada has gone, and there are %v with %v", a.Users(), a.Rules().List())
+			t.Fatalf("after deleting user ada: users %v, ACLs %v, want no ada and only another user's ACL", a.Users(), a.Rules().List())
 		}
 		w.reopenStateMachine()
 	}
@@ -92,7 +92,7 @@ func TestUpdateUserKeepsIDAndACLs(t *testing.T) {
 	w.reopenStateMachine()
 	a := w.machine.State().Access()
 	if after, _ := a.User("ada"); after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 || len(a.Rules().Of("User:ada")) != 1 {
-		t.Errorf("%v became %v with %v", before, after, a.Rules().List())
+		t.Errorf("user %v after an update = %v with ACLs %v, want the same ID, append quota 5 and its ACL kept", before, after, a.Rules().List())
 	}
 }
 
@@ -110,7 +110,7 @@ func TestUserAndACLChangeIsAtomic(t *testing.T) {
 	} {
 		checkCommandRejected(t, w, changeUsersAndACLsCmd(c.change), c.why)
 		if after := dumpState(w.machine.State()); after != before {
-			t.Errorf("%s: refused, and the state changed", name)
+			t.Errorf("%s: a rejected ChangeAccess changed the state, want it unchanged", name)
 		}
 	}
 	w.entryClusterVersion = raftcore.Version4
@@ -142,10 +142,10 @@ func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	w.reopenStateMachine()
 	a := w.machine.State().Access()
 	if got := a.QuotaOf("eve"); got.GetAppendBytes() != 5 || got.GetReadBytes() != 9 {
-		t.Errorf("one bound of its own, and the other as all: %v", got)
+		t.Errorf("QuotaOf(eve) = %v, want the user's append quota 5 and the default read quota 9", got)
 	}
 	if got := []uint64{a.QuotaOf("ada").GetReadBytes(), a.QuotaOf("bob").GetReadBytes(), a.QuotaOf("nobody").GetReadBytes()}; fmt.Sprint(got) != "[3 9 9]" || !a.Authorization() {
-		t.Errorf("quotas %v, authorization %v", got, a.Authorization())
+		t.Errorf("read quotas of ada, bob and an unknown user = %v, Authorization() = %v, want [3 9 9], true", got, a.Authorization())
 	}
 }
 
@@ -174,7 +174,7 @@ func TestOpenRejectsCorruptUsersAndACLs(t *testing.T) {
 		b.Set(key, value)
 		w.commitBatch(&b)
 		if _, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: Open() = %v, want ErrCorrupt", name, err)
 		}
 	}
 }

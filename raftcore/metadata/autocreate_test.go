@@ -40,7 +40,7 @@ func (w *fixture) checkAutoCreateBlocklist(want ...string) {
 			got = append(got, b.GetName())
 		}
 		if !slices.Equal(got, want) {
-			w.t.Fatalf("blocked names are %q, want %q", got, want)
+			w.t.Fatalf("AutoCreateBlocks() lists %q, want %q", got, want)
 		}
 		w.reopenStateMachine()
 	}
@@ -64,7 +64,7 @@ func TestAutoCreateBlockLifecycle(t *testing.T) {
 	w.mustApplyCommand(undeleteCmd(2, ""))
 	w.checkAutoCreateBlocklist("unblocked")
 	if removed := w.mustApplyCommand(unblockAutoCreateCmd("unblocked")); removed != 1 {
-		t.Errorf("removed %v names, want 1", removed)
+		t.Errorf("unblocking auto-creation removed %v names, want 1", removed)
 	}
 	w.checkAutoCreateBlocklist()
 	w.mustApplyCommand(autoCreateTopicCmd("unblocked"))
@@ -99,7 +99,7 @@ func TestAutoCreateBlockRejectsBadCommands(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version7
 	for _, o := range w.applyCommands(blockAutoCreateCmd("why", "t"), unblockAutoCreateCmd("")) {
 		if o.Verdict != raftcore.Invalid {
-			t.Errorf("at cluster version 7, the verdict is %v", o.Verdict)
+			t.Errorf("blocking or unblocking auto-creation at cluster version 7 = %v, want Invalid", o.Verdict)
 		}
 	}
 	w.entryClusterVersion = raftcore.Version8
@@ -132,7 +132,7 @@ func FuzzOpenAutoCreateBlock(f *testing.F) {
 		b.Set(w.machine.autoCreateBlockKey(name), value)
 		w.commitBatch(&b)
 		if m, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) && (err != nil || !m.State().AutoCreateBlocks().Blocks(name)) {
-			t.Errorf("the name is not blocked, and the error is %v", err)
+			t.Errorf("Open() with a stored auto-create block = %v, want ErrCorrupt, or nil and %q blocked", err, name)
 		}
 	})
 }

@@ -40,7 +40,7 @@ func TestAlterTopicTurnsCompactionOnAndOff(t *testing.T) {
 		o := w.applyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.settings)...), Compacting: x.compacting, RetentionMs: x.retentionMs}))
 		w.reopenStateMachine()
 		if topic, _ := w.machine.State().Topic(1); (o.Verdict == raftcore.Refused) != x.refused || topic.GetConfig().GetCompacting() != x.wantActive {
-			t.Fatalf("%s: %v, %v; the topic has %v", x.name, o.Verdict, o.Value, topic.GetConfig())
+			t.Fatalf("%s: AlterTopic = %v, %v with config %v, want refused %v and compacting %v", x.name, o.Verdict, o.Value, topic.GetConfig(), x.refused, x.wantActive)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestCompactedTopicNeedsPolicyAndVersion(t *testing.T) {
 		o := w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "t", Partitions: 1, Replicas: 1,
 			RequestId: make([]byte, RequestIDBytes), Config: &metav1.TopicConfig{Compacting: true, Settings: parseSettings("cleanup.policy=" + x.policy)}}}}))
 		if o.Verdict != x.want {
-			t.Errorf("%+v: %v, %v", x, o.Verdict, o.Value)
+			t.Errorf("CreateTopic(compacting, cleanup.policy=%s) at cluster version %d = %v, %v, want %v", x.policy, x.version, o.Verdict, o.Value, x.want)
 		}
 	}
 }

@@ -16,26 +16,26 @@ func TestCoordinatorTopicIsUniqueAndInternal(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version4
 	checkCommandRejected(t, w, createCoordinatorTopicCmd(0), ErrInvalid)
 	if _, ok := w.machine.State().CoordinatorOf("billing"); ok {
-		t.Error("there is a coordinator before there is one")
+		t.Error("CoordinatorOf() = true before the coordinator topic exists, want false")
 	}
 	w.mustApplyCommand(createTopicCmd(1, CoordinatorTopicName, 1, 2))
 	made := w.mustApplyCommand(createCoordinatorTopicCmd(4)).(*metav1.Topic)
 	if len(made.GetPartitions()) != 4 || len(made.GetPartitions()[3].GetReplicas()) != 2 {
-		t.Errorf("made %v", made)
+		t.Errorf("created coordinator topic = %v, want 4 partitions with 2 replicas", made)
 	}
 	if o := w.applyCommand(createCoordinatorTopicCmd(9)); o.Verdict != raftcore.Duplicate || o.Value != made {
-		t.Errorf("again: %v", o)
+		t.Errorf("creating the coordinator topic again = %v, want Duplicate with the existing topic", o)
 	}
 	w.mustApplyCommand(createTopicCmd(2, "later", 3, 1))
 	w.reopenStateMachine()
 	s := w.machine.State()
 	if topic, ok := s.TopicByName(CoordinatorTopicName); !ok || topic.GetTopicId() != 1 || len(s.Topics()) != 2 {
-		t.Errorf("the topic of that name is %v", topic)
+		t.Errorf("TopicByName(%q) = %v among %d topics, want user topic 1 among 2", CoordinatorTopicName, topic, len(s.Topics()))
 	}
 	p, ok := s.CoordinatorOf("billing")
 	g, known := s.Group(raftcore.GroupID(s.Coordinators().GetPartitions()[p].GetGroupId()))
 	if !ok || !known || g.Topic != s.Coordinators() || g.Partition != p {
-		t.Errorf("partition %d is %+v", p, g)
+		t.Errorf("CoordinatorOf(billing) = %d, %v with Raft group %+v, want that partition of the coordinator topic", p, ok, g)
 	}
 	checkStateLookups(t, s)
 }
@@ -47,7 +47,7 @@ func TestCoordinatorReplicasFollowNodeCount(t *testing.T) {
 	copies := func(want int) {
 		t.Helper()
 		if g, _ := w.machine.State().Group(2); g.Copies() != want {
-			t.Errorf("%d copies, want %d", g.Copies(), want)
+			t.Errorf("coordinator replication factor = %d, want %d", g.Copies(), want)
 		}
 	}
 	copies(1)
@@ -70,7 +70,7 @@ func TestAddPartitionsAllocatesRaftGroups(t *testing.T) {
 	w.mustApplyCommand(createTopicCmd(2, "b", 2, 1))
 	wide := w.mustApplyCommand(addPartitionsCmd(1, 5)).(*metav1.Topic)
 	if o := w.applyCommand(addPartitionsCmd(1, 5)); o.Verdict != raftcore.Duplicate {
-		t.Errorf("again: %v", o)
+		t.Errorf("repeated AddPartitions = %v, want Duplicate", o)
 	}
 	checkCommandRejected(t, w, addPartitionsCmd(1, 4), ErrInvalid)
 	checkCommandRejected(t, w, addPartitionsCmd(1, PartitionsMax+1), ErrInvalid)
@@ -80,16 +80,16 @@ func TestAddPartitionsAllocatesRaftGroups(t *testing.T) {
 	s := w.machine.State()
 	for i, want := range []raftcore.GroupID{2, 3, 6, 7, 8} {
 		if g := wide.GetPartitions()[i]; raftcore.GroupID(g.GetGroupId()) != want || len(g.GetReplicas()) != 3 {
-			t.Errorf("partition %d is %v", i, g)
+			t.Errorf("partition %d after AddPartitions = %v, want Raft group %d with 3 replicas", i, g, want)
 		}
 		if topic, p, ok := s.Partition(want); !ok || topic.GetName() != "a" || p != uint32(i) {
-			t.Errorf("group %d is partition %d of %s", want, p, topic.GetName())
+			t.Errorf("Partition(group %d) = topic %q, partition %d, want topic \"a\", partition %d", want, topic.GetName(), p, i)
 		}
 	}
 	checkStateLookups(t, s)
 	w.mustApplyCommand(deleteTopicCmd(1))
 	if _, _, ok := w.machine.State().Partition(7); ok {
-		t.Error("a group of a deleted topic is known")
+		t.Error("Partition(group 7) = true after its topic was deleted, want false")
 	}
 	checkStateLookups(t, w.machine.State())
 }
@@ -104,6 +104,6 @@ func TestOpenRejectsRaftGroupInTwoTopics(t *testing.T) {
 	putProtoMessage(&b, w.machine.storeKeyForIDs(topicKeySpace, second.GetTopicId()), second)
 	w.commitBatch(&b)
 	if _, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("got %v", err)
+		t.Errorf("Open() with one Raft group in two topics = %v, want ErrCorrupt", err)
 	}
 }

@@ -56,7 +56,7 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	w.reopenStateMachine()
 	if s := w.machine.State(); len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 || w.countReplicaRemovals() != 0 {
-		t.Fatalf("%s, %d replicas are ordered deleted", dumpState(s), w.countReplicaRemovals())
+		t.Fatalf("after a soft delete: %d replica removals, want no removals, topics or partitions, and only group 2 soft-deleted; state:\n%s", w.countReplicaRemovals(), dumpState(s))
 	}
 	// Create a newer topic, which gets higher Raft group IDs. The undelete must then insert the
 	// older topic's IDs in front of them, to keep State.raftGroupIDRanges sorted.
@@ -67,19 +67,19 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	after, _ := w.machine.State().Topic(1)
 	want := shallowCopyTopic(before)
 	if want.UndeletedMs = 77; !proto.Equal(want, after) {
-		t.Errorf("it was %v\nand is %v", want, after)
+		t.Errorf("undeleted topic = %v\nwant %v", after, want)
 	}
 	if !slices.Equal(hosts, w.machine.nodeLoads) {
-		t.Errorf("the load was %v, and is %v", hosts, w.machine.nodeLoads)
+		t.Errorf("node loads after the undelete = %v, want %v", w.machine.nodeLoads, hosts)
 	}
 	if got := replicasAddedByMoves(w.machine.State(), 4); !slices.Equal(got, []string{"2/4"}) {
-		t.Errorf("the target is forgotten: on node 4 there are %v", got)
+		t.Errorf("replicas moving to node 4 after the undelete = %v, want [2/4]", got)
 	}
 	if o := w.applyCommand(undeleteCmd(1, "")); o.Verdict != raftcore.Duplicate {
-		t.Errorf("again: %v %v", o.Verdict, o.Value)
+		t.Errorf("repeated undelete = %v, %v, want Duplicate", o.Verdict, o.Value)
 	}
 	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(2, ""))); !errors.Is(err, ErrUnknownDeletedTopic) {
-		t.Errorf("one that did not wait: %v", err)
+		t.Errorf("undelete of a permanently deleted topic = %v, want ErrUnknownDeletedTopic", err)
 	}
 }
 
@@ -90,18 +90,18 @@ func TestUndeleteUnderNewName(t *testing.T) {
 	// duplicate: it creates a new topic with the same name.
 	again := w.mustApplyCommand(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic)
 	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, ""))); !errors.Is(err, ErrTopicExists) {
-		t.Fatalf("%v", err)
+		t.Fatalf("undelete under a name in use = %v, want ErrTopicExists", err)
 	}
 	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, "a/b"))); !errors.Is(err, ErrInvalid) {
-		t.Fatalf("%v", err)
+		t.Fatalf("undelete under the name a/b = %v, want ErrInvalid", err)
 	}
 	back := w.mustApplyCommand(undeleteCmd(1, "old")).(*metav1.Topic)
 	w.reopenStateMachine()
 	if o := w.applyCommand(createTopicCmd(1, "t", 1, 3)); o.Verdict != raftcore.Duplicate || o.Value.(*metav1.Topic).GetTopicId() != again.GetTopicId() {
-		t.Errorf("the request means %v", o.Value)
+		t.Errorf("retried CreateTopic = %v, %v, want Duplicate with topic %d", o.Verdict, o.Value, again.GetTopicId())
 	}
 	if got, _ := w.machine.State().TopicByName("old"); got.GetTopicId() != 1 || back.GetTopicId() != 1 {
-		t.Errorf("it is back as %v", got)
+		t.Errorf("undelete returned topic %d and TopicByName(old) = %v, want topic 1 from both", back.GetTopicId(), got)
 	}
 }
 
@@ -125,10 +125,10 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 		got = append(got, fmt.Sprint(r.Principal, " ", r.Deny))
 	}
 	if want := []string{"User:ada false", "User:eve true"}; !slices.Equal(got, want) {
-		t.Errorf("rules on the new name: %v, want %v", got, want)
+		t.Errorf("ACLs on the undeleted topic's new name = %v, want %v", got, want)
 	}
 	if now := w.machine.State().Access().Revision(); now != revision+1 || len(w.machine.State().Access().RulesOn("t")) != 3 {
-		t.Errorf("revision %d, then %d; rules on the old name: %v", revision, now, w.machine.State().Access().RulesOn("t"))
+		t.Errorf("after the undelete: ACL revision %d, ACLs on the old name %v, want revision %d and 3 ACLs", now, w.machine.State().Access().RulesOn("t"), revision+1)
 	}
 }
 
@@ -138,25 +138,25 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 	w.mustApplyCommand(setDeletionTimeCmd(1, 5))
 	for _, too := range [][]byte{setDeletionTimeCmd(1, 6), purgeDeletedTopicCmd(1, 6), purgeDeletedTopicCmd(9, 5)} {
 		if o := w.applyCommand(too); o.Verdict != raftcore.Duplicate {
-			t.Fatalf("%v %v", o.Verdict, o.Value)
+			t.Fatalf("second deletion time, or purge with a wrong time or topic = %v, %v, want Duplicate", o.Verdict, o.Value)
 		}
 	}
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	if o := w.applyCommand(purgeDeletedTopicCmd(1, 5)); o.Verdict != raftcore.Duplicate || len(w.machine.State().Topics()) != 1 {
-		t.Fatalf("dropping an undeleted topic: got %v, want Duplicate and the topic kept", o.Verdict)
+		t.Fatalf("purge of an undeleted topic = %v, want Duplicate and the topic kept", o.Verdict)
 	}
 	w.mustApplyCommand(softDeleteCmd(1, 8))
 	w.applyCommand(purgeDeletedTopicCmd(1, 5))
 	if _, ok := w.machine.State().DeletedTopic(1); !ok {
-		t.Fatal("the topic was dropped, want its waiting period restarted")
+		t.Fatal("purge with a stale deletion time removed the soft-deleted topic, want it kept")
 	}
 	w.mustApplyCommand(purgeDeletedTopicCmd(1, 8))
 	w.reopenStateMachine()
 	if len(w.machine.State().Deleted()) != 0 || w.countReplicaRemovals() != 3 {
-		t.Fatalf("left: %v; %d replicas are ordered deleted", w.machine.State().Deleted(), w.countReplicaRemovals())
+		t.Fatalf("after the purge: soft-deleted topics %v and %d replica removals, want none and 3", w.machine.State().Deleted(), w.countReplicaRemovals())
 	}
 	if err := mustBeRejected(t, w.applyCommand(undeleteCmd(1, ""))); !errors.Is(err, ErrUnknownDeletedTopic) {
-		t.Fatalf("%v", err)
+		t.Fatalf("undelete of a purged topic = %v, want ErrUnknownDeletedTopic", err)
 	}
 }
 
@@ -166,20 +166,20 @@ func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version5
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	if w.countReplicaRemovals() != 3 || len(w.machine.State().Deleted()) != 0 {
-		t.Fatalf("by an entry of version 5 %d replicas are ordered deleted, and %v waits", w.countReplicaRemovals(), w.machine.State().Deleted())
+		t.Fatalf("delete at cluster version 5 left %d replica removals and soft-deleted topics %v, want 3 and none", w.countReplicaRemovals(), w.machine.State().Deleted())
 	}
 	if o := w.applyCommand(undeleteCmd(1, "")); o.Verdict != raftcore.Invalid {
 		t.Fatalf("undelete at version 5: got %v, want Invalid", o.Verdict)
 	}
 	w = newLatestVersionFixture(t)
 	if err := mustBeRejected(t, w.applyCommand(setUndeletePeriodCmd(-1))); !errors.Is(err, ErrInvalid) {
-		t.Fatal(err)
+		t.Fatalf("setting the undelete period to -1 = %v, want ErrInvalid", err)
 	}
 	w.mustApplyCommand(setUndeletePeriodCmd(0))
 	w.reopenStateMachine()
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	if w.countReplicaRemovals() != 3 || w.machine.State().KeepDeletedMillis() != 0 {
-		t.Fatalf("%d replicas are ordered deleted though none is to wait", w.countReplicaRemovals())
+		t.Fatalf("delete with undelete disabled: %d replica removals, undelete period %d ms, want 3 and 0", w.countReplicaRemovals(), w.machine.State().KeepDeletedMillis())
 	}
 }
 
@@ -194,10 +194,10 @@ func TestDeletedTopicLimitPurgesOldest(t *testing.T) {
 	}
 	left := w.machine.State().Deleted()
 	if len(left) != DeletedPartitionsMax/PartitionsMax || w.machine.State().deletedPartitionCount() != DeletedPartitionsMax || left[0].GetTopic().GetTopicId() != 1 {
-		t.Fatalf("%d wait, the first is topic %d", len(left), left[0].GetTopic().GetTopicId())
+		t.Fatalf("Deleted() has %d topics starting at ID %d, want %d starting at ID 1, with %d partitions in total", len(left), left[0].GetTopic().GetTopicId(), DeletedPartitionsMax/PartitionsMax, DeletedPartitionsMax)
 	}
 	if len(w.machine.State().Removals(1)) != 2*PartitionsMax {
-		t.Fatalf("%d replicas are ordered deleted", len(w.machine.State().Removals(1)))
+		t.Fatalf("Removals(node 1) has %d replicas, want %d from 2 purged topics", len(w.machine.State().Removals(1)), 2*PartitionsMax)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestRemoveNodeBlockedByDeletedTopic(t *testing.T) {
 	w.mustApplyCommand(removeNodeCmd(uint64(nodes[0]), false)) // two of the three replicas remain
 	var use *NodeInUseError
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(uint64(nodes[1]), false))); !errors.As(err, &use) || use.DeletedTopic != "t" {
-		t.Fatalf("%v", err)
+		t.Fatalf("RemoveNode that breaks a soft-deleted topic's quorum = %v, want a NodeInUseError for topic t", err)
 	}
 	w.mustApplyCommand(purgeDeletedTopicCmd(1, 5))
 	w.mustApplyCommand(removeNodeCmd(uint64(nodes[1]), false))

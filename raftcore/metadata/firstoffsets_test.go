@@ -29,7 +29,7 @@ func TestInitialOffsetsSurviveTopicChanges(t *testing.T) {
 			topic, _ := w.machine.State().Topic(id)
 			for p, o := range offsets {
 				if got := PartitionInitialOffset(topic, uint32(p)); got != o {
-					t.Errorf("after %s partition %d begins at %d, want %d", after, p, got, o)
+					t.Errorf("after %s: PartitionInitialOffset(%d) = %d, want %d", after, p, got, o)
 				}
 			}
 			w.reopenStateMachine()
@@ -44,7 +44,7 @@ func TestInitialOffsetsSurviveTopicChanges(t *testing.T) {
 	w.mustApplyCommand(addPartitionsCmd(id, 3))
 	want("another partition", 5, 0, 0)
 	if o := w.applyCommand(createTopicAtOffsetsCmd(1, "t", 2, 7, 7)); o.Verdict != raftcore.Duplicate {
-		t.Errorf("the same request again: %v", o)
+		t.Errorf("retried CreateTopic with other initial offsets = %v, want Duplicate", o)
 	}
 	want("the same request with others", 5, 0, 0)
 }
@@ -62,7 +62,7 @@ func TestInitialOffsetsRejectInvalidValues(t *testing.T) {
 		damaged.FirstOffsets = offsets
 		w.writeTopicToDatabase(damaged)
 		if _, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("a topic that begins at %d opens: %v", offsets, err)
+			t.Errorf("Open() with stored initial offsets %d = %v, want ErrCorrupt", offsets, err)
 		}
 	}
 }

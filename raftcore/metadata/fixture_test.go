@@ -80,7 +80,7 @@ func (w *fixture) mustApplyCommand(command []byte) any {
 	w.t.Helper()
 	o := w.applyCommand(command)
 	if o.Verdict != raftcore.Accepted {
-		w.t.Fatalf("%v: %v", o.Verdict, o.Value)
+		w.t.Fatalf("Apply(command) = %v, %v, want Accepted", o.Verdict, o.Value)
 	}
 	return o.Value
 }
@@ -197,7 +197,7 @@ func mustBeRejected(t *testing.T, o raftcore.Outcome) error {
 	t.Helper()
 	err, ok := o.Value.(error)
 	if o.Verdict != raftcore.Refused || !ok {
-		t.Fatalf("%v with %v", o.Verdict, o.Value)
+		t.Fatalf("Apply(command) = %v, %v, want Refused with an error", o.Verdict, o.Value)
 	}
 	return err
 }

@@ -110,10 +110,10 @@ func (x *fuzzRunner) applyEntry(commands [][]byte) {
 	before := x.neverRestartedReplica.machine.State()
 	outcomes, others := x.neverRestartedReplica.applyCommands(commands...), x.restartingReplica.applyCommands(commands...)
 	if !slices.EqualFunc(outcomes, others, sameOutcome) {
-		x.t.Fatalf("replicas differ: %v and %v", outcomes, others)
+		x.t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", others, outcomes)
 	}
 	if a, b := dumpState(x.neverRestartedReplica.machine.State()), dumpState(x.restartingReplica.machine.State()); a != b || !slices.Equal(x.neverRestartedReplica.machine.nodeLoads, x.restartingReplica.machine.nodeLoads) {
-		x.t.Fatalf("states differ:\n%s%v\n%s%v", a, x.neverRestartedReplica.machine.nodeLoads, b, x.restartingReplica.machine.nodeLoads)
+		x.t.Fatalf("state and node loads of the restarted replica:\n%s%v\nwant, as without restarts:\n%s%v", b, x.restartingReplica.machine.nodeLoads, a, x.neverRestartedReplica.machine.nodeLoads)
 	}
 	accepted := false
 	for _, o := range outcomes {
@@ -121,7 +121,7 @@ func (x *fuzzRunner) applyEntry(commands [][]byte) {
 		checkOutcome(x.t, o)
 	}
 	if !accepted && x.neverRestartedReplica.machine.State() != before {
-		x.t.Fatalf("nothing was accepted, and the state changed: %v", outcomes)
+		x.t.Fatalf("Apply() = %v and changed the state, want no change without an accepted command", outcomes)
 	}
 	checkStateLookups(x.t, x.neverRestartedReplica.machine.State())
 }
@@ -146,7 +146,7 @@ func checkOutcome(t *testing.T, o raftcore.Outcome) {
 	case o.Verdict == raftcore.Invalid && o.Value == nil:
 	case (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) && !failed:
 	default:
-		t.Fatalf("%v with %v", o.Verdict, o.Value)
+		t.Fatalf("Apply(command) = %v, %v, want Refused with one known error, Invalid with nil, or Accepted or Duplicate without an error", o.Verdict, o.Value)
 	}
 }
 
@@ -218,7 +218,7 @@ func checkOpenAndReopen(t *testing.T, w *fixture) {
 	m, err := w.openStateMachine()
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) {
-			t.Errorf("got %v", err)
+			t.Errorf("Open() = %v, want nil or ErrCorrupt", err)
 		}
 		return
 	}
@@ -230,7 +230,7 @@ func checkOpenAndReopen(t *testing.T, w *fixture) {
 	want := dumpState(w.machine.State()) + fmt.Sprint(w.machine.nodeLoads)
 	w.reopenStateMachine()
 	if got := dumpState(w.machine.State()) + fmt.Sprint(w.machine.nodeLoads); got != want {
-		t.Errorf("reopened as\n%s\nwas\n%s", got, want)
+		t.Errorf("state after a restart:\n%s\nwant:\n%s", got, want)
 	}
 	checkStateInvariants(t, w.machine)
 }
@@ -240,32 +240,32 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 	s := m.State()
 	for i, n := range s.Nodes() {
 		if err := ValidateNodeFields(n); err != nil || i > 0 && n.GetNodeId() <= s.Nodes()[i-1].GetNodeId() {
-			t.Errorf("node %v: %v", n, err)
+			t.Errorf("Nodes() contains %v (validation error %v), want valid nodes in ascending ID order", n, err)
 		}
 	}
 	names, requests := map[string]bool{}, map[string]bool{}
 	last := raftcore.MetadataGroup
 	for _, topic := range s.Topics() {
 		if err := ValidateTopic(topic.GetName(), uint32(len(topic.GetPartitions())), topic.GetReplicas()); err != nil {
-			t.Errorf("topic %v: %v", topic, err)
+			t.Errorf("ValidateTopic(loaded topic %v) = %v, want nil", topic, err)
 		}
 		if names[topic.GetName()] || requests[string(topic.GetRequestId())] {
-			t.Errorf("topic %v is there twice", topic)
+			t.Errorf("loaded topic %v repeats a name or request ID, want both unique", topic)
 		}
 		names[topic.GetName()], requests[string(topic.GetRequestId())] = true, true
 		for _, p := range topic.GetPartitions() {
 			if g := raftcore.GroupID(p.GetGroupId()); g <= last || len(p.GetReplicas()) == 0 {
-				t.Errorf("group %d after %d: %v", g, last, p)
+				t.Errorf("loaded partition %v has Raft group %d, want a group above %d and at least one replica", p, g, last)
 			} else {
 				last = g
 			}
 			if g, ok := s.Group(last); !ok || g.Topic != topic {
-				t.Errorf("group %d is not found", last)
+				t.Errorf("Group(%d) = %+v, %v, want a group of topic %q", last, g, ok, topic.GetName())
 			}
 		}
 	}
 	if a := s.Allocators(); a.Group <= last || a.Topic == 0 || a.Producer < initialIDAllocators.Producer {
-		t.Errorf("allocators %+v after group %d", a, last)
+		t.Errorf("Allocators() = %+v, want Group above %d, Topic above 0 and Producer at least %d", a, last, initialIDAllocators.Producer)
 	}
 }
 
@@ -285,10 +285,10 @@ func FuzzValidateTopic(f *testing.F) {
 		want := good && partitions >= 1 && partitions <= PartitionsMax && replicas >= 1 && replicas <= ReplicasMax
 		var e *InvalidError
 		if (err == nil) != want || err != nil && (!errors.As(err, &e) || (e.Field == "name") == good) {
-			t.Errorf("%q, %d, %d: %v", name, partitions, replicas, err)
+			t.Errorf("ValidateTopic(%q, %d, %d) = %v, want valid = %v, and any error to name the invalid field", name, partitions, replicas, err, want)
 		}
 		if err != nil && len(err.Error()) > 6*TopicNameBytesMax {
-			t.Errorf("got a %d-byte error for a %d-byte name", len(err.Error()), len(name))
+			t.Errorf("ValidateTopic(%d-byte name) returned a %d-byte error, want at most %d bytes", len(name), len(err.Error()), 6*TopicNameBytesMax)
 		}
 	})
 }

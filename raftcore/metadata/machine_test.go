@@ -23,19 +23,19 @@ func TestCreateTopicIsIdempotent(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "", "")
 	first := w.mustApplyCommand(createTopicCmd(1, "orders", 3, 3)).(*metav1.Topic)
 	if first.GetTopicId() != 1 || first.GetReplicas() != 3 || first.GetPartitions()[0].GetGroupId() != 2 || first.GetPartitions()[2].GetGroupId() != 4 {
-		t.Fatalf("%v", first)
+		t.Fatalf("first CreateTopic = %v, want topic 1 with 3 replicas and Raft groups 2 to 4", first)
 	}
 	w.reopenStateMachine()
 	again := w.applyCommand(createTopicCmd(1, "orders", 3, 3))
 	if topic, ok := again.Value.(*metav1.Topic); again.Verdict != raftcore.Duplicate || !ok || !proto.Equal(topic, first) {
-		t.Fatalf("the retry: %v %v", again.Verdict, again.Value)
+		t.Fatalf("retried CreateTopic = %v, %v, want Duplicate with %v", again.Verdict, again.Value, first)
 	}
 	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(2, "orders", 3, 3))); !errors.Is(err, ErrTopicExists) {
-		t.Fatalf("another request: %v", err)
+		t.Fatalf("CreateTopic(same name, new request ID) = %v, want ErrTopicExists", err)
 	}
 	second := w.mustApplyCommand(createTopicCmd(3, "invoices", 1, 1)).(*metav1.Topic)
 	if second.GetTopicId() != 2 || second.GetPartitions()[0].GetGroupId() != 5 {
-		t.Fatalf("%v", second)
+		t.Fatalf("CreateTopic(invoices) = %v, want topic 2 with Raft group 5", second)
 	}
 }
 
@@ -44,10 +44,10 @@ func TestRefusedCreateLeavesStateUnchanged(t *testing.T) {
 	before := w.machine.State()
 	var e *NotEnoughNodesError
 	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(1, "orders", 1, 3))); !errors.Is(err, ErrNotEnoughNodes) || !errors.As(err, &e) || e.AvailableNodes != 2 || e.RequiredNodes != 3 {
-		t.Fatalf("%v", err)
+		t.Fatalf("CreateTopic(3 replicas) on 2 nodes = %v, want a NotEnoughNodesError with those counts", err)
 	}
 	if w.machine.State() != before {
-		t.Fatal("the state changed")
+		t.Fatal("a rejected CreateTopic changed the state, want it unchanged")
 	}
 	// A refused request must not count as seen, so the same request ID can be used again.
 	w.mustApplyCommand(createTopicCmd(1, "orders", 1, 2))
@@ -59,7 +59,7 @@ func TestCreateTopicEnforcesPartitionLimit(t *testing.T) {
 		w.mustApplyCommand(createTopicCmd(i, "t"+strings.Repeat("x", i), PartitionsMax, 1))
 	}
 	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(9999, "last", 1, 1))); !errors.Is(err, ErrClusterLimitReached) {
-		t.Fatalf("%v", err)
+		t.Fatalf("CreateTopic above ClusterPartitionsMax = %v, want ErrClusterLimitReached", err)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestInvalidErrorNamesField(t *testing.T) {
 	} {
 		var e *InvalidError
 		if err := mustBeRejected(t, newFixture(t).applyCommand(c.command)); !errors.Is(err, ErrInvalid) || !errors.As(err, &e) || e.Field != c.field {
-			t.Errorf("got %v, want %s", err, c.field)
+			t.Errorf("Apply(invalid command) = %v, want an InvalidError for field %s", err, c.field)
 		}
 	}
 	if err := ValidateTopic(strings.Repeat("a", TopicNameBytesMax), PartitionsMax, ReplicasMax); err != nil {
@@ -130,18 +130,18 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 		"the same number": start(6, 9, 8, 4), "a later one": start(8, 9, 9, 9, 5, 4), "without an id": start(6, 0), "without earlier ids": start(7, 7),
 	} {
 		if err := mustBeRejected(t, w.applyCommand(c)); !errors.Is(err, ErrDataDirCopied) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: RegisterNode from a cloned data directory = %v, want ErrDataDirCopied", what, err)
 		}
 	}
 	var invalid *InvalidError
 	short := &metav1.RegisterNode{Node: &metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 7, BootId: id(7)}, EarlierBootIds: [][]byte{{1}}}
 	if err := mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: short}}))); !errors.As(err, &invalid) || invalid.Field != "earlier_boot_ids" {
-		t.Errorf("a short id: %v", err)
+		t.Errorf("RegisterNode(1-byte earlier boot ID) = %v, want an InvalidError for earlier_boot_ids", err)
 	}
 	w.mustApplyCommand(start(7, 7, 6))
 	w.reopenStateMachine()
 	if n, _ := w.machine.State().Node(2); n.GetStartNumber() != 7 || !bytes.Equal(n.GetBootId(), id(7)) {
-		t.Errorf("%v", n)
+		t.Errorf("Node(2) after a restart = %v, want start number 7 and its boot ID", n)
 	}
 }
 
@@ -149,29 +149,29 @@ func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 	w := newFixture(t)
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 3, PeerAddr: "old:1"}))
 	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "b", StartNumber: 4}))); !errors.Is(err, ErrDataDirChanged) {
-		t.Fatalf("%v", err)
+		t.Fatalf("RegisterNode(different store ID) = %v, want ErrDataDirChanged", err)
 	}
 	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2}))); !errors.Is(err, ErrDataDirOutdated) {
-		t.Fatalf("%v", err)
+		t.Fatalf("RegisterNode(lower start number) = %v, want ErrDataDirOutdated", err)
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 4, PeerAddr: "new:1"}))
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 1, StoreId: "c", StartNumber: 1}))
 	w.reopenStateMachine()
 	nodes := w.machine.State().Nodes()
 	if len(nodes) != 2 || nodes[0].GetNodeId() != 1 || nodes[1].GetPeerAddr() != "new:1" || nodes[1].GetStartNumber() != 4 {
-		t.Fatalf("%v", nodes)
+		t.Fatalf("Nodes() = %v, want node 1, then a node with peer address new:1 and start number 4", nodes)
 	}
 	before := w.machine.State()
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 1, StoreId: "c", StartNumber: 1}))
 	if w.machine.State() != before {
-		t.Fatal("registering the same again changed the state")
+		t.Fatal("a repeated RegisterNode changed the state, want it unchanged")
 	}
 }
 
 func TestRegisterEnforcesNodeLimit(t *testing.T) {
 	w := newFixtureWithNodes(t, make([]string, NodesMax)...)
 	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: NodesMax + 1, StoreId: "s", StartNumber: 1}))); !errors.Is(err, ErrClusterLimitReached) {
-		t.Fatalf("%v", err)
+		t.Fatalf("RegisterNode above NodesMax = %v, want ErrClusterLimitReached", err)
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: NodesMax, StoreId: "s", StartNumber: 2}))
 }
@@ -179,15 +179,15 @@ func TestRegisterEnforcesNodeLimit(t *testing.T) {
 func TestProducerIDsAreNeverReused(t *testing.T) {
 	w := newFixture(t)
 	if got := *w.mustApplyCommand(allocateProducerIDsCmd(10)).(*ProducerIDRange); got != (ProducerIDRange{1, 10}) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("first producer ID allocation = %+v, want 10 IDs from 1", got)
 	}
 	w.reopenStateMachine()
 	if got := *w.mustApplyCommand(allocateProducerIDsCmd(ProducerIDsPerCommandMax)).(*ProducerIDRange); got != (ProducerIDRange{11, ProducerIDsPerCommandMax}) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("producer ID allocation after a restart = %+v, want %d IDs from 11", got, ProducerIDsPerCommandMax)
 	}
 	w.machine.state = withIDAllocators(w.machine.state, Allocators{1, 2, math.MaxInt64 - 1, 1, 0})
 	if err := mustBeRejected(t, w.applyCommand(allocateProducerIDsCmd(2))); !errors.Is(err, ErrClusterLimitReached) {
-		t.Fatalf("%v", err)
+		t.Fatalf("producer ID allocation that overflows int64 = %v, want ErrClusterLimitReached", err)
 	}
 }
 
@@ -196,7 +196,7 @@ func TestApplySkipsInvalidCommands(t *testing.T) {
 	outcomes := w.applyCommands(nil, []byte{0xff}, allocateProducerIDsCmd(1), []byte{0xa2, 0x06, 0})
 	for i, want := range []raftcore.Verdict{raftcore.Invalid, raftcore.Invalid, raftcore.Accepted, raftcore.Invalid} {
 		if outcomes[i].Verdict != want {
-			t.Errorf("payload %d: %v, want %v", i, outcomes[i].Verdict, want)
+			t.Errorf("Apply(payload %d) = %v, want %v", i, outcomes[i].Verdict, want)
 		}
 	}
 }
@@ -319,7 +319,7 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 			damage(w)(&b)
 			w.commitBatch(&b)
 			if _, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) {
-				t.Fatalf("got %v", err)
+				t.Fatalf("Open(corrupt state) = %v, want ErrCorrupt", err)
 			}
 		})
 	}
@@ -427,13 +427,13 @@ func TestApplyIsDeterministicAcrossRestarts(t *testing.T) {
 			}
 			a, b := steady.applyCommands(commands...), restarting.applyCommands(commands...)
 			if !slices.EqualFunc(a, b, sameOutcome) {
-				t.Fatalf("%v\n%v", a, b)
+				t.Fatalf("Apply() on the restarted replica = %v\nwant %v as without restarts", b, a)
 			}
 			if x, y := dumpState(steady.machine.State()), dumpState(restarting.machine.State()); x != y {
-				t.Fatalf("%s\n%s", x, y)
+				t.Fatalf("state of the restarted replica:\n%s\nwant, as without restarts:\n%s", y, x)
 			}
 			if !slices.Equal(steady.machine.nodeLoads, restarting.machine.nodeLoads) {
-				t.Fatalf("load is counted differently: %v, %v", steady.machine.nodeLoads, restarting.machine.nodeLoads)
+				t.Fatalf("node loads of the restarted replica = %v, want %v as without restarts", restarting.machine.nodeLoads, steady.machine.nodeLoads)
 			}
 		}
 	})

@@ -11,18 +11,18 @@ import (
 func TestMoveToCurrentNodesPinsPartition(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	if o := w.applyCommand(operatorMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate || w.partitionRaftGroup().Pinned {
-		t.Fatalf("at an earlier cluster version: %+v", o)
+		t.Fatalf("operator move to the current nodes at an old cluster version = %+v, want Duplicate and no pin", o)
 	}
 	w.entryClusterVersion = raftcore.LatestSupportedVersion
 	w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 3))
 	w.reopenStateMachine()
 	if g := w.partitionRaftGroup(); !g.Pinned || g.Moving {
-		t.Fatalf("%+v", g)
+		t.Fatalf("Group(2) after an operator move to its current nodes = %+v, want pinned and not moving", g)
 	}
 	if o := w.applyCommand(operatorMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate {
-		t.Errorf("repeated: %+v", o)
+		t.Errorf("repeated operator move = %+v, want Duplicate", o)
 	}
 	if got := w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{4, 4}) {
-		t.Errorf("the next move: %+v", got)
+		t.Errorf("move after pinning = %+v, want target 2 with replica 4 on node 4", got)
 	}
 }

@@ -27,7 +27,7 @@ func TestPlacementByRackThenLoadThenID(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := newFixtureWithNodes(t, c.racks...)
 			if got := formatPlacement(w.mustApplyCommand(createTopicCmd(1, "t", c.partitions, c.replicas)).(*metav1.Topic)); !slices.Equal(got, c.want) {
-				t.Fatalf("got %v, want %v", got, c.want)
+				t.Fatalf("CreateTopic placed replicas on %v, want %v", got, c.want)
 			}
 		})
 	}
@@ -49,7 +49,7 @@ func TestPlacementAvoidsUnreachableNodes(t *testing.T) {
 		got := formatPlacement(w.mustApplyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name: "t", Partitions: 3, Replicas: c.replicas, RequestId: make([]byte, RequestIDBytes), Away: c.away}}})).(*metav1.Topic))
 		if !slices.Equal(got, c.want) {
-			t.Errorf("%d replicas on nodes in racks %q without %v: %v, want %v", c.replicas, c.racks, c.away, got, c.want)
+			t.Errorf("placement of %d replicas in racks %q with nodes %v unreachable = %v, want %v", c.replicas, c.racks, c.away, got, c.want)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func TestPlacementPrefersNewNode(t *testing.T) {
 	w.mustApplyCommand(createTopicCmd(1, "old", 6, 3))
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 4, StoreId: "s", StartNumber: 1}))
 	if got := formatPlacement(w.mustApplyCommand(createTopicCmd(2, "new", 3, 2)).(*metav1.Topic)); !slices.Equal(got, []string{"[4 1]", "[4 2]", "[3 4]"}) {
-		t.Fatalf("%v", got)
+		t.Fatalf("placement after adding node 4 = %v, want [[4 1] [4 2] [3 4]]", got)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 			least.preferredLeaderCount, most.preferredLeaderCount = min(least.preferredLeaderCount, h.preferredLeaderCount), max(most.preferredLeaderCount, h.preferredLeaderCount)
 		}
 		if most.replicaCount-least.replicaCount > 1 || most.preferredLeaderCount-least.preferredLeaderCount > 2 {
-			t.Fatalf("load is uneven: %+v", w.machine.nodeLoads)
+			t.Fatalf("node loads = %+v, want them to differ by at most 1 replica and 2 preferred leaders", w.machine.nodeLoads)
 		}
 	})
 }
@@ -98,11 +98,11 @@ func checkRackSpread(t *rapid.T, p *metav1.Partition, rackOf []string, racks, re
 		inRack[rackOf[r.GetNodeId()-1]]++
 	}
 	if len(nodes) != replicas {
-		t.Fatalf("%v", p)
+		t.Fatalf("partition %v is on %d distinct nodes, want %d", p, len(nodes), replicas)
 	}
 	for rack, n := range inRack {
 		if n > (replicas+racks-1)/racks {
-			t.Fatalf("%d replicas in rack %s: %v", n, rack, p)
+			t.Fatalf("partition %v has %d replicas in rack %s, want at most %d", p, n, rack, (replicas+racks-1)/racks)
 		}
 	}
 }

@@ -20,12 +20,12 @@ func TestProducerIDsDifferByCluster(t *testing.T) {
 	a, b := newFixture(t), newFixture(t)
 	a.entryClusterVersion, b.entryClusterVersion = raftcore.Version7, raftcore.Version8
 	if id := first(a, "a"); id != 1 {
-		t.Errorf("an entry of version 7 starts at id %d; earlier builds start at 1", id)
+		t.Errorf("first producer ID at cluster version 7 = %d, want 1 as in earlier builds", id)
 	}
 	a.entryClusterVersion = raftcore.Version8
 	inA, inB := first(a, "a"), first(b, "b")
 	a.reopenStateMachine()
 	if next := first(a, "a"); max(inA, inB)-min(inA, inB) < 1<<32 || next != inA+10 {
-		t.Errorf("the clusters start at %d and %d, and the first continues at %d", inA, inB, next)
+		t.Errorf("first producer IDs of two clusters = %d and %d, next in the first = %d, want them at least 2^32 apart and next %d", inA, inB, next, inA+10)
 	}
 }

@@ -57,7 +57,7 @@ func TestRackLayoutDetectsMajorityInOneRack(t *testing.T) {
 func TestMetadataVotersMaxDependsOnRacks(t *testing.T) {
 	for racks, want := range map[string]int{"aaabc": 3, "aabbc": 5, "aaabbb": 5, "aaabcd": 5, "aaabc-": 5, "aaabcC": 3, "-----": 5} { // the order does not matter
 		if got := layoutOf(racks).MetadataVotersMax(); got != want {
-			t.Errorf("racks %s: at most %d voters, want %d", racks, got, want)
+			t.Errorf("MetadataVotersMax(racks %s) = %d, want %d", racks, got, want)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func (w *fixture) checkPartitionPinned(want bool) {
 	w.t.Helper()
 	for range 2 {
 		if got := w.partitionRaftGroup().Pinned; got != want {
-			w.t.Fatalf("pinned is %v, want %v", got, want)
+			w.t.Fatalf("Group(2).Pinned = %v, want %v", got, want)
 		}
 		w.reopenStateMachine()
 	}
@@ -58,7 +58,7 @@ func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
 		w.mustApplyCommand(raiseVersionCmd(raftcore.Version8, 1))
 		w.reopenStateMachine()
 		if got := RebalancingEnabled(w.machine.State()); got != c.want {
-			t.Errorf("%s: rebalancing is %v, want %v", c.name, got, c.want)
+			t.Errorf("%s: RebalancingEnabled() = %v, want %v", c.name, got, c.want)
 		}
 		w.applyCommand(setRebalancingCmd(false))
 		if got := RebalancingWasConfigured(w.machine.State()); got != c.want {
@@ -71,14 +71,14 @@ func TestClusterSettingsAreIndependent(t *testing.T) {
 	w := newFixtureWithRebalancing(t)
 	w.mustApplyCommand(setUndeletePeriodCmd(5))
 	if !RebalancingEnabled(w.machine.State()) {
-		t.Error("changing the undelete period turned rebalancing off")
+		t.Error("RebalancingEnabled() = false after changing the undelete period, want true")
 	}
 	w.mustApplyCommand(setRebalancingCmd(false))
 	if got := w.machine.State().KeepDeletedMillis(); got != 5 {
-		t.Errorf("the undelete period is %d ms, want 5", got)
+		t.Errorf("undelete period after disabling rebalancing = %d ms, want 5", got)
 	}
 	if err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 4))); !errors.Is(err, ErrAutomaticMoveDisabled) {
-		t.Errorf("an automatic move while rebalancing is off: %v", err)
+		t.Errorf("automatic move while rebalancing is off = %v, want ErrAutomaticMoveDisabled", err)
 	}
 }
 
@@ -90,10 +90,10 @@ func TestOperatorMoveOverridesAutomaticMove(t *testing.T) {
 		w.mustApplyCommand(operatorMoveCmd(2, nodes...))
 		w.checkPartitionPinned(true)
 		if open := w.partitionRaftGroup().Open; open.Automatic() || !slices.Contains(open.Nodes(), raftcore.NodeID(nodes[2])) {
-			t.Errorf("after a move to %v the target is %+v", nodes, open)
+			t.Errorf("target after an operator move to %v = %+v, want a non-automatic move to those nodes", nodes, open)
 		}
 		if err := mustBeRejected(t, w.applyCommand(operatorMoveCmd(2, 3, 4, 5))); !errors.Is(err, ErrMoveInProgress) {
-			t.Errorf("a second operator's move: %v", err)
+			t.Errorf("second operator move = %v, want ErrMoveInProgress", err)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestPartitionPinningAndUnpinning(t *testing.T) {
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	w.checkPartitionPinned(true)
 	if err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 5))); !errors.Is(err, ErrAutomaticMoveDisabled) {
-		t.Errorf("an automatic move of a pinned partition: %v", err)
+		t.Errorf("automatic move of a pinned partition = %v, want ErrAutomaticMoveDisabled", err)
 	}
 
 	mustBeRejected(t, w.applyCommand(unpinCmd(1, new(uint32(1)))))
@@ -143,7 +143,7 @@ func TestPartitionPinningRequiresVersion8(t *testing.T) {
 	w.checkPartitionPinned(false)
 	for _, o := range w.applyCommands(setRebalancingCmd(true), unpinCmd(1, nil)) {
 		if o.Verdict != raftcore.Invalid {
-			t.Errorf("at cluster version 7, the verdict is %v", o.Verdict)
+			t.Errorf("enabling rebalancing or unpinning at cluster version 7 = %v, want Invalid", o.Verdict)
 		}
 	}
 }

@@ -24,28 +24,28 @@ func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
 	for range 2 {
 		s, g := w.machine.State(), w.partitionRaftGroup()
 		if g.Moving || !slices.Equal(g.Placed(), []Member{{1, 1}}) || g.Copies() != 3 {
-			t.Errorf("%+v, with %d copies wanted", g, g.Copies())
+			t.Errorf("Group(2) after recovery = %+v with replication factor %d, want only replica 1 on node 1, no move and factor 3", g, g.Copies())
 		}
 		if got := s.Removals(4); !slices.Equal(got, []Removal{{2, 4}}) {
-			t.Errorf("node 4, which is left, has to delete %v", got)
+			t.Errorf("Removals(surviving node 4) after recovery = %v, want [{2 4}]", got)
 		}
 		for _, n := range []raftcore.NodeID{2, 3} {
 			if _, removed := s.Removed(n); !removed {
-				t.Errorf("node %d is not refused for ever", n)
+				t.Errorf("Removed(lost node %d) = false after recovery, want true", n)
 			}
 		}
 		if v, _ := s.Target(raftcore.MetadataGroup); !slices.Equal(v.Nodes(), []raftcore.NodeID{1}) {
-			t.Errorf("nodes %v vote in the metadata group", v.Nodes())
+			t.Errorf("metadata voters after recovery = %v, want [1]", v.Nodes())
 		}
 		if cuts := s.Cuts(2); len(cuts) != 1 || cuts[0].GetSure() != 5 || cuts[0].GetProven() != 12 {
-			t.Errorf("what was lost reads %v", cuts)
+			t.Errorf("Cuts(2) after recovery = %v, want one data loss record with Sure 5 and Proven 12", cuts)
 		}
 		w.reopenStateMachine()
 	}
 	w.mustApplyCommand(moveReplicasCmd(2, 1, 5))
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, w.partitionRaftGroup().Open.ID))
 	if len(w.machine.State().Cuts(2)) != 1 {
-		t.Error("what was lost is forgotten with a move")
+		t.Errorf("Cuts(2) after a move = %v, want the one data loss record kept", w.machine.State().Cuts(2))
 	}
 }
 
@@ -59,6 +59,6 @@ func TestDisasterRecoveryIsAtomic(t *testing.T) {
 	unknown := &metav1.Recover{Recovery: 9, Lost: []uint64{2}, Voter: 1, Groups: []*metav1.Recovered{{GroupId: 99, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}}}}
 	mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_Recover{Recover: unknown}})))
 	if w.machine.State() != before {
-		t.Error("a refused recovery has changed something")
+		t.Error("a rejected recovery changed the state, want it unchanged")
 	}
 }

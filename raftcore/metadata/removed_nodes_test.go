@@ -37,7 +37,7 @@ func TestRemovedNodeRejectedAfterListOverflow(t *testing.T) {
 	w, last := newFixtureWithRemovedNodes(t)
 	w.mustApplyCommand(joinNodeCmd("one more"))
 	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(last+1, true))); !errors.Is(err, ErrClusterLimitReached) {
-		t.Fatalf("as before rules 2: %v", err)
+		t.Fatalf("RemoveNode without eviction when the removed-node list is full = %v, want ErrClusterLimitReached", err)
 	}
 	// The list of removed nodes is full, so this removal evicts the record with the lowest node ID,
 	// which is node 4.
@@ -48,33 +48,33 @@ func TestRemovedNodeRejectedAfterListOverflow(t *testing.T) {
 	for range 2 {
 		s := w.machine.State()
 		if len(s.removedNodes) != RemovedNodeHistoryMax {
-			t.Fatalf("%d removed nodes are remembered", len(s.removedNodes))
+			t.Fatalf("removed-node list has %d entries, want %d", len(s.removedNodes), RemovedNodeHistoryMax)
 		}
 		for _, id := range []raftcore.NodeID{1, 4, 5, raftcore.NodeID(last + 1)} {
 			if _, removed := s.Removed(id); !removed || s.Vouches(raftcore.MetadataGroup, raftcore.ReplicaID(id), id) || s.Vouches(2, 1, id) {
-				t.Errorf("node %d may speak", id)
+				t.Errorf("Removed(node %d) = %v, want true, and Vouches() false for its replicas", id, removed)
 			}
 			if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: uint64(id), StoreId: "s", StartNumber: 9}))); !errors.Is(err, ErrNodeRemoved) {
-				t.Errorf("node %d registers: %v", id, err)
+				t.Errorf("RegisterNode(removed node %d) = %v, want ErrNodeRemoved", id, err)
 			}
 			if o := w.applyCommand(removeNodeEvictingOldestCmd(uint64(id))); o.Verdict != raftcore.Duplicate {
-				t.Errorf("node %d is removed again: %v", id, o.Verdict)
+				t.Errorf("repeated RemoveNode(%d) = %v, want Duplicate", id, o.Verdict)
 			}
 		}
 		// These nodes must not count as removed: node 2 is a current node, node 3 is a metadata
 		// voter that has not registered yet, and last+2 is an unused ID.
 		for _, id := range []raftcore.NodeID{2, 3, raftcore.NodeID(last + 2)} {
 			if _, removed := s.Removed(id); removed || !s.Vouches(raftcore.MetadataGroup, raftcore.ReplicaID(id), id) {
-				t.Errorf("node %d counts as removed", id)
+				t.Errorf("Removed(node %d) = %v, want false, and Vouches() true for its metadata replica", id, removed)
 			}
 		}
 		w.reopenStateMachine() // must succeed although topic "a" still lists a replica on removed node 1
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 3, StoreId: "late", StartNumber: 1}))
 	if n := w.mustApplyCommand(joinNodeCmd("store 4")).(*metav1.Node); n.GetNodeId() != last+2 {
-		t.Fatalf("an id is used again: %v", n)
+		t.Fatalf("join with the store ID of an evicted record = %v, want new node ID %d", n, last+2)
 	}
 	if err := mustBeRejected(t, w.applyCommand(joinNodeCmd("store 6"))); !errors.Is(err, ErrNodeRemoved) {
-		t.Fatalf("a store that is remembered joins: %v", err)
+		t.Fatalf("join with a store ID in the removed-node list = %v, want ErrNodeRemoved", err)
 	}
 }

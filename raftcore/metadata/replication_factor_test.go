@@ -14,7 +14,7 @@ func (w *fixture) checkReplicaCount(why string, group raftcore.GroupID, want int
 	for range 2 {
 		g, ok := w.machine.State().Group(group)
 		if !ok || g.Copies() != want {
-			w.t.Fatalf("%s: group %d should have %d copies, want %d", why, group, g.Copies(), want)
+			w.t.Fatalf("%s: replication factor of Raft group %d = %d, want %d", why, group, g.Copies(), want)
 		}
 		w.reopenStateMachine() // check again after loading from the store
 	}
@@ -60,11 +60,11 @@ func TestAlterReplicationFactorRequiresVersion3(t *testing.T) {
 	both := encodeCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: 1, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)}}})
 	checkCommandRejected(t, w, both, ErrInvalid)
 	if topic, _ := w.machine.State().Topic(1); topic.GetConfig().GetRetentionMs() != 0 {
-		t.Error("the half that earlier builds know was done")
+		t.Errorf("retention after a rejected AlterTopic = %d ms, want 0 (unchanged)", topic.GetConfig().GetRetentionMs())
 	}
 	w.entryClusterVersion = raftcore.Version3
 	if topic := w.mustApplyCommand(both).(*metav1.Topic); topic.GetReplicas() != 1 || topic.GetConfig().GetRetentionMs() != 7 {
-		t.Errorf("%v", topic)
+		t.Errorf("AlterTopic at cluster version 3 = %v, want 1 replica and retention 7 ms", topic)
 	}
 }
 

@@ -43,7 +43,7 @@ func TestSettingsPersistUntilDeleted(t *testing.T) {
 		w.reopenStateMachine()
 		topic, _ := w.machine.State().Topic(1)
 		if want := (&metav1.TopicConfig{RetentionMs: 5, Settings: parseSettings(strings.Fields(x.want)...)}); !proto.Equal(topic.GetConfig(), want) {
-			t.Errorf("after %s: %v, want %v", x.change, topic.GetConfig(), want)
+			t.Errorf("topic config after AlterTopic(%s) = %v, want %v", x.change, topic.GetConfig(), want)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestRetentionChangeUpdatesKafkaSettings(t *testing.T) {
 	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5), Settings: parseSettings("retention.ms=5")}))
 	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(7), RetentionBytes: proto.Int64(9)}))
 	if topic, _ := w.machine.State().Topic(1); !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: parseSettings("retention.ms=7")}) {
-		t.Errorf("%v", topic.GetConfig())
+		t.Errorf("topic config after a retention change = %v, want 7 ms, 9 bytes and only the setting retention.ms=7", topic.GetConfig())
 	}
 }
 
@@ -80,10 +80,10 @@ func TestAlterTopicRejectsInvalidSettings(t *testing.T) {
 		w.entryClusterVersion, x.change.TopicId = x.entryVersion, 1
 		o := w.applyCommand(alterTopicCmd(x.change))
 		if err, ok := o.Value.(error); !ok || !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v, %v", x.name, o.Verdict, o.Value)
+			t.Errorf("%s: AlterTopic = %v, %v, want ErrInvalid", x.name, o.Verdict, o.Value)
 		}
 		if after, _ := w.machine.State().Topic(1); after != before {
-			t.Errorf("%s: refused, and yet the topic is %v", x.name, after)
+			t.Errorf("%s: topic after a rejected AlterTopic = %v, want it unchanged", x.name, after)
 		}
 	}
 }
@@ -96,12 +96,12 @@ func TestCreateTopicWithSettings(t *testing.T) {
 	}
 	w.entryClusterVersion = raftcore.Version3
 	if o := w.applyCommand(with(&metav1.TopicConfig{Settings: parseSettings("a=1")})); o.Verdict != raftcore.Refused {
-		t.Errorf("in an entry of version 3: %v", o.Verdict)
+		t.Errorf("CreateTopic with settings at cluster version 3 = %v, want Refused", o.Verdict)
 	}
 	w.entryClusterVersion = raftcore.Version4
 	for _, list := range [][]*metav1.TopicSetting{parseSettings("b=1", "a=1"), parseSettings("a=1", "a=2"), parseSettings("a")} {
 		if o := w.applyCommand(with(&metav1.TopicConfig{Settings: list})); o.Verdict != raftcore.Refused {
-			t.Errorf("%v: %v", list, o.Verdict)
+			t.Errorf("CreateTopic(settings %v) = %v, want Refused", list, o.Verdict)
 		}
 	}
 	w.mustApplyCommand(with(&metav1.TopicConfig{Settings: parseSettings("a=1", "b=1")}))

@@ -73,7 +73,7 @@ func TestStateIsImmutableAndConsistent(t *testing.T) {
 		}
 		for i, s := range states {
 			if got := dumpState(s); got != dumps[i] {
-				t.Fatalf("state %d became\n%s\nit was\n%s", i, got, dumps[i])
+				t.Fatalf("State %d after later commands:\n%s\nwant it unchanged:\n%s", i, got, dumps[i])
 			}
 			checkStateLookups(t, s)
 		}
@@ -83,20 +83,20 @@ func TestStateIsImmutableAndConsistent(t *testing.T) {
 func checkStateLookups(t testingT, s *State) {
 	for i, topic := range s.Topics() {
 		if got, ok := s.Topic(topic.GetTopicId()); !ok || got != topic {
-			t.Fatalf("topic %d is not found by id", topic.GetTopicId())
+			t.Fatalf("Topic(%d) = %v, %v, want %v", topic.GetTopicId(), got, ok, topic)
 		}
 		if got, ok := s.TopicByName(topic.GetName()); !ok || got != topic {
-			t.Fatalf("topic %s is not found by name", topic.GetName())
+			t.Fatalf("TopicByName(%q) = %v, %v, want %v", topic.GetName(), got, ok, topic)
 		}
 		if after := s.TopicsAfter(topic.GetTopicId()); len(after) != len(s.Topics())-i-1 {
-			t.Fatalf("%d topics after %d", len(after), topic.GetTopicId())
+			t.Fatalf("TopicsAfter(%d) returned %d topics, want %d", topic.GetTopicId(), len(after), len(s.Topics())-i-1)
 		}
 	}
 	groups, last := 0, raftcore.MetadataGroup
 	s.Groups(func(g Group) bool {
 		got, ok := s.Group(g.ID)
 		if !ok || g.ID <= last || got.Topic != g.Topic || got.Partition != g.Partition || !slices.Equal(got.Replicas, g.Replicas) {
-			t.Fatalf("group %d: %+v, want %+v", g.ID, got, g)
+			t.Fatalf("Group(%d) = %+v, want %+v with an ID above %d", g.ID, got, g, last)
 		}
 		checkGroupPlacement(t, s, g)
 		groups, last = groups+1, g.ID
@@ -104,16 +104,16 @@ func checkStateLookups(t testingT, s *State) {
 	})
 	next := s.Allocators().Group
 	if groups != s.partitionCount+len(s.Coordinators().GetPartitions()) || last >= next || len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
-		t.Fatalf("%d groups, the last is %d, allocators %+v", groups, last, s.Allocators())
+		t.Fatalf("Groups() listed %d groups up to ID %d, want one per partition, IDs below allocators %+v, and %d topics in every topic list", groups, last, s.Allocators(), len(s.Topics()))
 	}
 	for _, unknown := range []raftcore.GroupID{0, raftcore.MetadataGroup, next, next + 1<<40} {
 		if _, ok := s.Group(unknown); ok {
-			t.Fatalf("group %d is known", unknown)
+			t.Fatalf("Group(%d) = true for an ID without a partition, want false", unknown)
 		}
 	}
 	for _, n := range s.Nodes() {
 		if got, ok := s.Node(raftcore.NodeID(n.GetNodeId())); !ok || got != n {
-			t.Fatalf("node %d is not found", n.GetNodeId())
+			t.Fatalf("Node(%d) = %v, %v, want %v", n.GetNodeId(), got, ok, n)
 		}
 	}
 }
@@ -128,57 +128,57 @@ func checkGroupPlacement(t testingT, s *State, g Group) {
 	nodes, ids := map[raftcore.NodeID]bool{}, map[raftcore.ReplicaID]bool{}
 	for _, m := range g.Placed() {
 		if nodes[m.Node] || ids[m.ID] {
-			t.Fatalf("group %d: %v has two replicas of a node", g.ID, g.Placed())
+			t.Fatalf("group %d: Placed() = %v, want distinct nodes and replica IDs", g.ID, g.Placed())
 		}
 		nodes[m.Node], ids[m.ID] = true, true
 		for _, r := range s.Removals(m.Node) {
 			if r.Group == g.ID && r.Replica == m.ID {
-				t.Fatalf("group %d: replica %d is placed and ordered deleted", g.ID, m.ID)
+				t.Fatalf("group %d: replica %d is in both Placed() and Removals(), want at most one", g.ID, m.ID)
 			}
 		}
 		_, removed := s.Removed(m.Node)
 		if s.Vouches(g.ID, m.ID, m.Node) == removed || s.Vouches(g.ID, m.ID, m.Node+100) {
-			t.Fatalf("group %d: wrong about replica %d of node %d", g.ID, m.ID, m.Node)
+			t.Fatalf("Vouches(group %d, replica %d) = %v on its node %d and %v on another, want %v and false", g.ID, m.ID, s.Vouches(g.ID, m.ID, m.Node), m.Node, s.Vouches(g.ID, m.ID, m.Node+100), !removed)
 		}
 		born := false
 		s.Births(m.Node, func(id raftcore.GroupID, r raftcore.ReplicaID) { born = born || id == g.ID && r == m.ID })
 		if want := !slices.Contains(g.Replicas, m) && !slices.Contains(g.Leaving, m); born != want {
-			t.Fatalf("group %d: replica %d of node %d is born beyond the initial ones: %v", g.ID, m.ID, m.Node, born)
+			t.Fatalf("group %d: replica %d is listed for creation by Births(node %d) = %v, want %v", g.ID, m.ID, m.Node, born, want)
 		}
 	}
 	if open, ok := s.Target(g.ID); ok != g.Moving || ok && !slices.Equal(open.Voters, g.Open.Voters) {
-		t.Fatalf("group %d: target %v, %v", g.ID, open, g.Open)
+		t.Fatalf("Target(%d) = %v, %v, want %v, %v", g.ID, open, ok, g.Open, g.Moving)
 	}
 }
 
 func TestEmptyStateLookupsFail(t *testing.T) {
 	s := EmptyState()
 	if _, ok := s.Node(1); ok {
-		t.Error("a node")
+		t.Error("EmptyState().Node(1) = true, want false")
 	}
 	if _, ok := s.Topic(1); ok {
-		t.Error("a topic")
+		t.Error("EmptyState().Topic(1) = true, want false")
 	}
 	if _, ok := s.TopicByName("a"); ok {
-		t.Error("a topic by name")
+		t.Error("EmptyState().TopicByName(a) = true, want false")
 	}
 	if _, ok := s.Group(2); ok {
-		t.Error("a group")
+		t.Error("EmptyState().Group(2) = true, want false")
 	}
 	if s.Allocators() != (Allocators{1, 2, 1, 1, 0}) {
-		t.Errorf("%+v", s.Allocators())
+		t.Errorf("EmptyState().Allocators() = %+v, want {1 2 1 1 0}", s.Allocators())
 	}
 }
 
 func TestGroupMapsReplicasToNodes(t *testing.T) {
 	g := RaftGroupOfPartition(&metav1.Partition{GroupId: 9, Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 5}, {ReplicaId: 2, NodeId: 4}}})
 	if n, ok := g.Node(2); !ok || n != 4 {
-		t.Errorf("replica 2 is on %d", n)
+		t.Errorf("Node(replica 2) = %d, %v, want 4, true", n, ok)
 	}
 	if _, ok := g.Node(4); ok {
-		t.Error("replica 4 exists")
+		t.Error("Node(unknown replica 4) = true, want false")
 	}
 	if m := g.Members(); len(m) != 2 || m[1] != 5 || m[2] != 4 {
-		t.Errorf("%v", m)
+		t.Errorf("Members() = %v, want map[1:5 2:4]", m)
 	}
 }

@@ -20,14 +20,14 @@ func registerNodeWithVersionCmd(node uint64, v raftcore.Version) []byte {
 func checkCommandRejected(t *testing.T, w *fixture, command []byte, want error) {
 	t.Helper()
 	if err := mustBeRejected(t, w.applyCommand(command)); !errors.Is(err, want) {
-		t.Errorf("refused for %v, want %v", err, want)
+		t.Errorf("Apply(command) was rejected with %v, want %v", err, want)
 	}
 }
 
 func TestClusterVersionNeverDecreases(t *testing.T) {
 	w := newFixture(t)
 	if v := w.machine.State().Version(); v != raftcore.Version2 {
-		t.Fatalf("an empty state has version %d", v)
+		t.Fatalf("Version() of an empty state = %d, want 2", v)
 	}
 	w.mustApplyCommand(registerNodeWithVersionCmd(1, raftcore.Version3))
 	// The Raft entry that raises the cluster version must itself have the new version. Otherwise
@@ -38,11 +38,11 @@ func TestClusterVersionNeverDecreases(t *testing.T) {
 	for range 2 {
 		w.reopenStateMachine()
 		if v := w.machine.State().Version(); v != raftcore.Version3 {
-			t.Fatalf("got version %d", v)
+			t.Fatalf("Version() after an upgrade and a restart = %d, want 3", v)
 		}
 		for _, v := range []raftcore.Version{0, raftcore.Version2, raftcore.Version3} {
 			if o := w.applyCommand(raiseVersionCmd(v, 1<<40)); o.Verdict != raftcore.Duplicate {
-				t.Errorf("raised to %d again: %v", v, o)
+				t.Errorf("raising cluster version 3 to %d = %v, want Duplicate", v, o)
 			}
 		}
 	}
@@ -59,10 +59,10 @@ func TestRaiseVersionSetsFirstTopicID(t *testing.T) {
 	after := w.mustApplyCommand(createTopicCmd(2, "after", 1, 1)).(*metav1.Topic)
 	w.reopenStateMachine()
 	if before.GetTopicId() != 1 || after.GetTopicId() != InitialTopicIDMax {
-		t.Errorf("topics %d and %d", before.GetTopicId(), after.GetTopicId())
+		t.Errorf("topic IDs before and after the upgrade = %d and %d, want 1 and InitialTopicIDMax", before.GetTopicId(), after.GetTopicId())
 	}
 	if got, _, _ := w.machine.State().Partition(raftcore.GroupID(after.GetPartitions()[0].GetGroupId())); got.GetName() != "after" {
-		t.Errorf("its group is of %v", got)
+		t.Errorf("Partition(Raft group of the new topic) = %v, want topic \"after\"", got)
 	}
 }
 
@@ -72,11 +72,11 @@ func TestOldBuildRejectedAfterRaiseVersion(t *testing.T) {
 		w.mustApplyCommand(registerNodeWithVersionCmd(uint64(node+1), v))
 	}
 	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version2 || !slices.Equal(behind, []raftcore.NodeID{2}) {
-		t.Fatalf("all know %d, behind are %v", v, behind)
+		t.Fatalf("KnownByAll() = version %d, outdated nodes %v, want 2 and [2]", v, behind)
 	}
 	w.mustApplyCommand(registerNodeWithVersionCmd(2, raftcore.Version3))
 	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version3 || behind != nil {
-		t.Fatalf("all know %d, behind are %v", v, behind)
+		t.Fatalf("KnownByAll() after upgrading node 2 = version %d, outdated nodes %v, want 3 and none", v, behind)
 	}
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	w.entryClusterVersion = raftcore.Version3
@@ -91,6 +91,6 @@ func TestOpenRejectsNewerClusterVersion(t *testing.T) {
 	w.mustApplyCommand(raiseVersionCmd(w.entryClusterVersion, 0))
 	var newer *raftcore.NewerVersionError
 	if _, err := w.openStateMachine(); !errors.As(err, &newer) || newer.RequiredVersion != w.entryClusterVersion {
-		t.Errorf("got %v", err)
+		t.Errorf("Open() = %v, want a NewerVersionError for version %d", err, w.entryClusterVersion)
 	}
 }

@@ -31,11 +31,11 @@ func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 		w.reopenStateMachine()
 		for i, want := range given[kept:] {
 			if got := w.replayRaftEntry(raftcore.Index(1 + 2*(kept+i+1))); !slices.Equal(got, want) {
-				t.Fatalf("entry %d: %v, before the crash %v", kept+i, got, want)
+				t.Fatalf("replay of entry %d = %v, want %v as before the crash", kept+i, got, want)
 			}
 		}
 		if after := dumpState(w.machine); !slices.Equal(before, after) {
-			t.Fatalf("state %v, before the crash %v", after, before)
+			t.Fatalf("state after the replay = %v, want %v as before the crash", after, before)
 		}
 	})
 }
@@ -45,7 +45,7 @@ func (w *fixture) replayRaftEntry(i raftcore.Index) []string {
 	w.t.Helper()
 	e, err := raftcore.DecodeEntry(w.raftEntryData[i])
 	if err != nil {
-		w.t.Fatalf("entry %d: %v", i, err)
+		w.t.Fatalf("DecodeEntry(index %d): %v", i, err)
 	}
 	var b store.Batch
 	outcomes := w.machine.Apply(raftcore.Position{Index: i, Term: w.raftTerm}, &e, &b)

@@ -24,7 +24,7 @@ func (w *fixture) applyProducerExpiryIfDue(idleBefore raftcore.Offset) bool {
 		return false
 	}
 	if o := w.applyRaftEntry(1, f.AppendTo(nil)); o[0].Verdict != raftcore.Accepted {
-		w.t.Fatalf("%+v: %v", f, o)
+		w.t.Fatalf("Apply(producer expiry %+v) = %v, want Accepted", f, o)
 	}
 	return true
 }
@@ -52,7 +52,7 @@ func (w *fixture) appendFromNewProducers(first int64, count int) {
 	}
 	for _, o := range w.applyRaftEntry(1, payloads...) {
 		if o.Verdict != raftcore.Accepted {
-			w.t.Fatalf("one of %d other producers: %v", count, o.Verdict)
+			w.t.Fatalf("Apply(batch from one of %d new producers) = %v, want Accepted", count, o.Verdict)
 		}
 	}
 }
@@ -73,12 +73,12 @@ func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 4)
 	if w.applyProducerExpiryIfDue(4) {
-		t.Fatal("a producer expired within the limit")
+		t.Fatal("BuildProducerExpiry() = true within the session limit, want false")
 	}
 	w.appendFromNewProducers(5, 2)
 	w.applyRaftEntry(1, producerBatch(1, 1, 1)) // producer 1 is now recent, so 2, 3 and 4 expire first
 	if !w.applyProducerExpiryIfDue(3) {
-		t.Fatal("no producer expired above the limit")
+		t.Fatal("BuildProducerExpiry() = false above the session limit, want true")
 	}
 	w.applyRaftEntry(1)
 	w.reopenStateMachine()
@@ -99,16 +99,16 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 	w.applyRaftEntry(1000, producerBatch(1, 0, 1), producerBatch(2, 0, 1))
 	w.applyRaftEntry(1001+sessionIdleMillisMax, nonIdempotentBatch(1))
 	if w.applyProducerExpiryIfDue(3) {
-		t.Fatal("an order for each one that expires would be many")
+		t.Fatal("BuildProducerExpiry() = true just after the idle timeout, want false so that expiries are batched")
 	}
 	// Advance the log's clock far enough for the two producer sessions to expire by age. Age alone
 	// must not expire them, because the leader's clock may have jumped.
 	w.applyRaftEntry(1001+sessionIdleMillisMax+sessionIdleMillisMax/limitOvershootDivisor, nonIdempotentBatch(1))
 	if w.applyProducerExpiryIfDue(0) {
-		t.Fatal("a producer that may still send its batch again is forgotten")
+		t.Fatal("BuildProducerExpiry(0) = true, want false while the producers may still retry")
 	}
 	if !w.applyProducerExpiryIfDue(1) {
-		t.Fatal("nobody expires")
+		t.Fatal("BuildProducerExpiry(1) = false for an old, idle producer, want true")
 	}
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 1, 1), producerBatch(2, 1, 1)), "unknown producer -1", "accepted 4")
 }
@@ -120,7 +120,7 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	}
 	f, ok := w.machine.BuildProducerExpiry(8)
 	if want := (ProducerExpiry{0, 8}); !ok || f != want {
-		t.Fatalf("%+v, %v, want %+v", f, ok, want)
+		t.Fatalf("BuildProducerExpiry(8) = %+v, %v, want %+v", f, ok, want)
 	}
 	expectOutcomes(t, w.applyRaftEntry(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1), producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
 		"accepted 0", "duplicate -1", "duplicate -1", "duplicate 3", "accepted 12", "duplicate 3", "duplicate -1", "duplicate 9")
@@ -128,10 +128,10 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	// Only two producer sessions still keep more than their last batch. Producer 0 was trimmed but
 	// has written again. Producer 2 was too recent to be trimmed.
 	if n := w.machine.producerSessions.dedupWindowSlab.allocatedCount(); n != 2 {
-		t.Fatalf("%d windows are kept", n)
+		t.Fatalf("%d dedup windows remain after the trim, want 2", n)
 	}
 	if f, ok := w.machine.BuildProducerExpiry(8); ok {
-		t.Fatalf("%+v is ordered again", f)
+		t.Fatalf("BuildProducerExpiry(8) after the trim = %+v, true, want false", f)
 	}
 }
 
@@ -150,7 +150,7 @@ func TestDedupWindowTrimSurvivesRestart(t *testing.T) {
 			expectOutcomes(t, w.applyRaftEntry(1, producerBatch(id, 2, 1), producerBatch(id, 0, 1)), formatOutcomes([]raftcore.Outcome{{Offset: w.machine.state.highWatermark - 1}, {Verdict: raftcore.Duplicate, Offset: -1}})...)
 		}
 		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
-			t.Fatalf("producer %d: the replica that has restarted has another state", id)
+			t.Fatalf("after producer %d's batches, the restarted replica's state differs from the other replica's, want them equal", id)
 		}
 	}
 }
@@ -165,7 +165,7 @@ func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 	higher := newRecordBatch(recordbatch.Producer{ID: 71, Epoch: 1}, 1)
 	expectOutcomes(t, w.applyRaftEntry(1, MarkAsRetry(higher, 0), MarkAsRetry(higher, 0), MarkAsRetry(producerBatch(71, 1, 1), 0)), "accepted 8", "duplicate 8", "fenced -1")
 	if c, err := w.readBatches(6, math.MaxInt); err != nil || !slices.Equal(baseOffsets(c), []int64{6, 7, 8}) {
-		t.Fatalf("%v, %v", baseOffsets(c), err)
+		t.Fatalf("Read(offset 6) = batches at %v, %v, want [6 7 8]", baseOffsets(c), err)
 	}
 }
 
@@ -175,7 +175,7 @@ func TestSessionLimitRejectsNewProducers(t *testing.T) {
 	o := w.applyRaftEntry(1, producerBatch(70, 0, 1), nonIdempotentBatch(1), producerBatch(1, 1, 1), newRecordBatch(recordbatch.Producer{ID: 2, Epoch: 1}, 1))
 	expectOutcomes(t, o, "refused -1", "accepted 8", "accepted 9", "accepted 10")
 	if err, _ := o[0].Value.(error); !errors.Is(err, ErrTooManyProducers) {
-		t.Fatalf("the reason is %v", err)
+		t.Fatalf("Apply(new producer above the session limit) = %v, want ErrTooManyProducers", err)
 	}
 	w.applyProducerExpiryIfDue(8)
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(70, 0, 1)), "accepted 11")
@@ -211,7 +211,7 @@ func TestUpgradeRejectsRetryOfExpiredProducer(t *testing.T) {
 		w.applyRaftEntry(2+sessionIdleMillisMax, after...)
 		w.clusterVersion = raftcore.Version3
 		if got := formatOutcomes(w.applyRaftEntry(2+sessionIdleMillisMax, MarkAsRetry(producerBatch(1, 0, 1), 0))); got[0] != "unknown producer -1" {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: Apply(retry from an expired producer) = %v, want unknown producer", name, got)
 		}
 	}
 }
@@ -252,19 +252,19 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 			}
 			outcomes := steady.applyRaftEntry(1, payloads...)
 			if got, want := formatOutcomes(restarting.applyRaftEntry(1, payloads...)), formatOutcomes(outcomes); !slices.Equal(got, want) {
-				t.Fatalf("replicas differ: %v, %v", got, want)
+				t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", got, want)
 			}
 			for i, id := range ids {
 				if outcomes[i].Verdict == raftcore.Accepted {
 					senders[id].timesAccepted++
 				}
 				if senders[id].timesAccepted > 1 {
-					t.Fatalf("producer %d: stored again, at %d", id, outcomes[i].Offset)
+					t.Fatalf("retry from producer %d was stored again at offset %d, want it stored at most once", id, outcomes[i].Offset)
 				}
 			}
 		}
 		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
-			t.Fatalf("replicas differ: %v, %v", got, want)
+			t.Fatalf("state of the restarted replica = %v, want %v as without restarts", got, want)
 		}
 	})
 }

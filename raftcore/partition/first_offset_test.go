@@ -29,52 +29,52 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		v := w.newStoreView()
 		defer v.Close()
 		if start, high := w.machine.Bounds(); start != first || high != first || w.machine.Bytes() != 0 || w.machine.Discarded() != 0 {
-			t.Errorf("an empty partition is [%d, %d) with %d bytes", start, high, w.machine.Bytes())
+			t.Errorf("empty partition has bounds [%d, %d) and %d bytes, want both bounds %d, 0 bytes and no discarded entries", start, high, w.machine.Bytes(), first)
 		}
 		if o, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry); err != nil || o.Offset != first || o.Index != 0 {
-			t.Errorf("its oldest is %+v, %v", o, err)
+			t.Errorf("LoadOldestRecord(empty partition) = %+v, %v, want offset %d and index 0", o, err, first)
 		}
 		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 5); err != nil || o != first {
-			t.Errorf("the offset at a time is %d, %v", o, err)
+			t.Errorf("OffsetAtAppendTime(empty partition) = %d, %v, want %d", o, err, first)
 		}
 		if _, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, 0); ok || err != nil {
-			t.Errorf("it has a record by time: %v", err)
+			t.Errorf("FindByTimestamp(empty partition) = %v, %v, want false, nil", ok, err)
 		}
 		if _, ok, err := FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry); ok || err != nil {
-			t.Errorf("it has a latest record: %v", err)
+			t.Errorf("FindMaxTimestamp(empty partition) = %v, %v, want false, nil", ok, err)
 		}
 		if last, end, err := LeaderEpochEndOffset(v, testKeyPrefix, w.readRaftEntry, 9); last != 0 || end != first || err != nil {
-			t.Errorf("term 9 ends at %d, %v", end, err)
+			t.Errorf("LeaderEpochEndOffset(9) = epoch %d, offset %d, %v, want 0, %d", last, end, err, first)
 		}
 		if _, ok, err := NewTruncationToOffset(v, testKeyPrefix, first); ok || err != nil {
-			t.Errorf("there is something to delete: %v", err)
+			t.Errorf("NewTruncationToOffset(log start) = %v, %v, want false, nil", ok, err)
 		}
 	}
 	empty()
 	if c, err := w.readBatches(first, 100); err != nil || len(c.Batches) != 0 || c.Next != first || c.LogStart != first {
-		t.Errorf("a read at the end: %+v, %v", c, err)
+		t.Errorf("Read(log end) = %+v, %v, want no batches, and Next and LogStart %d", c, err, first)
 	}
 	var outside *OutOfRangeError
 	if _, err := w.readBatches(0, 100); !errors.As(err, &outside) || outside.LogStart != first {
-		t.Errorf("a read from 0: %v", err)
+		t.Errorf("Read(offset 0) = %v, want an OutOfRangeError with log start %d", err, first)
 	}
 	w.reopenStateMachine()
 	empty()
 	if got := formatOutcomes(w.applyRaftEntry(5, nonIdempotentBatch(2), producerBatch(7, 0, 3))); !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
-		t.Errorf("the first records: %q", got)
+		t.Errorf("Apply(first two batches) = %q, want them accepted at 1000 and 1002", got)
 	}
 	w.reopenStateMachine()
 	if c, err := w.readBatches(first, 1000); err != nil || len(c.Batches) != 2 || c.Next != first+5 {
-		t.Errorf("read back: %+v, %v", c, err)
+		t.Errorf("Read(offset %d) = %+v, %v, want 2 batches and Next %d", first, c, err, first+5)
 	}
 	v := w.newStoreView()
 	defer v.Close()
 	if to, ok, err := NewTruncationToOffset(v, testKeyPrefix, first+3); err != nil || !ok || w.applyRaftEntry(6, to.AppendTo(nil))[0].Offset != first+3 {
-		t.Errorf("records before %d can't be deleted: %v", first+3, err)
+		t.Errorf("NewTruncationToOffset(%d) = %+v, %v, %v, want a command that moves the log start there", first+3, to, ok, err)
 	}
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != first+3 || high != first+5 {
-		t.Errorf("then it is [%d, %d)", start, high)
+		t.Errorf("Bounds() after the truncation = [%d, %d), want [%d, %d)", start, high, first+3, first+5)
 	}
 }
 
@@ -84,6 +84,6 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 func TestRetryAcceptedWithNonzeroFirstOffset(t *testing.T) {
 	w := newFixtureAtOffset(t, 1000)
 	if got := formatOutcomes(w.applyRaftEntry(5, MarkAsRetry(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {
-		t.Errorf("a first batch that was sent before: %q", got)
+		t.Errorf("Apply(retry first attempted at offset 0) = %q, want accepted 1000", got)
 	}
 }

@@ -128,6 +128,6 @@ func formatOutcomes(outcomes []raftcore.Outcome) (s []string) {
 func expectOutcomes(t *testing.T, got []raftcore.Outcome, want ...string) {
 	t.Helper()
 	if s := formatOutcomes(got); !slices.Equal(s, want) {
-		t.Fatalf("got %q, want %q", s, want)
+		t.Fatalf("Apply() outcomes (status and offset) = %q, want %q", s, want)
 	}
 }

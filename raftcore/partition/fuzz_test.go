@@ -49,16 +49,16 @@ func FuzzStoredValue(f *testing.F) {
 			againKey, again, err := decodeAndReencode(t, space, key, value)
 			if err != nil {
 				if !errors.Is(err, ErrCorrupt) {
-					t.Errorf("got %v", err)
+					t.Errorf("decoding a stored value = %v, want nil or ErrCorrupt", err)
 				}
 			} else if value[0] < again[0] {
 				// The value had an older format and was re-encoded in a newer one. Only the new
 				// encoding must round-trip.
 				if _, once, err := decodeAndReencode(t, space, key, again); err != nil || !bytes.Equal(once, again) {
-					t.Errorf("%x: %x became %x, and then %x (%v)", key, value, again, once, err)
+					t.Errorf("key %x: old-format value %x re-encodes as %x, then as %x, %v, want the last two equal", key, value, again, once, err)
 				}
 			} else if !bytes.Equal(again, value) || !bytes.Equal(againKey, key) {
-				t.Errorf("%x: %x became %x: %x", key, value, againKey, again)
+				t.Errorf("key %x and value %x re-encode as %x and %x, want the same bytes", key, value, againKey, again)
 			}
 		})
 	})
@@ -134,7 +134,7 @@ func FuzzOpen(f *testing.F) {
 			m, err := Open(w.newStoreView(), testKeyPrefix, Limits{})
 			if err != nil {
 				if !errors.Is(err, ErrCorrupt) {
-					t.Errorf("got %v", err)
+					t.Errorf("Open() = %v, want nil or ErrCorrupt", err)
 				}
 				return
 			}
@@ -151,7 +151,7 @@ func FuzzOpen(f *testing.F) {
 			want := dumpState(w.machine)
 			w.reopenStateMachine()
 			if got := dumpState(w.machine); !slices.Equal(got, want) {
-				t.Errorf("reopened as %q, was %q", got, want)
+				t.Errorf("state after a restart = %q, want %q", got, want)
 			}
 			checkReads(t, w)
 		})
@@ -166,20 +166,20 @@ func checkReads(t *testing.T, w *fixture) {
 	for _, from := range []raftcore.Offset{start, start + (high-start)/2, high} {
 		c, err := w.readBatches(from, math.MaxInt)
 		if err == nil && (c.Next != high || c.LogStart != start || c.HighWatermark != high) {
-			t.Errorf("read from %d to %d of [%d, %d)", from, c.Next, start, high)
+			t.Errorf("Read(offset %d) ended at %d with bounds [%d, %d), want the end of [%d, %d)", from, c.Next, c.LogStart, c.HighWatermark, start, high)
 		}
 		if err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, errNoEntry) {
-			t.Errorf("read from %d: %v", from, err)
+			t.Errorf("Read(offset %d) = %v, want nil, ErrCorrupt or errNoEntry", from, err)
 		}
 	}
 	var out *OutOfRangeError
 	if _, err := w.readBatches(high+1, 1); high < math.MaxInt64 && !errors.As(err, &out) {
-		t.Errorf("read behind the end %d: %v", high, err)
+		t.Errorf("Read(beyond high watermark %d) = %v, want an OutOfRangeError", high, err)
 	}
 	for _, at := range []int64{math.MinInt64, 0, 6, math.MaxInt64} {
 		v := w.newStoreView()
 		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, at); err == nil && (o < start || o > high) || err != nil && !errors.Is(err, ErrCorrupt) {
-			t.Errorf("time %d is offset %d of [%d, %d), %v", at, o, start, high, err)
+			t.Errorf("OffsetAtAppendTime(%d) = %d, %v, want an offset in [%d, %d] or ErrCorrupt", at, o, err, start, high)
 		}
 		if err := v.Close(); err != nil {
 			t.Fatal(err)
@@ -302,10 +302,10 @@ func (a *applyFuzzer) applyEntry() {
 	_, before := a.neverRestartedReplica.machine.Bounds()
 	outcomes := a.neverRestartedReplica.applyRaftEntry(a.timeMillis, a.payloads...)
 	if got, want := formatOutcomes(a.restartingReplica.applyRaftEntry(a.timeMillis, a.payloads...)), formatOutcomes(outcomes); !slices.Equal(got, want) {
-		a.t.Fatalf("replicas differ: %v and %v", got, want)
+		a.t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", got, want)
 	}
 	if got, want := dumpState(a.restartingReplica.machine), dumpState(a.neverRestartedReplica.machine); !slices.Equal(got, want) {
-		a.t.Fatalf("states differ: %q and %q", got, want)
+		a.t.Fatalf("state of the restarted replica = %q, want %q as without restarts", got, want)
 	}
 	next := before
 	for i, o := range outcomes {
@@ -313,15 +313,15 @@ func (a *applyFuzzer) applyEntry() {
 		// A payload shorter than a batch header is a control command, which consumes no offsets.
 		case o.Verdict == raftcore.Accepted && len(a.payloads[i]) < recordbatch.HeaderBytes:
 		case o.Verdict == raftcore.Accepted && (o.Offset != next || o.Count == 0):
-			a.t.Fatalf("payload %d is accepted at %d, next was %d", i, o.Offset, next)
+			a.t.Fatalf("payload %d was accepted at offset %d with %d records, want offset %d and at least 1", i, o.Offset, o.Count, next)
 		case o.Verdict == raftcore.Accepted:
 			next += raftcore.Offset(o.Count)
 		case o.Verdict != raftcore.Duplicate && o.Offset != -1:
-			a.t.Fatalf("payload %d: %+v", i, o)
+			a.t.Fatalf("Apply(payload %d) = %+v, want offset -1 for a rejection", i, o)
 		}
 	}
 	if _, high := a.neverRestartedReplica.machine.Bounds(); high != next {
-		a.t.Fatalf("the high watermark went from %d to %d, accepted is up to %d", before, high, next)
+		a.t.Fatalf("Apply() moved the high watermark from %d to %d, want %d", before, high, next)
 	}
 	a.payloads = nil
 }

@@ -27,7 +27,7 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 		{Offset: 4, Count: 1, Value: LogAppendTime(2000)},
 	} {
 		if outcomes[i] != want {
-			t.Errorf("outcome %d is %+v, want %+v", i, outcomes[i], want)
+			t.Errorf("Apply(batch %d) = %+v, want %+v", i, outcomes[i], want)
 		}
 	}
 	w.reopenStateMachine()
@@ -37,19 +37,19 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 		err = errors.Join(err, recordbatch.Times(b, func(_, millis int64) bool { times = append(times, millis); return true }))
 	}
 	if want := []int64{42, 1000, 1000, 1000, 2000}; err != nil || !slices.Equal(times, want) {
-		t.Errorf("timestamps %v, %v; want %v", times, err, want)
+		t.Errorf("Read() returned timestamps %v, %v, want %v", times, err, want)
 	}
 	v := w.newStoreView()
 	found, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, 1001)
 	if err = errors.Join(err, v.Close()); err != nil || !ok || found.Offset != 4 || found.TimeMillis != 2000 {
-		t.Errorf("the search by time found %+v, %v, %v", found, ok, err)
+		t.Errorf("FindByTimestamp(1001) = %+v, %v, %v, want offset 4 at time 2000", found, ok, err)
 	}
 }
 
 func TestLogAppendTimeNeedsVersion8(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
 	if o := w.applyRaftEntry(1000, MarkForLogAppendTime(nonIdempotentBatch(1)))[0]; o.Verdict != raftcore.Invalid {
-		t.Errorf("got %+v", o)
+		t.Errorf("Apply(LogAppendTime batch) at cluster version 7 = %+v, want Invalid", o)
 	}
 }
 
@@ -61,6 +61,6 @@ func TestLogAppendTimeDetectsCorruption(t *testing.T) {
 	corrupt[len(corrupt)-1]++
 	w.applyRaftEntry(1000, corrupt)
 	if _, err := w.readBatches(0, 1<<20); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("got %v", err)
+		t.Errorf("Read(corrupt LogAppendTime batch) = %v, want ErrCorrupt", err)
 	}
 }

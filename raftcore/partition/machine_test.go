@@ -15,7 +15,7 @@ func TestApplyChecksEachBatchInOrder(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(100, nonIdempotentBatch(3), producerBatch(7, 0, 2), producerBatch(7, 0, 2), []byte("rubbish"), producerBatch(7, 5, 1), producerBatch(7, 2, 1), producerBatch(8, 1, 1), nonIdempotentBatch(1)),
 		"accepted 0", "accepted 3", "duplicate 3", "invalid -1", "sequence gap -1", "accepted 5", "unknown producer -1", "accepted 6")
 	if start, high := w.machine.Bounds(); start != 0 || high != 7 {
-		t.Fatalf("bounds %d, %d", start, high)
+		t.Fatalf("Bounds() = [%d, %d), want [0, 7)", start, high)
 	}
 }
 
@@ -26,7 +26,7 @@ func TestRejectedBatchesAreNotIndexed(t *testing.T) {
 	w.applyRaftEntry(100)
 	rows := 0
 	if err := w.newStoreView().Scan(indexRowKey(testKeyPrefix, 0), indexRowKey(testKeyPrefix, -1), false, func(_, _ []byte) bool { rows++; return true }); err != nil || rows != 1 {
-		t.Fatalf("%d rows, %v", rows, err)
+		t.Fatalf("offset index scan = %d rows, %v, want 1 row, for the accepted batch", rows, err)
 	}
 }
 
@@ -36,7 +36,7 @@ func TestApplyWritesIndexAndProducerState(t *testing.T) {
 	e := raftcore.Entry{Time: 1, Payloads: [][]byte{nonIdempotentBatch(1), producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1), nonIdempotentBatch(9)}}
 	w.machine.Apply(raftcore.Position{Index: 5, Term: 1}, &e, &b)
 	if len(b.Ops()) != 4 {
-		t.Fatalf("%d operations, want row, two sessions, record", len(b.Ops()))
+		t.Fatalf("Apply() made %d store writes, want 4: an index row, 2 producer sessions and the partition state", len(b.Ops()))
 	}
 }
 
@@ -120,7 +120,7 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := Open(w.newStoreView(), testKeyPrefix, Limits{}); !errors.Is(err, ErrCorrupt) {
-				t.Fatalf("got %v", err)
+				t.Fatalf("Open(corrupt state) = %v, want ErrCorrupt", err)
 			}
 		})
 	}
@@ -134,7 +134,7 @@ func TestOpenIgnoresOtherPrefixes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, high := other.Bounds(); high != 0 || other.producerSessions.len() != 0 {
-		t.Fatalf("it sees %d records and %d sessions", high, other.producerSessions.len())
+		t.Fatalf("Open(another key prefix) loaded %d records and %d producer sessions, want none", high, other.producerSessions.len())
 	}
 }
 
@@ -156,7 +156,7 @@ func TestApplyAllocatesAtMostTwice(t *testing.T) {
 		b.Reset()
 	})
 	if n > 2 {
-		t.Fatalf("%v allocations", n)
+		t.Fatalf("Apply() allocates %v times, want at most 2", n)
 	}
 }
 

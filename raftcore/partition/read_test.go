@@ -31,12 +31,12 @@ func TestReadSkipsRejectedBatchesAndSetsOffsets(t *testing.T) {
 	w.applyRaftEntry(1, []byte("rubbish"), nonIdempotentBatch(1))
 	c, err := w.readBatches(0, math.MaxInt)
 	if err != nil || c.Next != 6 || c.HighWatermark != 6 || c.LogStart != 0 || len(c.Batches) != 3 {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Read(offset 0) = %+v, %v, want 3 batches, Next 6 and bounds [0, 6)", c, err)
 	}
 	for i, want := range []int64{0, 2, 5} {
 		info, err := recordbatch.Validate(c.Batches[i], recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000})
 		if err != nil || info.BaseOffset != want || info.LeaderEpoch != 3 {
-			t.Fatalf("batch %d: %+v, %v", i, info, err)
+			t.Fatalf("Validate(batch %d) = %+v, %v, want base offset %d and leader epoch 3", i, info, err, want)
 		}
 	}
 }
@@ -47,11 +47,11 @@ func TestReadStartsAtContainingBatch(t *testing.T) {
 	w.applyRaftEntry(1, nonIdempotentBatch(4))
 	for from, want := range []int64{0, 0, 2, 2, 2, 5, 5, 5, 5} {
 		if c, err := w.readBatches(raftcore.Offset(from), 1); err != nil || len(c.Batches) != 1 || baseOffsets(c)[0] != want {
-			t.Fatalf("from %d: %v, %v, want one batch at %d", from, baseOffsets(c), err, want)
+			t.Fatalf("Read(offset %d) = batches at %v, %v, want one batch at %d", from, baseOffsets(c), err, want)
 		}
 	}
 	if c, err := w.readBatches(9, 1); err != nil || len(c.Batches) != 0 || c.Next != 9 {
-		t.Fatalf("at the end: %+v, %v", c, err)
+		t.Fatalf("Read(log end) = %+v, %v, want no batches and Next 9", c, err)
 	}
 }
 
@@ -70,31 +70,31 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 		_, err := w.readBatches(from, 1)
 		var e *OutOfRangeError
 		if !errors.Is(err, ErrOutOfRange) || !errors.As(err, &e) || e.Offset != from || e.LogStart != 7 || e.HighWatermark != 10 {
-			t.Fatalf("from %d: %v", from, err)
+			t.Fatalf("Read(offset %d) = %v, want an OutOfRangeError with that offset and bounds [7, 10)", from, err)
 		}
 	}
 	if c, err := w.readBatches(7, 1); err != nil || baseOffsets(c)[0] != 5 || c.LogStart != 7 {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Read(offset 7) = %+v, %v, want the batch at 5 and LogStart 7", c, err)
 	}
 	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0); err != nil || o != 7 {
-		t.Fatalf("the first time is at %d, %v", o, err)
+		t.Fatalf("OffsetAtAppendTime(0) = %d, %v, want log start 7", o, err)
 	}
 	// Offset 3 is before the log start, so the result is for the first retained record.
 	if at, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 3); at != 1 || !ok || err != nil {
-		t.Fatalf("stored at %d, %v, %v", at, ok, err)
+		t.Fatalf("AppendTimeAtOffset(before the log start) = %d, %v, %v, want 1, true, nil", at, ok, err)
 	}
 }
 
 func TestReadEmptyPartition(t *testing.T) {
 	w := newFixture(t)
 	if c, err := w.readBatches(0, 1); err != nil || len(c.Batches) != 0 || c.HighWatermark != 0 {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Read(empty partition) = %+v, %v, want no batches and high watermark 0", c, err)
 	}
 	if start, high, err := ReadBounds(w.newStoreView(), testKeyPrefix); start != 0 || high != 0 || err != nil {
-		t.Fatalf("%d, %d, %v", start, high, err)
+		t.Fatalf("ReadBounds(empty partition) = %d, %d, %v, want 0, 0, nil", start, high, err)
 	}
 	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 5); o != 0 || err != nil {
-		t.Fatalf("%d, %v", o, err)
+		t.Fatalf("OffsetAtAppendTime(empty partition) = %d, %v, want 0, nil", o, err)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestReadIgnoresWritesAfterSnapshot(t *testing.T) {
 	w.applyRaftEntry(1, nonIdempotentBatch(1))
 	c, err := Read(v, testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: math.MaxInt})
 	if err != nil || c.Next != 1 || c.HighWatermark != 1 {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Read(view taken before the second append) = %+v, %v, want Next and high watermark 1", c, err)
 	}
 }
 
@@ -132,16 +132,16 @@ func TestReadsOfAnySizeReturnAllBatches(t *testing.T) {
 		for at < raftcore.Offset(next) {
 			c, err := w.readBatches(at, maxBytes)
 			if err != nil || c.Next <= at {
-				t.Fatalf("from %d: %+v, %v", at, c, err)
+				t.Fatalf("Read(offset %d) = %+v, %v, want a higher next offset", at, c, err)
 			}
 			got, at = append(got, baseOffsets(c)...), c.Next
 		}
 		if len(got) != len(want) {
-			t.Fatalf("got %v, want %v", got, want)
+			t.Fatalf("reads of %d bytes returned batches at %v, want %v", maxBytes, got, want)
 		}
 		for i := range got {
 			if got[i] != want[i] {
-				t.Fatalf("got %v, want %v", got, want)
+				t.Fatalf("reads of %d bytes returned batches at %v, want %v", maxBytes, got, want)
 			}
 		}
 	})
@@ -166,12 +166,12 @@ func TestOffsetAtAppendTimeMatchesScan(t *testing.T) {
 			want++
 		}
 		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, at); err != nil || got != raftcore.Offset(want) {
-			t.Fatalf("got %d, %v, want %d", got, err, want)
+			t.Fatalf("OffsetAtAppendTime(%d) = %d, %v, want %d", at, got, err, want)
 		}
 		for o := range len(times) + 1 {
 			millis, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, raftcore.Offset(o))
 			if err != nil || ok != (o < len(times)) || ok && millis != times[o] {
-				t.Fatalf("record %d of %v was stored at %d, %v, %v", o, times, millis, ok, err)
+				t.Fatalf("AppendTimeAtOffset(%d) = %d, %v, %v, want that element of %v, or false at the log end", o, millis, ok, err, times)
 			}
 		}
 	})
@@ -192,7 +192,7 @@ func TestReadDetectsIndexAndLogMismatch(t *testing.T) {
 			w.applyRaftEntry(1, nonIdempotentBatch(3))
 			w.raftEntryData[w.lastRaftIndex] = data
 			if _, err := w.readBatches(0, math.MaxInt); !errors.Is(err, ErrCorrupt) {
-				t.Fatalf("got %v", err)
+				t.Fatalf("Read(entry that does not match the index) = %v, want ErrCorrupt", err)
 			}
 		})
 	}
@@ -200,7 +200,7 @@ func TestReadDetectsIndexAndLogMismatch(t *testing.T) {
 	w.applyRaftEntry(1, nonIdempotentBatch(3))
 	delete(w.raftEntryData, w.lastRaftIndex)
 	if _, err := w.readBatches(0, 1); err == nil || errors.Is(err, ErrCorrupt) {
-		t.Fatalf("a source's error came back as %v", err)
+		t.Fatalf("Read() with a failing entry source = %v, want an error other than ErrCorrupt", err)
 	}
 }
 
@@ -222,12 +222,12 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 		}
 		if next = c.Next; next < c.HighWatermark {
 			if len(c.Batches) != 8 {
-				t.Fatalf("%d batches up to %d, and four entries of two fit", len(c.Batches), next)
+				t.Fatalf("Read() returned %d batches up to offset %d, want 8 (4 whole entries)", len(c.Batches), next)
 			}
 			continue
 		}
 		if taken != 2*indexRowsPerScan || expected != 4*indexRowsPerScan*size || reads != indexRowsPerScan/2-1 {
-			t.Fatalf("%d entries taken, %d bytes expected in %d reads", taken, expected, reads)
+			t.Fatalf("%d reads fetched %d entries and passed %d bytes to BeforeRead, want %d, %d and %d", reads+1, taken, expected, indexRowsPerScan/2, 2*indexRowsPerScan, 4*indexRowsPerScan*size)
 		}
 		return
 	}
@@ -256,7 +256,7 @@ func TestReadPrefetchesEntriesExceptAtLogEnd(t *testing.T) {
 		}
 		prefetch := func(first, last raftcore.Index) error {
 			if len(read) > 0 {
-				t.Errorf("%s: entries %v were read before the prefetch", c.name, read)
+				t.Errorf("%s: entries %v were read before the prefetch, want none", c.name, read)
 			}
 			prefetched = append(prefetched, first, last)
 			return nil
@@ -281,11 +281,11 @@ func TestReadReturnsAppendTimesOnRequest(t *testing.T) {
 	v := w.newStoreView()
 	c, err := Read(v, testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: math.MaxInt, WithAppendTimes: true})
 	if err = errors.Join(err, v.Close()); err != nil || len(c.Batches) != 3 {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Read(WithAppendTimes) = %+v, %v, want 3 batches", c, err)
 	}
 	for i, want := range []uint32{1_700_000_000, 1_700_000_000, 4_200_000_001} {
 		if info, err := recordbatch.Check(c.Batches[i]); err != nil || uint32(info.LeaderEpoch) != want {
-			t.Errorf("batch %d: %+v, %v", i, info, err)
+			t.Errorf("Check(batch %d) = %+v, %v, want append time %d s in LeaderEpoch", i, info, err, want)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (w *fixture) withView(f func(store.View) error) {
 	w.t.Helper()
 	v := w.newStoreView()
 	if err := errors.Join(f(v), v.Close()); err != nil {
-		w.t.Fatalf("%v", err)
+		w.t.Fatalf("using or closing a store view: %v", err)
 	}
 }
 
@@ -64,7 +64,7 @@ func (w *fixture) wantOffsets(from raftcore.Offset, want ...int64) {
 		err = errors.Join(err, recordbatch.Times(b, func(offset, _ int64) bool { got = append(got, offset); return true }))
 	}
 	if err != nil || !slices.Equal(got, want) || c.Next != c.HighWatermark {
-		w.t.Fatalf("a read from %d returned %v and ended at %d, %v; want %v", from, got, c.Next, err, want)
+		w.t.Fatalf("Read(offset %d) = offsets %v, Next %d, %v, want %v, Next %d", from, got, c.Next, err, want, c.HighWatermark)
 	}
 }
 
@@ -78,10 +78,10 @@ func TestReplacementStoresCompactedRecords(t *testing.T) {
 		w.wantOffsets(8, 9, 10, 11)
 		s, held := w.machine.Summary(), w.machine.TakeEntriesToRetain()
 		if s.LogStart != 0 || s.PackedEnd != 9 || s.Horizon != 9 || s.CleanEnd != 0 || !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) {
-			t.Errorf("%+v, holding %+v", s, held)
+			t.Errorf("after compaction: summary %+v, entries to retain %+v, want LogStart and CleanEnd 0, PackedEnd and Horizon 9, and only entry %d retained", s, held, w.lastRaftIndex)
 		}
 		if d := w.machine.Discarded(); d < lastPackedEntry || d >= lastPackedEntry+2 {
-			t.Errorf("entries up to %d are discarded, but the first unpacked records are in entry %d", d, lastPackedEntry+2)
+			t.Errorf("Discarded() after compaction = %d, want at least %d and below the first uncompacted entry %d", d, lastPackedEntry, lastPackedEntry+2)
 		}
 		w.reopenStateMachine()
 	}
@@ -95,17 +95,17 @@ func TestCompactionKeepsAppendTimesAndTerms(t *testing.T) {
 	w.withView(func(v store.View) error {
 		for from, want := range []int64{100, 100, 300, 300, 300, 300, 300, 300, 400, 400} {
 			if got, _, err := AppendTimeAtOffset(v, testKeyPrefix, w.readRaftEntry, raftcore.Offset(from)); got != want || err != nil {
-				t.Errorf("offset %d has the append time %d, %v; want %d", from, got, err, want)
+				t.Errorf("AppendTimeAtOffset(%d) = %d, %v, want %d", from, got, err, want)
 			}
 		}
 		for millis, want := range map[int64]raftcore.Offset{100: 0, 101: 2, 300: 2, 301: 8, 401: 12} { // the order does not matter
 			if got, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, millis); got != want || err != nil {
-				t.Errorf("time %d is at offset %d, %v; want %d", millis, got, err, want)
+				t.Errorf("OffsetAtAppendTime(%d) = %d, %v, want %d", millis, got, err, want)
 			}
 		}
 		batches, err := ReadStoredBatches(v, testKeyPrefix, w.readRaftEntry, 0, math.MaxInt)
 		if len(batches) != 3 || batches[0].Info.LeaderEpoch != 3 || batches[1].Info.LeaderEpoch != 5 {
-			t.Errorf("batches %+v, want the leader epochs 3 and 5 first", batches)
+			t.Errorf("ReadStoredBatches() = %+v, want 3 batches, starting with leader epochs 3 and 5", batches)
 		}
 		return err
 	})
@@ -117,10 +117,10 @@ func TestReplacementReleasesOldCompactedEntry(t *testing.T) {
 	old := w.lastRaftIndex
 	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 8}, 7)), "accepted 8")
 	if held := w.machine.TakeEntriesToRetain(); !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) || !slices.Equal(held.NoLongerNeeded, []raftcore.Index{old}) {
-		t.Errorf("got %+v", held)
+		t.Errorf("TakeEntriesToRetain() = %+v, want entry %d still needed and %d no longer needed", held, w.lastRaftIndex, old)
 	}
 	if held := w.machine.TakeEntriesToRetain(); held.NoLongerNeeded != nil {
-		t.Errorf("released twice: %+v", held)
+		t.Errorf("second TakeEntriesToRetain() = %+v, want NoLongerNeeded empty", held)
 	}
 	delete(w.raftEntryData, old)
 	w.reopenStateMachine()
@@ -134,7 +134,7 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(900, first), "accepted 3")
 	before := w.machine.Summary()
 	if o := w.applyRaftEntry(900, first)[0]; o.Value != ErrStaleCompactionStep {
-		t.Errorf("the same command again: %+v", o)
+		t.Errorf("Apply(repeated Replacement) = %+v, want ErrStaleCompactionStep", o)
 	}
 	for name, payload := range map[string][]byte{ // the order does not matter
 		"skips rows":            w.encodeReplacement(Replacement{From: 6, To: 9}, 7),
@@ -144,7 +144,7 @@ func TestRejectedReplacementChangesNothing(t *testing.T) {
 		"truncated":             first[:len(replacementMagic)+3],
 	} {
 		if o := w.applyRaftEntry(900, payload)[0]; o.Verdict != raftcore.Invalid || w.machine.Summary() != before {
-			t.Errorf("%s: %+v, %+v", name, o, w.machine.Summary())
+			t.Errorf("%s: Apply(Replacement) = %+v with summary %+v, want Invalid and %+v", name, o, w.machine.Summary(), before)
 		}
 	}
 	v7 := newFixtureWithConfig(t, Limits{}, raftcore.Version7)
@@ -160,13 +160,13 @@ func TestStateEncodingChangesAfterCompaction(t *testing.T) {
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9, Horizon: 9, CleanEnd: 6, PurgedEnd: 1}, 7))
 	want := w.machine.state
 	if w.reopenStateMachine(); before != stateFormat4 || appendPartitionState(nil, want)[0] != stateFormat5 || w.machine.state != want {
-		t.Errorf("format %d before compaction; reopened as %+v, want %+v", before, w.machine.state, want)
+		t.Errorf("state format before compaction = %d, state after a restart = %+v, want stateFormat4, then %+v in stateFormat5", before, w.machine.state, want)
 	}
 	var b store.Batch
 	b.Delete(packKey(testKeyPrefix, 8))
 	w.withView(func(store.View) error { return w.kv.Commit(&b, false) })
 	if _, err := Open(w.newStoreView(), testKeyPrefix, Limits{}); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("opening a partition that lacks a pack: %v", err)
+		t.Errorf("Open() with a compacted range missing from the index = %v, want ErrCorrupt", err)
 	}
 }
 
@@ -184,7 +184,7 @@ func TestCompactionHistoryOnlyForTombstones(t *testing.T) {
 	} {
 		w.applyRaftEntry(1000+int64(i), w.encodeReplacement(x.r, x.keep...))
 		if w.reopenStateMachine(); !slices.Equal(w.machine.compactionHistory, x.want) {
-			t.Fatalf("after pass %d: %v, want %v", i, w.machine.compactionHistory, x.want)
+			t.Fatalf("compaction history after pass %d = %v, want %v", i, w.machine.compactionHistory, x.want)
 		}
 	}
 }
@@ -200,7 +200,7 @@ func TestCompactionHistoryStaysEvenlySpaced(t *testing.T) {
 	}
 	for i := 1; i < len(h); i++ {
 		if len(h) != compactionHistoryLenMax || h[len(h)-1].CompletedAtMillis != passes-1 || h[i].CompletedAtMillis != int64(h[i].CleanedEndOffset) || h[i].CompletedAtMillis-h[i-1].CompletedAtMillis > passes/15 {
-			t.Fatalf("history %v", h)
+			t.Fatalf("compaction history = %v, want %d unaltered entries at most %d ms apart, ending at %d", h, compactionHistoryLenMax, passes/15, passes-1)
 		}
 	}
 }
@@ -266,7 +266,7 @@ func FuzzReplacement(f *testing.F) {
 		}
 		want := describe()
 		if w.reopenStateMachine(); describe() != want {
-			t.Errorf("reopened as %s, was %s", describe(), want)
+			t.Errorf("state after a restart = %s, want %s", describe(), want)
 		}
 		checkReads(t, w)
 	})

@@ -25,12 +25,12 @@ func TestSessionIndexMatchesMap(t *testing.T) {
 			}
 			for id := range int64(61) {
 				if got := x.find(&all, id); got != known[id] {
-					t.Fatalf("producer %d is at %d, not %d", id, got, known[id])
+					t.Fatalf("find(producer %d) = slot %d, want %d", id, got, known[id])
 				}
 			}
 		}
 		if x.usedSlots != len(known) {
-			t.Fatalf("%d used, %d known", x.usedSlots, len(known))
+			t.Fatalf("session table has %d used slots, want %d", x.usedSlots, len(known))
 		}
 	})
 }

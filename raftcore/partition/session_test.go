@@ -67,7 +67,7 @@ func TestLegacyProducerExpiryUsesAppendTime(t *testing.T) {
 	// An earlier timestamp from a slow leader clock must be ignored.
 	w.applyRaftEntry(500, producerBatch(3, 0, 1))
 	if s, _ := w.machine.producerSessions.find(3); s.lastUsedMillis != 2000 {
-		t.Fatalf("time %d", s.lastUsedMillis)
+		t.Fatalf("session's lastUsedMillis after the leader's clock stepped back = %d, want 2000", s.lastUsedMillis)
 	}
 	expectOutcomes(t, w.applyRaftEntry(1000+sessionIdleMillisMax, producerBatch(1, 0, 1)), "duplicate 0")
 	expectOutcomes(t, w.applyRaftEntry(1001+sessionIdleMillisMax, producerBatch(1, 1, 1)), "unknown producer -1")
@@ -83,12 +83,12 @@ func TestLegacyExpiryLimitsProducersPerEntry(t *testing.T) {
 	for left := 2; left >= 0; left-- {
 		w.applyRaftEntry(2 + sessionIdleMillisMax)
 		if n := w.machine.producerSessions.len(); n != left*sessionsExpiredPerApplyMax {
-			t.Fatalf("%d sessions, want %d", n, left*sessionsExpiredPerApplyMax)
+			t.Fatalf("%d producer sessions remain after an expiry step, want %d", n, left*sessionsExpiredPerApplyMax)
 		}
 	}
 	w.reopenStateMachine()
 	if n := w.machine.producerSessions.len(); n != 0 {
-		t.Fatalf("%d sessions are still stored", n)
+		t.Fatalf("restart loaded %d expired producer sessions, want 0", n)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestLegacyProducerExpiryEvictsLRU(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(0, 2, 1), producerBatch(1, 1, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1)),
 		"accepted 32771", "unknown producer -1", "unknown producer -1", "accepted 32772")
 	if n := w.machine.producerSessions.len(); n != legacySessionsMax {
-		t.Fatalf("%d sessions", n)
+		t.Fatalf("%d producer sessions remain after LRU eviction, want %d", n, legacySessionsMax)
 	}
 }
 
@@ -185,13 +185,13 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 			}
 			for _, w := range []*fixture{steady, restarting} {
 				if got := w.applyRaftEntry(int64(len(payloads)), payloads...); !slices.Equal(formatOutcomes(got), formatOutcomes(want)) {
-					t.Fatalf("got %v, want %v", formatOutcomes(got), formatOutcomes(want))
+					t.Fatalf("Apply() = %v, want %v as in the model", formatOutcomes(got), formatOutcomes(want))
 				}
 			}
 		}
 		restarting.reopenStateMachine()
 		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
-			t.Fatalf("replicas differ: %v, %v", got, want)
+			t.Fatalf("state of the restarted replica = %v, want %v as without restarts", got, want)
 		}
 	})
 }

@@ -53,11 +53,11 @@ func (w *fixture) applyNextTimeIndexBackfill(shouldStop func() bool) bool {
 	v := w.newStoreView()
 	sum, ok, err := NextTimeIndexBackfill(v, testKeyPrefix, w.readRaftEntry, shouldStop)
 	if err = errors.Join(err, v.Close()); err != nil {
-		w.t.Fatalf("SumUp: %v", err)
+		w.t.Fatalf("NextTimeIndexBackfill: %v", err)
 	}
 	if ok {
 		if o := w.applyRaftEntry(0, sum.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted {
-			w.t.Fatalf("%+v: %+v", sum, o)
+			w.t.Fatalf("Apply(time index backfill %+v) = %+v, want Accepted", sum, o)
 		}
 	}
 	return ok
@@ -86,11 +86,11 @@ func (w *fixture) deleteRecordsBefore(to raftcore.Offset) {
 	w.t.Helper()
 	trunc, ok, err := withView(w, func(v store.View) (Truncation, bool, error) { return NewTruncationToOffset(v, testKeyPrefix, to) })
 	if err != nil {
-		w.t.Fatalf("TruncationTo: %v", err)
+		w.t.Fatalf("NewTruncationToOffset(%d): %v", to, err)
 	}
 	if ok {
 		if o := w.applyRaftEntry(0, trunc.AppendTo(nil))[0]; o.Verdict != raftcore.Accepted || o.Offset != to {
-			w.t.Fatalf("%+v: %+v", trunc, o)
+			w.t.Fatalf("Apply(truncation %+v) = %+v, want Accepted at offset %d", trunc, o, to)
 		}
 	}
 }
@@ -105,16 +105,16 @@ func TestTimeSearchIgnoresDeletedTimestamp(t *testing.T) {
 		{math.MinInt64, 0, 10}, {10, 0, 10}, {11, 1, 4_000_000_000_000}, {4_000_000_000_001, -1, 0},
 	} {
 		if got, ok, err := w.findByTimestamp(c.millis); err != nil || ok != (c.offset >= 0) || ok && got != (Timed{raftcore.Offset(c.offset), c.found, 3}) {
-			t.Errorf("since %d: %+v, %v, %v", c.millis, got, ok, err)
+			t.Errorf("FindByTimestamp(%d) = %+v, %v, %v, want offset %d (-1: not found), time %d and epoch 3", c.millis, got, ok, err, c.offset, c.found)
 		}
 	}
 	// Deletes the record with the far-future timestamp but keeps its offset index row.
 	w.deleteRecordsBefore(2)
 	if got, ok, err := w.findByTimestamp(12); err != nil || !ok || got != (Timed{3, 20, 3}) {
-		t.Errorf("since 12, when it is gone: %+v, %v, %v", got, ok, err)
+		t.Errorf("FindByTimestamp(12) after deleting the far-future record = %+v, %v, %v, want offset 3, time 20 and epoch 3", got, ok, err)
 	}
 	if got, ok, err := w.findMaxTimestamp(); err != nil || !ok || got != (Timed{22, 39, 3}) {
-		t.Errorf("the latest, when it is gone: %+v, %v, %v", got, ok, err)
+		t.Errorf("FindMaxTimestamp() after deleting the far-future record = %+v, %v, %v, want offset 22, time 39 and epoch 3", got, ok, err)
 	}
 }
 
@@ -169,7 +169,7 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 		for w.applyNextTimeIndexBackfill(func() bool { return false }) {
 		}
 		if _, _, err := w.findMaxTimestamp(); err != nil {
-			t.Fatalf("all is summed up, yet %v", err)
+			t.Fatalf("FindMaxTimestamp() after a complete backfill = %v, want nil", err)
 		}
 		checkTimeAndEpochSearches(t, w, all, times.Draw(t, "since"), w.raftTerm)
 	})
@@ -201,7 +201,7 @@ func checkTimeAndEpochSearches(t *rapid.T, w *fixture, all []modelRecord, millis
 	v := w.newStoreView()
 	gotLast, gotEnd, err := LeaderEpochEndOffset(v, testKeyPrefix, w.readRaftEntry, term)
 	if err = errors.Join(err, v.Close()); err != nil || gotLast != last || gotEnd != end {
-		t.Fatalf("term %d ends at %d with %d, %v; want %d with %d", term, gotEnd, gotLast, err, end, last)
+		t.Fatalf("LeaderEpochEndOffset(%d) = epoch %d, offset %d, %v, want %d, %d", term, gotLast, gotEnd, err, last, end)
 	}
 }
 
@@ -210,7 +210,7 @@ func checkSearchResult(t *rapid.T, what string, start raftcore.Offset, kept []mo
 		return // Not a failure: the time index is completed only at the end of the test.
 	}
 	if err != nil || ok != (want >= 0) || ok && got != (Timed{start + raftcore.Offset(want), kept[want].timestampMillis, int32(kept[want].term)}) {
-		t.Fatalf("%s: %+v, %v, %v; want %d of %v from %d on", what, got, ok, err, want, kept, start)
+		t.Fatalf("timestamp search (%s) = %+v, %v, %v, want element %d (-1: not found) of %v, which starts at offset %d", what, got, ok, err, want, kept, start)
 	}
 }
 
@@ -222,22 +222,22 @@ func TestTimeSearchFailsUntilIndexBackfilled(t *testing.T) {
 	w.clusterVersion = raftcore.Version4
 	w.applyRaftEntry(1, batchWithTimestamps(100))
 	if _, _, err := w.findByTimestamp(2); !errors.Is(err, ErrTimeIndexIncomplete) {
-		t.Fatalf("before the batches are summarized: got %v, want ErrNotSummedUp", err)
+		t.Fatalf("FindByTimestamp(2) before the backfill = %v, want ErrTimeIndexIncomplete", err)
 	}
 	left := 3
 	w.applyNextTimeIndexBackfill(func() bool { left--; return left <= 0 })
 	if got, ok, err := w.findByTimestamp(2); err != nil || !ok || got.Offset != 2 {
-		t.Fatalf("%+v, %v, %v", got, ok, err)
+		t.Fatalf("FindByTimestamp(2) after a partial backfill = %+v, %v, %v, want offset 2", got, ok, err)
 	}
 	if _, _, err := w.findByTimestamp(3); !errors.Is(err, ErrTimeIndexIncomplete) {
-		t.Fatalf("beyond what is known: %v", err)
+		t.Fatalf("FindByTimestamp(3) beyond the backfilled range = %v, want ErrTimeIndexIncomplete", err)
 	}
 	w.reopenStateMachine()
 	if !w.applyNextTimeIndexBackfill(func() bool { return false }) || w.applyNextTimeIndexBackfill(func() bool { return false }) {
-		t.Fatal("one more summary was needed, and no other")
+		t.Fatal("finishing the time index backfill took zero or several commands, want exactly 1")
 	}
 	if got, ok, err := w.findMaxTimestamp(); err != nil || !ok || got.Offset != 6 {
-		t.Fatalf("%+v, %v, %v", got, ok, err)
+		t.Fatalf("FindMaxTimestamp() after the backfill = %+v, %v, %v, want offset 6", got, ok, err)
 	}
 }
 
@@ -250,7 +250,7 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 		"invalid -1", "duplicate 2", "invalid -1")
 	n := 0
 	if err := w.newStoreView().Scan(timeIndexBlockKey(testKeyPrefix, 0), timeIndexBlockKey(testKeyPrefix, -1), false, func(_, _ []byte) bool { n++; return true }); err != nil || n > 0 {
-		t.Errorf("%d blocks, %v", n, err)
+		t.Errorf("time index scan after rejected backfills = %d blocks, %v, want 0", n, err)
 	}
 	early := newFixtureWithConfig(t, Limits{}, raftcore.Version3)
 	early.applyRaftEntry(1, batchWithTimestamps(1))

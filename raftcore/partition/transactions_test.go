@@ -63,7 +63,7 @@ func TestTruncationDeletesAbortedTxnIndex(t *testing.T) {
 	w.applyRaftEntry(1, truncation.AppendTo(nil))
 	f := abortedBatchFilter{view: w.newStoreView(), keyPrefix: testKeyPrefix}
 	if err := f.loadAbortsThroughOffset(0); err != nil || len(f.byProducerID) != 1 || len(f.byProducerID[1]) != 1 {
-		t.Errorf("got the aborted transactions %v and error %v, want only that of producer 1", f.byProducerID, err)
+		t.Errorf("aborted transactions after the truncation = %v, %v, want only producer 1's", f.byProducerID, err)
 	}
 }
 
@@ -82,7 +82,7 @@ func FuzzTransactionCommand(f *testing.F) {
 		w.reopenStateMachine()
 		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: 1 << 30, ReadCommitted: true, WithTransactionMarkers: true})
 		if err != nil || c.Next != before.LastStable || w.machine.Summary() != before {
-			t.Fatalf("read %+v with error %v; the summary was %+v, and is %+v after a restart", c, err, before, w.machine.Summary())
+			t.Fatalf("after a restart: Read(read_committed) = %+v, %v with summary %+v, want Next at LastStable and summary %+v", c, err, w.machine.Summary(), before)
 		}
 	})
 }
@@ -106,7 +106,7 @@ func FuzzAbortedTransaction(f *testing.F) {
 			return false
 		}))
 		if err != nil || !bytes.Equal(again, value) {
-			t.Errorf("%x: %x became %x, with error %v", key, value, again, err)
+			t.Errorf("key %x: value %x re-encodes as %x, %v, want the same bytes", key, value, again, err)
 		}
 	})
 }

@@ -51,22 +51,22 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 	w.applyRaftEntry(30, nonIdempotentBatch(4))
 	trunc, ok := w.retentionTruncation(Retention{Millis: 10}, 30)
 	if want := (Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}); !ok || trunc != want {
-		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
+		t.Fatalf("truncation for 10 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
 	expectOutcomes(t, w.applyRaftEntry(31, nonIdempotentBatch(1), trunc.AppendTo(nil), nonIdempotentBatch(1)), "accepted 9", "accepted 2", "accepted 10")
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != 2 || high != 11 || w.machine.Discarded() != 4 {
-		t.Fatalf("bounds %d, %d, discarded %d", start, high, w.machine.Discarded())
+		t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [2, 11) and 4", start, high, w.machine.Discarded())
 	}
 	if got, want := w.machine.Bytes(), int64(len(nonIdempotentBatch(3))+len(nonIdempotentBatch(4))+2*len(nonIdempotentBatch(1))); got != want {
-		t.Fatalf("%d bytes, want %d", got, want)
+		t.Fatalf("Bytes() after the truncation = %d, want %d", got, want)
 	}
 	if o := baseOffsets(mustReadResult(w.readBatches(2, math.MaxInt))); !slices.Equal(o, []int64{2, 5, 9, 10}) {
-		t.Fatalf("batches at %v", o)
+		t.Fatalf("Read(offset 2) = batches at %v, want [2 5 9 10]", o)
 	}
 	var e *OutOfRangeError
 	if _, err := w.readBatches(1, 1); !errors.As(err, &e) || e.LogStart != 2 || e.HighWatermark != 11 {
-		t.Fatalf("a read below the log start: %v", err)
+		t.Fatalf("Read(offset 1) = %v, want an OutOfRangeError with bounds [2, 11)", err)
 	}
 }
 
@@ -83,23 +83,23 @@ func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 	w.applyRaftEntry(20, producerBatch(7, 0, 3))
 	trunc, ok := w.retentionTruncation(Retention{Millis: 1}, 1000)
 	if want := (Truncation{To: 5, Bytes: uint64(len(nonIdempotentBatch(2)) + len(nonIdempotentBatch(3))), Discard: 5}); !ok || trunc != want {
-		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
+		t.Fatalf("truncation for 1 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
 	w.applyRaftEntry(1000, trunc.AppendTo(nil))
 	w.reopenStateMachine()
 	if start, high := w.machine.Bounds(); start != 5 || high != 5 || w.machine.Bytes() != 0 {
-		t.Fatalf("bounds %d, %d, %d bytes", start, high, w.machine.Bytes())
+		t.Fatalf("after truncating all records: Bounds() = [%d, %d), Bytes() = %d, want [5, 5) and 0", start, high, w.machine.Bytes())
 	}
 	if c, err := w.readBatches(5, 1); err != nil || len(c.Batches) != 0 {
-		t.Fatalf("a read at the end: %v, %v", c, err)
+		t.Fatalf("Read(log end) = %v, %v, want no batches", c, err)
 	}
 	if again, ok := w.retentionTruncation(Retention{Millis: 1, Bytes: 1}, 5000); ok {
-		t.Fatalf("nothing is left to drop, yet %+v", again)
+		t.Fatalf("retention truncation of an empty partition = %+v, want none", again)
 	}
 	expectOutcomes(t, w.applyRaftEntry(1001, producerBatch(7, 0, 3), producerBatch(7, 3, 1)), "duplicate 2", "accepted 5")
 	w.reopenStateMachine()
 	if o := baseOffsets(mustReadResult(w.readBatches(5, 1))); !slices.Equal(o, []int64{5}) {
-		t.Fatalf("batches at %v", o)
+		t.Fatalf("Read(offset 5) = batches at %v, want [5]", o)
 	}
 }
 
@@ -128,14 +128,14 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 			var b store.Batch
 			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.AppendTo(nil)}}
 			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Invalid {
-				t.Fatalf("%v", outcome)
+				t.Fatalf("Apply(truncation %+v) = %v, want Invalid", trunc, outcome)
 			}
 			if w.machine.state != before || len(b.Ops()) != 0 {
-				t.Fatalf("it changed %+v to %+v in %d operations", before, w.machine.state, len(b.Ops()))
+				t.Fatalf("invalid truncation left state %+v and %d store writes, want %+v and 0", w.machine.state, len(b.Ops()), before)
 			}
 			e.Payloads[0] = first.AppendTo(nil)
 			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Duplicate || w.machine.state != before {
-				t.Fatalf("the same one again: %v, %+v", outcome, w.machine.state)
+				t.Fatalf("Apply(repeated truncation) = %v with state %+v, want Duplicate and %+v", outcome, w.machine.state, before)
 			}
 		})
 	}
@@ -149,19 +149,19 @@ func TestTruncationDropsEntriesWithoutRecords(t *testing.T) {
 	before := w.lastRaftIndex
 	w.applyRaftEntry(1, nonIdempotentBatch(2))
 	if trunc, ok := w.machine.RaftLogOnlyTruncation(entriesWithoutRecordsMax); ok {
-		t.Fatalf("%+v for a few entries", trunc)
+		t.Fatalf("RaftLogOnlyTruncation(entriesWithoutRecordsMax) = %+v, want none", trunc)
 	}
 	trunc, ok := w.machine.RaftLogOnlyTruncation(before)
 	if want := (Truncation{Discard: before}); !ok || trunc != want {
-		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
+		t.Fatalf("RaftLogOnlyTruncation(%d) = %+v, %v, want %+v", before, trunc, ok, want)
 	}
 	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil), trunc.AppendTo(nil)), "accepted 0", "duplicate 0")
 	w.reopenStateMachine()
 	if w.machine.Discarded() != before {
-		t.Errorf("discarded up to %d, want %d", w.machine.Discarded(), before)
+		t.Errorf("Discarded() = %d, want %d", w.machine.Discarded(), before)
 	}
 	if o := baseOffsets(mustReadResult(w.readBatches(0, 1))); !slices.Equal(o, []int64{0}) {
-		t.Errorf("batches at %v", o)
+		t.Errorf("Read(offset 0) = batches at %v, want [0]", o)
 	}
 }
 
@@ -173,18 +173,18 @@ func TestClientBatchCannotForgeTruncation(t *testing.T) {
 	// them.
 	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err == nil {
-		t.Fatal("the length in it is wrong")
+		t.Fatal("Validate(batch with an overwritten length) = nil, want an error")
 	}
 	copy(b[8:12], nonIdempotentBatch(1)[8:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err != nil {
-		t.Fatalf("a batch with the mark of a truncation as its base offset: %v", err)
+		t.Fatalf("Validate(batch with the truncation magic as its base offset) = %v, want nil", err)
 	}
 	expectOutcomes(t, w.applyRaftEntry(1, b), "accepted 1")
 	if truncationBytesMax >= recordbatch.HeaderBytes {
-		t.Fatalf("a truncation of %d bytes can be as long as a batch", truncationBytesMax)
+		t.Fatalf("truncationBytesMax = %d, want less than a batch header (%d)", truncationBytesMax, recordbatch.HeaderBytes)
 	}
 	if start, _ := w.machine.Bounds(); start != 0 {
-		t.Fatalf("log start %d", start)
+		t.Fatalf("log start after a forged truncation = %d, want 0", start)
 	}
 }
 
@@ -199,7 +199,7 @@ func TestRetentionKeepsConfiguredBytes(t *testing.T) {
 		to    raftcore.Offset // 0 means no truncation
 	}{{0, 0}, {10 * size, 0}, {10*size - 1, 0}, {9 * size, 1}, {9*size - 1, 1}, {size, 9}, {1, 9}, {math.MaxInt64, 0}} {
 		if trunc, ok := w.retentionTruncation(Retention{Bytes: c.bytes}, 0); ok != (c.to > 0) || trunc.To != c.to {
-			t.Errorf("keeping %d of %d bytes: %+v, %v, want %d", c.bytes, 10*size, trunc, ok, c.to)
+			t.Errorf("truncation to retain %d of %d bytes = %+v, %v, want To %d (0: none)", c.bytes, 10*size, trunc, ok, c.to)
 		}
 	}
 }
@@ -234,15 +234,15 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			}
 			trunc, ok := w.retentionTruncation(r, now)
 			if w.machine.Bytes() != total || ok != (drop > 0) {
-				t.Fatalf("%d bytes, want %d; %v for %+v, want %d entries to go", w.machine.Bytes(), total, ok, r, drop)
+				t.Fatalf("Bytes() = %d, want %d; retention %+v truncates = %v, want %d entries dropped", w.machine.Bytes(), total, r, ok, drop)
 			}
 			v := w.newStoreView()
 			oldest, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry)
 			if err != nil || oldest != (Oldest{kept[0].first, kept[0].index, kept[0].millis}) {
-				t.Fatalf("oldest %+v, %v, want %+v", oldest, err, kept[0])
+				t.Fatalf("LoadOldestRecord() = %+v, %v, want %+v", oldest, err, kept[0])
 			}
 			if r.Due(oldest, total, now) && !ok && (r.Bytes == 0 || total <= r.Bytes) {
-				t.Fatal("it is due by age, yet nothing is to go")
+				t.Fatalf("retention %+v is due by age but returns no truncation, want one", r)
 			}
 			if !ok {
 				continue
@@ -252,7 +252,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 				to = kept[drop].first
 			}
 			if trunc.To != to {
-				t.Fatalf("%+v, want %d entries to go, up to offset %d", trunc, drop, to)
+				t.Fatalf("retention truncation = %+v, want %d entries dropped, up to offset %d", trunc, drop, to)
 			}
 			if rapid.Bool().Draw(t, "propose") && drop < len(kept) {
 				w.applyRaftEntry(now, trunc.AppendTo(nil))
@@ -271,10 +271,10 @@ func FuzzControlCommand(f *testing.F) {
 	f.Add([]byte(truncationMagic))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		if order, ok := decodeTruncation(payload); ok && !bytes.Equal(order.AppendTo(nil), payload) {
-			t.Fatalf("%x became %x", payload, order.AppendTo(nil))
+			t.Fatalf("truncation %x re-encodes as %x, want the same bytes", payload, order.AppendTo(nil))
 		}
 		if order, ok := decodeTimeIndexBackfill(payload); ok && !bytes.Equal(order.AppendTo(nil), payload) {
-			t.Fatalf("%x became %x", payload, order.AppendTo(nil))
+			t.Fatalf("time index backfill %x re-encodes as %x, want the same bytes", payload, order.AppendTo(nil))
 		}
 		w := newFixtureWithConfig(t, Limits{}, raftcore.Version4)
 		w.applyRaftEntry(1, nonIdempotentBatch(2))
@@ -282,7 +282,7 @@ func FuzzControlCommand(f *testing.F) {
 		w.applyRaftEntry(1, payload)
 		start, high := w.machine.Bounds()
 		if start < 0 || start > high || w.machine.Bytes() < 0 || w.machine.Discarded() >= w.lastRaftIndex {
-			t.Fatalf("bounds %d, %d, %d bytes, discarded %d", start, high, w.machine.Bytes(), w.machine.Discarded())
+			t.Fatalf("after Apply(): bounds [%d, %d), %d bytes, Discarded() = %d, want ordered bounds, no negative value and Discarded() below %d", start, high, w.machine.Bytes(), w.machine.Discarded(), w.lastRaftIndex)
 		}
 	})
 }
@@ -304,7 +304,7 @@ func TestRetentionAllowsSmallOvershoot(t *testing.T) {
 		{Retention{Millis: 3200, Bytes: 3200}, 10_000, 3301, true},
 	} {
 		if got := c.r.Due(Oldest{TimeMillis: c.oldest}, c.bytes, 10_000); got != c.due {
-			t.Errorf("%+v: %v", c, got)
+			t.Errorf("Retention%+v.Due(oldest %d, %d bytes, now 10000) = %v, want %v", c.r, c.oldest, c.bytes, got, c.due)
 		}
 	}
 }
@@ -322,18 +322,18 @@ func TestPartialTruncationKeepsIndexRow(t *testing.T) {
 		w.deleteRecordsBefore(c.to)
 		w.reopenStateMachine()
 		if start, high := w.machine.Bounds(); start != c.to || high != 9 || w.machine.Discarded() != c.discard {
-			t.Fatalf("to %d: bounds %d, %d, discarded %d", c.to, start, high, w.machine.Discarded())
+			t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [%d, 9) and %d", start, high, w.machine.Discarded(), c.to, c.discard)
 		}
 		if o := baseOffsets(mustReadResult(w.readBatches(c.to, math.MaxInt))); len(o) == 0 && c.begins >= 0 || len(o) > 0 && o[0] != c.begins {
-			t.Fatalf("to %d: batches at %v", c.to, o)
+			t.Fatalf("Read(log start %d) = batches at %v, want the first at %d (-1: none)", c.to, o, c.begins)
 		}
 		var out *OutOfRangeError
 		if _, err := w.readBatches(c.to-1, 1); !errors.As(err, &out) || out.LogStart != c.to {
-			t.Fatalf("a read below %d: %v", c.to, err)
+			t.Fatalf("Read(offset %d) = %v, want an OutOfRangeError with log start %d", c.to-1, err, c.to)
 		}
 	}
 	if w.machine.Bytes() != 0 {
-		t.Errorf("%d bytes in no record", w.machine.Bytes())
+		t.Errorf("Bytes() after deleting all records = %d, want 0", w.machine.Bytes())
 	}
 }
 
@@ -348,17 +348,17 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 	w.deleteRecordsBefore(7)
 	expectOutcomes(t, w.applyRaftEntry(30, old.AppendTo(nil)), "duplicate 7")
 	if trunc, ok := w.retentionTruncation(Retention{Millis: 20}, 30); ok {
-		t.Fatalf("%+v, though the row of offset 7 is not too old", trunc)
+		t.Fatalf("truncation for 20 ms retention = %+v, want none because offset 7 has not expired", trunc)
 	}
 	if o, _, err := withView(w, func(v store.View) (raftcore.Offset, bool, error) {
 		o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 0)
 		return o, true, err
 	}); err != nil || o != 7 {
-		t.Errorf("the first record by the log's clock is %d, %v", o, err)
+		t.Errorf("OffsetAtAppendTime(0) = %d, %v, want log start 7", o, err)
 	}
 	trunc, ok := w.retentionTruncation(Retention{Bytes: 1}, 30)
 	if !ok || trunc.To != 15 || trunc.Into != 0 {
-		t.Fatalf("%+v, %v", trunc, ok)
+		t.Fatalf("truncation for 1-byte retention = %+v, %v, want To 15 and Into 0", trunc, ok)
 	}
 	expectOutcomes(t, w.applyRaftEntry(30, trunc.AppendTo(nil)), "accepted 15")
 	w.reopenStateMachine()
@@ -369,7 +369,7 @@ func TestPartialTruncationRequiresVersion4(t *testing.T) {
 	w.applyRaftEntry(1, nonIdempotentBatch(5))
 	trunc, _, err := withView(w, func(v store.View) (Truncation, bool, error) { return NewTruncationToOffset(v, testKeyPrefix, 2) })
 	if err != nil || trunc.Into != 2 {
-		t.Fatalf("%+v, %v", trunc, err)
+		t.Fatalf("NewTruncationToOffset(2) = %+v, %v, want Into 2", trunc, err)
 	}
 	expectOutcomes(t, w.applyRaftEntry(1, trunc.AppendTo(nil)), "invalid -1")
 	w.clusterVersion = raftcore.Version4

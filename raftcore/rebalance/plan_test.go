@@ -94,7 +94,7 @@ func TestAddingNodesMovesOnlyNeededReplicas(t *testing.T) {
 		moves := cluster.apply(cluster.plan())
 		necessary := 900 - c.want[0] - c.want[1] - c.want[2]
 		if got := countReplicas(cluster.groups, len(c.racks)); !slices.Equal(got, c.want) || len(moves) != necessary || len(cluster.plan()) > 0 {
-			t.Errorf("racks %s: %d moves gave %v, want %d moves and %v", c.racks, len(moves), got, necessary, c.want)
+			t.Errorf("racks %s: %d moves gave replica counts %v, want %d moves, %v and an empty next plan", c.racks, len(moves), got, necessary, c.want)
 		}
 		// Each run of 100 consecutive Raft groups stands for one topic. Every topic must get its
 		// share of replicas on the new nodes.
@@ -113,11 +113,11 @@ func TestRackMovesAlsoBalanceReplicaCounts(t *testing.T) {
 	moves := c.apply(c.plan())
 	for _, g := range c.groups {
 		if rack, critical := c.racks.RackWithMostVoters(g.Nodes); critical {
-			t.Errorf("group on %v depends on rack %s", g.Nodes, rack)
+			t.Errorf("after rebalancing, the group on nodes %v loses quorum without rack %s, want it to survive any rack failure", g.Nodes, rack)
 		}
 	}
 	if got := countReplicas(c.groups, 6); slices.Min(got) != 12 || len(moves) > 24+6 {
-		t.Errorf("%d moves gave %v, want 12 replicas on each node", len(moves), got)
+		t.Errorf("%d moves gave replica counts %v, want at most 30 moves and 12 replicas on each node", len(moves), got)
 	}
 }
 
@@ -131,11 +131,11 @@ func TestPlanSkipsForbiddenMoves(t *testing.T) {
 		c := newTestCluster("aab", 100)
 		c.addGroups(2, 1, 1, 2)
 		if len(c.plan()) == 0 {
-			t.Fatal("the unchanged cluster needs no moves")
+			t.Fatal("plan for the unrestricted cluster has no moves, want at least one")
 		}
 		change(c)
 		if moves := slices.DeleteFunc(c.plan(), func(m Move) bool { return m.To != 3 }); len(moves) > 0 {
-			t.Errorf("%s: got %+v", name, moves)
+			t.Errorf("%s: planned moves to node 3 = %+v, want none", name, moves)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 	}
 	c.nodes[0].BytesToBeFreed = 100
 	if moves := c.plan(); len(moves) > 0 {
-		t.Errorf("space that is about to be freed was ignored: %+v", moves)
+		t.Errorf("plan with 100 bytes about to be freed = %+v, want no moves", moves)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestReplicasBalanceOnEquallyFullDisks(t *testing.T) {
 	c.addGroups(10, 1, 1)
 	c.nonReplicaBytesByNode[1], c.nonReplicaBytesByNode[2] = 8e5, 8e5
 	if moves := c.plan(); len(moves) != 5 {
-		t.Errorf("got %+v, want 5 moves", moves)
+		t.Errorf("plan for equally full disks = %+v, want 5 moves", moves)
 	}
 }
 
@@ -195,10 +195,10 @@ func TestMovesEndAndNeverWorsenRackSpread(t *testing.T) {
 				}
 				before, duplicate := fullest(), slices.Contains(nodes, m.To)
 				if c.apply([]Move{m}); duplicate || fullest() > before {
-					t.Fatalf("move %+v gave %v", m, nodes)
+					t.Fatalf("move %+v put the group on nodes %v, want distinct nodes and at most %d in one rack", m, nodes, before)
 				}
 				if total++; total > 10*len(c.groups) {
-					t.Fatalf("%d moves for %d groups, and more are planned: %+v", total, len(c.groups), moves)
+					t.Fatalf("rebalancing made %d moves for %d groups, want at most 10 per group; current plan: %+v", total, len(c.groups), moves)
 				}
 			}
 		}

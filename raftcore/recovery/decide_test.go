@@ -46,7 +46,7 @@ func groupRecoveryOf(t *testing.T, p *Plan, g raftcore.GroupID) GroupRecovery {
 			return d
 		}
 	}
-	t.Fatalf("group %d is left alone; %+v", g, p.GroupRecoveries)
+	t.Fatalf("plan recovers %+v, want it to include Raft group %d", p.GroupRecoveries, g)
 	return GroupRecovery{}
 }
 
@@ -81,7 +81,7 @@ func TestPlanSkipsRaftGroupWithQuorum(t *testing.T) {
 	all := []Replica{newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5), newReplica(4, 2, 5, 5, 5)}
 	p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
 	if len(p.GroupRecoveries) != 0 || p.HealthyGroupCount != 4 {
-		t.Errorf("%d groups need something, %d don't: %+v", len(p.GroupRecoveries), p.HealthyGroupCount, p.GroupRecoveries)
+		t.Errorf("plan has %d recoveries and %d healthy groups, want 0 and 4: %+v", len(p.GroupRecoveries), p.HealthyGroupCount, p.GroupRecoveries)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestPlanRequiresBothJointMajorities(t *testing.T) {
 	all[2].VoterSets = [][]raftcore.ReplicaID{{1, 2, 3}, {1, 4, 5}}
 	p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
 	if len(p.GroupRecoveries) != 2 || !groupRecoveryOf(t, p, 1).MajoritySurvived || groupRecoveryOf(t, p, 3).MajoritySurvived {
-		t.Errorf("got %+v; want group 3, and the metadata group, which loses nothing", p.GroupRecoveries)
+		t.Errorf("plan recovers %+v, want only the metadata group (majority survived) and group 3 (majority lost)", p.GroupRecoveries)
 	}
 }
 
@@ -99,10 +99,10 @@ func TestLostPartitionRestartsAtConsumerOffset(t *testing.T) {
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "a", PartitionRaftGroup: 4, Offset: 90}, {CoordinatorRaftGroup: 2, ConsumerGroup: "b", PartitionRaftGroup: 4, Offset: 70}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	if d := groupRecoveryOf(t, p, 4); !d.RecreateEmpty || d.SoleVoterNode != 1 || d.SoleVoterReplica != 4 || d.EndOffsetAfterRecovery != 90 || d.EndOffsetBeforeLoss != 90 {
-		t.Errorf("got %+v", d)
+		t.Errorf("recovery of a lost partition = %+v, want it recreated empty as replica 4 on node 1, with end offset 90 before and after", d)
 	}
 	if len(p.ConsumerOffsetResets) != 1 || p.ConsumerOffsetResets[0].ConsumerGroup != "b" || p.ConsumerOffsetResets[0].NewOffset != 90 {
-		t.Errorf("positions: %+v; want b's at 90, since nothing is there before", p.ConsumerOffsetResets)
+		t.Errorf("ConsumerOffsetResets = %+v, want only group b reset to log start 90", p.ConsumerOffsetResets)
 	}
 }
 
@@ -111,23 +111,23 @@ func TestPlanResetsOffsetBeyondLogEnd(t *testing.T) {
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "ahead", PartitionRaftGroup: 3, Offset: 12}, {CoordinatorRaftGroup: 2, ConsumerGroup: "in time", PartitionRaftGroup: 3, Offset: 8}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	if d := groupRecoveryOf(t, p, 3); d.SurvivingEndOffset != 5 || d.EndOffsetAfterRecovery != 8 || d.EndOffsetBeforeLoss != 12 {
-		t.Errorf("got %+v", d)
+		t.Errorf("recovery of group 3 = %+v, want end offsets 5 (surviving), 8 (after recovery) and 12 (before the loss)", d)
 	}
 	if d := groupRecoveryOf(t, p, 4); d.EndOffsetBeforeLoss != 0 {
-		t.Errorf("nothing proves that group 4 has lost anything: %+v", d)
+		t.Errorf("recovery of group 4 = %+v, want EndOffsetBeforeLoss 0 (no evidence of data loss)", d)
 	}
 	if len(p.ConsumerOffsetResets) != 1 || p.ConsumerOffsetResets[0].ConsumerGroup != "ahead" || p.ConsumerOffsetResets[0].NewOffset != 8 {
-		t.Errorf("positions: %+v", p.ConsumerOffsetResets)
+		t.Errorf("ConsumerOffsetResets = %+v, want only group \"ahead\" reset to 8", p.ConsumerOffsetResets)
 	}
 }
 
 func TestRecoveryPlanRaisesRaftTerm(t *testing.T) {
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(3, 77, 5, 5, 5)))
 	if p.NewTerm != 77+RecoveryTermIncrement {
-		t.Errorf("got %d", p.NewTerm)
+		t.Errorf("plan's NewTerm = %d, want %d", p.NewTerm, 77+RecoveryTermIncrement)
 	}
 	if _, err := BuildPlan([]*Report{newReport(1, newReplica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTermOverflow) {
-		t.Errorf("a term that no epoch of Kafka's can show: %v", err)
+		t.Errorf("BuildPlan(term near the maximum Kafka leader epoch) = %v, want ErrTermOverflow", err)
 	}
 }
 
@@ -135,10 +135,10 @@ func TestPlanIsDeterministic(t *testing.T) {
 	one, two := newReport(1, newReplica(1, 4, 9, 0, 0)), newReport(2, newReplica(1, 4, 8, 0, 0))
 	p, q := mustBuildPlan(t, []raftcore.NodeID{3}, one, two), mustBuildPlan(t, []raftcore.NodeID{3}, two, one)
 	if !reflect.DeepEqual(p, q) || p.RecoveryNumber.RecoveryCount() != 1 {
-		t.Errorf("got\n%+v and\n%+v", p, q)
+		t.Errorf("BuildPlan() for two report orders =\n%+v and\n%+v\nwant equal plans with recovery count 1", p, q)
 	}
 	if alone := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one); alone.RecoveryNumber == p.RecoveryNumber {
-		t.Error("a plan decided from fewer reports has the same number")
+		t.Error("BuildPlan() with fewer reports returned the same RecoveryNumber, want a different one")
 	}
 }
 
@@ -161,7 +161,7 @@ func TestPlanRejectsInconsistentReports(t *testing.T) {
 		"without the metadata group": {[]*Report{newReport(1)}, nil, ErrNoMetadata},
 	} {
 		if _, err := BuildPlan(c.reports, c.lost); !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: BuildPlan() = %v, want %v", name, err, c.want)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func TestPlanSkipsAndListsCorruptReplica(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
 	one.CorruptReplicas = []Replica{{Group: 4, ReplicaID: 1}}
 	if d := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, one), 4); !d.RecreateEmpty || d.CorruptReplicaNode != 1 {
-		t.Errorf("got %+v", d)
+		t.Errorf("recovery of a group with only a corrupt replica = %+v, want RecreateEmpty and CorruptReplicaNode 1", d)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestPlanAbortsAffectedTransactions(t *testing.T) {
 				t.Errorf("%s: recovers %+v, want only the metadata and group 3", c.name, p.GroupRecoveries)
 			}
 		} else if g := groupRecoveryOf(t, p, 2); !g.MajoritySurvived || g.transactionAbortCommand.GetCoordinatorTruncated() || !reflect.DeepEqual(g.transactionAbortCommand.GetTruncatedGroups(), c.want) {
-			t.Errorf("%s: got %+v with the command %v, want the truncated groups %v", c.name, g, g.transactionAbortCommand, c.want)
+			t.Errorf("%s: coordinator recovery = %+v with abort command %v, want MajoritySurvived and only groups %v truncated", c.name, g, g.transactionAbortCommand, c.want)
 		}
 	}
 }
@@ -206,7 +206,7 @@ func TestPlanOmitsAbortWithoutTransactions(t *testing.T) {
 		coordinator.TransactionalIDCount = ids
 		c := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, newReport(1, newReplica(1, 4, 9, 0, 0), coordinator)), 2).transactionAbortCommand
 		if (c != nil) != want || c.GetCoordinatorTruncated() != want {
-			t.Errorf("with %d transactional IDs: got the command %v", ids, c)
+			t.Errorf("abort command for %d transactional IDs = %v, want nil for 0 IDs, else CoordinatorTruncated", ids, c)
 		}
 	}
 }
@@ -221,6 +221,6 @@ func TestPlanResetsPendingOffsetInsideTxn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := c.GetTransactionalCommit(); got.GetProducer().GetId() != 7 || got.GetProducer().GetEpoch() != 1 || got.GetCommit().GetOffsets()[0].GetOffset() != 8 {
-		t.Errorf("got %v, want offset 8 in the transaction of producer 7", &c)
+		t.Errorf("offset reset command = %v, want offset 8 in the transaction of producer 7, epoch 1", &c)
 	}
 }

@@ -112,16 +112,16 @@ func (d *testDisk) buildReport() *Report {
 func TestReportHasCommitAndLogEndOffsets(t *testing.T) {
 	r := newPopulatedDisk(t).buildReport()
 	if len(r.Replicas) != 3 || r.Replicas[2].CommittedEndOffset != 5 || r.Replicas[2].EndOffset != 8 || r.Replicas[2].Term != 4 || r.Replicas[2].LastTerm != 3 {
-		t.Errorf("replicas %+v", r.Replicas)
+		t.Errorf("BuildReport() replicas = %+v, want 3, the last with CommittedEndOffset 5, EndOffset 8, Term 4 and LastTerm 3", r.Replicas)
 	}
 	if len(r.ConsumerOffsets) != 1 || r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine", nil}) {
-		t.Errorf("positions %+v", r.ConsumerOffsets)
+		t.Errorf("BuildReport() consumer offsets = %+v, want only group \"ahead\" at offset 12 with metadata \"mine\"", r.ConsumerOffsets)
 	}
 	if r.Metadata == nil || len(r.Metadata.Nodes) != 3 || len(r.Metadata.Partitions) != 3 {
-		t.Errorf("metadata %+v", r.Metadata)
+		t.Errorf("BuildReport() metadata = %+v, want 3 nodes and 3 partitions", r.Metadata)
 	}
 	if _, err := BuildReport(store.NewMem(), partition.Limits{}); !errors.Is(err, ErrNoCluster) {
-		t.Errorf("an empty store: %v", err)
+		t.Errorf("BuildReport(empty store) = %v, want ErrNoCluster", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 	d := newPopulatedDisk(t)
 	plan := mustBuildPlan(t, []raftcore.NodeID{2, 3}, d.buildReport())
 	if g := groupRecoveryOf(t, plan, topicGroup+1); !g.RecreateEmpty || g.SoleVoterNode != 1 {
-		t.Fatalf("partition 1 has no copy here, and is %+v", g)
+		t.Fatalf("recovery of partition 1, which has no surviving replica = %+v, want it recreated empty on node 1", g)
 	}
 	v, err := d.kv.View()
 	if err != nil {
@@ -147,24 +147,24 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 
 	r := d.buildReport()
 	if r.RecoveryNumber != plan.RecoveryNumber || r.NodeStartCount != 7 || len(r.Replicas) != 4 {
-		t.Errorf("unexpected disk report %+v", r)
+		t.Errorf("BuildReport() after recovery = %+v, want recovery number %v, start count 7 and 4 replicas", r, plan.RecoveryNumber)
 	}
 	for _, one := range r.Replicas {
 		if len(one.VoterSets) != 1 || len(one.VoterSets[0]) != 1 || one.Term != plan.NewTerm {
-			t.Errorf("group %d is in term %d, and %v vote", one.Group, one.Term, one.VoterSets)
+			t.Errorf("group %d after recovery has term %d and voters %v, want term %d and one voter", one.Group, one.Term, one.VoterSets, plan.NewTerm)
 		}
 	}
 	if topic := r.Replicas[2]; topic.CommittedEndOffset != 8 || topic.EndOffset != 8 {
-		t.Errorf("all that is in the log is committed now: %+v", topic)
+		t.Errorf("partition replica after recovery = %+v, want CommittedEndOffset and EndOffset 8", topic)
 	}
 	if len(r.ConsumerOffsets) != 0 {
-		t.Errorf("consumers are still ahead: %+v", r.ConsumerOffsets)
+		t.Errorf("consumer offsets beyond the log end after recovery = %+v, want none", r.ConsumerOffsets)
 	}
 	if m := r.Metadata; len(m.Nodes) != 1 || len(m.Partitions) != 3 || len(m.Partitions[1].AssignedReplicas) != 1 {
-		t.Errorf("unexpected metadata %+v", m)
+		t.Errorf("metadata after recovery = %+v, want 1 node and 3 partitions, the second with 1 replica", m)
 	}
 	if again, err := BuildPlan([]*Report{r}, nil); err != nil || len(again.GroupRecoveries) != 0 || again.HealthyGroupCount != 4 {
-		t.Errorf("after a recovery another one would do something: %+v, %v", again, err)
+		t.Errorf("BuildPlan() after recovery = %+v, %v, want no recoveries and 4 healthy groups", again, err)
 	}
 }
 
@@ -198,7 +198,7 @@ func TestReportOmitsReplicaBeingReplaced(t *testing.T) {
 	r := newPopulatedDisk(t, &metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: replace}}).buildReport()
 	i := slices.IndexFunc(r.Metadata.Partitions, func(p Partition) bool { return p.Group == topicGroup })
 	if got, want := r.Metadata.Partitions[i].AssignedReplicas, []raftcore.ReplicaID{2, 3, 4}; !slices.Equal(got, want) {
-		t.Errorf("got placed replicas %v, want %v", got, want)
+		t.Errorf("AssignedReplicas while replica 1 is being replaced = %v, want %v", got, want)
 	}
 }
 
@@ -208,6 +208,6 @@ func TestReportContinuesPastCorruptReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(r.Replicas) != 2 || len(r.CorruptReplicas) != 1 || r.CorruptReplicas[0].Group != topicGroup {
-		t.Errorf("replicas %+v, damaged %+v", r.Replicas, r.CorruptReplicas)
+		t.Errorf("BuildReport() has intact replicas %+v and corrupt replicas %+v, want 2 intact and only group %d corrupt", r.Replicas, r.CorruptReplicas, topicGroup)
 	}
 }

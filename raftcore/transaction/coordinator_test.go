@@ -37,7 +37,7 @@ func TestEndTxnRaisesEpochInProtocolV2(t *testing.T) {
 		f.wantReplyError(f.writeV2(groupA, p), nil)
 		next := f.wantReplyError(f.endTransaction(p, commitV2), nil)
 		if again := f.wantReplyError(f.endTransaction(p, commitV2), nil); next != want || again != want {
-			t.Fatalf("got the producer %v and then %v, want %v", next, again, want)
+			t.Fatalf("EndTxn returned producer %v and its retry %v, want %v from both", next, again, want)
 		}
 		f.wantReplyError(f.writeV2(groupA, p), ErrFenced)
 		p = next
@@ -61,7 +61,7 @@ func TestInitFencesPreviousProducer(t *testing.T) {
 	f.wantReplyError(f.addParticipants(Producer{ID: 5}, groupA), ErrUnknownProducer)
 	next := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
 	if again := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil); old.Epoch != 0 || next != (Producer{old.ID, 2}) || again != next {
-		t.Errorf("got the producers %v, %v and %v, want the epochs 0, 2 and 2", old, next, again)
+		t.Errorf("InitProducerId returned %v first, %v on an epoch bump and %v on its retry, want one ID with epochs 0, 2 and 2", old, next, again)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestTimeoutAbortsAndRaisesEpoch(t *testing.T) {
 	f.wantReplyError(f.endTransaction(p, commitV1), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV2), ErrInvalidState)
 	if next := f.wantReplyError(f.endTransaction(p, abortV2), nil); next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next || f.counters.TimedOut.Load() != 1 {
-		t.Errorf("producer %v continues as %v after %d timeouts", p, next, f.counters.TimedOut.Load())
+		t.Errorf("abort by timed-out producer %v = %v with %d timeouts counted, want the next epoch, also from InitProducerId, and 1 timeout", p, next, f.counters.TimedOut.Load())
 	}
 }
 
@@ -159,13 +159,13 @@ func TestTxnResultIsKeptForDeletedTopic(t *testing.T) {
 	f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	f.newProducer()
 	if f.advanceClock(100); f.coordinator.NeedsTicks() {
-		t.Error("suspended participants keep the coordinator busy")
+		t.Error("NeedsTicks() = true when all participants are soft-deleted, want false")
 	}
 	f.groupStatuses[groupA], f.groupStatuses[groupB] = GroupRunning, GroupDeleted
 	f.advanceClock(100)
 	f.advanceClock(100)
 	if f.wantTxnResults(groupA, "C"); !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) {
-		t.Errorf("the transaction has not finished: %v", f.coordinator.state.All())
+		t.Errorf("coordinator state after undeleting one participant and purging the other = %v, want all transactions finished", f.coordinator.state.All())
 	}
 }
 
@@ -197,7 +197,7 @@ func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 		p = f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	}
 	if f.wantTxnResults(groupA+participants-1, "CC"); f.commandBytes > 30*participants {
-		t.Errorf("the commands for %d participants have %d bytes", participants, f.commandBytes)
+		t.Errorf("Raft commands for %d participants total %d bytes, want at most %d", participants, f.commandBytes, 30*participants)
 	}
 }
 
@@ -230,7 +230,7 @@ func TestCoordinatorEnforcesLimits(t *testing.T) {
 		return &AddRequest{ID: "other", Producer: other, Participants: []raftcore.GroupID{groupA}, Reply: r.setError}
 	}), ErrTooManyOpenTxns)
 	if n := f.counters.RejectedByLimit.Load(); n != 3 {
-		t.Errorf("%d rejections are counted, want 3", n)
+		t.Errorf("RejectedByLimit counter = %d, want 3", n)
 	}
 }
 
@@ -252,7 +252,7 @@ func TestExpireIDsKeepsIDsInUse(t *testing.T) {
 			ids = append(ids, s.GetId())
 		}
 		if got := strings.Join(ids, " "); got != step.want {
-			t.Fatalf("after another %d ms: got the IDs %q, want %q", step.millis, got, step.want)
+			t.Fatalf("ExpireIDs() after another %d ms left transactional IDs %q, want %q", step.millis, got, step.want)
 		}
 	}
 }
@@ -274,7 +274,7 @@ func TestOperatorAbortsTransaction(t *testing.T) {
 		return &DescribeRequest{IDs: []string{"unknown", testTransactionalID}, Reply: func(s []*coordinatorv1.TransactionalState, err error) { states, r.err = s, err }}
 	}), nil)
 	if len(states) != 1 || !allTransactionsFinished(states[0]) || states[0].GetLastResult() != ForcedAbort {
-		t.Errorf("got the states %v, want one finished forced abort", states)
+		t.Errorf("Describe after an operator abort = %v, want one finished forced abort", states)
 	}
 }
 
@@ -294,7 +294,7 @@ func TestDelayedEndTxnIsRejectedOnce(t *testing.T) {
 	f.wantReplyError(f.addParticipants(p, groupA), nil)
 	f.wantReplyError(f.endTransaction(p, on(1)), ErrPossiblyDelayedRequest)
 	if _, open := f.coordinator.Stats(); open != 1 {
-		t.Fatal("the delayed request has ended the next transaction")
+		t.Fatalf("%d transactions are open after a delayed EndTxn, want 1", open)
 	}
 	f.wantReplyError(f.endTransaction(p, on(2)), nil)
 }
@@ -319,6 +319,6 @@ func TestRecoveryAbortsAffectedTransactions(t *testing.T) {
 	f.wantReplyError(f.endTransaction(p, commitV2), ErrFenced)
 	f.wantReplyError(f.initTransactionalID(testTransactionalID, p), ErrFenced)
 	if next := f.newProducer(); next.ID == p.ID {
-		t.Errorf("the new producer %v has the old producer ID", next)
+		t.Errorf("InitProducerId after the coordinator lost data = %v, want a producer ID other than %d", next, p.ID)
 	}
 }

@@ -18,6 +18,6 @@ func TestCountersAreExported(t *testing.T) {
 		"transactions_orphaned_total ": 5, "transactional_ids_expired_total ": 6, "transaction_requests_over_limit_total ": 7,
 	}
 	if !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("Counters.Each() reported %v, want %v", got, want)
 	}
 }

@@ -136,7 +136,7 @@ func (f *fixture) sendCoordinatorRequest(build func(*capturedReply) Request) *ca
 func (f *fixture) wantReplyError(r *capturedReply, err error) Producer {
 	f.t.Helper()
 	if !errors.Is(r.err, err) {
-		f.t.Fatalf("got error %v, want %v", r.err, err)
+		f.t.Fatalf("transaction request returned error %v, want %v", r.err, err)
 	}
 	return r.Producer
 }
@@ -144,7 +144,7 @@ func (f *fixture) wantReplyError(r *capturedReply, err error) Producer {
 func (f *fixture) wantTxnResults(g raftcore.GroupID, want string) {
 	f.t.Helper()
 	if f.txnResultsByGroup[g] != want {
-		f.t.Fatalf("participant %d has the results %q, want %q", g, f.txnResultsByGroup[g], want)
+		f.t.Fatalf("transaction results on participant %d = %q, want %q (C: committed, A: aborted)", g, f.txnResultsByGroup[g], want)
 	}
 }
 

@@ -31,11 +31,11 @@ func equalMessages[M proto.Message](a, b []M) bool {
 // checkStoredState checks that the store holds the state that is in memory.
 func (f *fixture) checkStoredState() {
 	if stored := must(loadStoredState(f, LoadCoordinatorState, coordinatorPrefix)); !equalMessages(stored.All(), f.coordinator.state.All()) || stored.openTxnCount != f.coordinator.state.openTxnCount {
-		f.t.Fatalf("the coordinator has %v, but has stored %v", f.coordinator.state.All(), stored.All())
+		f.t.Fatalf("stored coordinator state = %v (%d open), want %v (%d open) as in memory", stored.All(), stored.openTxnCount, f.coordinator.state.All(), f.coordinator.state.openTxnCount)
 	}
 	for g, p := range f.participants { // the order does not matter
 		if stored := must(loadStoredState(f, LoadParticipantState, participantPrefix(g))); !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.endedTxns.Len() != p.state.endedTxns.Len() {
-			f.t.Fatalf("participant %d has %v, but has stored %v", g, p.state.AllOpen(), stored.AllOpen())
+			f.t.Fatalf("stored state of participant %d = %v (%d ended), want %v (%d ended) as in memory", g, stored.AllOpen(), stored.endedTxns.Len(), p.state.AllOpen(), p.state.endedTxns.Len())
 		}
 	}
 }
@@ -116,7 +116,7 @@ func FuzzStoredValue(f *testing.F) {
 		})
 		for _, err := range []error{coordinatorErr, participantErr} {
 			if err != nil && !errors.Is(err, ErrCorrupt) {
-				t.Fatalf("got %v, want ErrCorrupt", err)
+				t.Fatalf("loading an arbitrary stored value = %v, want nil or ErrCorrupt", err)
 			}
 		}
 		if coordinatorErr == nil {

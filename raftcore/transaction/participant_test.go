@@ -44,7 +44,7 @@ func TestParticipantOrdersCommandsByNumber(t *testing.T) {
 		{sequence: 5, result: Committed, orphaned: true},
 	} {
 		if o, e := f.applyAndRestart(participantCommand(1, step.sequence, step.result)); o.Verdict != step.want || e.Committed != step.committed || e.Orphaned != step.orphaned {
-			t.Fatalf("step %d: got %v and %+v, want %+v", i, o.Verdict, e, step)
+			t.Fatalf("step %d: Apply(participant command) = %v, %+v, want %+v", i, o.Verdict, e, step)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestParticipantExpiresOnlyEndedTxns(t *testing.T) {
 	f.nowMillis += endedTxnRetentionMillis + 1
 	f.applyAndRestart(participantCommand(3, 1, Aborted))
 	if s := f.participant(groupA).state; s.endedTxns.find(1) != nil || s.Open(2) == nil || s.endedTxns.find(3) == nil {
-		t.Errorf("got the open transactions %v and the ended ones %v", s.AllOpen(), s.endedTxns.all)
+		t.Errorf("after expiry: open transactions %v, ended %v, want producer 1 expired, 2 open and 3 ended", s.AllOpen(), s.endedTxns.all)
 	}
 }
 
@@ -66,14 +66,14 @@ func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 	f.isUnreachable[coordinatorGroup] = true
 	for i := range 3 {
 		if !f.participant(groupA).MustWaitForCoordinator(w) {
-			t.Fatalf("write %d does not wait", i)
+			t.Fatalf("write %d: MustWaitForCoordinator() = false while the coordinator is unreachable, want true", i)
 		}
 		f.participant(groupA).Admit(w, func(err error) { order = append(order, must(i, err)) })
 		f.runPendingEvents()
 	}
 	f.isUnreachable[coordinatorGroup] = false
 	if f.advanceClock(resendMillisMin); !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) || f.participant(groupA).NeedsTicks() {
-		t.Errorf("admitted the writes %v, want all three and no more waiting", order)
+		t.Errorf("writes admitted once the coordinator is reachable = %v, want [0 1 2] and an idle participant", order)
 	}
 }
 
@@ -144,6 +144,6 @@ func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
 	check()
 	f.advanceClock(resendMillisMin)
 	if f.wantTxnResults(groupA, "AC"); f.counters.Orphaned.Load() != 1 {
-		t.Errorf("%d orphans are counted, want 1", f.counters.Orphaned.Load())
+		t.Errorf("Orphaned counter = %d, want 1", f.counters.Orphaned.Load())
 	}
 }

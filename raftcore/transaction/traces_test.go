@@ -42,10 +42,10 @@ func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
 		first, _ := f.TraceCoordinatorCommand(add, nil)
 		second, _ := f.TraceParticipantCommand(begin, nil)
 		if first != nil || second != nil || f.StartWriteSpan("id", trace.Context{}) != nil || f.contextFor(m).Traceparent() != "" {
-			t.Error("an unsampled transaction is traced")
+			t.Error("an unsampled transaction has a span or traceparent, want neither")
 		}
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("tracing an unsampled transaction allocates %v times, want 0", n)
 	}
 }
 
@@ -54,11 +54,11 @@ func TestSpanEndsIfTxnFailsToOpen(t *testing.T) {
 	f := newTracesFixture(true)
 	_, then := f.TraceCoordinatorCommand(newAddParticipantCommand("id"), func(CommandResult, error) {})
 	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 1 {
-		t.Fatal("the transaction is not traced while its first command is in flight")
+		t.Fatalf("%d transactions are traced while the first command is in flight, want 1", len(f.coordinatedTxns))
 	}
 	then(CommandResult{}, ErrFenced)
 	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 0 || len(f.endedSpans) != 2 || f.endedSpans[1].Failure != errNotOpened.Error() {
-		t.Errorf("%d transactions are still traced, and the ended spans are %+v", len(f.coordinatedTxns), f.endedSpans)
+		t.Errorf("after the first command failed: %d traced transactions, ended spans %+v, want 0, and 2 spans, the second failed with %q", len(f.coordinatedTxns), f.endedSpans, errNotOpened)
 	}
 }
 
@@ -69,6 +69,6 @@ func TestTraceCountLimitAndShutdown(t *testing.T) {
 		f.TraceCoordinatorCommand(newAddParticipantCommand(string(rune('a'+i))), nil)
 	}
 	if f.Shutdown(errors.New("deposed")); len(f.endedSpans) != tracedTransactionsMax {
-		t.Errorf("%d spans have ended, want %d", len(f.endedSpans), tracedTransactionsMax)
+		t.Errorf("Shutdown() ended %d spans, want %d", len(f.endedSpans), tracedTransactionsMax)
 	}
 }
