@@ -53,7 +53,7 @@ func TestPreVoteResponseSkipsWriteQueue(t *testing.T) {
 	r.diskStalled = true
 	r.queueForReplica(newInboundMessages(2, voteRequest(preVoteMsgType, 2, 7)))
 	if out := r.runUntilIdle(); countMessagesOfType(out, preVoteRespMsgType) != 1 || len(r.heldWrites) != 0 {
-		t.Fatalf("%v, and %d writes", out, len(r.heldWrites))
+		t.Fatalf("pre-vote with a stalled disk caused messages %v and %d writes, want 1 response and 0 writes", out, len(r.heldWrites))
 	}
 }
 
@@ -67,15 +67,15 @@ func TestResponseWaitsForEarlierSyncedWrite(t *testing.T) {
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	r.queueForReplica(newInboundMessages(3, voteRequest(voteMsgType, 3, 7)))
 	if out := slices.Concat(first, r.runUntilIdle()); countMessagesOfType(out, voteRespMsgType) != 0 || len(r.heldWrites) != 1 {
-		t.Fatalf("before the vote is durable: %v, and %d writes", out, len(r.heldWrites))
+		t.Fatalf("before the vote was fsynced: sent %v with %d writes pending, want no vote response and 1 write", out, len(r.heldWrites))
 	}
 	if out := r.endDiskStall(); countMessagesOfType(out, voteRespMsgType) != 3 {
-		t.Fatalf("when it is durable: %v", out)
+		t.Fatalf("after the vote was fsynced: sent %v, want 3 vote responses", out)
 	}
 	r.diskStalled = true
 	r.queueForReplica(newInboundMessages(2, voteRequest(voteMsgType, 2, 7)))
 	if out := r.runUntilIdle(); countMessagesOfType(out, voteRespMsgType) != 1 {
-		t.Fatalf("once more: %v", out)
+		t.Fatalf("repeated request for an fsynced vote: sent %v, want 1 vote response", out)
 	}
 }
 
@@ -96,18 +96,18 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 		r.ticks.addTick()
 		r.queueForReplica(ticksPending{})
 		if out := r.runUntilIdle(); countMessagesOfType(out, preVoteMsgType) != 0 {
-			t.Fatalf("%v", out)
+			t.Fatalf("follower with a write backlog sent %v, want no pre-votes", out)
 		}
 	}
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 1}))
 	if out := r.runUntilIdle(); countMessagesOfType(out, voteMsgType) != 0 {
-		t.Fatalf("asked to take over: %v", out)
+		t.Fatalf("follower with a write backlog sent %v after TimeoutNow, want no vote requests", out)
 	}
 	b.recordWritesFinished(1)
 	r.ticks.addTick()
 	r.queueForReplica(ticksPending{})
 	if out := r.runUntilIdle(); countMessagesOfType(out, preVoteMsgType) != 2 {
-		t.Fatalf("when the log has caught up: %v", out)
+		t.Fatalf("follower sent %v after its write backlog cleared, want 2 pre-votes", out)
 	}
 }
 
@@ -115,23 +115,23 @@ func TestLogWriteWaitTracksOldestWrite(t *testing.T) {
 	b := new(Backlog)
 	tickOverloadMonitor(b, 5)
 	if b.Log() != 0 {
-		t.Fatalf("%d without a write", b.Log())
+		t.Fatalf("Backlog.Log() without writes = %d, want 0", b.Log())
 	}
 	b.recordWriteQueued()
 	tickOverloadMonitor(b, 3)
 	second := b.recordWriteQueued()
 	tickOverloadMonitor(b, 2)
 	if b.Log() != 5 {
-		t.Errorf("%d, the first write is 5 ticks old", b.Log())
+		t.Errorf("Backlog.Log() = %d, want 5 ticks (age of the first write)", b.Log())
 	}
 	b.recordWritesFinished(1)
 	b.recordWriteStarted(second)
 	if b.Log() != 2 {
-		t.Errorf("%d, the second write is 2 ticks old", b.Log())
+		t.Errorf("Backlog.Log() = %d, want 2 ticks (age of the second write)", b.Log())
 	}
 	b.recordWritesFinished(1)
 	if b.Log() != 0 {
-		t.Errorf("%d, and none is left", b.Log())
+		t.Errorf("Backlog.Log() after all writes finished = %d, want 0", b.Log())
 	}
 }
 
@@ -161,7 +161,7 @@ func TestLogWriterBatchesAllQueuedWrites(t *testing.T) {
 	}
 	r.runUntilIdle()
 	if len(kv.keysPerCommit) != 1 || len(kv.keysPerCommit[0]) != many {
-		t.Fatalf("%d commits", len(kv.keysPerCommit))
+		t.Fatalf("LogWriter made %d commits, want 1 with all %d writes", len(kv.keysPerCommit), many)
 	}
 }
 
@@ -187,6 +187,6 @@ func TestLogWriterCommitsVotesFirst(t *testing.T) {
 	r.runUntilIdle()
 	order := slices.Compact(slices.Concat(kv.keysPerCommit...))
 	if want := []string{"vote of two", "a", "b", "vote of one", "c", "later vote of two"}; !slices.Equal(order, want) {
-		t.Errorf("%q", order)
+		t.Errorf("commit order = %q, want %q", order, want)
 	}
 }

@@ -27,7 +27,7 @@ func TestFailoverElectsLeaderWithoutTicks(t *testing.T) {
 				leader = 2
 			}
 			if st := g.nodes[leader].status(); st.Role != raftcore.Leader || st.Commit != st.Last {
-				t.Errorf("node %d: %+v", leader, st)
+				t.Errorf("node %d after the leader exited = %+v, want a leader with its whole log committed", leader, st)
 			}
 		})
 	}
@@ -40,7 +40,7 @@ func TestCampaignOrderDiffersByRaftGroup(t *testing.T) {
 		for _, self := range []uint64{1, 3, 5, 8} {
 			turn, ok := positionInCampaignOrder(g, []uint64{1, 2, 3, 5, 8}, self, 2)
 			if !ok || turn < 0 || turn > 3 || turns[turn] {
-				t.Fatalf("group %d: voter %d has turn %d, %v", g, self, turn, ok)
+				t.Fatalf("positionInCampaignOrder(group %d, voter %d) = %d, %v, want a unique position from 0 to 3", g, self, turn, ok)
 			}
 			if turns[turn] = true; turn == 0 {
 				first[self]++
@@ -48,11 +48,11 @@ func TestCampaignOrderDiffersByRaftGroup(t *testing.T) {
 		}
 	}
 	if !maps.Equal(first, map[uint64]int{1: 30, 3: 30, 5: 30, 8: 30}) {
-		t.Errorf("first were %v", first)
+		t.Errorf("number of groups in which each voter campaigns first = %v, want 30 each", first)
 	}
 	for _, self := range []uint64{2, 4} {
 		if _, ok := positionInCampaignOrder(1, []uint64{1, 2}, self, 2); ok {
-			t.Errorf("%d has a turn", self)
+			t.Errorf("positionInCampaignOrder(replica %d) returned a position, want none for the old leader or a non-voter", self)
 		}
 	}
 }
@@ -73,11 +73,11 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 		g.tick(1)
 	}
 	if st := g.nodes[3].status(); st.Role != raftcore.Follower || st.Leader != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("status while granting pre-votes = %+v, want a follower without a leader", st)
 	}
 	g.tick(2 * campaignStaggerTicks) // long enough for node 2 or node 3 to win an election
 	if st := g.nodes[3].status(); st.Leader != 2 && st.Leader != 3 {
-		t.Errorf("%+v", st)
+		t.Errorf("status after the pre-votes stopped = %+v, want leader 2 or 3", st)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestElectionSucceedsIfFirstCandidateLags(t *testing.T) {
 			g.runUntilIdle()
 		}
 		if st := g.nodes[3].status(); st.Leader != 3 && (st.Leader != 1 || c.away == 1) {
-			t.Errorf("without node %d: %+v", c.away, st)
+			t.Errorf("status after a restart with node %d down (0: none) = %+v, want a running node 1 or 3 as leader", c.away, st)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestLateTicksStretchElectionTimeout(t *testing.T) {
 		}
 		return
 	}
-	t.Error("the follower did not campaign")
+	t.Errorf("the follower did not campaign within %d loop iterations", 2*ElectionTicksDefault)
 }
 
 func TestOverloadSlowsElectionTimeout(t *testing.T) {
@@ -145,5 +145,5 @@ func TestOverloadSlowsElectionTimeout(t *testing.T) {
 		}
 		return
 	}
-	t.Error("the follower did not campaign")
+	t.Errorf("the overloaded follower did not campaign within %d ticks", 2*overloadTickSlowdown*ElectionTicksDefault)
 }

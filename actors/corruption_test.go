@@ -25,7 +25,7 @@ func newCorruptLeader(t *testing.T, configure func(*ReplicaConfig)) *fixture {
 		r.runUntilIdle()
 	}
 	if n, err := kv.CorruptMatchingValues(testGroupID, rot.IsEntryKey); n < 3 || err != nil {
-		t.Fatalf("%d entries are lost: %v", n, err)
+		t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 3 entries", n, err)
 	}
 	return r
 }
@@ -42,7 +42,7 @@ func TestCorruptLeaderKeepsLeading(t *testing.T) {
 	r.queueForReplica(laggingFollowerAck(r))
 	r.runUntilIdle()
 	if n := r.counters.SnapshotsAnnounced.Load(); len(r.panics) != 0 || n != 0 {
-		t.Fatalf("panics %v, %d snapshots", r.panics, n)
+		t.Fatalf("corrupt leader had panics %v and started %d snapshots, want neither", r.panics, n)
 	}
 	wantAppendSucceeds(t, r)
 }
@@ -54,7 +54,7 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 	r.queueForReplica(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &CorruptionDetected{&store.CorruptionError{Group: testGroupID, File: rot.CorruptFileName}})
 	r.runUntilIdle()
 	if st := r.status(); len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Standing().Corrupt {
-		t.Fatalf("panics %v, status %+v", r.panics, st)
+		t.Fatalf("after CorruptionDetected, panics = %v, status = %+v, want a running replica that reports the corrupt file", r.panics, st)
 	}
 	wantAppendSucceeds(t, r)
 }
@@ -65,7 +65,7 @@ func TestRepairStatusIsPublished(t *testing.T) {
 	for _, want := range []RepairStatus{{testGroupID, Repairing, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()}, {testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()}, {Group: testGroupID}} {
 		r.queueForReplica(&want)
 		if r.runUntilIdle(); r.status().Repair != want.State || r.status().Damage != want.File {
-			t.Errorf("after %+v the status is %+v", want, r.status())
+			t.Errorf("status after RepairStatus %+v = %+v, want the same repair state and file", want, r.status())
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
 	r.runUntilIdle()
 	r.queueForReplica(&RepairStatus{testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration() + 1})
 	if r.runUntilIdle(); r.status().Repair != NoRepair || r.status().Damage != "" {
-		t.Errorf("the status is %+v", r.status())
+		t.Errorf("status after a RepairStatus of another generation = %+v, want no repair and no corruption", r.status())
 	}
 }
 
@@ -88,7 +88,7 @@ func wantAppendSucceeds(t *testing.T, r *fixture) {
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
 	if !results[0].completed || results[0].Err != nil {
-		t.Errorf("an append ended with %+v", results[0])
+		t.Errorf("append result = %+v, want success", results[0])
 	}
 }
 

@@ -21,7 +21,7 @@ func TestDiskStallIncludesStateMachineWrites(t *testing.T) {
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
 	if ends[0].Err != nil || r.status().Stalled {
-		t.Fatalf("the append ends with %v; %+v", ends[0].Err, r.status())
+		t.Fatalf("append = %v with status %+v, want no error and no stall yet", ends[0].Err, r.status())
 	}
 	for range ElectionTicksDefault {
 		r.ticks.addTick()
@@ -29,7 +29,7 @@ func TestDiskStallIncludesStateMachineWrites(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if !r.status().Stalled {
-		t.Fatalf("%+v after an election timeout in which the disk took nothing", r.status())
+		t.Fatalf("status after a state machine write blocked for an election timeout = %+v, want Stalled", r.status())
 	}
 }
 
@@ -55,16 +55,16 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	// timeouts.
 	const both = 2 * 5 * ElectionTicksDefault
 	if n := beats(5*ElectionTicksDefault, true); n != both || r.status().Stalled || r.counters.StallHandovers.Load() != 0 {
-		t.Fatalf("%d heartbeats in %d ticks, %d handovers, stalled: %v", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
+		t.Fatalf("while other writes complete: %d heartbeats in %d ticks, %d leader transfers, stalled %v, want 2 per tick, 0, false", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 	progress := uint64(0)
 	log.Progress = func() uint64 { progress++; return progress }
 	if n := beats(5*ElectionTicksDefault, false); n != both {
-		t.Fatalf("%d heartbeats while commits wait for a disk that gets on with something else, want %d", n, both)
+		t.Fatalf("leader sent %d heartbeats while the disk made progress on other work, want %d", n, both)
 	}
 	log.Progress = nil
 	if beats(ElectionTicksDefault+1, false); !r.status().Stalled || r.counters.StallHandovers.Load() != 1 {
-		t.Fatalf("nothing was written for an election timeout: %d handovers, stalled: %v", r.counters.StallHandovers.Load(), r.status().Stalled)
+		t.Fatalf("after an election timeout without disk progress: %d leader transfers, stalled %v, want 1, true", r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestFollowerSkipsRedundantCommitAck(t *testing.T) {
 		step.sent.Type = raftv1.MessageType_MESSAGE_TYPE_APPEND
 		r.queueForReplica(newInboundMessages(2, step.sent))
 		if out := r.runUntilIdle(); len(out) != step.answers {
-			t.Errorf("%s: answered %v", step.what, out)
+			t.Errorf("%s: follower sent %v, want %d responses", step.what, out, step.answers)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		c.append(r)
 		r.runUntilIdle()
 		if len(kv.coldFlags) != 1 || kv.coldFlags[0] != c.cold || gate.Version() != c.version {
-			t.Errorf("%s: cold: %v, and the store has version %d", name, kv.coldFlags, gate.Version())
+			t.Errorf("%s: entry written with cold flags %v at cluster version %d, want [%v] at %d", name, kv.coldFlags, gate.Version(), c.cold, c.version)
 		}
 	}
 }

@@ -200,7 +200,7 @@ func (r *fixture) status() *Status {
 	r.t.Helper()
 	s := r.publishedStatus.Load()
 	if s == nil {
-		r.t.Fatal("the replica has not opened")
+		r.t.Fatal("the replica has not published a status")
 	}
 	return s
 }
@@ -219,7 +219,7 @@ func (r *fixture) electAsLeader() {
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	if s := r.status(); s.Role != raftcore.Leader || s.Commit != s.Last {
-		r.t.Fatalf("not elected: %+v", s)
+		r.t.Fatalf("status after the election = %+v, want a leader with its whole log committed", s)
 	}
 }
 
@@ -237,13 +237,13 @@ func requireOneMessage(t testing.TB, out []sentMessage, typ raftv1.MessageType, 
 	for _, s := range out {
 		if s.env.Type == typ && s.to == to {
 			if found != nil {
-				t.Fatalf("more than one %v to node %d", typ, to)
+				t.Fatalf("replica sent several %v to node %d, want 1", typ, to)
 			}
 			found = s.env
 		}
 	}
 	if found == nil {
-		t.Fatalf("no %v to node %d among %v", typ, to, out)
+		t.Fatalf("replica sent %v, want one %v to node %d", out, typ, to)
 	}
 	return found
 }
@@ -257,7 +257,7 @@ type proposalResult struct {
 
 func (r *proposalResult) OnProposalResult(res ProposeResult) {
 	if r.completed {
-		r.t.Error("a proposal ended twice")
+		r.t.Error("OnProposalResult was called twice, want once")
 	}
 	r.completed, r.ProposeResult = true, res
 }

@@ -27,7 +27,7 @@ func (g *testRaftGroup) wantInSync(want ...bool) {
 	g.t.Helper()
 	for i, w := range want {
 		if st := g.nodes[raftcore.NodeID(i+1)].status(); st.InSync != w {
-			g.t.Fatalf("node %d: InSync is %v: %+v", i+1, st.InSync, st)
+			g.t.Fatalf("node %d: InSync = %v, want %v; status %+v", i+1, st.InSync, w, st)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func TestFollowerWithoutAppendsIsOutOfSync(t *testing.T) {
 	g.tick(lagDetectionTicksMax)
 	g.wantInSync(false, true, false)
 	if st := g.nodes[1].status(); !st.IsInSyncVoter(st.Progress[1]) || st.IsInSyncVoter(st.Progress[2]) {
-		t.Errorf("the leader's view: %+v", st)
+		t.Errorf("leader status = %+v, want node 2 in sync and node 3 out of sync", st)
 	}
 	g.nodes[3].dropsIncoming = nil
 	g.tick(3)
@@ -68,7 +68,7 @@ func TestFollowerWithoutLeaderIsOutOfSync(t *testing.T) {
 	g.wantInSync(false, true, false)
 	g.tick(lagDetectionTicksMax)
 	if st := g.nodes[3].status(); st.Leader != 0 || st.LastLeader != 1 {
-		t.Errorf("the leader is %d and the last leader %d, want 0 and 1", st.Leader, st.LastLeader)
+		t.Errorf("isolated follower has Leader %d and LastLeader %d, want 0 and 1", st.Leader, st.LastLeader)
 	}
 }
 
@@ -158,12 +158,12 @@ func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 	follower.publishedStatus.Watch(&Watch{Watcher: watcher})
 	g.tick(3 * retentionCheckTicksDefault)
 	if g.wantInSync(false, true, true); g.sentMessageCount != before || watcher.visibleChanges != 0 || !g.allQuiesced() {
-		t.Fatalf("%d messages and %d notifications while idle", g.sentMessageCount-before, watcher.visibleChanges)
+		t.Fatalf("idle group sent %d messages and %d notifications, want none and all replicas quiesced", g.sentMessageCount-before, watcher.visibleChanges)
 	}
 	follower.queueForReplica(&FollowerLagNotice{Term: follower.status().Term, Commit: follower.status().Commit + 1})
 	g.runUntilIdle()
 	if g.wantInSync(false, true, false); watcher.visibleChanges != 1 || !g.allQuiesced() {
-		t.Errorf("%d notifications of a waiting fetch, want 1; quiesced: %v", watcher.visibleChanges, g.allQuiesced())
+		t.Errorf("after FollowerLagNotice: %d watcher notifications, quiesced %v, want 1, true", watcher.visibleChanges, g.allQuiesced())
 	}
 }
 

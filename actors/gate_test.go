@@ -54,7 +54,7 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 	r, gate := newClusterVersion2Fixture(t, func(v raftcore.Version) error {
 		closed = append(closed, v)
 		if last := r.publishedStatus.Load().Last; len(r.stateMachine.payloads) != 1 || storedVersion(t, r.kv) != raftcore.Version2 {
-			t.Errorf("closed when %v is applied and the log ends at %d", r.stateMachine.payloads, last)
+			t.Errorf("older builds were blocked with %v applied and last index %d, want 1 payload and the store still at version 2", r.stateMachine.payloads, last)
 		}
 		return nil
 	})
@@ -62,15 +62,15 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{[]byte("early")}}))
 	r.runUntilIdle()
 	if closed != nil || gate.Version() != raftcore.Version2 || r.status().Version != 0 {
-		t.Fatalf("an entry that all can read has raised the version to %d", gate.Version())
+		t.Fatalf("after an unversioned entry: blockOlderBuilds calls %v, gate version %d, replica version %d, want none, 2, 0", closed, gate.Version(), r.status().Version)
 	}
 	r.queueForReplica(appendFromLeader(raftcore.Position{Index: 2, Term: 5}, &raftcore.Entry{Version: raftcore.Version3, Payloads: [][]byte{[]byte("late")}}))
 	r.runUntilIdle()
 	if !slices.Equal(closed, []raftcore.Version{raftcore.Version3}) || gate.Version() != raftcore.Version3 || storedVersion(t, r.kv) != raftcore.Version3 {
-		t.Errorf("closed to %v, version %d, format %d", closed, gate.Version(), storedVersion(t, r.kv))
+		t.Errorf("after a version 3 entry: blockOlderBuilds calls %v, gate version %d, store version %d, want [3], 3, 3", closed, gate.Version(), storedVersion(t, r.kv))
 	}
 	if r.status().Version != raftcore.Version3 || len(r.stateMachine.payloads) != 2 {
-		t.Errorf("applied %v by version %d", r.stateMachine.payloads, r.status().Version)
+		t.Errorf("replica applied %v at version %d, want 2 payloads at version 3", r.stateMachine.payloads, r.status().Version)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestFailedVersionUpgradeStoresNothing(t *testing.T) {
 	r.runUntilIdle()
 	r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Version: raftcore.Version3, Payloads: [][]byte{[]byte("late")}}))
 	if out := r.runUntilIdle(); len(out) > 0 || len(r.writerErrors) != 1 || gate.Version() != raftcore.Version2 {
-		t.Errorf("sent %v, failed with %v, version %d", out, r.writerErrors, gate.Version())
+		t.Errorf("after a failed upgrade: sent %v, writer errors %v, version %d, want no messages, 1 error, version 2", out, r.writerErrors, gate.Version())
 	}
 }
 
@@ -99,14 +99,14 @@ func TestProposalUsesStoreClusterVersion(t *testing.T) {
 		return &e
 	}
 	if e := propose(); e.Version != 0 {
-		t.Errorf("of version %d, before the store is", e.Version)
+		t.Errorf("entry version before the store upgrade = %d, want 0", e.Version)
 	}
 	raise := &WriteRequest{Batch: new(store.Batch)}
 	raise.Batch.Require(raftcore.Version3)
 	r.system.Root.Send(r.logWriterPID, raise)
 	r.runUntilIdle()
 	if e := propose(); e.Version != raftcore.Version3 {
-		t.Errorf("of version %d", e.Version)
+		t.Errorf("entry version after the store upgrade = %d, want 3", e.Version)
 	}
 }
 
@@ -117,6 +117,6 @@ func TestApplyUnknownVersionStopsReplica(t *testing.T) {
 	r.runUntilIdle()
 	var newer *raftcore.NewerVersionError
 	if len(r.panics) != 1 || !errors.As(r.panics[0].(error), &newer) || storedVersion(t, r.kv) != raftcore.Version2 {
-		t.Errorf("ended with %v, the store is of version %d", r.panics, storedVersion(t, r.kv))
+		t.Errorf("after an entry of an unknown version: panics %v, store version %d, want 1 NewerVersionError and version 2", r.panics, storedVersion(t, r.kv))
 	}
 }

@@ -33,12 +33,12 @@ func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
 	r.queueForReplica(got.offsetCommitRequest())
 	out := r.runUntilIdle()
 	if len(got.errs) > 0 {
-		t.Fatalf("got response %v before the entry was replicated", got.errs)
+		t.Fatalf("offset commit returned %v before its entry was replicated, want no response", got.errs)
 	}
 	r.queueForReplica(newAppendAck(requireOneMessage(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
 	if len(got.errs) != 1 || got.errs[0] != nil {
-		t.Errorf("got %v", got.errs)
+		t.Errorf("offset commit responses after replication = %v, want 1 success", got.errs)
 	}
 }
 
@@ -49,7 +49,7 @@ func TestCoordinatorNonLeaderRejectsRequests(t *testing.T) {
 	r.runUntilIdle()
 	var not *NotLeaderError
 	if len(got.errs) != 1 || !errors.As(got.errs[0], &not) {
-		t.Errorf("follower returned %v, want NotLeaderError", got.errs)
+		t.Errorf("offset commit on a non-leader = %v, want NotLeaderError", got.errs)
 	}
 }
 
@@ -61,11 +61,11 @@ func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
 	r.runUntilIdle()
 	var not *NotLeaderError
 	if !errors.As(res.Err, &not) {
-		t.Errorf("got %+v", res)
+		t.Errorf("Propose(stale term) = %+v, want NotLeaderError", res)
 	}
 	last := r.status().Last
 	if last != raftcore.Index(2) {
-		t.Errorf("the log ends at %d", last)
+		t.Errorf("last index after a rejected proposal = %d, want 2", last)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
 	r.runUntilIdle()
 	if len(got.errs) != 2 || !errors.Is(got.errs[0], ErrOutcomeUnknown) || got.errs[1] == nil {
-		t.Errorf("got %v", got.errs)
+		t.Errorf("offset commit and join after a step-down = %v, want ErrOutcomeUnknown and an error", got.errs)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	r.nowMillis += 1000
 	r.queueForReplica(beat)
 	if r.runUntilIdle(); len(got.errs) != 1 {
-		t.Fatalf("a leader that is there has answered %v", got.errs)
+		t.Fatalf("consumer heartbeat responses before the pause = %v, want 1", got.errs)
 	}
 	r.nowMillis += 5000
 	r.ticks.addTick()
@@ -100,20 +100,20 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	surveyed := false
 	r.queueForReplica(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { surveyed = true }}})
 	if r.runUntilIdle(); !surveyed {
-		t.Error("Survey waits for a leadership check, which would wake a quiesced group")
+		t.Error("GroupOffsetsRequest got no response after the pause, want one without a leadership check")
 	}
 	r.queueForReplica(beat)
 	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(got.errs) != 1 {
-		t.Fatalf("got responses %v before leadership was confirmed", got.errs)
+		t.Fatalf("consumer heartbeat responses before leadership was confirmed = %v, want only the 1 from before the pause", got.errs)
 	}
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
 	if r.runUntilIdle(); len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
-		t.Fatalf("got %v", got.errs)
+		t.Fatalf("consumer heartbeat responses after leadership was confirmed = %v, want 2, the last ErrUnknownMember", got.errs)
 	}
 	r.queueForReplica(beat)
 	if r.runUntilIdle(); len(got.errs) != 3 {
-		t.Errorf("it asks once more: %v", got.errs)
+		t.Errorf("consumer heartbeat responses = %v, want 3 without a second leadership check", got.errs)
 	}
 }
 
@@ -125,6 +125,6 @@ func TestConsumerRebalanceBlocksLeaderBalancing(t *testing.T) {
 	r.runUntilIdle()
 	balance, stop := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: r.status().Term}), r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	if r.runUntilIdle(); !errors.Is(balance.err, coordinator.ErrRebalancing) || stop.completed {
-		t.Errorf("a transfer for balance: %+v, another one: %+v", balance, stop)
+		t.Errorf("during a consumer rebalance, balancing transfer = %+v, explicit transfer = %+v, want ErrRebalancing and pending", balance, stop)
 	}
 }

@@ -118,7 +118,7 @@ func newGroupWithQuiescence(t *testing.T, logLimits Keep, enableQuiescence bool)
 	g.tickUntil("node 1 leads", func() bool { return g.nodes[1].status().Role == raftcore.Leader && g.nodes[2].status().Leader == 1 })
 	t.Cleanup(func() {
 		for _, p := range g.panics {
-			t.Errorf("panic: %v", p)
+			t.Errorf("an actor panicked: %v", p)
 		}
 	})
 	return g
@@ -141,7 +141,7 @@ func (m *testNode) start() {
 	m.publishedStatus, m.ticks = &Board{}, &TickCount{}
 	opts := []actor.PropsOption{actor.WithDispatcher(m.group.dispatcher), actor.WithGuardian(NewStopAndReportSupervisor(func(_ *actor.PID, reason any) { m.group.panics = append(m.group.panics, reason) }))}
 	m.logWriterPID = m.group.system.Root.Spawn(LogWriterProps(LogWriterConfig{
-		Log: m.kv, Sender: m, OnFailure: func(err error) { m.group.t.Error(err) }, Counters: &m.counters,
+		Log: m.kv, Sender: m, OnFailure: func(err error) { m.group.t.Errorf("LogWriter of node %d failed: %v", m.id, err) }, Counters: &m.counters,
 	}, opts...))
 	m.replicaPID = m.group.system.Root.Spawn(ReplicaProps(ReplicaConfig{
 		Group: testGroupID, Node: m.id, Start: m.startCount, Incarnation: m.startCount, Log: m.kv, Writer: m.logWriterPID, Sender: m, Snapshots: m, Clock: m,
@@ -228,7 +228,7 @@ func (g *testRaftGroup) tickUntil(what string, done func() bool) {
 		}
 		g.tick(1)
 	}
-	g.t.Fatalf("it was never so that %s", what)
+	g.t.Fatalf("timed out after 1000 ticks waiting until %s", what)
 }
 
 // propose commits each payload in its own entry. Node 1 must be the leader.
@@ -239,7 +239,7 @@ func (g *testRaftGroup) propose(payloads ...string) {
 		g.nodes[1].queueForReplica(&Propose{Payload: []byte(p), Reply: res})
 		g.runUntilIdle()
 		if !res.completed || res.Err != nil {
-			g.t.Fatalf("proposal %s: %+v", p, res)
+			g.t.Fatalf("Propose(%s) = %+v, want success", p, res)
 		}
 	}
 }
@@ -312,7 +312,7 @@ func (c *snapshotStream) sendChunk(offset uint64, data []byte, last bool) RaftRP
 	}
 	c.group.runUntilIdle()
 	if !a.completed {
-		c.group.t.Fatal("a chunk was not answered")
+		c.group.t.Fatalf("InstallSnapshot(chunk at offset %d) did not complete", offset)
 	}
 	return a.RaftRPCResponse
 }

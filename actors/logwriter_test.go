@@ -25,7 +25,7 @@ func TestLogWriterSharesFsyncAcrossGroups(t *testing.T) {
 	}
 	r.runUntilIdle()
 	if c, s, a := r.counters.Commits.Load()-commits, r.counters.Syncs.Load()-syncs, r.counters.SyncedAppends.Load()-appends; c != 1 || s != 1 || a != 3 {
-		t.Fatalf("%d commits, %d syncs, %d synced appends; want 1, 1, 3", c, s, a)
+		t.Fatalf("4 queued writes caused %d commits, %d fsyncs and %d synced appends, want 1, 1 and 3", c, s, a)
 	}
 }
 
@@ -53,10 +53,10 @@ func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 			r.queueForReplica(ms...)
 			r.runUntilIdle()
 			if len(r.writerErrors) != 1 || len(r.panics) != 0 {
-				t.Fatalf("reported %d times, %d panics reached the supervisor", len(r.writerErrors), len(r.panics))
+				t.Fatalf("a failed commit caused %d OnFailure calls and %d panics, want 1 and 0", len(r.writerErrors), len(r.panics))
 			}
 			if results[0].completed || more[0].completed {
-				t.Fatalf("acknowledged after the failure: %+v, %+v", results[0], more[0])
+				t.Fatalf("proposals after a failed commit = %+v, %+v, want both pending", results[0], more[0])
 			}
 		})
 	}

@@ -26,6 +26,6 @@ func TestMailboxFailsMessagePostedDuringStop(t *testing.T) {
 	box.scheduleIfIdle()
 	disp.runUntilIdle()
 	if !late.completed || !errors.Is(late.Err, ErrStopped) {
-		t.Fatalf("%+v", late)
+		t.Fatalf("proposal posted while the actor stopped = %+v, want ErrStopped", late)
 	}
 }

@@ -38,7 +38,7 @@ func (r *fixture) proposeFirstBatch(producer int64, ticksAgo int64) raftcore.Ver
 	r.queueForReplica(&Propose{Payload: b, FirstSentAgoMillis: ticksAgo * 60_000 / testProducerIdleTicks, Reply: res})
 	r.ackUntilIdle(r.runUntilIdle())
 	if !res.completed || res.Err != nil {
-		r.t.Fatalf("%+v", res)
+		r.t.Fatalf("proposal of producer %d's first batch = %+v, want it completed without an error", producer, res)
 	}
 	return res.Outcome.Verdict
 }
@@ -46,7 +46,7 @@ func (r *fixture) proposeFirstBatch(producer int64, ticksAgo int64) raftcore.Ver
 func (r *fixture) wantFirstBatchResult(producer, ticksAgo int64, want raftcore.Verdict) {
 	r.t.Helper()
 	if got := r.proposeFirstBatch(producer, ticksAgo); got != want {
-		r.t.Fatalf("the first batch of producer %d, sent %d ticks ago: %v, want %v", producer, ticksAgo, got, want)
+		r.t.Fatalf("result of producer %d's first batch, first sent %d ticks ago = %v, want %v", producer, ticksAgo, got, want)
 	}
 }
 

@@ -14,7 +14,7 @@ func newQuiescedGroup(t *testing.T) *testRaftGroup {
 	t.Helper()
 	g := newGroupWithQuiescence(t, Keep{}, true)
 	g.propose("one")
-	g.tickUntil("all are quiet", g.allQuiesced)
+	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	return g
 }
 
@@ -32,23 +32,23 @@ func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
 	before, term := g.sentMessageCount, g.nodes[1].status().Term
 	g.tick(50 * ElectionTicksDefault)
 	if n := g.sentMessageCount - before; n != 0 || !g.allQuiesced() {
-		t.Fatalf("%d messages while it was quiet; quiet still: %v", n, g.allQuiesced())
+		t.Fatalf("idle group sent %d messages, quiesced = %v, want 0, true", n, g.allQuiesced())
 	}
 	if st := g.nodes[1].status(); st.Role != raftcore.Leader || st.Term != term {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status after 50 quiesced election timeouts = %+v, want leader in term %d", st, term)
 	}
 	g.propose("two") // commits without a tick
 	for id, m := range g.nodes {
 		if m.status().Quiet {
-			t.Errorf("node %d is quiet after an append", id)
+			t.Errorf("node %d is quiesced after an append, want it awake", id)
 		}
 	}
 	if c := &g.nodes[1].counters; c.QuietStarts.Load() != 1 || c.QuietEnds.Load() != 1 {
-		t.Errorf("counted: %d starts, %d ends", c.QuietStarts.Load(), c.QuietEnds.Load())
+		t.Errorf("leader quiesced %d times and woke %d times, want 1 and 1", c.QuietStarts.Load(), c.QuietEnds.Load())
 	}
-	g.tickUntil("all are quiet again", g.allQuiesced)
+	g.tickUntil("all replicas are quiesced again", g.allQuiesced)
 	if st := g.nodes[2].status(); st.Term != term || len(g.nodes[2].stateMachine.payloads) != 2 {
-		t.Errorf("%+v, %q", st, g.nodes[2].stateMachine.payloads)
+		t.Errorf("follower status = %+v with payloads %q, want term %d and 2 payloads", st, g.nodes[2].stateMachine.payloads, term)
 	}
 }
 
@@ -59,19 +59,19 @@ func TestAppendToQuiescedGroupNeedsNoHeartbeat(t *testing.T) {
 		g.propose("more")
 		g.tick(1)
 		if !g.allQuiesced() {
-			t.Fatal("awake after a tick without anything to do")
+			t.Fatal("group is awake one idle tick after an append, want it quiesced")
 		}
 		// Each follower accounts for four messages: the append, its acknowledgment, the commit
 		// index update and the request to quiesce.
 		if n := g.sentMessageCount - before; n != 8 {
-			t.Errorf("%d messages", n)
+			t.Errorf("an append to a quiesced group took %d messages, want 8", n)
 		}
 	}
 }
 
 func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
 	g := newGroupWithQuiescence(t, Keep{}, true)
-	g.tickUntil("all are quiet", g.allQuiesced)
+	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	g.delayCommitUpdatesTo[3] = true
 	g.propose("one")
 	term := g.nodes[1].status().Term
@@ -81,7 +81,7 @@ func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
 	}
 	g.tick(ElectionTicksDefault - 2)
 	if st := g.nodes[3].status(); !g.allQuiesced() || st.Term != term || st.Commit != g.nodes[1].status().Commit {
-		t.Errorf("%+v", st)
+		t.Errorf("follower status after a lost commit update = %+v, want the leader's commit index, term %d and all replicas quiesced", st, term)
 	}
 }
 
@@ -94,14 +94,14 @@ func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 	g.runUntilIdle()
 	before := g.sentMessageCount
 	if m.status().Quiet || m.status().Last != st.Commit || m.status().Commit == st.Commit {
-		t.Fatalf("%+v", m.status())
+		t.Fatalf("follower status before the commit update = %+v, want awake with last entry %d uncommitted", m.status(), st.Commit)
 	}
 	for _, tell := range g.delayedCommitUpdates {
 		tell()
 	}
 	g.runUntilIdle()
 	if !m.status().Quiet || g.sentMessageCount != before {
-		t.Errorf("quiet: %v, and %d messages", m.status().Quiet, g.sentMessageCount-before)
+		t.Errorf("after the late commit update: quiesced = %v, %d messages sent, want true, 0", m.status().Quiet, g.sentMessageCount-before)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
 	g := newGroupWithQuiescence(t, Keep{}, false)
 	g.propose("one")
 	m := g.nodes[2]
-	g.tickUntil("node 2 has applied it", func() bool {
+	g.tickUntil("node 2 has applied the entry", func() bool {
 		return m.status().Applied == m.status().Last && m.status().Commit == g.nodes[1].status().Last
 	})
 	st := m.status()
@@ -123,14 +123,14 @@ func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
 		m.queueForReplica(&q)
 		g.runUntilIdle()
 		if m.status().Quiet {
-			t.Errorf("%s: it went quiet", name)
+			t.Errorf("follower quiesced on a mismatched LeaderQuiesced (%s), want it awake", name)
 		}
 	}
 	g.nodes[1].queueForReplica(&LeaderQuiesced{2, st.Term, st.Commit})
 	m.queueForReplica(&LeaderQuiesced{1, st.Term, st.Commit})
 	g.runUntilIdle()
 	if !m.status().Quiet || g.nodes[1].status().Quiet {
-		t.Errorf("node 2 is quiet: %v; node 1, which leads: %v", m.status().Quiet, g.nodes[1].status().Quiet)
+		t.Errorf("after LeaderQuiesced, follower quiesced = %v, leader quiesced = %v, want true, false", m.status().Quiet, g.nodes[1].status().Quiet)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestQuiesceBlockedByPendingWork(t *testing.T) {
 			hinder(g)
 			g.tick(6 * ElectionTicksDefault)
 			if n := g.nodes[1].counters.QuietStarts.Load() - before; n != 0 {
-				t.Errorf("it went quiet %d times", n)
+				t.Errorf("leader quiesced %d times with work pending, want 0", n)
 			}
 		})
 	}
@@ -192,14 +192,14 @@ func TestQuiescedFollowersReplaceDeadLeader(t *testing.T) {
 	}
 	g.runUntilIdle()
 	if st := g.nodes[2].status(); st.Role != raftcore.Leader || st.Commit != st.Last {
-		t.Errorf("node 2: %+v", st)
+		t.Errorf("node 2 after NodeSuspectedDown(leader) = %+v, want a leader with its whole log committed", st)
 	}
 }
 
 func TestQuiesceCanceledIfLeaderMayBeDown(t *testing.T) {
 	g := newGroupWithQuiescence(t, Keep{}, false)
 	g.propose("one")
-	g.tickUntil("all have it", func() bool { return !g.nodes[1].status().UnderReplicated() })
+	g.tickUntil("all replicas have the entry", func() bool { return !g.nodes[1].status().UnderReplicated() })
 	st := g.nodes[1].status()
 	g.isolatedNodes[1] = true
 	for _, id := range []raftcore.NodeID{2, 3} {
@@ -208,7 +208,7 @@ func TestQuiesceCanceledIfLeaderMayBeDown(t *testing.T) {
 	}
 	g.tick(5 * ElectionTicksDefault)
 	if st := g.nodes[2].status(); st.Leader == 1 || st.Leader == 0 {
-		t.Errorf("they have no other leader: %+v", st)
+		t.Errorf("node 2 after NodeSuspectedDown(leader 1) = %+v, want a new leader", st)
 	}
 }
 
@@ -219,18 +219,18 @@ func TestQuiescedLeaderWakesIfMemberIsDown(t *testing.T) {
 	g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: 9})
 	g.runUntilIdle()
 	if !g.nodes[1].status().Quiet {
-		t.Error("a message from an unknown peer woke the group")
+		t.Error("NodeSuspectedDown(non-member) woke the leader, want it quiesced")
 	}
 	g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: 3})
 	g.tick(3 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || !st.UnderReplicated() || st.Role != raftcore.Leader {
-		t.Errorf("%+v", st)
+		t.Errorf("status after NodeSuspectedDown(member) = %+v, want an awake, under-replicated leader", st)
 	}
 	g.isolatedNodes[3] = false
-	g.tickUntil("all are quiet again", g.allQuiesced)
+	g.tickUntil("all replicas are quiesced again", g.allQuiesced)
 	// The leader quiesced as soon as node 3 responded. Its status must show node 3 as caught up.
 	if st := g.nodes[1].status(); st.UnderReplicated() {
-		t.Errorf("a member that is back is shown as away for as long as the group is quiet: %+v", st)
+		t.Errorf("quiesced leader after node 3 returned = %+v, want it not under-replicated", st)
 	}
 }
 
@@ -241,14 +241,14 @@ func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	for _, id := range []raftcore.NodeID{1, 2} {
 		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 3})
 	}
-	g.tickUntil("both others are quiet", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
+	g.tickUntil("nodes 1 and 2 are quiesced", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
 	if st := g.nodes[1].status(); !st.UnderReplicated() || st.Role != raftcore.Leader {
-		t.Fatalf("%+v", st)
+		t.Fatalf("quiesced status with node 3 down = %+v, want an under-replicated leader", st)
 	}
 	before := g.sentMessageCount
 	g.tick(5 * ElectionTicksDefault)
 	if n := g.sentMessageCount - before; n != 0 {
-		t.Fatalf("%d messages while it was quiet", n)
+		t.Fatalf("quiesced group sent %d messages, want 0", n)
 	}
 	delete(g.downNodes, 3)
 	delete(g.isolatedNodes, 3)
@@ -257,11 +257,11 @@ func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	}
 	g.runUntilIdle()
 	if g.nodes[1].status().Quiet {
-		t.Fatal("the leader sleeps on")
+		t.Fatal("leader is quiesced after NodeReachable(lagging member), want it awake")
 	}
-	g.tickUntil("all are quiet", g.allQuiesced)
+	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	if st := g.nodes[3].status(); st.Commit != g.nodes[1].status().Commit || g.nodes[1].status().UnderReplicated() {
-		t.Errorf("node 3: %+v", st)
+		t.Errorf("node 3 after it returned = %+v, want the leader's commit index and a fully replicated group", st)
 	}
 }
 
@@ -290,11 +290,11 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 	}
 	stored(false)
 	if !g.allQuiesced() {
-		t.Error("an answer to news of a commit wakes the leader")
+		t.Error("a late heartbeat or append response woke the group, want it quiesced")
 	}
 	stored(true)
 	if leader.status().Quiet {
-		t.Error("a member that lacks something does not wake the leader")
+		t.Error("leader is quiesced after a rejected append, want it awake")
 	}
 }
 
@@ -306,7 +306,7 @@ func TestQuiesceRequiresQuorum(t *testing.T) {
 	}
 	g.tick(6 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || st.Role == raftcore.Leader {
-		t.Errorf("%+v", st)
+		t.Errorf("status without a quorum = %+v, want an awake non-leader", st)
 	}
 }
 
@@ -315,11 +315,11 @@ func TestQuiesceRecoversFromLostMessage(t *testing.T) {
 	g.dropControlMessagesTo[3] = true
 	g.propose("one")
 	term := g.nodes[1].status().Term
-	g.tickUntil("the others are quiet", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
+	g.tickUntil("nodes 1 and 2 are quiesced", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
 	g.dropControlMessagesTo[3] = false
-	g.tickUntil("all are quiet", g.allQuiesced)
+	g.tickUntil("all replicas are quiesced", g.allQuiesced)
 	if st := g.nodes[1].status(); st.Role != raftcore.Leader || st.Term != term {
-		t.Errorf("it cost the leader its place: %+v", st)
+		t.Errorf("status after a lost quiesce message = %+v, want leader in term %d", st, term)
 	}
 }
 
@@ -327,7 +327,7 @@ func TestQuiescedLeaderWakesForRetention(t *testing.T) {
 	r := newQuiescedPartition(t)
 	r.tickRespectingQuiescence(10 * testRetentionCheckTicks)
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 || r.status().Quiet {
-		t.Errorf("%d truncations, %+v", n, r.status())
+		t.Errorf("quiesced leader made %d retention truncations, status %+v, want 1, log start 2 and awake", n, r.status())
 	}
 }
 
@@ -340,7 +340,7 @@ func TestFrequentWakeupsDoNotDelayRetention(t *testing.T) {
 		r.commitPayload(encodeTestBatch(1))
 	}
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 {
-		t.Errorf("%d truncations, %+v", n, r.status())
+		t.Errorf("frequently woken leader made %d retention truncations, status %+v, want 1 and log start 2", n, r.status())
 	}
 }
 
@@ -357,7 +357,7 @@ func newQuiescedPartition(t *testing.T) *fixture {
 		r.tickAndAckAll(1)
 	}
 	if !r.status().Quiet {
-		t.Fatalf("not quiet: %+v", r.status())
+		t.Fatalf("status after 2 idle ticks = %+v, want quiesced", r.status())
 	}
 	r.tickRespectingQuiescence(10 * testRetentionCheckTicks)
 	r.nowMillis = 5000
@@ -382,12 +382,12 @@ func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
 	g.nodes[1].queueForReplica(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { count() }}})
 	g.runUntilIdle()
 	if asked != 1 || !g.allQuiesced() {
-		t.Errorf("answered %d times; quiet still: %v", asked, g.allQuiesced())
+		t.Errorf("GroupOffsetsRequest got %d responses, quiesced = %v, want 1, true", asked, g.allQuiesced())
 	}
 	g.nodes[1].queueForReplica(&ConsumerGroupRequest{Request: &coordinator.DescribeGroupRequest{Reply: func(coordinator.GroupDescription, error) { count() }}})
 	g.runUntilIdle()
 	if asked != 2 || g.nodes[1].status().Quiet {
-		t.Errorf("a client was answered %d times; quiet still: %v", asked-1, g.nodes[1].status().Quiet)
+		t.Errorf("DescribeGroupRequest got %d responses, quiesced = %v, want 1, false", asked-1, g.nodes[1].status().Quiet)
 	}
 }
 
@@ -396,7 +396,7 @@ func TestQuiescedLeaderIgnoresLostAppendReport(t *testing.T) {
 	wakes := r.counters.QuietEnds.Load()
 	r.queueForReplica(&PeerUnreachable{Node: 2})
 	if out := r.runUntilIdle(); len(out) != 0 || !r.status().Quiet || r.counters.QuietEnds.Load() != wakes {
-		t.Fatalf("the report woke the leader, which sent %v", out)
+		t.Fatalf("PeerUnreachable woke the leader, which sent %v, want it quiesced with no messages", out)
 	}
 	proposals, _ := newProposals(t, "a")
 	r.queueForReplica(proposals...)

@@ -46,6 +46,6 @@ func TestLinearizableReadHasCompactedOffset(t *testing.T) {
 	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	r.queueForReplica(ack, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
 	if r.runUntilIdle(); read.compactedUpTo != 1 {
-		t.Errorf("got %+v, want the clean end 1", read)
+		t.Errorf("ReadEndOffset = %+v, want compacted offset 1", read)
 	}
 }

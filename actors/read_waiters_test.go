@@ -37,10 +37,10 @@ func TestWatchReportsOneWrite(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if want := []bool{false, true}; !slices.Equal(firstWatcher.notifications, want) || !slices.Equal(lastWatcher.notifications, want) || canceledWatcher.notifications != nil {
-		t.Errorf("notifications %v and %v, and %v for the canceled watch", firstWatcher, lastWatcher, canceledWatcher)
+		t.Errorf("watchers got %v and %v, the canceled watcher %v, want %v for both and none", firstWatcher, lastWatcher, canceledWatcher, want)
 	}
 	if got, want := b.StoredBounds(), (StoredBounds{LastStable: 2, HighWatermark: 2, Current: true}); got != want || b.watches.count() != 0 {
-		t.Errorf("bounds %+v with %d watches, want %+v with none", got, b.watches.count(), want)
+		t.Errorf("StoredBounds() = %+v with %d watches, want %+v with none", got, b.watches.count(), want)
 	}
 }
 
@@ -58,7 +58,7 @@ func TestWatchReportsLossOfLeadership(t *testing.T) {
 		change(r)
 		r.runUntilIdle()
 		if !slices.Equal(watcher.notifications, []bool{true}) || r.publishedStatus.Stopped() != (name == "stop") {
-			t.Errorf("%s: notifications %v, stopped %v", name, watcher.notifications, r.publishedStatus.Stopped())
+			t.Errorf("%s: notifications = %v, Stopped() = %v, want [true], %v", name, watcher.notifications, r.publishedStatus.Stopped(), name == "stop")
 		}
 	}
 }
@@ -66,14 +66,14 @@ func TestWatchReportsLossOfLeadership(t *testing.T) {
 func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 	var b Board
 	if _, ok := b.StoreVersion(); ok {
-		t.Error("a replica that has not started has a version")
+		t.Error("StoreVersion() returned a version before the replica started, want none")
 	}
 	seen := map[StoreVersion]bool{}
 	requireNewVersion := func(b *Board, after string) {
 		t.Helper()
 		v, ok := b.StoreVersion()
 		if !ok || seen[v] {
-			t.Errorf("after %s: version %v, known %v; want a new version", after, v, ok)
+			t.Errorf("StoreVersion() after %s = %v, %v, want a new version", after, v, ok)
 		}
 		seen[v] = true
 	}
@@ -81,7 +81,7 @@ func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 	requireNewVersion(&b, "the start")
 	b.watches.beginWrite()
 	if _, ok := b.StoreVersion(); ok {
-		t.Error("the version is known during a write")
+		t.Error("StoreVersion() returned a version during a write, want none")
 	}
 	b.watches.endWrite(StoredBounds{})
 	requireNewVersion(&b, "a write that leaves the bounds unchanged")
@@ -89,7 +89,7 @@ func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 	requireNewVersion(&b, "a snapshot")
 	b.watches.markStopped()
 	if _, ok := b.StoreVersion(); ok {
-		t.Error("a stopped replica has a version")
+		t.Error("StoreVersion() returned a version after the replica stopped, want none")
 	}
 	var restarted Board
 	restarted.watches.resetBounds(StoredBounds{}, 2)

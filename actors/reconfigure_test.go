@@ -53,7 +53,7 @@ type leaderTransferResult struct {
 
 func (e *leaderTransferResult) OnTransferResult(to raftcore.NodeID, err error) {
 	if e.completed {
-		e.t.Error("a transfer ended twice")
+		e.t.Error("OnTransferResult was called twice, want once")
 	}
 	e.completed, e.newLeader, e.err = true, to, err
 }
@@ -86,28 +86,28 @@ func TestTransferWaitsForPendingAppends(t *testing.T) {
 	r.queueForReplica(ms...)
 	for _, s := range r.runUntilIdle() {
 		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW {
-			t.Fatal("leadership goes while an append has no end")
+			t.Fatal("leader sent TimeoutNow with an append pending, want it to wait")
 		}
 	}
 	if r.status().Transfer != 2 {
-		t.Fatalf("the board shows %+v", r.status())
+		t.Fatalf("status during the leader transfer = %+v, want Transfer 2", r.status())
 	}
 	r.queueForReplica(newAppendAck(app))
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 	if !early[0].completed || early[0].Err != nil {
-		t.Fatalf("the append before it: %+v", early[0])
+		t.Fatalf("append proposed before the transfer = %+v, want success", early[0])
 	}
 	if late[0].completed || end.completed {
-		t.Fatal("request ended before a new leader took over")
+		t.Fatal("the transfer or a held append completed before a new leader took over")
 	}
 	r.makeNode2Leader()
 	if !end.completed || end.err != nil || end.newLeader != 2 || r.status().Transfer != 0 {
-		t.Fatalf("the transfer: %+v", end)
+		t.Fatalf("leader transfer = %+v, want new leader 2 and no transfer left in the status", end)
 	}
 	for _, res := range late {
 		var not *NotLeaderError
 		if !res.completed || !errors.As(res.Err, &not) || not.Leader != 2 {
-			t.Fatalf("an append that waited: %+v", res)
+			t.Fatalf("append held during the transfer = %+v, want NotLeaderError with leader 2", res)
 		}
 	}
 }
@@ -120,14 +120,14 @@ func TestTransferTimeoutKeepsLeader(t *testing.T) {
 	r.queueForReplica(ms...)
 	r.tickAndCollectMessages(ElectionTicksDefault - 1)
 	if end.completed || held[0].completed {
-		t.Fatal("it ended early")
+		t.Fatal("the transfer or a held append completed before the transfer timeout")
 	}
 	r.tickAndCollectMessages(2)
 	if !end.completed || !errors.Is(end.err, ErrTransferTimeout) {
-		t.Fatalf("%+v", end)
+		t.Fatalf("leader transfer after an election timeout = %+v, want ErrTransferTimeout", end)
 	}
 	if r.tickAndCollectMessages(2); !held[0].completed || held[0].Err != nil {
-		t.Fatalf("the append that waited: %+v", held[0])
+		t.Fatalf("held append after the transfer timed out = %+v, want success", held[0])
 	}
 }
 
@@ -141,7 +141,7 @@ func TestTransferTimeoutResumesAllAppends(t *testing.T) {
 	r.tickAndCollectMessages(ElectionTicksDefault + 3)
 	for i, res := range held {
 		if !res.completed || res.Err != nil {
-			t.Fatalf("append %d: %+v", i, res)
+			t.Fatalf("held append %d after the transfer timed out = %+v, want success", i, res)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	r.runUntilIdle()
 	var not *NotLeaderError
 	if !errors.As(early.err, &not) {
-		t.Fatalf("from a replica that does not lead: %v", early.err)
+		t.Fatalf("leader transfer on a non-leader = %v, want NotLeaderError", early.err)
 	}
 	r = newFixture(t, nil)
 	r.electAsLeader()
@@ -161,19 +161,19 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	silent, unknown, old := r.requestLeaderTransfer(TransferLeadership{ToNode: 3}), r.requestLeaderTransfer(TransferLeadership{ToNode: 9}), r.requestLeaderTransfer(TransferLeadership{ToNode: 2, Term: term - 1})
 	r.runUntilIdle()
 	if !errors.Is(silent.err, ErrNoEligibleNewLeader) || !errors.Is(unknown.err, ErrNoEligibleNewLeader) || !errors.As(old.err, &not) {
-		t.Fatalf("transfer to an unresponsive node: %v; to an unknown node: %v; in an old term: %v", silent.err, unknown.err, old.err)
+		t.Fatalf("transfer to an unresponsive node = %v, to an unknown node = %v, in an old term = %v, want ErrNoEligibleNewLeader twice, then NotLeaderError", silent.err, unknown.err, old.err)
 	}
 	first, same, other, best := r.requestLeaderTransfer(TransferLeadership{ToNode: 2}), r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: term}), r.requestLeaderTransfer(TransferLeadership{ToNode: 3}), r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
 	if !errors.Is(other.err, ErrTransferInProgress) || first.completed || same.completed || best.completed {
-		t.Fatalf("during another transfer: %v, %+v, %+v", other.err, first, same)
+		t.Fatalf("conflicting transfer = %v, compatible transfers = %+v, %+v, %+v, want ErrTransferInProgress and 3 pending", other.err, first, same, best)
 	}
 	r.system.Root.Stop(r.replicaPID)
 	late := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	r.runUntilIdle()
 	for _, end := range []*leaderTransferResult{first, same, best, late} {
 		if !errors.Is(end.err, ErrStopped) {
-			t.Fatalf("of a replica that stops: %v", end.err)
+			t.Fatalf("leader transfer on a stopping replica = %v, want ErrStopped", end.err)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func TestTransferAvoidsStoppingNodeByDefault(t *testing.T) {
 	best := r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
 	if !errors.Is(best.err, ErrNoEligibleNewLeader) {
-		t.Fatalf("to the best: %+v", best)
+		t.Fatalf("leader transfer whose only candidate is stopping = %+v, want ErrNoEligibleNewLeader", best)
 	}
 	r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
@@ -204,11 +204,11 @@ func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 	// The rejected transfers must not block appends.
 	next := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if !errors.Is(named.err, ErrNoEligibleNewLeader) || !errors.Is(best.err, ErrNoEligibleNewLeader) {
-		t.Fatalf("to the one that is named: %+v, to the best: %+v", named, best)
+		t.Fatalf("transfer to unresponsive node 2 = %+v, to any node = %+v, want ErrNoEligibleNewLeader for both", named, best)
 	}
 	r.queueForReplica(newAppendAck(app), newAppendAck(next))
 	if r.runUntilIdle(); !early[0].completed || !late[0].completed || late[0].Err != nil {
-		t.Fatalf("%+v, %+v", early[0], late[0])
+		t.Fatalf("appends before and after a rejected transfer = %+v, %+v, want both completed, the second without an error", early[0], late[0])
 	}
 }
 
@@ -223,7 +223,7 @@ func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
 	r.queueForReplica(ms...)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	if r.runUntilIdle(); !errors.Is(end.err, ErrNoEligibleNewLeader) || !held[0].completed || held[0].Err != nil {
-		t.Fatalf("the transfer: %+v, an append that waited for it: %+v", end, held[0])
+		t.Fatalf("after the target went down, transfer = %+v, held append = %+v, want ErrNoEligibleNewLeader and success", end, held[0])
 	}
 }
 
@@ -236,12 +236,12 @@ func TestTransferAvoidsJustRestartedNode(t *testing.T) {
 	for returned, want := range map[raftcore.NodeID]raftcore.ReplicaID{2: 3, 3: 2} {
 		r.replicaActor.cfg.Returned = func(n raftcore.NodeID) bool { return n == returned }
 		if to := r.replicaActor.leaderTransfer.pickSuccessor(nil); to != want {
-			t.Errorf("node %d is just back: to replica %d, want %d", returned, to, want)
+			t.Errorf("pickSuccessor() with node %d just restarted = replica %d, want %d", returned, to, want)
 		}
 	}
 	r.replicaActor.cfg.Returned = func(raftcore.NodeID) bool { return true }
 	if to := r.replicaActor.leaderTransfer.pickSuccessor([]raftcore.NodeID{2}); to != 3 {
-		t.Errorf("with no other candidate: got successor %d, want 3", to)
+		t.Errorf("pickSuccessor() with only a just restarted candidate = %d, want 3", to)
 	}
 }
 
@@ -258,27 +258,27 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	r.electAsLeader()
 	r.queueForReplica(&SetTargetMembership{raftcore.TargetMembership{ID: 1, Voters: newMemberMap(1, 2, 4)}})
 	if out := r.runUntilIdle(); len(out) != 0 {
-		t.Fatalf("it acts without time having passed: %v", out)
+		t.Fatalf("SetTargetMembership sent %v before any tick, want no messages", out)
 	}
 	r.tickAndCollectMessages(3)
 	st := r.status()
 	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 || st.Waits != raftcore.WaitForLearnerCatchUp || st.WaitsFor != 4 {
-		t.Fatalf("the new one is no learner: %+v", st)
+		t.Fatalf("status after SetTargetMembership = %+v, want target 1 waiting for learner 4 to catch up, not joint", st)
 	}
 	if r.tickAndCollectMessages(20); r.counters.Changes.Load() != 1 {
-		t.Fatalf("%d changes while the learner is silent", r.counters.Changes.Load())
+		t.Fatalf("%d membership changes while the learner is unresponsive, want 1", r.counters.Changes.Load())
 	}
 	if i := slices.IndexFunc(r.status().Progress, func(p raftcore.Progress) bool { return p.Replica == 4 }); i < 0 || r.status().Progress[i].Node != 4 {
-		t.Fatalf("the board shows %+v", r.status().Progress)
+		t.Fatalf("published progress = %+v, want it to include replica 4 on node 4", r.status().Progress)
 	}
 	r.queueForReplica(newInboundMessages(4, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
 	r.tickAndCollectMessages(1)
 	st = r.status()
 	if !st.Joint || !slices.Equal(st.VoterIDs, []raftcore.ReplicaID{1, 2, 4}) || !slices.Equal(st.OutgoingIDs, []raftcore.ReplicaID{1, 2, 3}) {
-		t.Fatalf("not joint: %+v", st)
+		t.Fatalf("status after the learner caught up = %+v, want joint voters [1 2 4] and outgoing [1 2 3]", st)
 	}
 	if r.tickAndCollectMessages(3); r.status().Joint || r.counters.Changes.Load() != 3 || r.status().Role != raftcore.Leader {
-		t.Fatalf("%d changes: %+v", r.counters.Changes.Load(), r.status())
+		t.Fatalf("%d membership changes with status %+v, want 3 and a leader that has left joint consensus", r.counters.Changes.Load(), r.status())
 	}
 	if r.tickAndCollectMessages(20); r.counters.Changes.Load() != 3 {
 		t.Fatalf("got %d membership changes, want 3: the target is already reached", r.counters.Changes.Load())
@@ -298,7 +298,7 @@ func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
 		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2, Type: conf, Data: data}, {Term: 9, Index: 3, Type: conf}}}))
 	r.runUntilIdle()
 	if st := r.status(); st.Applied != 3 || st.Joint {
-		r.t.Fatalf("not applied: %+v", st)
+		r.t.Fatalf("status after the membership change = %+v, want applied index 3, not joint", st)
 	}
 }
 
@@ -315,11 +315,11 @@ func (r *fixture) wantNoCampaign() {
 	out = append(out, r.tickAndCollectMessages(100)...)
 	for _, s := range out {
 		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE || s.env.Type == raftv1.MessageType_MESSAGE_TYPE_VOTE {
-			r.t.Fatalf("it asks for votes: %v", s.env)
+			r.t.Fatalf("non-voter sent %v, want no vote requests", s.env)
 		}
 	}
 	if st := r.status(); st.Role != raftcore.Follower || st.Term != 9 {
-		r.t.Fatalf("%+v", st)
+		r.t.Fatalf("status of the non-voter = %+v, want a follower in term 9", st)
 	}
 }
 
@@ -327,7 +327,7 @@ func TestLearnerNeverCampaigns(t *testing.T) {
 	r := newFixture(t, nil)
 	r.applyConfChange(&raftpb.ConfChangeSingle{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(1))})
 	if st := r.status(); !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{1}) {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status after the demotion = %+v, want learners [1]", st)
 	}
 	r.wantNoCampaign()
 }
@@ -336,11 +336,11 @@ func TestRemovedReplicaIdlesAndKeepsData(t *testing.T) {
 	r := newFixture(t, nil)
 	r.applyConfChange(&raftpb.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(1))})
 	if st := r.status(); slices.Contains(st.VoterIDs, 1) || st.membershipRole() != "no member" {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status after the removal = %+v, want replica 1 not to be a member", st)
 	}
 	r.wantNoCampaign()
 	if st := r.status(); st.Failure != "" || st.Applied != 3 {
-		t.Fatalf("it is not kept: %+v", st)
+		t.Fatalf("status of the removed replica = %+v, want no failure and applied index 3", st)
 	}
 }
 
@@ -354,10 +354,10 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 	in.From = 5
 	r.queueForReplica(in)
 	if resp := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 5); resp.ToReplica != 8 || resp.Reject {
-		t.Fatalf("%v", resp)
+		t.Fatalf("append response to a non-member leader = %v, want an acknowledgment to replica 8", resp)
 	}
 	if st := r.status(); st.Leader != 5 {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status after an append from a non-member = %+v, want leader 5", st)
 	}
 }
 
@@ -366,16 +366,16 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 func TestCheckQuorumKeepsFollowersActive(t *testing.T) {
 	g := newTestRaftGroup(t, Keep{})
 	g.propose("a")
-	g.tickUntil("all have it", func() bool { return !g.nodes[1].status().UnderReplicated() })
+	g.tickUntil("all replicas have the entry", func() bool { return !g.nodes[1].status().UnderReplicated() })
 	for tick := range 40 {
 		g.tick(1)
 		if st := g.nodes[1].status(); st.UnderReplicated() {
-			t.Fatalf("after %d ticks: %+v", tick+1, st.Progress)
+			t.Fatalf("UnderReplicated() = true after %d ticks with healthy followers, want false; progress %+v", tick+1, st.Progress)
 		}
 	}
 	g.isolatedNodes[3] = true
 	g.tick(2 * ElectionTicksDefault)
 	if !g.nodes[1].status().UnderReplicated() {
-		t.Error("a member that is cut off is not shown as silent")
+		t.Error("UnderReplicated() = false with node 3 isolated, want true")
 	}
 }

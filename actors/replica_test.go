@@ -16,22 +16,22 @@ func TestProposalsAreMergedIntoOneEntry(t *testing.T) {
 	r.queueForReplica(ms...)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(app.Entries) != 1 {
-		t.Fatalf("%d entries, want 1", len(app.Entries))
+		t.Fatalf("3 queued proposals produced %d entries, want 1", len(app.Entries))
 	}
 	e, err := raftcore.DecodeEntry(app.Entries[0].Data)
 	if err != nil || len(e.Payloads) != 3 || string(e.Payloads[2]) != "c" {
-		t.Fatalf("entry %+v, %v", e, err)
+		t.Fatalf(`DecodeEntry() = %+v, %v, want 3 payloads ending with "c"`, e, err)
 	}
 	for _, res := range results {
 		if res.completed {
-			t.Fatal("answered before a majority has it")
+			t.Fatal("a proposal completed before a quorum stored it")
 		}
 	}
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	for i, res := range results {
 		if !res.completed || res.Err != nil || res.Outcome.Offset != raftcore.Offset(i) || res.FsyncedReplicas < 2 {
-			t.Fatalf("result %d: %+v", i, res)
+			t.Fatalf("proposal %d = %+v, want success at offset %[1]d with at least 2 fsynced replicas", i, res)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func TestFollowerAckWaitsForFsync(t *testing.T) {
 	syncs := r.counters.Syncs.Load()
 	resp := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if resp.Index != 2 || resp.Reject || r.counters.Syncs.Load() != syncs+1 {
-		t.Fatalf("answer %v after %d syncs", resp, r.counters.Syncs.Load()-syncs)
+		t.Fatalf("append response = %v after %d fsyncs, want index 2 accepted after 1", resp, r.counters.Syncs.Load()-syncs)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestStepDownReturnsOutcomeUnknown(t *testing.T) {
 	r.runUntilIdle()
 	for _, res := range results {
 		if !res.completed || !errors.Is(res.Err, ErrOutcomeUnknown) {
-			t.Fatalf("%+v", res)
+			t.Fatalf("proposal in flight during a step-down = %+v, want ErrOutcomeUnknown", res)
 		}
 	}
 	ms, results = newProposals(t, "c")
@@ -75,7 +75,7 @@ func TestStepDownReturnsOutcomeUnknown(t *testing.T) {
 	r.runUntilIdle()
 	var not *NotLeaderError
 	if !errors.As(results[0].Err, &not) || not.Leader != 3 {
-		t.Fatalf("%v, want not leader with a hint to node 3", results[0].Err)
+		t.Fatalf("proposal after a step-down = %v, want NotLeaderError with leader 3", results[0].Err)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestProposalWithoutLeaderIsRejected(t *testing.T) {
 	r.runUntilIdle()
 	var not *NotLeaderError
 	if !errors.As(results[0].Err, &not) || not.Leader != 0 {
-		t.Fatalf("%v, want not leader without a hint", results[0].Err)
+		t.Fatalf("proposal without a leader = %v, want NotLeaderError with leader 0", results[0].Err)
 	}
 }
 
@@ -106,13 +106,13 @@ func TestInvalidMessagesChangeNothing(t *testing.T) {
 	}
 	r.queueForReplica(newInboundMessages(99, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, Commit: 1000}))
 	if out := r.runUntilIdle(); len(out) != 0 {
-		t.Fatalf("answered %v", out)
+		t.Fatalf("responses to invalid messages = %v, want none", out)
 	}
 	if after := *r.status(); !after.equal(&before) {
-		t.Fatalf("before %+v\nafter  %+v", before, after)
+		t.Fatalf("invalid messages changed the status:\ngot  %+v\nwant %+v", after, before)
 	}
 	if len(r.panics) != 0 {
-		t.Fatalf("panicked: %v", r.panics)
+		t.Fatalf("invalid messages caused panics %v, want none", r.panics)
 	}
 }
 
@@ -122,13 +122,13 @@ func TestCommitBeyondLogMarksReplicaCorrupt(t *testing.T) {
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
 	r.runUntilIdle()
 	if len(r.panics) != 1 {
-		t.Fatalf("it ended %d times", len(r.panics))
+		t.Fatalf("a commit index beyond the log caused %d panics, want 1", len(r.panics))
 	}
 	// The replica is treated as corrupt: it never runs again and is replaced.
 	err, _ := r.panics[0].(error)
 	var damage *store.CorruptionError
 	if !errors.As(err, &damage) || damage.Group != testGroupID || !errors.Is(err, ErrAckedEntriesLost) {
-		t.Errorf("it ended with %v", r.panics[0])
+		t.Errorf("replica panicked with %v, want a CorruptionError for its group with ErrAckedEntriesLost", r.panics[0])
 	}
 }
 
@@ -139,7 +139,7 @@ func TestTwoVoterLogLossIsNotMarkedCorrupt(t *testing.T) {
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
 	r.runUntilIdle()
 	if s := r.status(); s.Failure == "" || s.Damage != "" || len(r.panics) > 0 {
-		t.Fatalf("%+v, %v", s, r.panics)
+		t.Fatalf("after log loss with 2 voters, status = %+v, panics = %v, want a failure without corruption or panics", s, r.panics)
 	}
 }
 
@@ -152,11 +152,11 @@ func TestPanicStopsReplicaAndFailsRequests(t *testing.T) {
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	if len(r.panics) != 1 {
-		t.Fatalf("panics: %v", r.panics)
+		t.Fatalf("supervisor received %v after a state machine panic, want 1 panic", r.panics)
 	}
 	for _, res := range results {
 		if !res.completed || !errors.Is(res.Err, ErrOutcomeUnknown) {
-			t.Fatalf("%+v", res)
+			t.Fatalf("proposal in flight during a panic = %+v, want ErrOutcomeUnknown", res)
 		}
 	}
 }
@@ -182,13 +182,13 @@ func TestConcurrentReadsShareOneReadIndex(t *testing.T) {
 	r.queueForReplica(&ReadEndOffset{reads[0]}, &ReadEndOffset{reads[1]})
 	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(beat.Context) != 8 || reads[0].completed {
-		t.Fatalf("heartbeat %v, answered early: %v", beat, reads[0].completed)
+		t.Fatalf("ReadIndex heartbeat = %v, read completed = %v, want an 8-byte context and false", beat, reads[0].completed)
 	}
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
 	r.runUntilIdle()
 	for _, b := range reads {
 		if !b.completed || b.err != nil || b.highWatermark != 1 {
-			t.Fatalf("%+v", b)
+			t.Fatalf("ReadEndOffset = %+v, want high watermark 1", b)
 		}
 	}
 }
@@ -205,7 +205,7 @@ func TestLinearizableReadFailsWithoutQuorum(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if !read.completed || read.err == nil {
-		t.Fatalf("%+v", read)
+		t.Fatalf("ReadEndOffset without a quorum = %+v, want an error", read)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	r.queueForReplica(newAppendAck(app))
 	r.runUntilIdle()
 	if len(done) != 1 || <-done != nil || len(gone) != 0 {
-		t.Fatalf("got %d notifications and %d for the canceled waiter, want 1 and 0", len(done), len(gone))
+		t.Fatalf("after the commit, %d notifications are unread and %d went to the canceled waiter, want only one nil for the active waiter", len(done), len(gone))
 	}
 }
 
@@ -236,12 +236,12 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 	r.runUntilIdle()
 	r.queueForReplica(&NodeExited{Node: 2})
 	if out := r.runUntilIdle(); len(out) != 0 || r.status().Leader != 3 {
-		t.Fatalf("the end of a node that does not lead changed something: %v, %+v", out, r.status())
+		t.Fatalf("after NodeExited(follower), sent %v with status %+v, want no messages and leader 3", out, r.status())
 	}
 	r.queueForReplica(&NodeExited{Node: 3})
 	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
 	if ask.Term != term+1 {
-		t.Fatalf("asks for term %d, want %d", ask.Term, term+1)
+		t.Fatalf("pre-vote term after the leader exited = %d, want %d", ask.Term, term+1)
 	}
 	// The leader is alive after all, although NodeExited reported that its process had exited. Its
 	// next heartbeat must end the campaign.
@@ -252,12 +252,12 @@ func TestNodeExitStartsElectionImmediately(t *testing.T) {
 		r.queueForReplica(ticksPending{})
 		for _, s := range r.runUntilIdle() {
 			if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE {
-				t.Fatal("campaigns against a leader that it follows")
+				t.Fatal("follower sent a pre-vote after the leader's heartbeat, want the campaign canceled")
 			}
 		}
 	}
 	if s := r.status(); s.Leader != 3 || s.Term != term {
-		t.Fatalf("%+v", s)
+		t.Fatalf("status after the leader's heartbeat = %+v, want leader 3 in term %d", s, term)
 	}
 }
 
@@ -280,14 +280,14 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 		return n
 	}
 	if n := beats(30); n != 30 {
-		t.Fatalf("%d heartbeats in 30 ticks without anything to sync", n)
+		t.Fatalf("idle leader sent %d heartbeats in 30 ticks, want 30", n)
 	}
 	r.diskStalled = true
 	ms, _ := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
 	if n := beats(30); n < 8 || n > 11 {
-		t.Fatalf("%d heartbeats in 30 ticks of a stalled disk, want those of one election timeout", n)
+		t.Fatalf("leader with a stalled disk sent %d heartbeats in 30 ticks, want 8 to 11 (one election timeout)", n)
 	}
 	// The stalled leader must not send appends either. Like a heartbeat, an append would reset the
 	// followers' election timeouts.
@@ -295,11 +295,11 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	r.queueForReplica(ms...)
 	for _, s := range r.runUntilIdle() {
 		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND {
-			t.Fatalf("sends %v with a stalled disk", s.env)
+			t.Fatalf("leader with a stalled disk sent %v, want no appends", s.env)
 		}
 	}
 	if s := r.status(); s.Role == raftcore.Leader && !errors.Is(ends[0].Err, ErrDiskStalled) {
-		t.Fatalf("a proposal ends with %v", ends[0].Err)
+		t.Fatalf("proposal with a stalled disk = %v, want ErrDiskStalled", ends[0].Err)
 	}
 	r.diskStalled = false
 	for _, w := range r.heldWrites {
@@ -308,7 +308,7 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	r.runUntilIdle()
 	if s := r.status(); s.Role == raftcore.Leader {
 		if n := beats(5); n != 5 {
-			t.Fatalf("%d heartbeats in 5 ticks after the disk came back", n)
+			t.Fatalf("leader sent %d heartbeats in 5 ticks after the disk recovered, want 5", n)
 		}
 	}
 }
@@ -324,6 +324,6 @@ func TestStepDownCommitReportsMajorityFsynced(t *testing.T) {
 	r.queueForReplica(newAppendAck(app), newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
 	r.runUntilIdle()
 	if s := r.status(); s.Role == raftcore.Leader || ends[0].Err != nil || ends[0].FsyncedReplicas != 2 {
-		t.Fatalf("%+v as %v, want 2 replicas and no leader any more", ends[0].ProposeResult, s.Role)
+		t.Fatalf("proposal committed during a step-down = %+v with role %v, want success, 2 fsynced replicas and a non-leader", ends[0].ProposeResult, s.Role)
 	}
 }

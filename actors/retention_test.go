@@ -47,7 +47,7 @@ func (r *fixture) commitPayload(payload []byte) raftcore.Index {
 	r.queueForReplica(&Propose{Payload: payload, Reply: res})
 	r.ackUntilIdle(r.runUntilIdle())
 	if !res.completed || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
-		r.t.Fatalf("%+v", res)
+		r.t.Fatalf("proposal = %+v, want Accepted", res)
 	}
 	return res.EntryPosition.Index
 }
@@ -91,7 +91,7 @@ func (r *fixture) storedLog() (entries []raftcore.Index, st store.State) {
 		if _, _, err := store.ReadEntryData(v, testGroupID, 1, i); err == nil {
 			entries = append(entries, i)
 		} else if !errors.Is(err, store.ErrNotFound) {
-			r.t.Fatal(err)
+			r.t.Fatalf("ReadEntryData(%d) = %v, want nil or ErrNotFound", i, err)
 		}
 	}
 	if err := v.Close(); err != nil {
@@ -109,24 +109,24 @@ func TestRetentionTruncatesExpiredRecords(t *testing.T) {
 	third := r.commitPayload(encodeTestBatch(4))
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if n := r.counters.Truncations.Load(); n != 0 || r.status().LogStart != 0 {
-		t.Fatalf("%d truncations before anything is too old, log start %d", n, r.status().LogStart)
+		t.Fatalf("before any record expired: %d truncations, log start %d, want 0 and 0", n, r.status().LogStart)
 	}
 	r.nowMillis = 1400
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if n := r.counters.Truncations.Load(); n != 1 {
-		t.Fatalf("%d truncations, want 1", n)
+		t.Fatalf("%d truncations after 2 batches expired, want 1", n)
 	}
 	if s := r.status(); s.LogStart != 5 || s.HighWatermark != 9 || s.FirstIndex != second+1 || s.Bytes != int64(len(encodeTestBatch(4))) {
-		t.Fatalf("%+v", s)
+		t.Fatalf("status after 2 batches expired = %+v, want offsets [5, 9), first index %d and only the third batch's bytes", s, second+1)
 	}
 	entries, st := r.storedLog()
 	if entries[0] != third || st.LastTruncated.Index != second || st.LastTruncated.Term != r.status().Term {
-		t.Fatalf("entries %v, truncated %+v", entries, st.LastTruncated)
+		t.Fatalf("stored entries = %v, last truncated = %+v, want entries from %d, and index %d in the current term", entries, st.LastTruncated, third, second)
 	}
 	r.nowMillis = 10_000
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if s := r.status(); s.LogStart != 9 || s.Bytes != 0 || r.counters.Truncations.Load() != 2 {
-		t.Fatalf("%+v after %d truncations", s, r.counters.Truncations.Load())
+		t.Fatalf("after all records expired: status %+v, %d truncations, want log start 9, 0 bytes and 2 truncations", s, r.counters.Truncations.Load())
 	}
 }
 
@@ -146,23 +146,23 @@ func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 			r.queueForReplica(&Propose{Payload: unknown, Reply: res})
 			r.ackUntilIdle(r.runUntilIdle())
 			if res.Outcome.Verdict != raftcore.UnknownProducer {
-				t.Fatalf("%+v", res)
+				t.Fatalf("batch from an unknown producer = %+v, want UnknownProducer", res)
 			}
 		}
 	}
 	refuse()
 	r.tickWithFollowerAcks(10 * testRetentionCheckTicks)
 	if entries, _ := r.storedLog(); len(entries) != 1 || r.counters.Truncations.Load() != 1 {
-		t.Errorf("no records: entries %v after %d truncations, want that of one", entries, r.counters.Truncations.Load())
+		t.Errorf("log of only rejected batches has entries %v after %d truncations, want 1 entry after 1", entries, r.counters.Truncations.Load())
 	}
 	refuse()
 	first := r.commitPayload(encodeTestBatch(1))
 	r.tickWithFollowerAcks(10 * testRetentionCheckTicks)
 	if entries, _ := r.storedLog(); entries[0] != first || r.counters.Truncations.Load() != 2 {
-		t.Errorf("before a record in entry %d: entries %v after %d truncations", first, entries, r.counters.Truncations.Load())
+		t.Errorf("log has entries %v after %d truncations, want it to start at the first record's entry %d after 2", entries, r.counters.Truncations.Load(), first)
 	}
 	if s := r.status(); s.LogStart != 0 || s.HighWatermark != 1 {
-		t.Errorf("records [%d, %d)", s.LogStart, s.HighWatermark)
+		t.Errorf("offsets after truncating rejected batches = [%d, %d), want [0, 1)", s.LogStart, s.HighWatermark)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestRetentionPolicyUpdateTakesEffect(t *testing.T) {
 	r.queueForReplica(&SetRetention{Retention: partition.Retention{Bytes: int64(2 * len(encodeTestBatch(1)))}})
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
 	if s := r.status(); s.LogStart != 2 {
-		t.Fatalf("log start %d, want 2", s.LogStart)
+		t.Fatalf("log start after SetRetention(size of 2 batches) = %d, want 2", s.LogStart)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestRetentionIsNotProposedByFollower(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if s := r.status(); s.Leader != 2 || s.LogStart != 0 || r.counters.Truncations.Load() != 0 {
-		t.Fatalf("%+v after %d truncations", s, r.counters.Truncations.Load())
+		t.Fatalf("follower with expired records has status %+v and %d truncations, want leader 2, log start 0 and none", s, r.counters.Truncations.Load())
 	}
 }
 
@@ -219,7 +219,7 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
 		encodeTestEntry(3, partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.AppendTo(nil)))
 	if s := r.status(); s.LogStart != 1 || s.FirstIndex != 2 {
-		t.Fatalf("log start %d, first index %d: the machine has moved, the log must not have", s.LogStart, s.FirstIndex)
+		t.Fatalf("with the state machine write blocked: log start %d, first index %d, want 1 and 2", s.LogStart, s.FirstIndex)
 	}
 	for range 30 {
 		r.ticks.addTick()
@@ -227,10 +227,10 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if len(r.panics) > 0 || r.status().Failure != "" {
-		t.Fatalf("%v, %q", r.panics, r.status().Failure)
+		t.Fatalf("campaign with a pending truncation caused panics %v and failure %q, want neither", r.panics, r.status().Failure)
 	}
 	if role := r.status().Role; role != raftcore.PreCandidate {
-		t.Fatalf("it is a %v: it should have campaigned", role)
+		t.Fatalf("role after 30 ticks without a leader = %v, want PreCandidate", role)
 	}
 	r.holdStateMachineWrites = false
 	for _, w := range r.heldWrites {
@@ -238,7 +238,7 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	}
 	r.runUntilIdle()
 	if entries, st := r.storedLog(); r.status().FirstIndex != 3 || st.LastTruncated.Index != 2 || !slices.Equal(entries, []raftcore.Index{3, 4}) {
-		t.Fatalf("first index %d, truncated %+v, entries %v", r.status().FirstIndex, st.LastTruncated, entries)
+		t.Fatalf("after the state machine write: first index %d, last truncated %+v, entries %v, want 3, index 2, [3 4]", r.status().FirstIndex, st.LastTruncated, entries)
 	}
 }
 
@@ -271,13 +271,13 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 			r.queueForReplica(newInboundMessages(2, app))
 			r.runUntilIdle()
 			if s := r.status(); s.LogStart != 2 || s.FirstIndex != c.first {
-				t.Fatalf("log start %d, first index %d, want %d", s.LogStart, s.FirstIndex, c.first)
+				t.Fatalf("after the truncation: log start %d, first index %d, want 2 and %d", s.LogStart, s.FirstIndex, c.first)
 			}
 			r.replicaActor.outgoingSnapshots.transfers = nil
 			r.queueForReplica(loopIterationRequest{})
 			r.runUntilIdle()
 			if entries, _ := r.storedLog(); r.status().FirstIndex != 4 || entries[0] != 4 {
-				t.Fatalf("after its end: first index %d, entries %v", r.status().FirstIndex, entries)
+				t.Fatalf("with no snapshot in flight: first index %d, stored entries %v, want both to start at 4", r.status().FirstIndex, entries)
 			}
 		})
 	}
@@ -291,7 +291,7 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	space.Set(DiskSpaceLow)
 	r.replicateFromNode2(5, large)
 	if last := r.status().Last; last != 2 {
-		t.Fatalf("last index %d: a disk that is low takes what is replicated", last)
+		t.Fatalf("last index after a large append at DiskSpaceLow = %d, want 2", last)
 	}
 	space.Set(DiskSpaceCritical)
 	third := func(data []byte) *InboundMessages {
@@ -300,18 +300,18 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	}
 	r.queueForReplica(third(large))
 	if out := r.runUntilIdle(); len(out) > 0 || r.status().Last != 2 || r.counters.AppendsShort.Load() != 1 {
-		t.Fatalf("sent %v, last index %d, counted %d", out, r.status().Last, r.counters.AppendsShort.Load())
+		t.Fatalf("large append at DiskSpaceCritical: sent %v, last index %d, %d dropped, want no messages, 2, 1", out, r.status().Last, r.counters.AppendsShort.Load())
 	}
 	r.queueForReplica(third(small))
 	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if r.status().Last != 3 {
-		t.Fatalf("last index %d", r.status().Last)
+		t.Fatalf("last index after a small append at DiskSpaceCritical = %d, want 3", r.status().Last)
 	}
 	space.Set(DiskSpaceEnough)
 	r.queueForReplica(third(large))
 	r.runUntilIdle()
 	if r.status().Last != 3 || len(r.panics) > 0 {
-		t.Fatalf("last index %d, %v", r.status().Last, r.panics)
+		t.Fatalf("after disk space recovered: last index %d, panics %v, want 3 and none", r.status().Last, r.panics)
 	}
 }
 
@@ -336,7 +336,7 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 						}
 					case raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW:
 						if asked++; s.to != 2 {
-							t.Fatalf("node %d was asked", s.to)
+							t.Fatalf("leader sent TimeoutNow to node %d, want node 2", s.to)
 						}
 					}
 				}
@@ -349,10 +349,10 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 		r.runUntilIdle()
 		if pass(9); asked > 0 || r.status().Stalled {
-			t.Fatalf("phase %d: asked before an election timeout was over", phase)
+			t.Fatalf("phase %d: leader sent TimeoutNow or reported a stall before an election timeout passed", phase)
 		}
 		if pass(3); asked != 1 || r.counters.StallHandovers.Load() != 1 || !r.status().Stalled {
-			t.Errorf("phase %d: asked %d times, counted %d, %+v", phase, asked, r.counters.StallHandovers.Load(), r.status())
+			t.Errorf("phase %d: disk stall caused %d TimeoutNow, %d leader transfers, status %+v, want 1, 1 and Stalled", phase, asked, r.counters.StallHandovers.Load(), r.status())
 		}
 	}
 }
@@ -378,11 +378,11 @@ func TestOpenRejectsTruncationPastAppliedIndex(t *testing.T) {
 		})
 		r.runUntilIdle()
 		if opens != (len(r.panics) == 0) {
-			t.Errorf("truncated up to entry %d: %v", to, r.panics)
+			t.Errorf("opening a replica truncated to entry %d caused panics %v, want success = %t", to, r.panics, opens)
 		}
 		for _, reason := range r.panics {
 			if err, _ := reason.(error); !errors.Is(err, store.ErrDamaged) {
-				t.Errorf("it ended with %v", reason)
+				t.Errorf("opening the replica panicked with %v, want ErrDamaged", reason)
 			}
 		}
 	}

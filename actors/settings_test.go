@@ -22,7 +22,7 @@ func newUnconfirmedSettingsFixture(t *testing.T) (r *fixture, requestIDs *[]uint
 	r.commitPayload(encodeTestBatch(1))
 	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
 	if len(*requestIDs) > 0 {
-		t.Fatal("it asks though nothing is due")
+		t.Fatalf("AskSettings calls before any record expired = %v, want none", *requestIDs)
 	}
 	r.nowMillis = 10_000
 	return r, requestIDs
@@ -38,18 +38,18 @@ func (r *fixture) wantLogStart(what string, start int64) {
 func TestSettingsConfirmedBeforeRetentionDeletes(t *testing.T) {
 	r, questions := newUnconfirmedSettingsFixture(t)
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
-	r.wantLogStart("there is no answer", 0)
+	r.wantLogStart("before the settings are confirmed", 0)
 	if !slices.Equal(*questions, []uint64{1}) {
-		t.Errorf("it asked %v: once is enough", *questions)
+		t.Errorf("AskSettings request IDs = %v, want [1]", *questions)
 	}
 	r.queueForReplica(&SetRetention{Retention: partition.Retention{Millis: 20_000}}, &RetentionSettingsConfirmed{RequestID: 1})
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
-	r.wantLogStart("they are kept for longer now", 0)
+	r.wantLogStart("after retention was extended", 0)
 	r.nowMillis = 30_000
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
-	r.wantLogStart("and that is over", 1)
+	r.wantLogStart("after the extended retention expired", 1)
 	if len(*questions) != 1 {
-		t.Errorf("it asked %v: once in a term is enough", *questions)
+		t.Errorf("AskSettings request IDs = %v, want only 1 request per term", *questions)
 	}
 }
 
@@ -59,13 +59,13 @@ func TestSettingsStaleResponseIsIgnored(t *testing.T) {
 	end := &readErrorRecorder{err: errNoReplyYet}
 	r.queueForReplica(&RecheckRetentionSettings{Reply: end}, &RetentionSettingsConfirmed{RequestID: 1})
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
-	r.wantLogStart("after RenewSettings", 0)
+	r.wantLogStart("after a stale confirmation", 0)
 	if end.err != nil || !slices.Equal(*questions, []uint64{1, 2}) {
-		t.Errorf("%v, it asked %v", end.err, *questions)
+		t.Errorf("RecheckRetentionSettings = %v with AskSettings request IDs %v, want nil and [1 2]", end.err, *questions)
 	}
 	r.queueForReplica(&RetentionSettingsConfirmed{RequestID: 2})
 	r.ackUntilIdle(r.runUntilIdle())
-	r.wantLogStart("it is answered, and nothing waits for the next look", 1)
+	r.wantLogStart("immediately after the confirmation", 1)
 }
 
 // The reply to RecheckRetentionSettings must wait for a truncation in flight, because the
@@ -80,13 +80,13 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 	out = append(out, r.runUntilIdle()...)
 	r.wantLogStart("truncation in progress", 0)
 	if !r.replicaActor.retention.truncationInFlight || !errors.Is(end.err, errNoReplyYet) {
-		t.Fatalf("truncating %v, and the answer is %v", r.replicaActor.retention.truncationInFlight, end.err)
+		t.Fatalf("truncation in flight = %v, RecheckRetentionSettings = %v, want true and no reply yet", r.replicaActor.retention.truncationInFlight, end.err)
 	}
 	r.ackUntilIdle(out)
 	r.tickWithFollowerAcks(1)
-	r.wantLogStart("it is through", 1)
+	r.wantLogStart("after the truncation committed", 1)
 	if end.err != nil {
-		t.Errorf("the answer is %v", end.err)
+		t.Errorf("RecheckRetentionSettings after the truncation = %v, want nil", end.err)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		r.queueForReplica(&RecheckRetentionSettings{Reply: &readErrorRecorder{}})
 		r.ackUntilIdle(r.runUntilIdle())
 		if r.counters.Proposals.Load() != before || job.Canceled() {
-			t.Fatal("the pass did not pause until the settings were confirmed")
+			t.Fatal("compaction was proposed or canceled during a settings recheck, want it paused")
 		}
 		if changed {
 			r.queueForReplica(&SetRetention{})
@@ -121,7 +121,7 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		r.queueForReplica(&RetentionSettingsConfirmed{RequestID: requestID})
 		r.runUntilIdle()
 		if proposed := r.counters.Proposals.Load() > before; proposed == changed || job.Canceled() != changed {
-			t.Errorf("settings changed: %v, command proposed: %v, job canceled: %v", changed, proposed, job.Canceled())
+			t.Errorf("settings changed = %v: compaction proposed = %v, canceled = %v, want %v, %v", changed, proposed, job.Canceled(), !changed, changed)
 		}
 	}
 }
@@ -137,6 +137,6 @@ func TestSettingsRecheckRequiresLeader(t *testing.T) {
 	r.runUntilIdle()
 	var elsewhere *NotLeaderError
 	if !errors.As(end.err, &elsewhere) || elsewhere.Leader != 2 {
-		t.Errorf("%v", end.err)
+		t.Errorf("RecheckRetentionSettings on a follower = %v, want NotLeaderError with leader 2", end.err)
 	}
 }

@@ -28,10 +28,10 @@ func TestElectionWinKeepsNewSnapshotTransfer(t *testing.T) {
 		newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
 	r.runUntilIdle()
 	if st := r.status(); st.Role != raftcore.Leader || len(sent) != 1 {
-		t.Fatalf("%d snapshots announced; %+v", len(sent), st)
+		t.Fatalf("after the election, %d snapshots started with status %+v, want 1 from a leader", len(sent), st)
 	}
 	if sent[0].cancelled.Load() || len(r.replicaActor.outgoingSnapshots.transfers) != 1 {
-		t.Error("it was cancelled by the election that it came with")
+		t.Error("the election win canceled the snapshot from the same Ready, want the transfer to continue")
 	}
 	r.queueForReplica(newInboundMessages(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
 	r.runUntilIdle()

@@ -30,12 +30,12 @@ func TestSnapshotRestartsToFreeDiskSpace(t *testing.T) {
 		c.source.diskSpace.Set(step.level)
 		view.retainsSpace = step.keeps
 		if a := c.sendNextChunk(); !errors.Is(a.Err, step.want) {
-			t.Fatalf("%+v: %+v", step, a)
+			t.Fatalf("snapshot chunk at space level %v (view retains space: %t) = %+v, want error %v", step.level, step.keeps, a, step.want)
 		}
 	}
 	c.endTransfer(RaftRPCResponse{Err: ErrNoSpace})
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot retry after ErrNoSpace = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 }

@@ -36,7 +36,7 @@ func newGroupNeedingSnapshot(t *testing.T, paddingBytes int) *testRaftGroup {
 	g.propose(makePayloads("after", 30, paddingBytes)...)
 	g.tick(30) // node 1 notices that node 3 is down and stops streaming entries to it
 	if n := len(g.snapshotStreams); n != 0 {
-		t.Fatalf("%d snapshots were announced to a node that is away", n)
+		t.Fatalf("leader started %d snapshots to an isolated node, want 0", n)
 	}
 	g.isolatedNodes[3] = false
 	return g
@@ -50,10 +50,10 @@ func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 		return a.Applied == b.Applied && a.Hash == b.Hash && b.Leader == 1
 	})
 	if want, got := g.nodes[1].stateMachine.payloads, g.nodes[id].stateMachine.payloads; !slices.Equal(want, got) {
-		g.t.Fatalf("node %d has %d payloads, node 1 has %d", id, len(got), len(want))
+		g.t.Fatalf("node %d applied %d payloads, want the same %d payloads as node 1", id, len(got), len(want))
 	}
 	if c := &g.nodes[1].counters; c.SnapshotsAnnounced.Load() != c.SnapshotsSent.Load()+c.SnapshotsFailed.Load() {
-		g.t.Fatalf("%d snapshots announced, %d reported done, %d failed", c.SnapshotsAnnounced.Load(), c.SnapshotsSent.Load(), c.SnapshotsFailed.Load())
+		g.t.Fatalf("%d snapshots started, %d sent and %d failed, want started = sent + failed", c.SnapshotsAnnounced.Load(), c.SnapshotsSent.Load(), c.SnapshotsFailed.Load())
 	}
 }
 
@@ -68,13 +68,13 @@ func (m *testNode) wantOnlyOneDataCopy(want uint64) {
 	}
 	gen, err := store.CurrentKeyGeneration(v, testGroupID)
 	if err != nil || gen != want {
-		m.group.t.Fatalf("generation %d, want %d; %v", gen, want, err)
+		m.group.t.Fatalf("CurrentKeyGeneration() = %d, %v, want %d", gen, err, want)
 	}
 	for _, other := range []uint64{gen - 1, gen + 1} {
 		lo, hi := store.StateMachineKeyPrefix(testGroupID, other), store.StateMachineKeyPrefix(testGroupID, other)
 		lo[len(lo)-1], hi[len(hi)-1] = 0, 255
 		if err := v.Scan(lo, hi, false, func(key, _ []byte) bool {
-			m.group.t.Errorf("key %x of generation %d is left", key, other)
+			m.group.t.Errorf("key %x of generation %d is still stored, want only generation %d", key, other, gen)
 			return true
 		}); err != nil {
 			m.group.t.Fatal(err)
@@ -88,21 +88,21 @@ func (m *testNode) wantOnlyOneDataCopy(want uint64) {
 func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 100<<10)
 	if s := g.nodes[1].status(); g.nodes[1].counters.Discarded.Load() == 0 {
-		t.Fatalf("nothing was discarded: %+v", s)
+		t.Fatalf("leader truncated no log entries, want at least 1; status %+v", s)
 	}
 	before := g.nodes[3].status()
 	c := g.awaitSnapshot()
 	resp := c.sendRemainingChunks()
 	if !resp.GetSuccess() || resp.GetMatchIndex() != c.baseRequest.GetLastIncludedIndex() || c.nextChunk < 2 {
-		t.Fatalf("answer %v after chunk %d", resp, c.nextChunk)
+		t.Fatalf("snapshot response = %v at chunk %d, want success with match index %d at chunk 2 or later", resp, c.nextChunk, c.baseRequest.GetLastIncludedIndex())
 	}
 	if after := g.nodes[3].status(); after.Applied <= before.Applied || after.Commit < raftcore.Index(resp.GetMatchIndex()) {
-		t.Fatalf("before %+v\nafter  %+v", before, after)
+		t.Fatalf("want the snapshot to advance the applied index and commit index %d:\nbefore %+v\nafter  %+v", resp.GetMatchIndex(), before, after)
 	}
 	g.wantCaughtUp(3)
 	g.nodes[3].wantOnlyOneDataCopy(2)
 	if n := len(g.snapshotStreams); n != 1 {
-		t.Fatalf("%d snapshots, want one", n)
+		t.Fatalf("leader started %d snapshots, want 1", n)
 	}
 	g.nodes[3].crash()
 	g.wantCaughtUp(3)
@@ -121,12 +121,12 @@ func TestSnapshotInitializesEmptyReplica(t *testing.T) {
 	g.nodes[1].queueForReplica(&SetTargetMembership{Target: raftcore.TargetMembership{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}, Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4}}})
 	resp := g.awaitSnapshot().sendRemainingChunks()
 	if !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot to an empty replica = %v, want success", resp)
 	}
 	g.wantCaughtUp(4)
 	joiner.wantOnlyOneDataCopy(2)
 	if st := joiner.status(); !slices.Equal(st.Learners, []raftcore.NodeID{4}) || len(st.Voters) != 3 {
-		t.Fatalf("%+v", st)
+		t.Fatalf("status after the snapshot = %+v, want 3 voters and learner 4", st)
 	}
 	joiner.crash()
 	g.wantCaughtUp(4)
@@ -137,7 +137,7 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 	c := g.awaitSnapshot()
 	for range 3 {
 		if a := c.sendNextChunk(); a.Err != nil || a.Snapshot != nil {
-			t.Fatalf("%+v", a)
+			t.Fatalf("non-final snapshot chunk = %+v, want no error and no response", a)
 		}
 	}
 	where := c.offset
@@ -147,18 +147,18 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 	}
 	for name, offset := range map[string]uint64{"a chunk that came before": where - uint64(len(data)), "one too far": where + 1} {
 		if a := c.sendChunk(offset, data, false); a.Err != nil || a.Snapshot == nil || a.Snapshot.GetSuccess() || a.Snapshot.GetNextOffset() != where {
-			t.Fatalf("%s: got %+v, want next offset %d", name, a, where)
+			t.Fatalf("out-of-order snapshot chunk (%s) = %+v, want a rejection with next offset %d", name, a, where)
 		}
 	}
 	if a := c.sendChunk(where, nil, false); a.Err != nil || a.Snapshot != nil {
-		t.Fatalf("an empty chunk at the right place: %+v", a)
+		t.Fatalf("empty snapshot chunk at the expected offset = %+v, want no error and no response", a)
 	}
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("resumed snapshot = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 	if n := g.nodes[3].counters.SnapshotsBegun.Load(); n != 1 {
-		t.Fatalf("it began %d times", n)
+		t.Fatalf("SnapshotsBegun after a resumed snapshot = %d, want 1", n)
 	}
 }
 
@@ -170,11 +170,11 @@ func TestSnapshotFinalResponseCanBeRepeated(t *testing.T) {
 		a = c.sendNextChunk()
 	}
 	if !a.Snapshot.GetSuccess() {
-		t.Fatalf("%+v", a)
+		t.Fatalf("final snapshot chunk = %+v, want success", a)
 	}
 	end := c.baseRequest.GetLastIncludedIndex()
 	if again := c.sendChunk(0, nil, false); !again.Snapshot.GetSuccess() || again.Snapshot.GetMatchIndex() < end {
-		t.Fatalf("asked again: %+v", again)
+		t.Fatalf("chunk repeated after the install = %+v, want success with a match index of at least %d", again, end)
 	}
 	c.endTransfer(a)
 	g.wantCaughtUp(3)
@@ -186,11 +186,11 @@ func TestSnapshotChunkResentAfterBadChecksum(t *testing.T) {
 	c.sendNextChunk()
 	g.modifyChunk = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { req.Data[len(req.Data)/2] ^= 4 }
 	if a := c.sendNextChunk(); !errors.Is(a.Err, ErrSnapshotChecksum) {
-		t.Fatalf("%+v", a)
+		t.Fatalf("snapshot chunk with a flipped bit = %+v, want ErrSnapshotChecksum", a)
 	}
 	g.modifyChunk = nil
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot after resending the corrupt chunk = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 }
@@ -204,16 +204,16 @@ func TestSnapshotWithInvalidContentIsDropped(t *testing.T) {
 		req.Checksum = SnapshotChecksum(req.Data)
 	}
 	if c.sendRemainingChunks() != nil || g.nodes[3].counters.SnapshotsInstalled.Load() != 0 {
-		t.Fatal("half a record was taken for a snapshot")
+		t.Fatal("a snapshot with a truncated record was installed or got a response, want an error")
 	}
 	if after := g.nodes[3].status(); after.Applied != before.Applied || after.Hash != before.Hash {
-		t.Fatalf("before %+v\nafter  %+v", before, after)
+		t.Fatalf("an invalid snapshot changed the applied index or hash:\ngot  %+v\nwant %+v", after, before)
 	}
 	g.nodes[3].wantOnlyOneDataCopy(1)
 	g.modifyChunk = nil
 	// Raft learns of the failure and retries.
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot retry after invalid content = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 }
@@ -246,14 +246,14 @@ func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 		c.baseRequest = open
 		var refusal *raftcore.RejectionError
 		if a := c.sendChunk(0, []byte("x"), false); !errors.As(a.Err, &refusal) || refusal.Reason != row.want {
-			t.Errorf("%s: %+v", name, a)
+			t.Errorf("InstallSnapshot(%s) = %+v, want rejection %v", name, a, row.want)
 		}
 	}
 	if n := g.nodes[3].counters.SnapshotsBegun.Load(); n != 0 {
-		t.Fatalf("%d have begun", n)
+		t.Fatalf("SnapshotsBegun after invalid requests = %d, want 0", n)
 	}
 	if a := c.sendChunk(0, make([]byte, SnapshotChunkBytesMax+1), false); a.Err == nil {
-		t.Fatal("a chunk of more than 1 MiB was taken")
+		t.Fatal("a chunk over SnapshotChunkBytesMax was accepted, want an error")
 	}
 }
 
@@ -272,10 +272,10 @@ func TestSnapshotFromStaleLeaderIsRejected(t *testing.T) {
 	term := g.advanceTermOfNode3()
 	g.runUntilIdle()
 	if a := c.sendNextChunk(); a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term {
-		t.Fatalf("%+v, want term %d", a, term)
+		t.Fatalf("snapshot chunk from a stale leader = %+v, want a rejection with term %d", a, term)
 	}
 	if n := g.nodes[3].counters.SnapshotsInstalled.Load(); n != 0 {
-		t.Fatal("installed")
+		t.Fatalf("follower installed %d snapshots from a stale leader, want 0", n)
 	}
 }
 
@@ -289,11 +289,11 @@ func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 	a := c.sendNextChunk()
 	g.onChunkStaged = nil
 	if a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term || !c.sentLastChunk {
-		t.Fatalf("%+v, want term %d", a, term)
+		t.Fatalf("snapshot chunk during a term change = %+v (final: %t), want the final chunk rejected with term %d", a, c.sentLastChunk, term)
 	}
 	m := g.nodes[3]
 	if m.counters.SnapshotsDropped.Load() != 1 || m.counters.SnapshotsInstalled.Load() != 0 || m.status().Applied > 6 {
-		t.Fatalf("dropped %d, installed %d, %+v", m.counters.SnapshotsDropped.Load(), m.counters.SnapshotsInstalled.Load(), m.status())
+		t.Fatalf("%d snapshots dropped, %d installed, status %+v, want 1, 0 and applied index at most 6", m.counters.SnapshotsDropped.Load(), m.counters.SnapshotsInstalled.Load(), m.status())
 	}
 	m.wantOnlyOneDataCopy(1)
 	c.endTransfer(a)
@@ -311,11 +311,11 @@ func TestPartialSnapshotDeletedOnRestart(t *testing.T) {
 	g.nodes[3].wantOnlyOneDataCopy(1)
 	a := c.sendNextChunk()
 	if a.Err != nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
-		t.Fatalf("got %+v, want a restart at offset 0", a)
+		t.Fatalf("snapshot chunk after the follower restarted = %+v, want a rejection with next offset 0", a)
 	}
 	c.nextChunk, c.offset = 0, 0
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot resent from offset 0 = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 	g.nodes[3].wantOnlyOneDataCopy(2)
@@ -327,19 +327,19 @@ func TestSnapshotTimesOutOnSenderAndReceiver(t *testing.T) {
 	c.sendNextChunk()
 	g.tick(snapshotIdleElectionTimeouts*ElectionTicksDefault + 5)
 	if n := g.nodes[1].counters.SnapshotsFailed.Load(); n != 1 {
-		t.Fatalf("%d reported as failed, want 1", n)
+		t.Fatalf("leader's SnapshotsFailed after the idle timeout = %d, want 1", n)
 	}
 	if n := g.nodes[3].counters.SnapshotsDropped.Load(); n != 1 {
-		t.Fatalf("%d dropped, want 1", n)
+		t.Fatalf("follower's SnapshotsDropped after the idle timeout = %d, want 1", n)
 	}
 	g.nodes[3].wantOnlyOneDataCopy(1)
 	a := c.sendNextChunk()
 	if !errors.Is(a.Err, ErrSnapshotCancelled) {
-		t.Fatalf("%+v", a)
+		t.Fatalf("snapshot chunk after the idle timeout = %+v, want ErrSnapshotCancelled", a)
 	}
 	c.endTransfer(a) // report a late result for the transfer that timed out
 	if resp := g.awaitSnapshot().sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot retry after a timeout = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 }
@@ -354,10 +354,10 @@ func TestSnapshotResultIsReportedOnce(t *testing.T) {
 	c.source.Ended(&raftv1.InstallSnapshotResponse{Success: true, Term: 1, MatchIndex: 1}, nil)
 	g.runUntilIdle()
 	if n := g.nodes[1].counters.SnapshotsFailed.Load(); n != 1 {
-		t.Fatalf("%d reported as failed, want 1", n)
+		t.Fatalf("SnapshotsFailed after 3 results for one transfer = %d, want 1", n)
 	}
 	if resp := d.sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot retry after a failure = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 }
@@ -369,7 +369,7 @@ func TestSnapshotCanceledOnStepDown(t *testing.T) {
 	g.isolatedNodes[1] = true
 	g.tickUntil("node 1 has lost its leadership", func() bool { return g.nodes[1].status().Role != raftcore.Leader })
 	if a := c.sendNextChunk(); !errors.Is(a.Err, ErrSnapshotCancelled) {
-		t.Fatalf("%+v", a)
+		t.Fatalf("snapshot chunk after a step-down = %+v, want ErrSnapshotCancelled", a)
 	}
 }
 
@@ -385,14 +385,14 @@ func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
 	}
 	s, err := store.OpenSnapshot(v, testGroupID)
 	if err != nil || uint64(s.State.LastTruncated.Index) > at {
-		t.Fatalf("truncated to %d, the snapshot is at %d; %v", s.State.LastTruncated.Index, at, err)
+		t.Fatalf("OpenSnapshot() = log truncated to %d, %v, want at most index %d of the snapshot in flight", s.State.LastTruncated.Index, err, at)
 	}
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
-		t.Fatalf("%v", resp)
+		t.Fatalf("snapshot with concurrent appends = %v, want success", resp)
 	}
 	g.wantCaughtUp(3)
 	if n := len(g.snapshotStreams); n != 1 {
-		t.Fatalf("%d snapshots, want one", n)
+		t.Fatalf("leader started %d snapshots, want 1", n)
 	}
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
@@ -422,7 +422,7 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 				t.Fatal(err)
 			}
 			if kept := int(s.State.AppliedIndex - s.State.LastTruncated.Index); kept < row.want || kept > row.want+row.want/4+1 {
-				t.Errorf("%+v: node %d keeps %d entries, want %d to a quarter more", row.keep, id, kept, row.want)
+				t.Errorf("with limits %+v, node %d keeps %d entries, want %d to %d", row.keep, id, kept, row.want, row.want+row.want/4+1)
 			}
 			if err := v.Close(); err != nil {
 				t.Fatal(err)
@@ -446,7 +446,7 @@ func TestSnapshotMessageWithoutDataIsRejected(t *testing.T) {
 	g.nodes[3].queueForReplica(&InboundMessages{From: 1, Envelopes: []*raftv1.Envelope{env}})
 	g.runUntilIdle()
 	if n := g.nodes[3].raftCounters.Refused(raftcore.ReasonSnapshotNotReceived); n != 1 {
-		t.Fatalf("%d refused", n)
+		t.Fatalf("MsgSnap without data caused %d ReasonSnapshotNotReceived rejections, want 1", n)
 	}
 }
 
@@ -474,10 +474,10 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 		}
 		read := opened.(*persistentMachine)
 		if read.lastAppliedIndex > state.AppliedIndex || len(read.payloads) != before && len(read.payloads) != len(g.nodes[1].stateMachine.payloads) {
-			t.Fatalf("generation %d, applied %d: %d payloads to entry %d", gen, state.AppliedIndex, len(read.payloads), read.lastAppliedIndex)
+			t.Fatalf("generation %d, applied index %d: read %d payloads up to entry %d, want the complete state from before or after the snapshot", gen, state.AppliedIndex, len(read.payloads), read.lastAppliedIndex)
 		}
 		if _, _, err := store.ReadEntryData(v, testGroupID, gen, state.AppliedIndex); err != nil {
-			t.Fatalf("generation %d: the entry applied last: %v", gen, err)
+			t.Fatalf("generation %d: reading the last applied entry failed: %v", gen, err)
 		}
 		if err := v.Close(); err != nil {
 			t.Fatal(err)
@@ -494,6 +494,6 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 	}
 	c.sendRemainingChunks()
 	if len(seen) != 2 {
-		t.Fatalf("seen %v", seen)
+		t.Fatalf("readers saw the payload counts %v, want 2 counts: before and after the snapshot", seen)
 	}
 }

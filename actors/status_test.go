@@ -27,7 +27,7 @@ func TestStatusSummaryChangesAreRecorded(t *testing.T) {
 	} {
 		step.show()
 		if noted := slices.Equal(b.Changes.Take(), []raftcore.GroupID{7}); noted != step.noted {
-			t.Errorf("%s: noted %v, want %v", step.what, noted, step.noted)
+			t.Errorf("step %q: status change recorded = %v, want %v", step.what, noted, step.noted)
 		}
 	}
 }

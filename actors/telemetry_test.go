@@ -36,7 +36,7 @@ func TestMetricsCountMessageToUnknownMember(t *testing.T) {
 	shown := map[string]uint64{}
 	r.counters.Each(func(name, _, _, _ string, v uint64) { shown[name] = v })
 	if shown["replica_messages_without_member_total"] == 0 {
-		t.Error("a heartbeat for a replica that is on no node was not counted")
+		t.Error("replica_messages_without_member_total = 0 after a heartbeat to an unknown member, want at least 1")
 	}
 }
 
@@ -73,23 +73,23 @@ func TestMetricsRecordAppendStageLatencies(t *testing.T) {
 	r.tickAndAckAll(0, ms...)
 	for _, res := range results {
 		if !res.completed || res.Err != nil || res.CompletedAtNanos == 0 {
-			t.Fatalf("not acknowledged: %+v", res)
+			t.Fatalf("proposal = %+v, want success with a completion time", res)
 		}
 	}
 	for _, stage := range []string{"queue", "fsync", "commit", "apply"} {
 		if got := readHistogram(&r.counters, "append_stage_duration_seconds", stage); got.Count() != 3 || got.Sum <= 0 {
-			t.Errorf("stage %s: %d appends, %v s", stage, got.Count(), got.Sum)
+			t.Errorf("latency histogram of stage %s has %d appends totaling %v s, want 3 and a positive total", stage, got.Count(), got.Sum)
 		}
 	}
 	after := r.counters.EntryAppends.Read()
 	if after.Count()-before.Count() != 1 || after.Sum-before.Sum != 3 {
-		t.Errorf("%d entries with %v appends, want 1 with 3", after.Count()-before.Count(), after.Sum-before.Sum)
+		t.Errorf("EntryAppends recorded %d entries with %v appends, want 1 with 3", after.Count()-before.Count(), after.Sum-before.Sum)
 	}
 	if got := readHistogram(&r.counters, "replica_replication_duration_seconds", ""); got.Count() == 0 {
-		t.Error("no replication was timed")
+		t.Error("replica_replication_duration_seconds has no observations, want at least 1")
 	}
 	if w, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); w != 0 || b != 0 {
-		t.Errorf("%d writes of %d bytes are in the queue of an idle disk", w, b)
+		t.Errorf("idle write queue = %d writes, %d bytes, want empty", w, b)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestMetricsSkipDurationsWithoutClock(t *testing.T) {
 	r.tickAndAckAll(0, ms...)
 	r.counters.EachHistogram(func(name, _, _, _ string, m measure.Reading) {
 		if m.Unit == "s" && m.Count() > 0 {
-			t.Errorf("%s has %d observations", name, m.Count())
+			t.Errorf("%s has %d observations without a clock, want 0", name, m.Count())
 		}
 	})
 }
@@ -113,16 +113,16 @@ func TestMetricsTrackWriteQueue(t *testing.T) {
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
 	if n := r.counters.QueueWrites.Load(); n != 0 {
-		t.Errorf("%d writes in the queue of a disk that was given none", n)
+		t.Errorf("QueueWrites = %d before the write reached the LogWriter, want 0", n)
 	}
 	w := r.heldWrites[0].(*WriteRequest)
 	r.system.Root.Send(r.logWriterPID, w) // the write stays queued until runUntilIdle
 	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 1 || b != int64(w.Batch.Bytes()) || b == 0 {
-		t.Errorf("%d writes of %d bytes in the queue, want one of %d", n, b, w.Batch.Bytes())
+		t.Errorf("write queue = %d writes, %d bytes, want 1 non-empty write of %d bytes", n, b, w.Batch.Bytes())
 	}
 	r.runUntilIdle()
 	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 0 || b != 0 {
-		t.Errorf("%d writes of %d bytes are in the queue of an idle disk", n, b)
+		t.Errorf("idle write queue = %d writes, %d bytes, want empty", n, b)
 	}
 }
 
@@ -130,9 +130,9 @@ func TestMetricsCountElectionsAndTerms(t *testing.T) {
 	r := newFixtureWithMetricsClock(t)
 	r.electAsLeader()
 	if e, terms := r.counters.Elections.Load(), r.counters.TermChanges.Load(); e != 1 || terms != 1 {
-		t.Errorf("%d elections, %d terms", e, terms)
+		t.Errorf("counted %d elections and %d term changes, want 1 and 1", e, terms)
 	}
 	if n := readHistogram(&r.counters, "replica_leaderless_duration_seconds", "").Count(); n != 1 {
-		t.Errorf("%d times without a leader ended", n)
+		t.Errorf("replica_leaderless_duration_seconds has %d observations after an election, want 1", n)
 	}
 }

@@ -15,7 +15,7 @@ func newVoterTimeFixture(t *testing.T, now *Time) *fixture {
 		c.Retention = partition.Retention{Millis: 1000}
 		c.Time = func(voters []raftcore.NodeID) Time {
 			if len(voters) != 3 {
-				t.Errorf("asks for the time of %v", voters)
+				t.Errorf("Time() was called with voters %v, want 3 voters", voters)
 			}
 			return *now
 		}
@@ -51,17 +51,17 @@ func TestAppendWaitsForVoterClocks(t *testing.T) {
 			r := newVoterTimeFixture(t, &now)
 			res := r.proposeTestBatch()
 			if res.completed == c.waits {
-				t.Fatalf("%+v", res)
+				t.Fatalf("append before any tick = %+v, want completed = %t", res, !c.waits)
 			}
 			if r.tickWithFollowerAcks(c.ticks - 1); res.completed == c.waits {
-				t.Fatalf("after %d ticks: %+v", c.ticks-1, res)
+				t.Fatalf("append after %d ticks = %+v, want completed = %t", c.ticks-1, res, !c.waits)
 			}
 			now = c.laterTime
 			if r.tickWithFollowerAcks(min(c.ticks, 1)); !res.completed || !errors.Is(res.Err, c.err) {
-				t.Fatalf("after %d ticks: %+v", c.ticks, res)
+				t.Fatalf("append after %d ticks = %+v, want it completed with error %v", c.ticks, res, c.err)
 			}
 			if again := r.proposeTestBatch(); c.waits && (!again.completed || !errors.Is(again.Err, c.err)) {
-				t.Errorf("the next one: %+v", again)
+				t.Errorf("second append = %+v, want it completed immediately with error %v", again, c.err)
 			}
 		})
 	}
@@ -73,11 +73,11 @@ func TestRetentionByAgeNeedsClockAgreement(t *testing.T) {
 	r.commitPayload(encodeTestBatch(1))
 	for _, now = range []Time{{}, {Millis: 1 << 40, Known: true}, {Millis: 1 << 40, Known: true, Final: true}} {
 		if r.tickWithFollowerAcks(3 * testRetentionCheckTicks); r.status().LogStart != 0 {
-			t.Errorf("log start %d when the time is %+v", r.status().LogStart, now)
+			t.Errorf("log start = %d without clock agreement (%+v), want 0", r.status().LogStart, now)
 		}
 	}
 	now.Agreed = true
 	if r.tickWithFollowerAcks(3 * testRetentionCheckTicks); r.status().LogStart != 1 {
-		t.Errorf("log start %d when the clocks agree", r.status().LogStart)
+		t.Errorf("log start = %d after the clocks agree, want 1", r.status().LogStart)
 	}
 }

@@ -85,21 +85,21 @@ func TestTraceSpansFailOnStepDown(t *testing.T) {
 	r.queueForReplica(p)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(rec.sentContexts[2]) < 2 || rec.sentContexts[2][len(rec.sentContexts[2])-1].Index != app.Entries[0].Index {
-		t.Fatalf("beside the append to node 2 went %v", rec.sentContexts[2])
+		t.Fatalf("trace contexts sent to node 2 = %v, want at least 2, the last for the appended entry", rec.sentContexts[2])
 	}
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
 	r.runUntilIdle()
 	if !res.completed || res.Err != ErrOutcomeUnknown {
-		t.Fatalf("%+v", res.ProposeResult)
+		t.Fatalf("proposal after a step-down = %+v, want ErrOutcomeUnknown", res.ProposeResult)
 	}
 	for _, name := range []string{trace.SpanReplicate, trace.SpanCommit} {
 		if f := rec.failuresOf(name); !slices.Contains(f, ErrOutcomeUnknown.Error()) {
-			t.Errorf("%s has ended as %q", name, f)
+			t.Errorf("errors of %s spans after a step-down = %q, want one with ErrOutcomeUnknown", name, f)
 		}
 	}
 	for _, name := range rec.openSpans() {
 		if name != trace.SpanAppend { // the caller owns the append span
-			t.Errorf("%s has not ended", name)
+			t.Errorf("span %s is still open after a step-down, want it ended", name)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 	r.runUntilIdle()
 	// There are two commit spans, because the no-op entry that starts the term is traced too.
 	if f := rec.failuresOf(trace.SpanCommit); !slices.Equal(f, []string{"", ""}) {
-		t.Fatalf("commits ended as %q", f)
+		t.Fatalf("errors of commit spans = %q, want 2 spans without errors", f)
 	}
 	for range spanWaitElectionTimeoutsMax*ElectionTicksDefault + 1 {
 		r.ticks.addTick()
@@ -121,10 +121,10 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if f := rec.failuresOf(trace.SpanReplicate); !slices.Contains(f, errNotAcknowledged.Error()) || !slices.Contains(f, "") {
-		t.Errorf("replications ended as %q", f)
+		t.Errorf("errors of replicate spans = %q, want both a success and errNotAcknowledged", f)
 	}
 	if r.replicaActor.traces.tracedEntries != nil {
-		t.Error("something is still traced")
+		t.Error("entries are still traced after the span timeout, want none")
 	}
 }
 
@@ -137,7 +137,7 @@ func TestTraceStateIsBounded(t *testing.T) {
 		r.runUntilIdle()
 	}
 	if n := len(r.replicaActor.traces.tracedEntries); n > tracedEntriesMax {
-		t.Errorf("%d entries are traced", n)
+		t.Errorf("%d unacknowledged entries are traced, want at most %d", n, tracedEntriesMax)
 	}
 	var arrived []IncomingTracedEntry
 	for i := range 3 * tracedWritesMax {
@@ -145,7 +145,7 @@ func TestTraceStateIsBounded(t *testing.T) {
 	}
 	r.replicaActor.traces.recordIncomingWriteTraces(arrived)
 	if n := len(r.replicaActor.traces.incomingWrites); n != tracedWritesMax {
-		t.Errorf("%d arrivals of one turn are traced", n)
+		t.Errorf("%d incoming writes are traced in one loop iteration, want %d", n, tracedWritesMax)
 	}
 }
 
@@ -155,10 +155,10 @@ func TestTraceEndsForRejectedProposal(t *testing.T) {
 	r.queueForReplica(p)
 	r.runUntilIdle()
 	if !res.completed || res.Err == nil {
-		t.Fatalf("taken without a leader: %+v", res.ProposeResult)
+		t.Fatalf("proposal without a leader = %+v, want an error", res.ProposeResult)
 	}
 	if f := rec.failuresOf(trace.SpanPropose); len(f) != 1 || f[0] == "" {
-		t.Errorf("ended as %q", f)
+		t.Errorf("errors of propose spans = %q, want 1 span with an error", f)
 	}
 }
 
@@ -174,16 +174,16 @@ func TestTraceNestsConfChangeInReplicaMove(t *testing.T) {
 	at := trace.Derive("rig", uint64(testGroupID), 9)
 	i := slices.IndexFunc(rec.endedSpans, func(s *trace.Span) bool { return s.Name == trace.SpanMembership })
 	if i < 0 || rec.endedSpans[i].Above() != at || rec.endedSpans[i].Failure != "" {
-		t.Fatalf("no membership change below the move: %v", rec.endedSpans)
+		t.Fatalf("ended spans = %v, want a successful membership span as a child of the replica move", rec.endedSpans)
 	}
 	if m := r.replicaActor.traces.replicaMove; m == nil || m.span.At() != at || m.span.Parent != [8]byte{} {
-		t.Errorf("the move is %+v, want the root %v", m, at)
+		t.Errorf("replica move trace = %+v, want root span %v", m, at)
 	}
 	commit := slices.IndexFunc(rec.endedSpans, func(s *trace.Span) bool {
 		return s.Name == trace.SpanCommit && s.Above() == rec.endedSpans[i].At()
 	})
 	if commit < 0 {
-		t.Error("the change's entry is not traced")
+		t.Error("the membership span has no child commit span")
 	}
 }
 
@@ -205,11 +205,11 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 	r.runUntilIdle()
 	for _, want := range []string{"msg=RequestVoteResponse", "pre_vote=true", "msg=AppendEntriesResponse", "success=true", "msg=AppendEntries ", "entries=1", "trace_id=" + at.ID()} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("no %q in\n%s", want, &out)
+			t.Errorf("debug log lacks %q:\n%s", want, &out)
 		}
 	}
 	if !r.replicaActor.rpcLoggingEnabled {
-		t.Error("not at debug level")
+		t.Error("rpcLoggingEnabled = false at debug level, want true")
 	}
 }
 
@@ -219,12 +219,12 @@ func TestTraceDisabledDoesNotAllocate(t *testing.T) {
 	app := &raftpb.Message{Type: raftpb.MsgApp.Enum()}
 	if per := testing.AllocsPerRun(100, func() {
 		if r.replicaActor.traces.hasOpenTraces() && r.replicaActor.traces.traceContextsFor(app) != nil || r.replicaActor.traces.pendingProposals != nil || r.replicaActor.traces.incomingWrites != nil {
-			t.Error("something is traced")
+			t.Error("replica has trace state with tracing disabled, want none")
 		}
 		r.replicaActor.traces.advanceTicks(1)
 		r.replicaActor.traces.endProposeSpans()
 		r.replicaActor.traces.clearIncomingWrites()
 	}); per != 0 {
-		t.Errorf("%v allocations", per)
+		t.Errorf("disabled tracing made %v allocations, want 0", per)
 	}
 }

@@ -63,7 +63,7 @@ func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 	r, cluster := newTransactionFixture(t, raftcore.Version8)
 	refused, a := r.queueTransactionalAppend(ErrOverloaded), r.queueTransactionalAppend(nil)
 	if r.runUntilIdle(); !errors.Is(refused.Err, ErrOverloaded) || !a.isWaiting || a.completed || len(cluster.sentMessages) != 1 {
-		t.Fatalf("got %+v and %+v after sending %v, want one refused and one waiting append", refused, a, cluster.sentMessages)
+		t.Fatalf("transactional appends = %+v and %+v, coordinator requests = %v, want ErrOverloaded, a waiting append and 1 request", refused, a, cluster.sentMessages)
 	}
 	request := cluster.sentMessages[0].GetBeginRequest()
 	begin := &coordinatorv1.ParticipantCommand{Id: "id", Producer: request.GetProducer(), Number: &coordinatorv1.TransactionNumber{Sequence: 1}}
@@ -72,7 +72,7 @@ func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
 	if s := r.status(); a.isWaiting || !a.completed || a.Err != nil || s.HighWatermark != 1 || s.LastStable != 0 || s.OldestTransaction.GetCommand().GetId() != "id" {
-		t.Errorf("got %+v and the status %+v, want one record in an open transaction", a, s)
+		t.Errorf("append after BeginResponse = %+v with status %+v, want 1 record in an open transaction", a, s)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestTransactionalAppendFailsOnStepDown(t *testing.T) {
 	r.runUntilIdle()
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
 	if r.runUntilIdle(); !a.completed || a.Err == nil {
-		t.Errorf("got %+v, want an error", a)
+		t.Errorf("transactional append after a step-down = %+v, want an error", a)
 	}
 }
 
@@ -90,6 +90,6 @@ func TestTransactionalAppendNeedsVersion8(t *testing.T) {
 	r, cluster := newTransactionFixture(t, raftcore.Version7)
 	a := r.queueTransactionalAppend(nil)
 	if r.runUntilIdle(); !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sentMessages) > 0 {
-		t.Errorf("got error %v after sending %v, want ErrNotEnabled", a.Err, cluster.sentMessages)
+		t.Errorf("transactional append at version 7 = %v and sent %v, want ErrNotEnabled and no messages", a.Err, cluster.sentMessages)
 	}
 }

@@ -19,7 +19,7 @@ type raftRPCResult struct {
 
 func (u *raftRPCResult) OnRPCResponse(a RaftRPCResponse) {
 	if u.completed {
-		u.t.Error("a unary request ended twice")
+		u.t.Error("OnRPCResponse was called twice, want once")
 	}
 	u.completed, u.RaftRPCResponse = true, a
 }
@@ -47,16 +47,16 @@ func TestVoteRPCResponseWaitsForFsync(t *testing.T) {
 		r.dispatcher.queue = r.dispatcher.queue[1:]
 		f()
 		if res.completed && !synced {
-			t.Fatal("answered before the vote was synced")
+			t.Fatal("RequestVote returned before the vote was fsynced")
 		}
 	}
 	if res.Err != nil || !res.Vote.GetVoteGranted() || res.Vote.GetTerm() != 7 {
-		t.Fatalf("%+v", res.RaftRPCResponse)
+		t.Fatalf("RequestVote(term 7) = %+v, want the vote granted in term 7", res.RaftRPCResponse)
 	}
 	again, other := r.requestVote(2, 7), r.requestVote(3, 7)
 	r.runUntilIdle()
 	if !again.Vote.GetVoteGranted() || other.Vote.GetVoteGranted() || other.Vote.GetTerm() != 7 {
-		t.Fatalf("the vote changed within a term: %+v, %+v", again.Vote, other.Vote)
+		t.Fatalf("RequestVote = %+v for node 2 again and %+v for node 3, want granted, and rejected in term 7", again.Vote, other.Vote)
 	}
 }
 
@@ -92,11 +92,11 @@ func TestAppendRPCsGetSeparateResponses(t *testing.T) {
 	r.runUntilIdle()
 	for i, res := range results {
 		if res.Err != nil || !res.Append.GetSuccess() {
-			t.Fatalf("request %d: %+v", i, res.RaftRPCResponse)
+			t.Fatalf("AppendEntries %d = %+v, want success", i, res.RaftRPCResponse)
 		}
 	}
 	if s := r.status(); s.Last != 4 || s.Leader != 2 {
-		t.Fatalf("%+v", s)
+		t.Fatalf("status after 3 AppendEntries = %+v, want last index 4 and leader 2", s)
 	}
 }
 
@@ -111,10 +111,10 @@ func TestMalformedRaftRPCIsRejected(t *testing.T) {
 	r.runUntilIdle()
 	var refusal *raftcore.RejectionError
 	if !errors.As(res.Err, &refusal) || refusal.Reason != raftcore.ReasonSenderIDMismatch {
-		t.Fatalf("%+v", res.RaftRPCResponse)
+		t.Fatalf("AppendEntries(wrong leader ID) = %+v, want ReasonSenderIDMismatch", res.RaftRPCResponse)
 	}
 	if after := *r.status(); !after.equal(&before) {
-		t.Fatalf("before %+v\nafter  %+v", before, after)
+		t.Fatalf("a rejected RPC changed the status:\ngot  %+v\nwant %+v", after, before)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestBurstOfTicksDoesNotDeposeLeader(t *testing.T) {
 	r.queueForReplica(ticksPending{})
 	r.runUntilIdle()
 	if s := r.status(); s.Role != raftcore.Leader || s.Term != term {
-		t.Fatalf("deposed by its own backlog: %+v", s)
+		t.Fatalf("status after a burst of 1000 ticks = %+v, want leader in term %d", s, term)
 	}
 }
 
@@ -146,17 +146,17 @@ func TestPanicFailsQueuedRequests(t *testing.T) {
 	r.queueForReplica(ms...)
 	r.runUntilIdle()
 	if len(r.panics) != 1 {
-		t.Fatalf("panics: %v", r.panics)
+		t.Fatalf("panics after an invalid WriteCompleted = %v, want 1", r.panics)
 	}
 	if !held[0].completed || !errors.Is(held[0].Err, ErrOutcomeUnknown) {
-		t.Fatalf("in the log: %+v", held[0])
+		t.Fatalf("proposal appended before the panic = %+v, want ErrOutcomeUnknown", held[0])
 	}
 	if !queued[0].completed || !errors.Is(queued[0].Err, ErrStopped) {
-		t.Fatalf("never in the log: %+v", queued[0])
+		t.Fatalf("proposal queued behind the panic = %+v, want ErrStopped", queued[0])
 	}
 	// A request sent after the actor has stopped gets no result in this test. In production, the
 	// router fails such requests.
 	if later[0].completed {
-		t.Fatalf("request ended although the actor is gone: %+v", later[0])
+		t.Fatalf("proposal sent after the actor stopped = %+v, want no result", later[0])
 	}
 }

@@ -18,12 +18,12 @@ func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 		for _, ago := range []raftcore.Offset{0, 1, 15, 60, 7 * 24 * 60, m} {
 			got, want := w.highWatermarkTicksAgo(int64(ago)*minute), max(0, m-ago)
 			if got > want || got < want-ago/sampleAgeToSpacingRatio-1 {
-				t.Fatalf("minute %d: %d minutes ago it was %d, not %d", m, ago, want, got)
+				t.Fatalf("minute %d: high watermark %d minutes ago = %d, want %d to %d", m, ago, got, want-ago/sampleAgeToSpacingRatio-1, want)
 			}
 		}
 	}
 	if n := len(w.samples); n > 150 {
-		t.Fatalf("%d marks", n)
+		t.Fatalf("history has %d samples after a year, want at most 150", n)
 	}
 }
 
@@ -32,9 +32,9 @@ func TestWatermarkHistoryIsZeroBeforeFirstSample(t *testing.T) {
 	w.record(100)
 	w.nowTicks = 50
 	if got := w.highWatermarkTicksAgo(50); got != 100 {
-		t.Fatalf("at the start it was %d", got)
+		t.Fatalf("high watermark at the first sample = %d, want 100", got)
 	}
 	if got := w.highWatermarkTicksAgo(51); got != 0 {
-		t.Fatalf("before the start it was %d", got)
+		t.Fatalf("high watermark before the first sample = %d, want 0", got)
 	}
 }
