@@ -70,12 +70,26 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 const classicMetadataBytesMax = 256 << 10
 
 // parseSubscription parses a classic member's topic subscription. Every assignment protocol of a
-// member carries the same subscription, so it reads only the first.
+// member lists the same topics, so it reads only the first.
 func parseSubscription(protocols []*coordinatorv1.Protocol) (consumerprotocol.Subscription, error) {
 	if len(protocols) == 0 || len(protocols[0].GetMetadata()) > classicMetadataBytesMax {
 		return consumerprotocol.Subscription{}, ErrInconsistentProtocol
 	}
 	return consumerprotocol.ParseSubscription(protocols[0].GetMetadata())
+}
+
+// ownedPartitions returns the partitions that a joining classic member still reads. It takes them
+// from the first assignment protocol that lists any. franz-go lists none under an eager protocol
+// such as "range", even while it keeps reading under a cooperative one.
+func (c *Coordinator) ownedPartitions(protocols []*coordinatorv1.Protocol) partitionSet {
+	for i := range protocols {
+		// As in Kafka, only the first protocol's metadata has to be valid.
+		subscription, err := parseSubscription(protocols[i:])
+		if err == nil && len(subscription.Owned) > 0 {
+			return c.resolveTopicNamesToIDs(subscription.Owned)
+		}
+	}
+	return nil
 }
 
 func (c *Coordinator) parseAssignment(m *coordinatorv1.Member) (partitionSet, bool) {
@@ -208,8 +222,7 @@ func (g *serverAssignedGroup) hasCommonProtocol(r *JoinRequest) bool {
 // treats each partition that the request does not list as owned as given up by the member. A
 // classic member stops reading such partitions before it sends JoinGroup.
 func (r *JoinRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
-	subscription, _ := parseSubscription(r.Protocols) // updateMembers has already checked for errors
-	g.reconcileAssignment(m, m.assignedAndRevokingPartitions().without(g.coordinator.resolveTopicNamesToIDs(subscription.Owned)))
+	g.reconcileAssignment(m, m.assignedAndRevokingPartitions().without(g.coordinator.ownedPartitions(r.Protocols)))
 	j := JoinResponse{Generation: m.epoch, ProtocolType: consumerProtocolType, Protocol: r.Protocols[0].GetName(), MemberID: m.GetId()}
 	return func() { r.Reply(j, nil) }
 }

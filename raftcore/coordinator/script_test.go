@@ -19,7 +19,8 @@ import (
 //
 //	join CLIENT [wants=TOPIC] [keeps] [asks] [instance=NAME] [protocols=(range,sticky)]
 //	            [says=TEXT] [session=MS] [rebalance=MS] [anew]
-//	    "wants" sends a consumer subscription, and "keeps" lists the current partitions as owned
+//	    "wants" sends a consumer subscription, and "keeps" lists the current partitions as owned;
+//	    "keeps-in=PROTOCOL" lists them in that protocol's metadata only
 //	sync CLIENT [assigns=(CLIENT:WHAT+...)] | beat CLIENT | leave CLIENT [instance=NAME]
 //	commit CLIENT TOPIC/PARTITION=OFFSET ...
 //	fetch | describe | list | delete | expire days=N [deleted=TOPIC]
@@ -201,7 +202,11 @@ func (c *scriptRunner) sendJoinGroup(t *testing.T, clientName string, d *datadri
 		metadata = c.encodeSubscription(c.clients[clientName], d.HasArg("keeps"))
 	}
 	for _, name := range strings.Split(names, "+") {
-		r.Protocols = append(r.Protocols, &coordinatorv1.Protocol{Name: name, Metadata: metadata})
+		p := &coordinatorv1.Protocol{Name: name, Metadata: metadata}
+		if name == stringArg(t, d, "keeps-in") { // only this protocol lists the owned partitions
+			p.Metadata = c.encodeSubscription(c.clients[clientName], true)
+		}
+		r.Protocols = append(r.Protocols, p)
 	}
 	c.memberIDsIssued++
 	r.GeneratedMemberID = fmt.Sprintf("%s%d", clientName, c.memberIDsIssued)
