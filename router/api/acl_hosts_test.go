@@ -10,30 +10,33 @@ import (
 )
 
 func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := newAuthFixture(t)
-	add := func(deny, hostIsRange bool) error {
-		rule := parseACL("read topic:orders", deny)
-		rule.Host, rule.HostIsRange = "127.0.0.0/8", hostIsRange
-		_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{rule}})
-		return err
-	}
-	wantReason(t, add(false, true), reason.UpgradeIncomplete)
-	_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
-	wantReason(t, err, reason.UpgradeIncomplete)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := newAuthFixture(t)
+		add := func(deny, hostIsRange bool) error {
+			rule := parseACL("read topic:orders", deny)
+			rule.Host, rule.HostIsRange = "127.0.0.0/8", hostIsRange
+			_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{rule}})
+			return err
+		}
+		wantReason(t, add(false, true), reason.UpgradeIncomplete)
+		_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+		wantReason(t, err, reason.UpgradeIncomplete)
 
-	g.core.Raise(raftcore.Version8)
-	testkit.Eventually(t, "the cluster is at version 8", func() bool { return g.core.Version() >= raftcore.Version8 })
-	// An allow ACL for a CIDR range must be rejected without HostIsRange. Such an ACL had no effect
-	// in older builds, and an older mrctl that restores it must not grant access by accident.
-	wantReason(t, add(false, false), reason.InvalidArgument)
-	must(t, add(false, true))
-	must(t, add(true, false))
+		g.core.Raise(raftcore.Version8)
+		testkit.Eventually(t, "the cluster is at version 8", func() bool { return g.core.Version() >= raftcore.Version8 })
+		// An allow ACL for a CIDR range must be rejected without HostIsRange. Such an ACL had no effect
+		// in older builds, and an older mrctl that restores it must not grant access by accident.
+		wantReason(t, add(false, false), reason.InvalidArgument)
+		must(t, add(false, true))
+		must(t, add(true, false))
 
-	// An allow ACL with a non-canonical address must be rejected. It had no effect in older builds,
-	// so restoring it would grant access by accident.
-	inactive := parseACL("read topic:orders", false)
-	inactive.Host = "::ffff:127.0.0.1"
-	_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{inactive}})
-	wantReason(t, err, reason.InvalidArgument)
+		// An allow ACL with a non-canonical address must be rejected. It had no effect in older builds,
+		// so restoring it would grant access by accident.
+		inactive := parseACL("read topic:orders", false)
+		inactive.Host = "::ffff:127.0.0.1"
+		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{inactive}})
+		wantReason(t, err, reason.InvalidArgument)
+	})
 }

@@ -58,18 +58,21 @@ func (n *testNode) enableAutoCreateBlocks() {
 //   - The metadata leader enforces the blocklist, because the requesting node's copy may be stale.
 //   - ListAutoCreateBlocks returns only the names that the caller may describe.
 func TestAutoCreateBlocklist(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := newAuthFixture(t)
-	g.enableAutoCreateBlocks()
-	root := g.contextAs("root")
-	_, err := g.adminClient.BlockAutoCreate(root, &multiraftv1.BlockAutoCreateRequest{Blocks: []*multiraftv1.AutoCreateBlock{{Name: "secret"}, {Name: "visible"}}})
-	must(t, err)
-	_, err = g.adminClient.CreateTopic(root, &multiraftv1.CreateTopicRequest{Name: "secret", Partitions: 1, Replicas: 1, RequestId: make([]byte, metadata.RequestIDBytes), AutoCreate: true})
-	wantReason(t, err, reason.InvalidArgument)
-	g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:visible", false)}, nil)
-	list, err := g.adminClient.ListAutoCreateBlocks(g.contextAs("ada"), &multiraftv1.ListAutoCreateBlocksRequest{})
-	must(t, err)
-	if got := list.GetBlocks(); len(got) != 1 || got[0].GetName() != "visible" {
-		t.Errorf("ListAutoCreateBlocks() as a user who may describe one topic = %v, want only \"visible\"", got)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := newAuthFixture(t)
+		g.enableAutoCreateBlocks()
+		root := g.contextAs("root")
+		_, err := g.adminClient.BlockAutoCreate(root, &multiraftv1.BlockAutoCreateRequest{Blocks: []*multiraftv1.AutoCreateBlock{{Name: "secret"}, {Name: "visible"}}})
+		must(t, err)
+		_, err = g.adminClient.CreateTopic(root, &multiraftv1.CreateTopicRequest{Name: "secret", Partitions: 1, Replicas: 1, RequestId: make([]byte, metadata.RequestIDBytes), AutoCreate: true})
+		wantReason(t, err, reason.InvalidArgument)
+		g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:visible", false)}, nil)
+		list, err := g.adminClient.ListAutoCreateBlocks(g.contextAs("ada"), &multiraftv1.ListAutoCreateBlocksRequest{})
+		must(t, err)
+		if got := list.GetBlocks(); len(got) != 1 || got[0].GetName() != "visible" {
+			t.Errorf("ListAutoCreateBlocks() as a user who may describe one topic = %v, want only \"visible\"", got)
+		}
+	})
 }

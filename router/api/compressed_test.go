@@ -41,73 +41,79 @@ func (n *testNode) readBatches(req *multiraftv1.ReadRequest) (all [][]byte) {
 // A client receives compressed batches only if it sets TakesCompressed. The test reads through all
 // three nodes. Only one has a replica, so the other two relay the read.
 func TestReadCompressedRequiresOptIn(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3)
-	ctx := testkit.Context(t)
-	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
-	for _, n := range c.nodes {
-		desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
-		if must(t, err); desc.GetTakesCompressed() {
-			t.Errorf("node %d: Describe().TakesCompressed before the upgrade is finalized = true, want false", n.id)
-		}
-		n.core.Raise(raftcore.Version4)
-	}
-	for _, n := range c.nodes {
-		testkit.Eventually(t, "the node advertises support for compressed batches", func() bool {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
+		topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
+		for _, n := range c.nodes {
 			desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
-			return err == nil && desc.GetTakesCompressed()
-		})
-	}
-	var sent [][]byte
-	for codec := recordbatch.Plain; codec <= recordbatch.Zstd; codec++ {
-		b := compressedBatch(t, codec)
-		sent = append(sent, b)
-		retryWhileRetriable(t, func() error {
-			_, err := c.nodes[1].logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, slices.Clone(b))})
-			return err
-		})
-	}
-	for _, n := range c.nodes {
-		whole := int64(2 * len(sent))
-		as, plain := readRequestFromStart(topic, 0), readRequestFromStart(topic, 0)
-		as.TakesCompressed, as.ToOffset, plain.ToOffset = true, &whole, &whole
-		got, inflated := n.readBatches(as), n.readBatches(plain)
-		if len(got) != len(sent) || len(inflated) != len(sent) {
-			t.Fatalf("node %d: Read() returned %d batches with TakesCompressed and %d without, want %d each", n.id, len(got), len(inflated), len(sent))
-		}
-		for i := range sent {
-			if !bytes.Equal(got[i][recordbatch.HeaderBytes:], sent[i][recordbatch.HeaderBytes:]) {
-				t.Errorf("node %d: batch %d read with TakesCompressed differs from the appended batch, want the same payload", n.id, i)
+			if must(t, err); desc.GetTakesCompressed() {
+				t.Errorf("node %d: Describe().TakesCompressed before the upgrade is finalized = true, want false", n.id)
 			}
-			if rs, err := recordbatch.Decode(inflated[i]); err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
-				t.Errorf("node %d: Decode(batch %d read without TakesCompressed) = %d records, %v, want 2 from offset %d", n.id, i, len(rs), err, 2*i)
+			n.core.Raise(raftcore.Version4)
+		}
+		for _, n := range c.nodes {
+			testkit.Eventually(t, "the node advertises support for compressed batches", func() bool {
+				desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
+				return err == nil && desc.GetTakesCompressed()
+			})
+		}
+		var sent [][]byte
+		for codec := recordbatch.Plain; codec <= recordbatch.Zstd; codec++ {
+			b := compressedBatch(t, codec)
+			sent = append(sent, b)
+			retryWhileRetriable(t, func() error {
+				_, err := c.nodes[1].logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, slices.Clone(b))})
+				return err
+			})
+		}
+		for _, n := range c.nodes {
+			whole := int64(2 * len(sent))
+			as, plain := readRequestFromStart(topic, 0), readRequestFromStart(topic, 0)
+			as.TakesCompressed, as.ToOffset, plain.ToOffset = true, &whole, &whole
+			got, inflated := n.readBatches(as), n.readBatches(plain)
+			if len(got) != len(sent) || len(inflated) != len(sent) {
+				t.Fatalf("node %d: Read() returned %d batches with TakesCompressed and %d without, want %d each", n.id, len(got), len(inflated), len(sent))
+			}
+			for i := range sent {
+				if !bytes.Equal(got[i][recordbatch.HeaderBytes:], sent[i][recordbatch.HeaderBytes:]) {
+					t.Errorf("node %d: batch %d read with TakesCompressed differs from the appended batch, want the same payload", n.id, i)
+				}
+				if rs, err := recordbatch.Decode(inflated[i]); err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
+					t.Errorf("node %d: Decode(batch %d read without TakesCompressed) = %d records, %v, want 2 from offset %d", n.id, i, len(rs), err, 2*i)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestAppendValidatesCompressedBatch(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	ctx := testkit.Context(t)
-	topic := n.createTopic(ctx, "t", 1, 1)
-	n.core.Raise(raftcore.Version4)
-	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
-	big, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)), recordbatch.Zstd)
-	must(t, err)
-	large, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
-	must(t, err)
-	cut := compressedBatch(t, recordbatch.Gzip)
-	cut[len(cut)-1] ^= 1
-	for want, b := range map[reason.Reason][]byte{reason.RecordTooLarge: big, reason.CorruptBatch: cut} {
-		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, b)})
-		wantReason(t, err, want)
-	}
-	// The batch size limit applies to the compressed size, so this batch is accepted although its
-	// uncompressed size exceeds the limit.
-	if len(large) > testBatchBytesMax {
-		t.Fatalf("setup: compressed batch has %d bytes, want at most %d", len(large), testBatchBytesMax)
-	}
-	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, large)})
-	must(t, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
+		topic := n.createTopic(ctx, "t", 1, 1)
+		n.core.Raise(raftcore.Version4)
+		testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
+		big, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)), recordbatch.Zstd)
+		must(t, err)
+		large, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
+		must(t, err)
+		cut := compressedBatch(t, recordbatch.Gzip)
+		cut[len(cut)-1] ^= 1
+		for want, b := range map[reason.Reason][]byte{reason.RecordTooLarge: big, reason.CorruptBatch: cut} {
+			_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, b)})
+			wantReason(t, err, want)
+		}
+		// The batch size limit applies to the compressed size, so this batch is accepted although its
+		// uncompressed size exceeds the limit.
+		if len(large) > testBatchBytesMax {
+			t.Fatalf("setup: compressed batch has %d bytes, want at most %d", len(large), testBatchBytesMax)
+		}
+		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: newAppendItem(0, topic, 0, large)})
+		must(t, err)
+	})
 }

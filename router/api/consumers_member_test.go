@@ -16,68 +16,71 @@ func newHeartbeatRequest(group, member string, epoch int32, assignment ...*multi
 }
 
 func TestConsumerRebalanceViaAnyNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3)
-	ctx := testkit.Context(t)
-	topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
-	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
-	turn := 0
-	// callAnyNode runs a call and retries it, each time on a different node, until no election is
-	// in progress.
-	callAnyNode := func(call func(multiraftv1.ConsumerServiceClient) error) {
-		t.Helper()
-		retryWhileRetriable(t, func() error {
-			turn++
-			return call(multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(turn%3+1)].clientConn))
-		})
-	}
-	assigned := map[string]*multiraftv1.ConsumerHeartbeatResponse{"a": {}, "b": {}}
-	// heartbeat sends a heartbeat that confirms the member's last assignment. It returns the number
-	// of partitions in the new assignment.
-	heartbeat := func(member string) (partitions int) {
-		t.Helper()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
+		topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
+		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		turn := 0
+		// callAnyNode runs a call and retries it, each time on a different node, until no election is
+		// in progress.
+		callAnyNode := func(call func(multiraftv1.ConsumerServiceClient) error) {
+			t.Helper()
+			retryWhileRetriable(t, func() error {
+				turn++
+				return call(multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(turn%3+1)].clientConn))
+			})
+		}
+		assigned := map[string]*multiraftv1.ConsumerHeartbeatResponse{"a": {}, "b": {}}
+		// heartbeat sends a heartbeat that confirms the member's last assignment. It returns the number
+		// of partitions in the new assignment.
+		heartbeat := func(member string) (partitions int) {
+			t.Helper()
+			callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
+				resp, err := s.ConsumerHeartbeat(ctx, newHeartbeatRequest("g", member, assigned[member].GetMemberEpoch(), assigned[member].GetReads()...))
+				if err == nil {
+					assigned[member] = resp
+				}
+				return err
+			})
+			for _, topic := range assigned[member].GetReads() {
+				partitions += len(topic.GetPartitions())
+			}
+			return partitions
+		}
+		if n := heartbeat("a"); n != 2 {
+			t.Errorf("heartbeat of the only member assigned %d partitions, want 2", n)
+		}
 		callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
-			resp, err := s.ConsumerHeartbeat(ctx, newHeartbeatRequest("g", member, assigned[member].GetMemberEpoch(), assigned[member].GetReads()...))
-			if err == nil {
-				assigned[member] = resp
+			_, err := s.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "a", MemberEpoch: assigned["a"].GetMemberEpoch(),
+				Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 0, 5), offsetToCommit(topic, 1, 5)}})
+			return err
+		})
+		if b, a, stillB, stillA := heartbeat("b"), heartbeat("a"), heartbeat("b"), heartbeat("a"); b != 0 || a != 1 || stillB != 0 || stillA != 1 {
+			t.Errorf("before member a confirmed the revocation, heartbeats assigned b %d, %d partitions and a %d, %d, want 0, 0 and 1, 1", b, stillB, a, stillA)
+		}
+		if n := heartbeat("b"); n != 1 {
+			t.Fatalf("after member a confirmed the revocation, b was assigned %d partitions, want 1", n)
+		}
+		if at := assigned["b"].GetCommitted(); len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
+			t.Errorf("committed offsets of b = %v, want 5 for its assigned partition", at)
+		}
+		callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
+			d, err := s.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
+			if err == nil && (d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE || len(d.GetMembers()) != 2 ||
+				d.GetMembers()[0].GetHost() != "/127.0.0.1" || d.GetPositions()[0].GetMemberId() == "") {
+				t.Errorf("DescribeConsumerGroup() = %v, want a stable group with 2 members, host /127.0.0.1 and an assigned partition", d)
 			}
 			return err
 		})
-		for _, topic := range assigned[member].GetReads() {
-			partitions += len(topic.GetPartitions())
+		assigned["a"].MemberEpoch = coordinator.MemberEpochLeave
+		heartbeat("a")
+		if n := heartbeat("b"); n != 2 {
+			t.Errorf("after member a left, b was assigned %d partitions, want 2", n)
 		}
-		return partitions
-	}
-	if n := heartbeat("a"); n != 2 {
-		t.Errorf("heartbeat of the only member assigned %d partitions, want 2", n)
-	}
-	callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
-		_, err := s.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "a", MemberEpoch: assigned["a"].GetMemberEpoch(),
-			Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 0, 5), offsetToCommit(topic, 1, 5)}})
-		return err
 	})
-	if b, a, stillB, stillA := heartbeat("b"), heartbeat("a"), heartbeat("b"), heartbeat("a"); b != 0 || a != 1 || stillB != 0 || stillA != 1 {
-		t.Errorf("before member a confirmed the revocation, heartbeats assigned b %d, %d partitions and a %d, %d, want 0, 0 and 1, 1", b, stillB, a, stillA)
-	}
-	if n := heartbeat("b"); n != 1 {
-		t.Fatalf("after member a confirmed the revocation, b was assigned %d partitions, want 1", n)
-	}
-	if at := assigned["b"].GetCommitted(); len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
-		t.Errorf("committed offsets of b = %v, want 5 for its assigned partition", at)
-	}
-	callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {
-		d, err := s.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
-		if err == nil && (d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE || len(d.GetMembers()) != 2 ||
-			d.GetMembers()[0].GetHost() != "/127.0.0.1" || d.GetPositions()[0].GetMemberId() == "") {
-			t.Errorf("DescribeConsumerGroup() = %v, want a stable group with 2 members, host /127.0.0.1 and an assigned partition", d)
-		}
-		return err
-	})
-	assigned["a"].MemberEpoch = coordinator.MemberEpochLeave
-	heartbeat("a")
-	if n := heartbeat("b"); n != 2 {
-		t.Errorf("after member a left, b was assigned %d partitions, want 2", n)
-	}
 }
 
 // addConsumerMemberCases adds the error cases for consumer group members.

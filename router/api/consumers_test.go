@@ -33,58 +33,64 @@ func offsetToCommit(topic uint64, partition uint32, offset int64) *multiraftv1.O
 }
 
 func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3)
-	ctx := testkit.Context(t)
-	topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
-	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
-	groups := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
-	for i, g := range groups {
-		client := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].clientConn)
-		retryWhileRetriable(t, func() error {
-			_, err := client.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 1, int64(i))}})
-			return err
-		})
-	}
-	for _, n := range c.nodes {
-		client := multiraftv1.NewConsumerServiceClient(n.clientConn)
-		list, err := client.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
-		must(t, err)
-		var names []string
-		for _, g := range list.GetGroups() {
-			names = append(names, g.GetGroup())
-		}
-		if !slices.Equal(names, groups) {
-			t.Errorf("node %d: ListConsumerGroups() = %q, want %q", n.id, names, groups)
-		}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
+		topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
+		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		groups := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
 		for i, g := range groups {
-			wantCommittedOffset(ctx, t, client, g, int64(i))
+			client := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].clientConn)
+			retryWhileRetriable(t, func() error {
+				_, err := client.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 1, int64(i))}})
+				return err
+			})
 		}
-	}
-	client := multiraftv1.NewConsumerServiceClient(c.nodes[1].clientConn)
-	_, err := client.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: "a"})
-	must(t, err)
-	_, err = client.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "a"})
-	wantReason(t, err, reason.UnknownConsumerGroup)
+		for _, n := range c.nodes {
+			client := multiraftv1.NewConsumerServiceClient(n.clientConn)
+			list, err := client.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
+			must(t, err)
+			var names []string
+			for _, g := range list.GetGroups() {
+				names = append(names, g.GetGroup())
+			}
+			if !slices.Equal(names, groups) {
+				t.Errorf("node %d: ListConsumerGroups() = %q, want %q", n.id, names, groups)
+			}
+			for i, g := range groups {
+				wantCommittedOffset(ctx, t, client, g, int64(i))
+			}
+		}
+		client := multiraftv1.NewConsumerServiceClient(c.nodes[1].clientConn)
+		_, err := client.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: "a"})
+		must(t, err)
+		_, err = client.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "a"})
+		wantReason(t, err, reason.UnknownConsumerGroup)
+	})
 }
 
 // Status and health must include the coordinators' Raft groups, because consumer groups stall when
 // their coordinator is unavailable.
 func TestHealthAndStatusListCoordinators(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3)
-	ctx := testkit.Context(t)
-	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
-	st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
-	must(t, err)
-	if coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions(); int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
-		t.Errorf("ClusterStatus() = %d groups and %d replicas on the first node, want both to be %d coordinators + 1", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
-	}
-	c.killNode(3)
-	testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
-		h, err := c.nodes[1].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
-		return err == nil && slices.ContainsFunc(h.GetReasons(), func(r *multiraftv1.HealthReason) bool {
-			return strings.HasSuffix(r.GetWhat(), "(consumer group coordinator 0) is under-replicated")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
+		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+		st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
+		must(t, err)
+		if coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions(); int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
+			t.Errorf("ClusterStatus() = %d groups and %d replicas on the first node, want both to be %d coordinators + 1", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
+		}
+		c.killNode(3)
+		testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
+			h, err := c.nodes[1].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+			return err == nil && slices.ContainsFunc(h.GetReasons(), func(r *multiraftv1.HealthReason) bool {
+				return strings.HasSuffix(r.GetWhat(), "(consumer group coordinator 0) is under-replicated")
+			})
 		})
 	})
 }

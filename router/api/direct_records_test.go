@@ -41,28 +41,31 @@ func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, mill
 }
 
 func TestTimestampLookupWorksAcrossUpgrade(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	ctx := testkit.Context(t)
-	n.createTopic(ctx, "t", 1, 1)
-	l := n.awaitPartitionLeadership(ctx)
-	appendWithTimestamps(ctx, t, l, 10, 50)
-	appendWithTimestamps(ctx, t, l, 20)
-	n.core.Raise(raftcore.Version4)
-	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
-	appendWithTimestamps(ctx, t, l, 30)
-	if got, ok, err := l.FirstSince(ctx, 20); err != nil || !ok || got.Offset != 1 || got.TimeMillis != 50 {
-		t.Errorf("FirstSince(20) = %+v, %v, %v, want offset 1 with timestamp 50", got, ok, err)
-	}
-	if _, ok, err := l.FirstSince(ctx, 51); err != nil || ok {
-		t.Errorf("FirstSince(51), past the newest timestamp = found %v, %v, want false, nil", ok, err)
-	}
-	if start, err := l.DeleteRecords(ctx, 2); err != nil || start != 2 {
-		t.Errorf("DeleteRecords(2) = %d, %v, want log start 2", start, err)
-	}
-	if got, ok, err := l.Latest(ctx); err != nil || !ok || got.Offset != 3 {
-		t.Errorf("Latest() after DeleteRecords(2) = %+v, %v, %v, want offset 3", got, ok, err)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
+		n.createTopic(ctx, "t", 1, 1)
+		l := n.awaitPartitionLeadership(ctx)
+		appendWithTimestamps(ctx, t, l, 10, 50)
+		appendWithTimestamps(ctx, t, l, 20)
+		n.core.Raise(raftcore.Version4)
+		testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
+		appendWithTimestamps(ctx, t, l, 30)
+		if got, ok, err := l.FirstSince(ctx, 20); err != nil || !ok || got.Offset != 1 || got.TimeMillis != 50 {
+			t.Errorf("FirstSince(20) = %+v, %v, %v, want offset 1 with timestamp 50", got, ok, err)
+		}
+		if _, ok, err := l.FirstSince(ctx, 51); err != nil || ok {
+			t.Errorf("FirstSince(51), past the newest timestamp = found %v, %v, want false, nil", ok, err)
+		}
+		if start, err := l.DeleteRecords(ctx, 2); err != nil || start != 2 {
+			t.Errorf("DeleteRecords(2) = %d, %v, want log start 2", start, err)
+		}
+		if got, ok, err := l.Latest(ctx); err != nil || !ok || got.Offset != 3 {
+			t.Errorf("Latest() after DeleteRecords(2) = %+v, %v, %v, want offset 3", got, ok, err)
+		}
+	})
 }
 
 // applyDelayingKV delays the applying of Raft entries to the store. It blocks each Commit call that
@@ -80,30 +83,33 @@ func (k *applyDelayingKV) Commit(b *store.Batch, sync bool) error {
 }
 
 func TestEndOffsetIncludesAckedAppends(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	late := &applyDelayingKV{}
-	n := newClusterWithWrappedKV(t, 1, func(_ raftcore.NodeID, kv store.KV) store.KV { late.KV = kv; return late }).nodes[1]
-	ctx := testkit.Context(t)
-	n.registerInMetadata(ctx)
-	n.createTopic(ctx, "t", 1, 1)
-	l := n.awaitPartitionLeadership(ctx)
-	for offset := range raftcore.Offset(5) {
-		hold := make(chan struct{})
-		late.unblockCommits.Store(&hold)
-		appendWithTimestamps(ctx, t, l, 1)
-		ends := make(chan raftcore.Offset, 2)
-		go func() {
-			_, high, err := l.CurrentBounds(ctx)
-			_, end, err2 := l.EpochEnd(ctx, l.Term)
-			if err != nil || err2 != nil {
-				t.Errorf("CurrentBounds() and EpochEnd() returned errors %v and %v, want none", err, err2)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		late := &applyDelayingKV{}
+		n := newClusterWithWrappedKV(t, 1, func(_ raftcore.NodeID, kv store.KV) store.KV { late.KV = kv; return late }).nodes[1]
+		ctx := testkit.Context(t)
+		n.registerInMetadata(ctx)
+		n.createTopic(ctx, "t", 1, 1)
+		l := n.awaitPartitionLeadership(ctx)
+		for offset := range raftcore.Offset(5) {
+			hold := make(chan struct{})
+			late.unblockCommits.Store(&hold)
+			appendWithTimestamps(ctx, t, l, 1)
+			ends := make(chan raftcore.Offset, 2)
+			go func() {
+				_, high, err := l.CurrentBounds(ctx)
+				_, end, err2 := l.EpochEnd(ctx, l.Term)
+				if err != nil || err2 != nil {
+					t.Errorf("CurrentBounds() and EpochEnd() returned errors %v and %v, want none", err, err2)
+				}
+				ends <- high
+				ends <- end
+			}()
+			close(hold)
+			if high, end := <-ends, <-ends; high != offset+1 || end != offset+1 {
+				t.Fatalf("after offset %d was acknowledged, high watermark = %d and epoch end = %d, want both %d", offset, high, end, offset+1)
 			}
-			ends <- high
-			ends <- end
-		}()
-		close(hold)
-		if high, end := <-ends, <-ends; high != offset+1 || end != offset+1 {
-			t.Fatalf("after offset %d was acknowledged, high watermark = %d and epoch end = %d, want both %d", offset, high, end, offset+1)
 		}
-	}
+	})
 }

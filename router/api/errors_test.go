@@ -393,58 +393,61 @@ func (r *rpcErrorFixture) addShutdownCases() {
 }
 
 func TestErrorDocsMatchEveryRPC(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newErrorFixture(t)
-	r.addTransactionCasesBeforeUpgrade()
-	r.addAppendCases()
-	r.addReadCases()
-	r.addAdminCases()
-	r.addShutdownCases()
-	r.addWrongClusterCases()
-	r.addPreUpgradeTxnAdminCases()
-	r.addAccessCasesBeforeUpgrade()
-	r.addUpgradeCases()
-	r.addConsumerGroupCases()
-	r.addUserAndACLCases()
-	r.addQuotaCases()
-	r.addUndeleteCases()
-	r.addAutoCreateBlockCases()
-	r.addRebalancingCases()
-	r.addTransactionAdminCases()
-	r.addTimestampCases()
-	r.addOffsetGapCases()
-	r.addTransactionCases()
-	seen := map[string][]string{}
-	for _, c := range r.cases {
-		t.Run(c.rpcName+" "+c.wantReason.Name(), func(t *testing.T) {
-			err := c.call()
-			wantReason(t, err, c.wantReason)
-			if f := rpcErrorFromStatus(err); c.wantReason == reason.InvalidArgument && f.invalidField == "" && c.rpcName != "LogService.AppendOnce" {
-				t.Errorf("INVALID_ARGUMENT error %q names no field, want the invalid field in its details", f.message)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newErrorFixture(t)
+		r.addTransactionCasesBeforeUpgrade()
+		r.addAppendCases()
+		r.addReadCases()
+		r.addAdminCases()
+		r.addShutdownCases()
+		r.addWrongClusterCases()
+		r.addPreUpgradeTxnAdminCases()
+		r.addAccessCasesBeforeUpgrade()
+		r.addUpgradeCases()
+		r.addConsumerGroupCases()
+		r.addUserAndACLCases()
+		r.addQuotaCases()
+		r.addUndeleteCases()
+		r.addAutoCreateBlockCases()
+		r.addRebalancingCases()
+		r.addTransactionAdminCases()
+		r.addTimestampCases()
+		r.addOffsetGapCases()
+		r.addTransactionCases()
+		seen := map[string][]string{}
+		for _, c := range r.cases {
+			testkit.Step(t, c.rpcName+" "+c.wantReason.Name(), func(t *testing.T) {
+				err := c.call()
+				wantReason(t, err, c.wantReason)
+				if f := rpcErrorFromStatus(err); c.wantReason == reason.InvalidArgument && f.invalidField == "" && c.rpcName != "LogService.AppendOnce" {
+					t.Errorf("INVALID_ARGUMENT error %q names no field, want the invalid field in its details", f.message)
+				}
+			})
+			seen[c.rpcName] = append(seen[c.rpcName], c.wantReason.Name())
+		}
+		rows := parseErrorDocRows(t)
+		for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
+			service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
+			var rpcs []string
+			for _, m := range d.Methods {
+				rpcs = append(rpcs, service+"."+m.MethodName)
 			}
-		})
-		seen[c.rpcName] = append(seen[c.rpcName], c.wantReason.Name())
-	}
-	rows := parseErrorDocRows(t)
-	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
-		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
-		var rpcs []string
-		for _, m := range d.Methods {
-			rpcs = append(rpcs, service+"."+m.MethodName)
+			for _, m := range d.Streams {
+				rpcs = append(rpcs, service+"."+m.StreamName)
+			}
+			for _, rpc := range rpcs {
+				checkErrorDocRow(t, rpc, rows[rpc], seen[rpc])
+			}
 		}
-		for _, m := range d.Streams {
-			rpcs = append(rpcs, service+"."+m.StreamName)
+		if got := r.inFlightProposalCount(); got != 0 {
+			t.Errorf("in-flight proposals after all calls failed = %d, want 0", got)
 		}
-		for _, rpc := range rpcs {
-			checkErrorDocRow(t, rpc, rows[rpc], seen[rpc])
+		if h := r.core.Table(); len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
+			t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)", len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
 		}
-	}
-	if got := r.inFlightProposalCount(); got != 0 {
-		t.Errorf("in-flight proposals after all calls failed = %d, want 0", got)
-	}
-	if h := r.core.Table(); len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
-		t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)", len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
-	}
+	})
 }
 
 // checkErrorDocRow checks that an RPC's row in docs/errors.md lists exactly the error reasons that

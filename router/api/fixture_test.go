@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -30,7 +30,35 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if err := initZstd(); err != nil {
+		panic(err)
+	}
+
+	goleak.VerifyTestMain(m)
+}
+
+// initZstd creates the process-wide zstd encoders and decoder. They hold channels, and a channel
+// that is created on one test's fake clock crashes the process when another test uses it.
+func initZstd() error {
+	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v")}})
+	if err != nil {
+		return err
+	}
+
+	for _, level := range []int{1, 3} { // the tests use the fastest and the default encoder
+		compressed, err := recordbatch.CompressAtLevel(plain, recordbatch.Zstd, level)
+		if err != nil {
+			return err
+		}
+
+		_, err = recordbatch.Inflate(compressed)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 const (
 	testElectionTimeout = time.Second // a shorter timeout causes elections on a busy machine
@@ -43,6 +71,7 @@ const (
 type testNode struct {
 	t                *testing.T
 	id               raftcore.NodeID
+	startTime        time.Time
 	kv               store.KV
 	core             *dispatch.Core
 	peerLink         *transport.InprocEndpoint
@@ -86,9 +115,7 @@ func (n *testNode) NowMillis() int64 {
 	return time.Now().UnixMilli()
 }
 
-func (n *testNode) SteadyMillis() int64 { return time.Since(testStartTime).Milliseconds() }
-
-var testStartTime = time.Now()
+func (n *testNode) SteadyMillis() int64 { return time.Since(n.startTime).Milliseconds() }
 
 // interceptingCore wraps a real Core so that tests can intercept messages, and serve reads from a
 // fixed view of the store.
@@ -214,14 +241,14 @@ func newSingleNode(t *testing.T) *testNode {
 
 // startNode starts a node. If wrap is not nil, it is applied to the node's store.
 func (c *testCluster) startNode(id raftcore.NodeID, members map[raftcore.ReplicaID]raftcore.NodeID, wrap func(store.KV) store.KV) *testNode {
-	n := &testNode{t: c.t, id: id, kv: store.NewMem()}
+	n := &testNode{t: c.t, id: id, startTime: time.Now(), kv: store.NewMem()}
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(id), Members: members})
 	must(c.t, n.kv.Commit(b, true))
 	if wrap != nil {
 		n.kv = wrap(n.kv)
 	}
-	lis, err := net.Listen("tcp", testkit.ReserveAddr(c.t))
+	lis, err := testkit.NetworkOf(c.t).Listen(testkit.ReserveAddr(c.t))
 	must(c.t, err)
 	n.addr = lis.Addr().String()
 	boot := make([]byte, 16)
@@ -234,6 +261,7 @@ func (c *testCluster) startNode(id raftcore.NodeID, members map[raftcore.Replica
 	n.interceptingCore = &interceptingCore{Core: n.core}
 	n.services = NewServices(ServicesConfig{Core: n.interceptingCore, Cluster: "test", Start: 1, BootID: boot, Counters: &n.routerCounters,
 		RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax, ElectionTimeout: testElectionTimeout,
+		Dial:  testkit.NetworkOf(c.t).Dial,
 		Space: &n.diskSpace, Gate: access.NewGate(access.Config{Meta: func() *metadata.State { return n.core.Table().Meta }, Admins: []string{"User:root"}})})
 	n.server = NewServer(lis, ServerConfig{}, n.services)
 	n.server.Start()
@@ -274,10 +302,20 @@ func (n *testNode) coreConfig() dispatch.Config {
 	}
 }
 
+// dialServer returns a gRPC connection to addr on the test's network. The caller closes it.
+func dialServer(t *testing.T, addr string, options ...grpc.DialOption) *grpc.ClientConn {
+	t.Helper()
+	options = append(options,
+		grpc.WithContextDialer(testkit.NetworkOf(t).Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+
+	conn, err := grpc.NewClient(addr, options...)
+	must(t, err)
+	return conn
+}
+
 func (n *testNode) dialGRPCClients() {
-	var err error
-	n.clientConn, err = grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	must(n.t, err)
+	n.clientConn = dialServer(n.t, n.addr)
 	n.logClient, n.adminClient = multiraftv1.NewLogServiceClient(n.clientConn), multiraftv1.NewAdminServiceClient(n.clientConn)
 }
 

@@ -50,47 +50,53 @@ func (n *testNode) healthProblemsAndFixes(ctx context.Context) (problems []strin
 }
 
 func TestAllNodesReportSameBrokenLink(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c, ctx := newCluster(t, 3), testkit.Context(t)
-	c.nodes[1].createTopic(ctx, "t", 3, 3)
-	testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].healthProblemsAndFixes(ctx); return len(what) == 0 })
-	c.cutLink(1, 2)
-	const link = "the network link between nodes 1 and 2 is down"
-	testkit.Eventually(t, "all nodes report the same broken link", func() bool {
-		first, try := c.nodes[1].healthProblemsAndFixes(ctx)
-		for id := raftcore.NodeID(2); id <= 3; id++ {
-			if other, _ := c.nodes[id].healthProblemsAndFixes(ctx); !slices.Equal(first, other) {
-				return false
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c.nodes[1].createTopic(ctx, "t", 3, 3)
+		testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].healthProblemsAndFixes(ctx); return len(what) == 0 })
+		c.cutLink(1, 2)
+		const link = "the network link between nodes 1 and 2 is down"
+		testkit.Eventually(t, "all nodes report the same broken link", func() bool {
+			first, try := c.nodes[1].healthProblemsAndFixes(ctx)
+			for id := raftcore.NodeID(2); id <= 3; id++ {
+				if other, _ := c.nodes[id].healthProblemsAndFixes(ctx); !slices.Equal(first, other) {
+					return false
+				}
+			}
+			return slices.Contains(first, link) && !strings.Contains(fmt.Sprint(first), "not alive") && !strings.Contains(try, "node remove")
+		})
+		for id, n := range c.nodes {
+			st, err := n.adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
+			must(t, err)
+			for _, other := range st.GetNodes() {
+				if !other.GetAlive() || other.GetReplicas() != 4 {
+					t.Errorf("node %d: ClusterStatus() with link 1-2 down lists node %v, want it alive with 4 replicas", id, other)
+				}
+			}
+			if len(st.GetUnderReplicated()) > 0 || st.GetMetadataLeader() == 0 {
+				t.Errorf("node %d: ClusterStatus() with link 1-2 down = %v, want a metadata leader and no under-replicated group", id, st)
 			}
 		}
-		return slices.Contains(first, link) && !strings.Contains(fmt.Sprint(first), "not alive") && !strings.Contains(try, "node remove")
 	})
-	for id, n := range c.nodes {
-		st, err := n.adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
-		must(t, err)
-		for _, other := range st.GetNodes() {
-			if !other.GetAlive() || other.GetReplicas() != 4 {
-				t.Errorf("node %d: ClusterStatus() with link 1-2 down lists node %v, want it alive with 4 replicas", id, other)
-			}
-		}
-		if len(st.GetUnderReplicated()) > 0 || st.GetMetadataLeader() == 0 {
-			t.Errorf("node %d: ClusterStatus() with link 1-2 down = %v, want a metadata leader and no under-replicated group", id, st)
-		}
-	}
 }
 
 func TestHealthOnIsolatedNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c, ctx := newCluster(t, 3), testkit.Context(t)
-	c.nodes[1].createTopic(ctx, "t", 1, 3)
-	c.cutLink(1, 2)
-	c.cutLink(1, 3)
-	testkit.Eventually(t, "node 1 reports that it cannot reach a majority", func() bool {
-		what, try := c.nodes[1].healthProblemsAndFixes(ctx)
-		return slices.Contains(what, "node 1 cannot reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
-	})
-	testkit.Eventually(t, "the other nodes report node 1 as not alive", func() bool {
-		what, try := c.nodes[2].healthProblemsAndFixes(ctx)
-		return slices.Contains(what, "node 1 is not alive") && !strings.Contains(fmt.Sprint(what), "majority of the nodes") && strings.Contains(try, "mrctl node remove 1 --force")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c.nodes[1].createTopic(ctx, "t", 1, 3)
+		c.cutLink(1, 2)
+		c.cutLink(1, 3)
+		testkit.Eventually(t, "node 1 reports that it cannot reach a majority", func() bool {
+			what, try := c.nodes[1].healthProblemsAndFixes(ctx)
+			return slices.Contains(what, "node 1 cannot reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
+		})
+		testkit.Eventually(t, "the other nodes report node 1 as not alive", func() bool {
+			what, try := c.nodes[2].healthProblemsAndFixes(ctx)
+			return slices.Contains(what, "node 1 is not alive") && !strings.Contains(fmt.Sprint(what), "majority of the nodes") && strings.Contains(try, "mrctl node remove 1 --force")
+		})
 	})
 }

@@ -63,71 +63,80 @@ func newClusterForPartitionMove(t *testing.T) (c *testCluster, ctx context.Conte
 }
 
 func TestMoveCancelWithTargetNodeDown(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c, ctx, topic := newClusterForPartitionMove(t)
-	n := c.nodes[2]
-	c.killNode(4)
-	id := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: []uint64{1, 2, 4}}).GetTargetId()
-	testkit.Eventually(t, "the learner is a member", func() bool {
-		return slices.Contains(n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, ctx, topic := newClusterForPartitionMove(t)
+		n := c.nodes[2]
+		c.killNode(4)
+		id := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: []uint64{1, 2, 4}}).GetTargetId()
+		testkit.Eventually(t, "the learner is a member", func() bool {
+			return slices.Contains(n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
+		})
+		_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
+		wantReason(t, err, reason.MoveInProgress)
+		if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
+			t.Errorf("MovePartition() during another move = %v, want the error to name the --cancel command", err)
+		}
+		c.cancelMoveAndVerify(ctx, topic)
 	})
-	_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
-	wantReason(t, err, reason.MoveInProgress)
-	if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
-		t.Errorf("MovePartition() during another move = %v, want the error to name the --cancel command", err)
-	}
-	c.cancelMoveAndVerify(ctx, topic)
 }
 
 // The test cancels a partition move that is stuck in joint consensus. To get the move stuck, the
 // test isolates two of the three new voters. If the move finishes before they are isolated, the
 // test tries again.
 func TestMoveCancelDuringJointConsensus(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c, ctx, topic := newClusterForPartitionMove(t)
-	n := c.nodes[2]
-	joint := func() bool {
-		st := firstPartitionReplica(n).Board.Load()
-		return st != nil && st.Joint
-	}
-	moving := func(to ...uint64) uint64 {
-		return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: to}).GetTargetId()
-	}
-	for caught := false; !caught; {
-		id := moving(2, 4, 5)
-		testkit.Eventually(t, "the memberships overlap, or have done so", func() bool {
-			return joint() || n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
-		})
-		for _, a := range []uint64{4, 5} {
-			for _, b := range []uint64{1, 2, 3} {
-				c.net.CutLink(a, b)
-				c.net.CutLink(b, a)
-			}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, ctx, topic := newClusterForPartitionMove(t)
+		n := c.nodes[2]
+		joint := func() bool {
+			st := firstPartitionReplica(n).Board.Load()
+			return st != nil && st.Joint
 		}
-		seen := n.core.Liveness().Tick()
-		testkit.Eventually(t, "time passes", func() bool { return n.core.Liveness().Tick() > seen+5 })
-		if caught = joint(); !caught {
+		moving := func(to ...uint64) uint64 {
+			return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: to}).GetTargetId()
+		}
+		for caught := false; !caught; {
+			id := moving(2, 4, 5)
+			testkit.Eventually(t, "the memberships overlap, or have done so", func() bool {
+				return joint() || n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
+			})
 			for _, a := range []uint64{4, 5} {
 				for _, b := range []uint64{1, 2, 3} {
-					c.net.RestoreLink(a, b)
-					c.net.RestoreLink(b, a)
+					c.net.CutLink(a, b)
+					c.net.CutLink(b, a)
 				}
 			}
-			testkit.Eventually(t, "it has moved", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone() })
-			back := moving(1, 2, 3)
-			testkit.Eventually(t, "it is back for another try", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
+			seen := n.core.Liveness().Tick()
+			testkit.Eventually(t, "time passes", func() bool { return n.core.Liveness().Tick() > seen+5 })
+			if caught = joint(); !caught {
+				for _, a := range []uint64{4, 5} {
+					for _, b := range []uint64{1, 2, 3} {
+						c.net.RestoreLink(a, b)
+						c.net.RestoreLink(b, a)
+					}
+				}
+				testkit.Eventually(t, "it has moved", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone() })
+				back := moving(1, 2, 3)
+				testkit.Eventually(t, "it is back for another try", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
+			}
 		}
-	}
-	c.cancelMoveAndVerify(ctx, topic)
+		c.cancelMoveAndVerify(ctx, topic)
+	})
 }
 
 func TestMoveCancelWithDestinationIsInvalid(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n, ctx := newSingleNode(t), testkit.Context(t)
-	n.createTopic(ctx, "t", 1, 1)
-	for _, req := range []*multiraftv1.MovePartitionRequest{{Nodes: []uint64{1}}, {TargetId: 3}} {
-		req.Topic, req.Cancel = "t", true
-		_, err := n.adminClient.MovePartition(ctx, req)
-		wantReason(t, err, reason.InvalidArgument)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n, ctx := newSingleNode(t), testkit.Context(t)
+		n.createTopic(ctx, "t", 1, 1)
+		for _, req := range []*multiraftv1.MovePartitionRequest{{Nodes: []uint64{1}}, {TargetId: 3}} {
+			req.Topic, req.Cancel = "t", true
+			_, err := n.adminClient.MovePartition(ctx, req)
+			wantReason(t, err, reason.InvalidArgument)
+		}
+	})
 }

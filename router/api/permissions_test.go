@@ -227,39 +227,42 @@ var extraDocRowSuffixes = map[string]string{"AdminService.AlterTopic": " to chan
 var docResourceNameReplacer = strings.NewReplacer("topic:none", "topic:orders", "group:h", "group:g")
 
 func TestPermissionsOfEveryRPC(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := newAuthFixture(t)
-	g.enableTransactionalIDACLs()
-	var table strings.Builder
-	seen := map[string]bool{}
-	for _, a := range g.permissionCases() {
-		t.Run(a.rpcName, func(t *testing.T) { g.checkPermissionCase(t, a) })
-		seenBefore := seen[a.rpcName]
-		seen[a.rpcName] = true
-		needs := "none; lists only resources that the caller can describe"
-		if len(a.requiredACLs) > 0 {
-			needs = docResourceNameReplacer.Replace("`" + strings.Join(a.requiredACLs, "` `") + "`")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := newAuthFixture(t)
+		g.enableTransactionalIDACLs()
+		var table strings.Builder
+		seen := map[string]bool{}
+		for _, a := range g.permissionCases() {
+			testkit.Step(t, a.rpcName, func(t *testing.T) { g.checkPermissionCase(t, a) })
+			seenBefore := seen[a.rpcName]
+			seen[a.rpcName] = true
+			needs := "none; lists only resources that the caller can describe"
+			if len(a.requiredACLs) > 0 {
+				needs = docResourceNameReplacer.Replace("`" + strings.Join(a.requiredACLs, "` `") + "`")
+			}
+			name := "`" + a.rpcName + "`"
+			if seenBefore {
+				name += extraDocRowSuffixes[a.rpcName]
+			}
+			fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
 		}
-		name := "`" + a.rpcName + "`"
-		if seenBefore {
-			name += extraDocRowSuffixes[a.rpcName]
-		}
-		fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
-	}
-	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
-		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
-		for _, m := range d.Methods {
-			if !seen[service+"."+m.MethodName] {
-				t.Errorf("no test checks the authorization of %s.%s", service, m.MethodName)
+		for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc, multiraftv1.TransactionService_ServiceDesc, multiraftv1.TransactionAdminService_ServiceDesc} {
+			service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
+			for _, m := range d.Methods {
+				if !seen[service+"."+m.MethodName] {
+					t.Errorf("no test checks the authorization of %s.%s", service, m.MethodName)
+				}
+			}
+			for _, m := range d.Streams {
+				if !seen[service+"."+m.StreamName] {
+					t.Errorf("no test checks the authorization of %s.%s", service, m.StreamName)
+				}
 			}
 		}
-		for _, m := range d.Streams {
-			if !seen[service+"."+m.StreamName] {
-				t.Errorf("no test checks the authorization of %s.%s", service, m.StreamName)
-			}
-		}
-	}
-	checkPermissionsDoc(t, table.String())
+		checkPermissionsDoc(t, table.String())
+	})
 }
 
 const permissionsDocPath = "../../docs/permissions.md"
@@ -284,36 +287,39 @@ func checkPermissionsDoc(t *testing.T, table string) {
 }
 
 func TestHiddenTopicIsNeverRevealed(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := newAuthFixture(t)
-	g.createTopicAs("root", "secret")
-	g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:orders", false), parseACL("describe group:g", false)}, nil)
-	topics, err := g.adminClient.ListTopics(g.contextAs("ada"), &multiraftv1.ListTopicsRequest{})
-	must(t, err)
-	if len(topics.GetTopics()) != 1 || topics.GetTopics()[0].GetName() != "orders" {
-		t.Errorf("ListTopics() as a user who may describe one topic = %v, want only orders", topics.GetTopics())
-	}
-	secret, _ := g.core.Table().Meta.TopicByName("secret")
-	consumers := multiraftv1.NewConsumerServiceClient(g.clientConn)
-	_, err = consumers.CommitOffsets(g.contextAs("root"), &multiraftv1.CommitOffsetsRequest{Group: "g", Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(secret.GetTopicId(), 0, 0), offsetToCommit(g.topicID, 0, 0)}})
-	must(t, err)
-	group, err := consumers.DescribeConsumerGroup(g.contextAs("ada"), &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
-	must(t, err)
-	if len(group.GetPositions()) != 1 || strings.Contains(group.String(), "secret") {
-		t.Errorf("DescribeConsumerGroup() = %v, want 1 position and no mention of the hidden topic \"secret\"", group)
-	}
-	by := func(id uint64) *rpcError {
-		_, err := g.logClient.Read(g.contextAs("ada"), readRequestFromStart(id, 0))
-		if err == nil {
-			rpc, _ := g.logClient.Read(g.contextAs("ada"), readRequestFromStart(id, 0))
-			_, err = rpc.Recv()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := newAuthFixture(t)
+		g.createTopicAs("root", "secret")
+		g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:orders", false), parseACL("describe group:g", false)}, nil)
+		topics, err := g.adminClient.ListTopics(g.contextAs("ada"), &multiraftv1.ListTopicsRequest{})
+		must(t, err)
+		if len(topics.GetTopics()) != 1 || topics.GetTopics()[0].GetName() != "orders" {
+			t.Errorf("ListTopics() as a user who may describe one topic = %v, want only orders", topics.GetTopics())
 		}
-		return rpcErrorFromStatus(err)
-	}
-	hidden, missing := by(secret.GetTopicId()), by(secret.GetTopicId()+1000)
-	if text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000), fmt.Sprint(secret.GetTopicId())); hidden.reason != missing.reason || hidden.message != text {
-		t.Errorf("a hidden topic returns %q and a missing topic %q, want the same error", hidden.message, missing.message)
-	}
+		secret, _ := g.core.Table().Meta.TopicByName("secret")
+		consumers := multiraftv1.NewConsumerServiceClient(g.clientConn)
+		_, err = consumers.CommitOffsets(g.contextAs("root"), &multiraftv1.CommitOffsetsRequest{Group: "g", Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(secret.GetTopicId(), 0, 0), offsetToCommit(g.topicID, 0, 0)}})
+		must(t, err)
+		group, err := consumers.DescribeConsumerGroup(g.contextAs("ada"), &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})
+		must(t, err)
+		if len(group.GetPositions()) != 1 || strings.Contains(group.String(), "secret") {
+			t.Errorf("DescribeConsumerGroup() = %v, want 1 position and no mention of the hidden topic \"secret\"", group)
+		}
+		by := func(id uint64) *rpcError {
+			_, err := g.logClient.Read(g.contextAs("ada"), readRequestFromStart(id, 0))
+			if err == nil {
+				rpc, _ := g.logClient.Read(g.contextAs("ada"), readRequestFromStart(id, 0))
+				_, err = rpc.Recv()
+			}
+			return rpcErrorFromStatus(err)
+		}
+		hidden, missing := by(secret.GetTopicId()), by(secret.GetTopicId()+1000)
+		if text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000), fmt.Sprint(secret.GetTopicId())); hidden.reason != missing.reason || hidden.message != text {
+			t.Errorf("a hidden topic returns %q and a missing topic %q, want the same error", hidden.message, missing.message)
+		}
+	})
 }
 
 func (g *authFixture) createTopicAs(user, name string) {
@@ -325,31 +331,34 @@ func (g *authFixture) createTopicAs(user, name string) {
 }
 
 func TestPasswordChangeEndsOpenStreams(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := newAuthFixture(t)
-	g.changeACLs([]*multiraftv1.AccessRule{parseACL("read topic:orders", false)}, nil)
-	g.appendValues(g.contextAs("root"), g.topicID, 0, "one")
-	follow := readRequestFromOffset(g.topicID, 0)
-	follow.Follow = true
-	rpc, err := g.logClient.Read(g.contextAs("ada"), follow)
-	must(t, err)
-	// Receive two responses. The first reports the start position, and the second has the record.
-	for range 2 {
-		_, err := rpc.Recv()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := newAuthFixture(t)
+		g.changeACLs([]*multiraftv1.AccessRule{parseACL("read topic:orders", false)}, nil)
+		g.appendValues(g.contextAs("root"), g.topicID, 0, "one")
+		follow := readRequestFromOffset(g.topicID, 0)
+		follow.Follow = true
+		rpc, err := g.logClient.Read(g.contextAs("ada"), follow)
 		must(t, err)
-	}
-	if _, err := g.logClient.Describe(g.contextAs("root"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}}); err != nil {
-		t.Fatal(err)
-	}
-	_, err = g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "ada", Keys: dummySCRAMKeys(string(scram.SHA256))})
-	must(t, err)
-	testkit.Eventually(t, "the new password counts", func() bool {
-		_, err := g.logClient.Describe(g.contextAs("ada"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}})
-		return err != nil && rpcErrorFromStatus(err).reason == reason.LoginFailed
+		// Receive two responses. The first reports the start position, and the second has the record.
+		for range 2 {
+			_, err := rpc.Recv()
+			must(t, err)
+		}
+		if _, err := g.logClient.Describe(g.contextAs("root"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}}); err != nil {
+			t.Fatal(err)
+		}
+		_, err = g.accessClient.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "ada", Keys: dummySCRAMKeys(string(scram.SHA256))})
+		must(t, err)
+		testkit.Eventually(t, "the new password counts", func() bool {
+			_, err := g.logClient.Describe(g.contextAs("ada"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}})
+			return err != nil && rpcErrorFromStatus(err).reason == reason.LoginFailed
+		})
+		g.appendValues(g.contextAs("root"), g.topicID, 0, "two")
+		for err == nil {
+			_, err = rpc.Recv()
+		}
+		wantReason(t, err, reason.LoginFailed)
 	})
-	g.appendValues(g.contextAs("root"), g.topicID, 0, "two")
-	for err == nil {
-		_, err = rpc.Recv()
-	}
-	wantReason(t, err, reason.LoginFailed)
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"errors"
-	"net"
 	"strings"
 	"testing"
 
@@ -40,78 +39,91 @@ func (r *rpcErrorFixture) addWrongClusterCases() {
 }
 
 func TestWrongClusterErrorNamesBothIDs(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	_, err := newSingleNode(t).adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterIDMetadataKey, "another"), &multiraftv1.ListTopicsRequest{})
-	wantReason(t, err, reason.WrongCluster)
-	if f := rpcErrorFromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
-		t.Errorf("WRONG_CLUSTER error = %q with metadata %v, want both cluster IDs in the message and cluster_id \"test\"", f.message, f.metadata)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		_, err := newSingleNode(t).adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterIDMetadataKey, "another"), &multiraftv1.ListTopicsRequest{})
+		wantReason(t, err, reason.WrongCluster)
+		if f := rpcErrorFromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
+			t.Errorf("WRONG_CLUSTER error = %q with metadata %v, want both cluster IDs in the message and cluster_id \"test\"", f.message, f.metadata)
+		}
+	})
 }
 
 func TestResponseCarriesClusterID(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	for name, ctx := range map[string]func(*testing.T) metadata.MD{
-		"of a client that names none":     func(*testing.T) metadata.MD { return nil },
-		"of a client that names this one": func(*testing.T) metadata.MD { return metadata.Pairs(clusterIDMetadataKey, "test") },
-	} {
-		var answered metadata.MD
-		_, err := n.adminClient.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
-		must(t, err)
-		if got := answered.Get(clusterIDMetadataKey); len(got) != 1 || got[0] != "test" {
-			t.Errorf("cluster ID header in the response to a call %s = %v, want [test]", name, got)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		for name, ctx := range map[string]func(*testing.T) metadata.MD{
+			"of a client that names none":     func(*testing.T) metadata.MD { return nil },
+			"of a client that names this one": func(*testing.T) metadata.MD { return metadata.Pairs(clusterIDMetadataKey, "test") },
+		} {
+			var answered metadata.MD
+			_, err := n.adminClient.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
+			must(t, err)
+			if got := answered.Get(clusterIDMetadataKey); len(got) != 1 || got[0] != "test" {
+				t.Errorf("cluster ID header in the response to a call %s = %v, want [test]", name, got)
+			}
 		}
-	}
+	})
 }
 
 func TestForwardRejectedByOtherCluster(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c, ctx := newCluster(t, 3), testkit.Context(t)
-	topic := c.nodes[1].createTopic(ctx, "orders", 1, 3)
-	leader, other := c.leaderAndFollower()
-	foreign := newSingleNode(t)
-	if id := foreign.createTopic(ctx, "users", 1, 1); id != topic {
-		t.Fatalf("setup: topic IDs in the two clusters = %d and %d, want them equal", topic, id)
-	}
-	leader.server.Close()
-	lis, err := net.Listen("tcp", leader.addr)
-	must(t, err)
-	services := NewServices(ServicesConfig{Core: foreign.core, Cluster: "another", Counters: &dispatch.Counters{}, RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax})
-	server := NewServer(lis, ServerConfig{}, services)
-	server.Start()
-	defer server.Close()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 3), testkit.Context(t)
+		topic := c.nodes[1].createTopic(ctx, "orders", 1, 3)
+		leader, other := c.leaderAndFollower()
+		foreign := newSingleNode(t)
+		if id := foreign.createTopic(ctx, "users", 1, 1); id != topic {
+			t.Fatalf("setup: topic IDs in the two clusters = %d and %d, want them equal", topic, id)
+		}
+		leader.server.Close()
+		lis, err := testkit.NetworkOf(t).Listen(leader.addr)
+		must(t, err)
+		services := NewServices(ServicesConfig{Core: foreign.core, Cluster: "another", Counters: &dispatch.Counters{},
+			Dial: testkit.NetworkOf(t).Dial, RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax})
+		server := NewServer(lis, ServerConfig{}, services)
+		server.Start()
+		defer server.Close()
 
-	item := func() *multiraftv1.AppendItem {
-		return newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v"))
-	}
-	testkit.Eventually(t, "a forwarded call meets the other cluster", func() bool {
-		_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item()})
-		f := rpcErrorFromStatus(err)
-		return f.reason == reason.NoLeader && strings.Contains(f.message, "now belongs to a different cluster")
+		item := func() *multiraftv1.AppendItem {
+			return newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v"))
+		}
+		testkit.Eventually(t, "a forwarded call meets the other cluster", func() bool {
+			_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item()})
+			f := rpcErrorFromStatus(err)
+			return f.reason == reason.NoLeader && strings.Contains(f.message, "now belongs to a different cluster")
+		})
+		rpc, err := other.logClient.Append(ctx)
+		must(t, err)
+		sendItems(t, rpc, item())
+		must(t, rpc.CloseSend())
+		if rs := readAllAppendResults(t, rpc); len(rs) != 1 || rs[0].GetError().GetReason() != "NO_LEADER" {
+			t.Errorf("Append forwarded to another cluster = %v, want one NO_LEADER result", rs)
+		}
+		if high := firstPartitionReplica(foreign).Board.Load().HighWatermark; high != 0 {
+			t.Errorf("the other cluster stored %d forwarded records, want 0", high)
+		}
 	})
-	rpc, err := other.logClient.Append(ctx)
-	must(t, err)
-	sendItems(t, rpc, item())
-	must(t, rpc.CloseSend())
-	if rs := readAllAppendResults(t, rpc); len(rs) != 1 || rs[0].GetError().GetReason() != "NO_LEADER" {
-		t.Errorf("Append forwarded to another cluster = %v, want one NO_LEADER result", rs)
-	}
-	if high := firstPartitionReplica(foreign).Board.Load().HighWatermark; high != 0 {
-		t.Errorf("the other cluster stored %d forwarded records, want 0", high)
-	}
 }
 
 func TestNodeThatMissedRecoveryRejectsCalls(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	_, err := n.adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryNumberMetadataKey, "7"), &multiraftv1.ListTopicsRequest{})
-	wantReason(t, err, reason.WrongCluster)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		_, err := n.adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryNumberMetadataKey, "7"), &multiraftv1.ListTopicsRequest{})
+		wantReason(t, err, reason.WrongCluster)
 
-	recovered := clusterIdentity{clusterID: "test", recoveryNumber: 7}
-	for met, refused := range map[string]bool{"": false, "6": false, "7": false, "8": true, "no number": false} {
-		err := recovered.checkRequestedCluster(metadata.Pairs(recoveryNumberMetadataKey, met))
-		if (err != nil) != refused {
-			t.Errorf("checkRequestedCluster(recovery number %q) on a node at recovery 7 = %v, want error: %v", met, err, refused)
+		recovered := clusterIdentity{clusterID: "test", recoveryNumber: 7}
+		for met, refused := range map[string]bool{"": false, "6": false, "7": false, "8": true, "no number": false} {
+			err := recovered.checkRequestedCluster(metadata.Pairs(recoveryNumberMetadataKey, met))
+			if (err != nil) != refused {
+				t.Errorf("checkRequestedCluster(recovery number %q) on a node at recovery 7 = %v, want error: %v", met, err, refused)
+			}
 		}
-	}
+	})
 }

@@ -35,6 +35,7 @@ func (c *closeCountingService) Register(grpc.ServiceRegistrar) {}
 
 func (c *closeCountingService) Close() { *c++ }
 
+// This test runs on real time, because Serve opens a TCP socket itself.
 func TestServeListenErrorAndCancel(t *testing.T) {
 	lis, err := net.Listen("tcp", testkit.ReserveAddr(t))
 	must(t, err)
@@ -58,6 +59,7 @@ func TestServeListenErrorAndCancel(t *testing.T) {
 	}
 }
 
+// This test runs on real time, because it checks the failure of a TCP listener.
 func TestServerReportsListenerFailure(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -74,127 +76,142 @@ func TestServerReportsListenerFailure(t *testing.T) {
 }
 
 func TestServerHealthAndReflection(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	ctx := testkit.Context(t)
-	for _, name := range []string{"", "multiraft.v1.LogService", "multiraft.v1.AdminService"} {
-		resp, err := healthv1.NewHealthClient(n.clientConn).Check(ctx, &healthv1.HealthCheckRequest{Service: name})
-		must(t, err)
-		if resp.GetStatus() != healthv1.HealthCheckResponse_SERVING {
-			t.Errorf("health Check(%q) = %v, want SERVING", name, resp)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
+		for _, name := range []string{"", "multiraft.v1.LogService", "multiraft.v1.AdminService"} {
+			resp, err := healthv1.NewHealthClient(n.clientConn).Check(ctx, &healthv1.HealthCheckRequest{Service: name})
+			must(t, err)
+			if resp.GetStatus() != healthv1.HealthCheckResponse_SERVING {
+				t.Errorf("health Check(%q) = %v, want SERVING", name, resp)
+			}
 		}
-	}
-	stream, err := reflectionv1.NewServerReflectionClient(n.clientConn).ServerReflectionInfo(ctx)
-	must(t, err)
-	must(t, stream.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{}}))
-	resp, err := stream.Recv()
-	must(t, err)
-	if got := len(resp.GetListServicesResponse().GetService()); got < 4 {
-		t.Errorf("reflection lists %d services, want at least 4", got)
-	}
-	must(t, stream.CloseSend())
-	watch, err := healthv1.NewHealthClient(n.clientConn).Watch(ctx, &healthv1.HealthCheckRequest{})
-	must(t, err)
-	first, err := watch.Recv()
-	must(t, err)
-	go n.server.Close()
-	second, err := watch.Recv()
-	must(t, err)
-	if first.GetStatus() != healthv1.HealthCheckResponse_SERVING || second.GetStatus() != healthv1.HealthCheckResponse_NOT_SERVING {
-		t.Errorf("health Watch() across Close() = %v, then %v, want SERVING, then NOT_SERVING", first, second)
-	}
+		stream, err := reflectionv1.NewServerReflectionClient(n.clientConn).ServerReflectionInfo(ctx)
+		must(t, err)
+		must(t, stream.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{}}))
+		resp, err := stream.Recv()
+		must(t, err)
+		if got := len(resp.GetListServicesResponse().GetService()); got < 4 {
+			t.Errorf("reflection lists %d services, want at least 4", got)
+		}
+		must(t, stream.CloseSend())
+		watch, err := healthv1.NewHealthClient(n.clientConn).Watch(ctx, &healthv1.HealthCheckRequest{})
+		must(t, err)
+		first, err := watch.Recv()
+		must(t, err)
+		go n.server.Close()
+		second, err := watch.Recv()
+		must(t, err)
+		if first.GetStatus() != healthv1.HealthCheckResponse_SERVING || second.GetStatus() != healthv1.HealthCheckResponse_NOT_SERVING {
+			t.Errorf("health Watch() across Close() = %v, then %v, want SERVING, then NOT_SERVING", first, second)
+		}
+	})
 }
 
 func TestNodeStatusListsLocalReplicas(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	ctx := testkit.Context(t)
-	n.createTopic(ctx, "t", 2, 1)
-	all, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
-	must(t, err)
-	one, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: slices.Repeat([]uint64{3, 99}, 1000)})
-	must(t, err)
-	if len(all.GetReplicas()) != 3 || all.GetNodeId() != 1 || all.GetStartNumber() != 1 || all.GetMetadataApplied() == 0 {
-		t.Errorf("NodeStatus() = %v, want 3 replicas, node ID 1, start number 1 and a nonzero applied metadata index", all)
-	}
-	if len(one.GetReplicas()) != 1 || one.GetReplicas()[0].GetGroupId() != 3 || one.GetReplicas()[0].GetRole() != multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
-		t.Errorf("NodeStatus(groups 3 and 99, repeated) = %v, want only the leader replica of group 3", one)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
+		n.createTopic(ctx, "t", 2, 1)
+		all, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
+		must(t, err)
+		one, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: slices.Repeat([]uint64{3, 99}, 1000)})
+		must(t, err)
+		if len(all.GetReplicas()) != 3 || all.GetNodeId() != 1 || all.GetStartNumber() != 1 || all.GetMetadataApplied() == 0 {
+			t.Errorf("NodeStatus() = %v, want 3 replicas, node ID 1, start number 1 and a nonzero applied metadata index", all)
+		}
+		if len(one.GetReplicas()) != 1 || one.GetReplicas()[0].GetGroupId() != 3 || one.GetReplicas()[0].GetRole() != multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
+			t.Errorf("NodeStatus(groups 3 and 99, repeated) = %v, want only the leader replica of group 3", one)
+		}
+	})
 }
 
 func TestInvalidRegistrationIsNotProposed(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	h, _ := n.core.Table().Hosted(1)
-	testkit.Eventually(t, "the controller records the voters and that the group knows of the change", func() bool {
-		b := h.Board.Load()
-		return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		h, _ := n.core.Table().Hosted(1)
+		testkit.Eventually(t, "the controller records the voters and that the group knows of the change", func() bool {
+			b := h.Board.Load()
+			return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
+		})
+		before := h.Board.Load().Last
+		_, err := n.adminClient.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
+			Rack: strings.Repeat("r", 5<<20)})
+		wantReason(t, err, reason.InvalidArgument)
+		if after := h.Board.Load().Last; after != before {
+			t.Errorf("last metadata log index after an invalid RegisterNode() = %d, want %d (unchanged)", after, before)
+		}
 	})
-	before := h.Board.Load().Last
-	_, err := n.adminClient.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
-		Rack: strings.Repeat("r", 5<<20)})
-	wantReason(t, err, reason.InvalidArgument)
-	if after := h.Board.Load().Last; after != before {
-		t.Errorf("last metadata log index after an invalid RegisterNode() = %d, want %d (unchanged)", after, before)
-	}
 }
 
 func TestErrorTruncatesLongTopicName(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	_, err := n.logClient.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
-	wantReason(t, err, reason.UnknownTopic)
-	if got := len(rpcErrorFromStatus(err).message); got > 200 {
-		t.Errorf("Describe(1 MiB topic name) returned an error of %d bytes, want at most 200", got)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		_, err := n.logClient.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
+		wantReason(t, err, reason.UnknownTopic)
+		if got := len(rpcErrorFromStatus(err).message); got > 200 {
+			t.Errorf("Describe(1 MiB topic name) returned an error of %d bytes, want at most 200", got)
+		}
+	})
 }
 
 func TestCreateTopicWaitsForLeaders(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := newCluster(t, 3)
-	ctx := testkit.Context(t)
-	c.nodes[1].createTopic(ctx, "t", 2, 3)
-	// createTopic sends the same request ID again, so this call must return the existing topic.
-	again := c.nodes[3].createTopic(ctx, "t", 2, 3)
-	if again != 1 {
-		t.Fatalf("CreateTopic() with a repeated request ID = topic %d, want the existing topic 1", again)
-	}
-	// This request is never sent. The test uses it to build a topic that has no replicas, and whose
-	// partitions therefore never get leaders.
-	req := &multiraftv1.CreateTopicRequest{Name: "alone", Partitions: 2, Replicas: 3, RequestId: []byte("0123456789abcdef")}
-	var leader *testNode
-	testkit.Eventually(t, "the metadata leader is known", func() bool {
-		for _, n := range c.nodes {
-			if h, _ := n.core.Table().Hosted(1); h.Board.Load().Leader == n.id {
-				leader = n
-			}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
+		c.nodes[1].createTopic(ctx, "t", 2, 3)
+		// createTopic sends the same request ID again, so this call must return the existing topic.
+		again := c.nodes[3].createTopic(ctx, "t", 2, 3)
+		if again != 1 {
+			t.Fatalf("CreateTopic() with a repeated request ID = topic %d, want the existing topic 1", again)
 		}
-		return leader != nil
-	})
-	short, cancel := context.WithCancel(ctx)
-	topic, ok := leader.core.Table().Meta.TopicByName("t")
-	if !ok {
-		t.Fatal("TopicByName(\"t\") on the metadata leader found nothing, want the created topic")
-	}
-	// Wait until this node's replicas know their leaders. CreateTopic does not guarantee that,
-	// because it may have learned the leaders from another node.
-	testkit.Eventually(t, "its own replicas know their leaders", func() bool {
-		for _, p := range topic.GetPartitions() {
-			h, ok := leader.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
-			if !ok || h.Board.Load() == nil || h.Board.Load().Leader == 0 {
-				return false
+		// This request is never sent. The test uses it to build a topic that has no replicas, and whose
+		// partitions therefore never get leaders.
+		req := &multiraftv1.CreateTopicRequest{Name: "alone", Partitions: 2, Replicas: 3, RequestId: []byte("0123456789abcdef")}
+		var leader *testNode
+		testkit.Eventually(t, "the metadata leader is known", func() bool {
+			for _, n := range c.nodes {
+				if h, _ := n.core.Table().Hosted(1); h.Board.Load().Leader == n.id {
+					leader = n
+				}
 			}
+			return leader != nil
+		})
+		short, cancel := context.WithCancel(ctx)
+		topic, ok := leader.core.Table().Meta.TopicByName("t")
+		if !ok {
+			t.Fatal("TopicByName(\"t\") on the metadata leader found nothing, want the created topic")
 		}
-		return true
+		// Wait until this node's replicas know their leaders. CreateTopic does not guarantee that,
+		// because it may have learned the leaders from another node.
+		testkit.Eventually(t, "its own replicas know their leaders", func() bool {
+			for _, p := range topic.GetPartitions() {
+				h, ok := leader.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
+				if !ok || h.Board.Load() == nil || h.Board.Load().Leader == 0 {
+					return false
+				}
+			}
+			return true
+		})
+		cancel()
+		if !leader.services.broker.TopicAdmin.AwaitLeaders(short, topic) {
+			t.Error("AwaitLeaders(canceled context, topic with leaders) = false, want true")
+		}
+		uncreated := topicWithoutHostedReplicas(req)
+		if leader.services.broker.TopicAdmin.AwaitLeaders(short, uncreated) {
+			t.Error("AwaitLeaders(topic without leaders) = true, want false")
+		}
 	})
-	cancel()
-	if !leader.services.broker.TopicAdmin.AwaitLeaders(short, topic) {
-		t.Error("AwaitLeaders(canceled context, topic with leaders) = false, want true")
-	}
-	uncreated := topicWithoutHostedReplicas(req)
-	if leader.services.broker.TopicAdmin.AwaitLeaders(short, uncreated) {
-		t.Error("AwaitLeaders(topic without leaders) = true, want false")
-	}
 }
 
 func TestEveryCounterHasANameAndHelp(t *testing.T) {

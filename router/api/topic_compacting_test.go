@@ -13,10 +13,13 @@ import (
 // field, and must not propose it to Raft. Otherwise the metadata replicas could diverge: this build
 // would reject the command, and an older build would accept it.
 func TestCreateCompactedTopicNeedsUpgrade(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := newSingleNode(t)
-	n.raiseVersionAndWait(raftcore.Version7)
-	_, err := n.adminClient.CreateTopic(testkit.Context(t), &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16),
-		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}, Compacting: new(true)})
-	wantReason(t, err, reason.UpgradeIncomplete)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newSingleNode(t)
+		n.raiseVersionAndWait(raftcore.Version7)
+		_, err := n.adminClient.CreateTopic(testkit.Context(t), &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16),
+			Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}, Compacting: new(true)})
+		wantReason(t, err, reason.UpgradeIncomplete)
+	})
 }

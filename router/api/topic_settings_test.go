@@ -47,41 +47,44 @@ func (r *rpcErrorFixture) addTimestampCases() {
 //     node does not support.
 //   - At version 8, a reader receives compressed or LogAppendTime batches only if it opts in.
 func TestTopicSettingsBackwardCompatibility(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n, ctx := newSingleNode(t), testkit.Context(t)
-	n.raiseVersionAndWait(raftcore.Version7)
-	topic := n.createTopic(ctx, "t", 1, 1)
-	wantReason(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"), reason.UpgradeIncomplete)
-	restored := newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))
-	recordbatch.SetLogAppendTime(restored.GetBatch(), 5)
-	_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: restored})
-	wantReason(t, err, reason.InvalidBatch)
-	restored.KeepTimestamps = true
-	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: restored})
-	wantReason(t, err, reason.UpgradeIncomplete)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n, ctx := newSingleNode(t), testkit.Context(t)
+		n.raiseVersionAndWait(raftcore.Version7)
+		topic := n.createTopic(ctx, "t", 1, 1)
+		wantReason(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"), reason.UpgradeIncomplete)
+		restored := newAppendItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))
+		recordbatch.SetLogAppendTime(restored.GetBatch(), 5)
+		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: restored})
+		wantReason(t, err, reason.InvalidBatch)
+		restored.KeepTimestamps = true
+		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: restored})
+		wantReason(t, err, reason.UpgradeIncomplete)
 
-	n.raiseVersionAndWait(raftcore.Version8)
-	must(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"))
-	must(t, n.setTopicSetting(ctx, topic, "message.timestamp.type", "LogAppendTime"))
-	// Append a list of plain records instead of an encoded batch, as the HTTP API does.
-	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Records{
-		Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{Value: []byte("a"), TimestampMs: 1}, {Value: []byte("b"), TimestampMs: 2}}}}}})
-	must(t, err)
-	for _, x := range []struct {
-		takesCompressed, takesLogAppendTime bool
-		want                                recordbatch.Codec
-	}{{false, false, recordbatch.Plain}, {true, false, recordbatch.Plain}, {false, true, recordbatch.Plain}, {true, true, recordbatch.Zstd}} {
-		b := n.readBatches(&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, TakesCompressed: x.takesCompressed, TakesLogAppendTime: x.takesLogAppendTime})[0]
-		info, err := recordbatch.Check(b)
-		if must(t, err); info.LogAppendTime != x.takesLogAppendTime || info.Compression != int(x.want) {
-			t.Errorf("Read(%+v) returned batch header %+v, want LogAppendTime %v and codec %v", x, info, x.takesLogAppendTime, x.want)
-		}
-		plain, err := recordbatch.Inflate(b)
+		n.raiseVersionAndWait(raftcore.Version8)
+		must(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"))
+		must(t, n.setTopicSetting(ctx, topic, "message.timestamp.type", "LogAppendTime"))
+		// Append a list of plain records instead of an encoded batch, as the HTTP API does.
+		_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Records{
+			Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{Value: []byte("a"), TimestampMs: 1}, {Value: []byte("b"), TimestampMs: 2}}}}}})
 		must(t, err)
-		records, err := recordbatch.Decode(plain)
-		must(t, err)
-		if at := records[0].TimestampMillis; at < testStartTime.Add(-time.Hour).UnixMilli() || records[1].TimestampMillis != at || string(records[1].Value) != "b" {
-			t.Errorf("Read(%+v) = %+v, want both records stamped with the append time and the second value \"b\"", x, records)
+		for _, x := range []struct {
+			takesCompressed, takesLogAppendTime bool
+			want                                recordbatch.Codec
+		}{{false, false, recordbatch.Plain}, {true, false, recordbatch.Plain}, {false, true, recordbatch.Plain}, {true, true, recordbatch.Zstd}} {
+			b := n.readBatches(&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, TakesCompressed: x.takesCompressed, TakesLogAppendTime: x.takesLogAppendTime})[0]
+			info, err := recordbatch.Check(b)
+			if must(t, err); info.LogAppendTime != x.takesLogAppendTime || info.Compression != int(x.want) {
+				t.Errorf("Read(%+v) returned batch header %+v, want LogAppendTime %v and codec %v", x, info, x.takesLogAppendTime, x.want)
+			}
+			plain, err := recordbatch.Inflate(b)
+			must(t, err)
+			records, err := recordbatch.Decode(plain)
+			must(t, err)
+			if at := records[0].TimestampMillis; at < n.startTime.Add(-time.Hour).UnixMilli() || records[1].TimestampMillis != at || string(records[1].Value) != "b" {
+				t.Errorf("Read(%+v) = %+v, want both records stamped with the append time and the second value \"b\"", x, records)
+			}
 		}
-	}
+	})
 }

@@ -72,28 +72,31 @@ func (n *testNode) enableTransactionalIDACLs() {
 // An ACL on a transactional ID requires cluster version 8. Such ACLs determine which transactions a
 // caller can list and describe.
 func TestTransactionalIDACLs(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := newAuthFixture(t)
-	rules := []*multiraftv1.AccessRule{parseACL("write transactional-id:own", false)}
-	_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: rules})
-	wantReason(t, err, reason.UpgradeIncomplete)
-	g.enableTransactionalIDACLs()
-	g.changeACLs(rules, nil)
-	_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{parseACL("read transactional-id:own", false)}})
-	wantReason(t, err, reason.InvalidArgument)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := newAuthFixture(t)
+		rules := []*multiraftv1.AccessRule{parseACL("write transactional-id:own", false)}
+		_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: rules})
+		wantReason(t, err, reason.UpgradeIncomplete)
+		g.enableTransactionalIDACLs()
+		g.changeACLs(rules, nil)
+		_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{parseACL("read transactional-id:own", false)}})
+		wantReason(t, err, reason.InvalidArgument)
 
-	g.initTransactionalID("other")
-	topic, _ := g.core.Table().Meta.Topic(g.topicID)
-	must(t, g.services.broker.LocalTransactions.Add(g.ctx, transaction.AddRequest{ID: "own", Producer: g.initTransactionalID("own"),
-		Participants: []raftcore.GroupID{raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())}}))
-	c := multiraftv1.NewTransactionAdminServiceClient(g.clientConn)
-	for user, want := range map[string]struct{ ids, topics int }{"root": {2, 1}, "ada": {1, 0}} { // order does not matter
-		listed, err := c.ListTransactions(g.contextAs(user), &multiraftv1.ListTransactionsRequest{IncludeIdle: true})
-		must(t, err)
-		described, err := c.DescribeTransaction(g.contextAs(user), &multiraftv1.DescribeTransactionRequest{TransactionalId: "own"})
-		must(t, err)
-		if len(listed.GetTransactions()) != want.ids || listed.GetTransactions()[0].GetTransactionalId() != "own" || len(described.GetTopics()) != want.topics {
-			t.Errorf("user %s: ListTransactions() = %v and DescribeTransaction() = %v, want %d IDs with \"own\" first, and %d topics", user, listed, described, want.ids, want.topics)
+		g.initTransactionalID("other")
+		topic, _ := g.core.Table().Meta.Topic(g.topicID)
+		must(t, g.services.broker.LocalTransactions.Add(g.ctx, transaction.AddRequest{ID: "own", Producer: g.initTransactionalID("own"),
+			Participants: []raftcore.GroupID{raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())}}))
+		c := multiraftv1.NewTransactionAdminServiceClient(g.clientConn)
+		for user, want := range map[string]struct{ ids, topics int }{"root": {2, 1}, "ada": {1, 0}} { // order does not matter
+			listed, err := c.ListTransactions(g.contextAs(user), &multiraftv1.ListTransactionsRequest{IncludeIdle: true})
+			must(t, err)
+			described, err := c.DescribeTransaction(g.contextAs(user), &multiraftv1.DescribeTransactionRequest{TransactionalId: "own"})
+			must(t, err)
+			if len(listed.GetTransactions()) != want.ids || listed.GetTransactions()[0].GetTransactionalId() != "own" || len(described.GetTopics()) != want.topics {
+				t.Errorf("user %s: ListTransactions() = %v and DescribeTransaction() = %v, want %d IDs with \"own\" first, and %d topics", user, listed, described, want.ids, want.topics)
+			}
 		}
-	}
+	})
 }
