@@ -43,6 +43,7 @@ func TestRejectLetsEventSourceReconnect(t *testing.T) {
 	}
 }
 
+// This test runs on real time, because it checks the read deadline of a TCP socket.
 func TestReadBodyEndsStalledUpload(t *testing.T) {
 	ended := make(chan error, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
