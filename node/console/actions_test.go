@@ -53,21 +53,24 @@ func (r *consoleFixture) describeTopic(topic string) *multiraftv1.DescribeRespon
 }
 
 func TestConsoleAdminActions(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	shared := newFixture(t, func(*node.Config) {})
-	for _, tc := range []struct {
-		name string
-		run  func(*consoleFixture)
-	}{
-		{"Guards", checkUntrustedFormsRejected}, {"Settings", checkSettings}, {"DeleteAndUndelete", checkDeleteAndUndelete}, {"ConsumerGroup", checkConsumerGroup},
-		{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Paging", checkPaging}, {"Tail", checkLiveTail}, {"Compacted", checkCompactedTopic},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			r := *shared
-			r.T = t
-			tc.run(&r)
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		shared := newFixture(t, func(*node.Config) {})
+		for _, tc := range []struct {
+			name string
+			run  func(*consoleFixture)
+		}{
+			{"Guards", checkUntrustedFormsRejected}, {"Settings", checkSettings}, {"DeleteAndUndelete", checkDeleteAndUndelete}, {"ConsumerGroup", checkConsumerGroup},
+			{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Tail", checkLiveTail}, {"Compacted", checkCompactedTopic},
+		} {
+			testkit.Step(t, tc.name, func(t *testing.T) {
+				r := *shared
+				r.T = t
+				tc.run(&r)
+			})
+		}
+	})
 }
 
 // checkUntrustedFormsRejected checks that the console's forms reject submissions from other hosts
@@ -180,6 +183,13 @@ func checkAppend(r *consoleFixture) {
 
 const recordIDPattern = `id="record-(.*?)"`
 
+// This test runs on real time, because the console ignores storage times before 2017.
+func TestPagingFollowsStorageTime(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	checkPaging(newFixture(t, func(*node.Config) {}))
+}
+
 // checkPaging checks that the links between pages of records lead through all records in both
 // directions. It also checks that the console displays and filters records by the time at which the
 // leader stored them. For that purpose, the records' own timestamps are from 1970.
@@ -262,12 +272,16 @@ func checkLiveTail(r *consoleFixture) {
 }
 
 func TestReplicationStatusWithNodeDown(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := nodes.Start(t, 3)
-	r := &consoleFixture{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: c.Client(client.Config{})}
-	_, _, err := r.client.CreateTopic(r.ctx, "orders", 1, 3)
-	must(t, err)
-	must(t, c.Nodes[3].Close())
-	r.awaitPageContains("/topic?name=orders", "under-replicated, 2 of 3 in sync", `<span class="tag bad">3 (`)
-	r.awaitPageContains("/?sort=replication", "1 of 1 partition under-replicated")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := nodes.Start(t, 3)
+		r := &consoleFixture{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: c.Client(client.Config{}),
+			httpClient: newHTTPClient(t)}
+		_, _, err := r.client.CreateTopic(r.ctx, "orders", 1, 3)
+		must(t, err)
+		must(t, c.Nodes[3].Close())
+		r.awaitPageContains("/topic?name=orders", "under-replicated, 2 of 3 in sync", `<span class="tag bad">3 (`)
+		r.awaitPageContains("/?sort=replication", "1 of 1 partition under-replicated")
+	})
 }

@@ -30,6 +30,7 @@ type consoleFixture struct {
 	ctx             context.Context
 	node            *node.Node
 	client          *client.Client
+	httpClient      *http.Client
 	userAndPassword string // "NAME:PASSWORD" sent with each request; empty to send none
 }
 
@@ -37,7 +38,14 @@ func newFixture(t *testing.T, change func(*node.Config)) *consoleFixture {
 	t.Helper()
 	c := nodes.Start(t, 1, func(cfg *node.Config) { cfg.LagInterval = 50 * time.Millisecond }, change)
 	cl := c.Client(client.Config{User: c.Configs[1].User, Password: c.Configs[1].Password})
-	return &consoleFixture{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: cl}
+	return &consoleFixture{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: cl, httpClient: newHTTPClient(t)}
+}
+
+// newHTTPClient returns a client that dials on the test's network.
+func newHTTPClient(t *testing.T) *http.Client {
+	transport := &http.Transport{DialContext: testkit.NetworkOf(t).DialContext}
+	t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
 }
 
 // requestPage sends a GET request, or a POST if form is not nil. Headers have the form "NAME:
@@ -62,7 +70,7 @@ func (r *consoleFixture) requestPage(path string, form url.Values, headers ...st
 	if name, password, ok := strings.Cut(r.userAndPassword, ":"); ok {
 		req.SetBasicAuth(name, password)
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := r.httpClient.Do(req)
 	must(r, err)
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
@@ -96,127 +104,142 @@ func (r *consoleFixture) createTopic(name string, values ...string) uint64 {
 }
 
 func TestHomePageShowsClusterState(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newFixture(t, func(*node.Config) {})
-	id := r.createTopic("orders", "a", "b")
-	must(t, r.client.CommitOffsets(r.ctx, "<b>billing</b>", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 1}))
-	r.awaitPageContains("/", "<b>Healthy.</b>", ">orders</a>", "this node</small>")
-	r.awaitPageContains("/groups", "&lt;b&gt;billing&lt;/b&gt;")
-	r.awaitPageContains("/?q=nothing", "No topic name contains “nothing”")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t, func(*node.Config) {})
+		id := r.createTopic("orders", "a", "b")
+		must(t, r.client.CommitOffsets(r.ctx, "<b>billing</b>", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 1}))
+		r.awaitPageContains("/", "<b>Healthy.</b>", ">orders</a>", "this node</small>")
+		r.awaitPageContains("/groups", "&lt;b&gt;billing&lt;/b&gt;")
+		r.awaitPageContains("/?q=nothing", "No topic name contains “nothing”")
+	})
 }
 
 func TestRemoteDataAccessDeniedWithoutAuth(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	here, open := newFixture(t, func(*node.Config) {}), newFixture(t, func(c *node.Config) { c.HTTPOpen = true })
-	form := url.Values{"name": {"orders"}, "value": {"by hand"}}
-	for _, r := range []*consoleFixture{here, open} {
-		r.createTopic("orders", "secret")
-	}
-	for _, tc := range []struct {
-		r       *consoleFixture
-		headers []string
-		shows   bool
-		appends int
-	}{
-		{here, nil, true, 200},
-		{here, []string{"Host: localhost:1"}, true, 200},
-		{here, []string{"Host: evil.example"}, false, 403},
-		{here, []string{"X-Forwarded-For: 10.0.0.1"}, false, 403},
-		{here, []string{"Sec-Fetch-Site: cross-site"}, true, 403},
-		{here, []string{"Origin: http://evil.example"}, true, 403},
-		{open, []string{"Host: node.example"}, true, 200},
-		{open, []string{"Host: node.example", "Sec-Fetch-Site: cross-site"}, true, 403},
-	} {
-		if code, page := tc.r.requestPage("/topic?name=orders", nil, tc.headers...); code != 200 || strings.Contains(page, "secret") != tc.shows {
-			t.Errorf("GET /topic with %v = status %d, records shown %t, want 200, %t", tc.headers, code, strings.Contains(page, "secret"), tc.shows)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		here, open := newFixture(t, func(*node.Config) {}), newFixture(t, func(c *node.Config) { c.HTTPOpen = true })
+		form := url.Values{"name": {"orders"}, "value": {"by hand"}}
+		for _, r := range []*consoleFixture{here, open} {
+			r.createTopic("orders", "secret")
 		}
-		if code, page := tc.r.requestPage("/append", form, tc.headers...); code != tc.appends {
-			t.Errorf("POST /append with %v = status %d, want %d: %s", tc.headers, code, tc.appends, page)
+		for _, tc := range []struct {
+			r       *consoleFixture
+			headers []string
+			shows   bool
+			appends int
+		}{
+			{here, nil, true, 200},
+			{here, []string{"Host: localhost:1"}, true, 200},
+			{here, []string{"Host: evil.example"}, false, 403},
+			{here, []string{"X-Forwarded-For: 10.0.0.1"}, false, 403},
+			{here, []string{"Sec-Fetch-Site: cross-site"}, true, 403},
+			{here, []string{"Origin: http://evil.example"}, true, 403},
+			{open, []string{"Host: node.example"}, true, 200},
+			{open, []string{"Host: node.example", "Sec-Fetch-Site: cross-site"}, true, 403},
+		} {
+			if code, page := tc.r.requestPage("/topic?name=orders", nil, tc.headers...); code != 200 || strings.Contains(page, "secret") != tc.shows {
+				t.Errorf("GET /topic with %v = status %d, records shown %t, want 200, %t", tc.headers, code, strings.Contains(page, "secret"), tc.shows)
+			}
+			if code, page := tc.r.requestPage("/append", form, tc.headers...); code != tc.appends {
+				t.Errorf("POST /append with %v = status %d, want %d: %s", tc.headers, code, tc.appends, page)
+			}
 		}
-	}
+	})
 }
 
 func TestPagesEnforceACLs(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newFixture(t, func(c *node.Config) {
-		c.Authorization, c.Admins, c.User, c.Password = true, []string{"User:root"}, "root", "secret"
-	})
-	r.createTopic("orders", "one")
-	r.createTopic("salaries", "two")
-	must(t, r.client.CreateUser(r.ctx, "ada", "pw"))
-	_, err := r.client.ChangeRules(r.ctx, []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}, nil)
-	must(t, err)
-	if code, page := r.requestPage("/", nil); code != 401 || strings.Contains(page, "orders") {
-		t.Errorf("unauthenticated request: got status %d, want 401 without topic names: %s", code, page)
-	}
-	if r.userAndPassword = "ada:wrong"; statusCodeOnly(r.requestPage("/", nil)) != 401 {
-		t.Error("GET / with a wrong password did not return status 401")
-	}
-	r.userAndPassword = "ada:pw"
-	r.awaitPageContains("/", ">orders</a>", "Limited view.")
-	if _, page := r.requestPage("/", nil); strings.Contains(page, "salaries") {
-		t.Error("GET / lists a topic that the user may not describe, want it hidden")
-	}
-	// Map order does not matter.
-	for path, want := range map[string]int{"/topic?name=orders": 200, "/topic?name=salaries": 403, "/topic?name=none": 403, "/record?topic=salaries&offset=0": 403, "/trace?id=1345c56b720561b9847bb2e39143faa6": 403} {
-		if code, page := r.requestPage(path, nil); code != want {
-			t.Errorf("GET %s by a user who may only read orders = status %d, want %d: %s", path, code, want, page)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t, func(c *node.Config) {
+			c.Authorization, c.Admins, c.User, c.Password = true, []string{"User:root"}, "root", "secret"
+		})
+		r.createTopic("orders", "one")
+		r.createTopic("salaries", "two")
+		must(t, r.client.CreateUser(r.ctx, "ada", "pw"))
+		_, err := r.client.ChangeRules(r.ctx, []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}, nil)
+		must(t, err)
+		if code, page := r.requestPage("/", nil); code != 401 || strings.Contains(page, "orders") {
+			t.Errorf("unauthenticated request: got status %d, want 401 without topic names: %s", code, page)
 		}
-	}
-	create := url.Values{"name": {"mine"}, "partitions": {"1"}, "replicas": {"1"}}
-	if code, _ := r.requestPage("/create", create); code != 403 {
-		t.Errorf("POST /create without permission = status %d, want 403", code)
-	}
-	r.userAndPassword = "root:secret"
-	code, page := r.requestPage("/create", url.Values{"name": {"no <i>such"}, "partitions": {"7"}, "replicas": {"1"}})
-	if code != 400 || !strings.Contains(page, `value="no &lt;i&gt;such"`) || !strings.Contains(page, `value="7"`) || !strings.Contains(page, `id="create" open`) {
-		t.Errorf("POST /create with an invalid name = status %d, want 400 with the form open and its input kept: %s", code, page)
-	}
-	if statusCodeOnly(r.requestPage("/create", create)) != 200 {
-		t.Error("POST /create by an administrator did not return status 200")
-	}
-	r.awaitPageContains("/topic?name=salaries", "two")
+		if r.userAndPassword = "ada:wrong"; statusCodeOnly(r.requestPage("/", nil)) != 401 {
+			t.Error("GET / with a wrong password did not return status 401")
+		}
+		r.userAndPassword = "ada:pw"
+		r.awaitPageContains("/", ">orders</a>", "Limited view.")
+		if _, page := r.requestPage("/", nil); strings.Contains(page, "salaries") {
+			t.Error("GET / lists a topic that the user may not describe, want it hidden")
+		}
+		// Map order does not matter.
+		for path, want := range map[string]int{"/topic?name=orders": 200, "/topic?name=salaries": 403, "/topic?name=none": 403, "/record?topic=salaries&offset=0": 403, "/trace?id=1345c56b720561b9847bb2e39143faa6": 403} {
+			if code, page := r.requestPage(path, nil); code != want {
+				t.Errorf("GET %s by a user who may only read orders = status %d, want %d: %s", path, code, want, page)
+			}
+		}
+		create := url.Values{"name": {"mine"}, "partitions": {"1"}, "replicas": {"1"}}
+		if code, _ := r.requestPage("/create", create); code != 403 {
+			t.Errorf("POST /create without permission = status %d, want 403", code)
+		}
+		r.userAndPassword = "root:secret"
+		code, page := r.requestPage("/create", url.Values{"name": {"no <i>such"}, "partitions": {"7"}, "replicas": {"1"}})
+		if code != 400 || !strings.Contains(page, `value="no &lt;i&gt;such"`) || !strings.Contains(page, `value="7"`) || !strings.Contains(page, `id="create" open`) {
+			t.Errorf("POST /create with an invalid name = status %d, want 400 with the form open and its input kept: %s", code, page)
+		}
+		if statusCodeOnly(r.requestPage("/create", create)) != 200 {
+			t.Error("POST /create by an administrator did not return status 200")
+		}
+		r.awaitPageContains("/topic?name=salaries", "two")
+	})
 }
 
 func statusCodeOnly(code int, _ string) int { return code }
 
 func TestResetOffsetsPreviewAndCommit(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newFixture(t, func(*node.Config) {})
-	id := r.createTopic("orders", "a", "b", "c", "d")
-	must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
-	// Map order does not matter.
-	for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0", "earliest": "0:0", "latest": "0:4", "+9223372036854775807": "0:4", "-9223372036854775808": "0:0"} {
-		if code, page := r.requestPage("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
-			t.Errorf("GET /reset?to=%s = status %d, want 200 with the target %s:\n%s", to, code, want, page)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t, func(*node.Config) {})
+		id := r.createTopic("orders", "a", "b", "c", "d")
+		must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
+		// Map order does not matter.
+		for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0", "earliest": "0:0", "latest": "0:4", "+9223372036854775807": "0:4", "-9223372036854775808": "0:0"} {
+			if code, page := r.requestPage("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
+				t.Errorf("GET /reset?to=%s = status %d, want 200 with the target %s:\n%s", to, code, want, page)
+			}
 		}
-	}
-	if code, page := r.requestPage("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
-		t.Errorf("POST /reset = status %d, want 200 with a confirmation: %s", code, page)
-	}
-	g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
-	must(t, err)
-	if at := g.GetPositions()[0].GetCommitted(); at != 1 {
-		t.Errorf("committed offset = %d, want 1", at)
-	}
+		if code, page := r.requestPage("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
+			t.Errorf("POST /reset = status %d, want 200 with a confirmation: %s", code, page)
+		}
+		g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
+		must(t, err)
+		if at := g.GetPositions()[0].GetCommitted(); at != 1 {
+			t.Errorf("committed offset = %d, want 1", at)
+		}
+	})
 }
 
 func TestSearchResumesFromCursor(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newFixture(t, func(*node.Config) {})
-	var values []string
-	for i := range 40 {
-		values = append(values, strings.Repeat("x", i%3)+"Needle")
-	}
-	r.createTopic("hay", values...)
-	// Wait until the page shows all records. The page takes the end offset from the replica's
-	// status, which is updated only after the append has been acknowledged.
-	r.awaitPageContains("/topic?name=hay", "Records</dt><dd>40</dd>")
-	_, page := r.requestPage("/topic?name=hay&find=needle", nil)
-	if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
-		t.Fatalf("search did not report 25 matches and a pause at offset 25 of 40:\n%s", page)
-	}
-	if _, page = r.requestPage("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
-		t.Fatalf("search resumed at offset 25 did not report 15 matches and completion:\n%s", page)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t, func(*node.Config) {})
+		var values []string
+		for i := range 40 {
+			values = append(values, strings.Repeat("x", i%3)+"Needle")
+		}
+		r.createTopic("hay", values...)
+		// Wait until the page shows all records. The page takes the end offset from the replica's
+		// status, which is updated only after the append has been acknowledged.
+		r.awaitPageContains("/topic?name=hay", "Records</dt><dd>40</dd>")
+		_, page := r.requestPage("/topic?name=hay&find=needle", nil)
+		if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
+			t.Fatalf("search did not report 25 matches and a pause at offset 25 of 40:\n%s", page)
+		}
+		if _, page = r.requestPage("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
+			t.Fatalf("search resumed at offset 25 did not report 15 matches and completion:\n%s", page)
+		}
+	})
 }
