@@ -1,7 +1,7 @@
 // Package layers checks the project's structure by parsing its source. It enforces which packages
 // may import which, which packages must not use clocks, goroutines or randomness, and the maximum
-// size of packages, types, files and functions. It also checks the documentation: links, the error
-// table in docs/errors.md and the list of health findings.
+// size of packages, types and files, and it rejects test failure messages without words. It also
+// checks the documentation: links, the error table in docs/errors.md and the list of health findings.
 //
 // The package contains only tests. The rules are the tables in layers_test.go. A new package needs
 // an entry there, and any change that relaxes a rule needs a comment with the reason.

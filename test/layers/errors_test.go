@@ -33,7 +33,7 @@ func parseErrorDocTables(t *testing.T) map[string]string {
 			continue
 		}
 		if _, twice := rows[name]; twice {
-			t.Errorf("%s has two rows", name)
+			t.Errorf("docs/errors.md has two rows for %s, want one", name)
 		}
 		rows[name] = rest
 	}
@@ -85,7 +85,7 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 		for _, m := range backquotedConstantPattern.FindAllStringSubmatch(rest, -1) {
 			used[m[1]] = true
 			if peers := strings.HasPrefix(name, "RaftService."); peers && !isGRPCCode(m[1]) || !peers && rows[m[1]] == "" {
-				t.Errorf("%s names %s, which has no meaning there", name, m[1])
+				t.Errorf("the row of %s in docs/errors.md names the undocumented reason %s", name, m[1])
 			}
 		}
 	}

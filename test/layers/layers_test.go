@@ -266,6 +266,6 @@ func TestSourceFollowsStructureRules(t *testing.T) {
 		t.Fatalf("only %d files found: is this the project's tree?", len(tree.files))
 	}
 	for _, finding := range findStructureViolations(tree) {
-		t.Error(finding)
+		t.Errorf("rule violation: %s", finding)
 	}
 }

@@ -110,7 +110,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	})
 	want := []string{"a.md: a.md#b", "a.md: sub/b.md#comment", "a.md: c.md", "main.go: " + gone}
 	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("brokenLinks() = %q, want %q", got, want)
 	}
 }
 

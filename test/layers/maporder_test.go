@@ -135,12 +135,12 @@ func TestSimulatedCodeIgnoresMapOrder(t *testing.T) {
 		}
 		found, err := findUncommentedMapLoops(tree.fset, modulePath+"/"+dir, all, lookup)
 		if err != nil {
-			t.Fatalf("%s: %v", dir, err)
+			t.Fatalf("type-checking %s: %v", dir, err)
 		}
 		for _, at := range found {
 			name, _, _ := strings.Cut(at, ":")
 			if slices.ContainsFunc(pure, func(p sourceFile) bool { return p.path == name }) {
-				t.Error(at)
+				t.Errorf("rule violation: %s", at)
 			}
 		}
 	}
@@ -165,7 +165,7 @@ func TestMapRangeRequiresOrderComment(t *testing.T) {
 		}
 		found, err := findUncommentedMapLoops(tree.fset, "actors", tree.files, nil)
 		if err != nil || len(found) != c.want {
-			t.Errorf("%s: %d found, want %d: %q (%v)", c.name, len(found), c.want, found, err)
+			t.Errorf("%s: found %d map loops without a comment, want %d: %q (%v)", c.name, len(found), c.want, found, err)
 		}
 	}
 }

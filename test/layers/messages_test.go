@@ -10,24 +10,23 @@ import (
 	"testing"
 )
 
-// The check of failure messages has no type information. It recognizes a test by the conventional
-// names of its variable or field.
-var (
-	testVariableNames  = splitWords("t tb rt b f T")
-	failureMethodNames = splitWords("Error Errorf Fatal Fatalf")
-)
+var failureMethodNames = splitWords("Error Errorf Fatal Fatalf")
 
 var (
-	formatVerbPattern = regexp.MustCompile(`%[-+# 0-9.*\[\]]*[a-zA-Z%]`)
-	wordPattern       = regexp.MustCompile(`[a-zA-Z]{2,}`)
+	placeholderPattern = regexp.MustCompile(`%[-+# 0-9.*\[\]]*[a-zA-Z%]`)
+	wordPattern        = regexp.MustCompile(`[a-zA-Z]{2,}`)
 )
 
 // checkFailureMessages reports test failures whose message has only values and no words. It allows
 // t.Fatal(err) directly under "if err != nil", because an error describes itself.
 func (fs *violationList) checkFailureMessages(fset *token.FileSet, f sourceFile) {
+	if !f.isTest && !slices.Contains(importPaths(f), "testing") {
+		return
+	}
+
 	ast.PreorderStack(f.syntaxTree, nil, func(n ast.Node, parents []ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
-		if !ok || !isTestFailure(call) || call.Ellipsis.IsValid() {
+		if !ok || !isTestFailure(f, call) || call.Ellipsis.IsValid() {
 			return true
 		}
 
@@ -39,23 +38,20 @@ func (fs *violationList) checkFailureMessages(fset *token.FileSet, f sourceFile)
 	})
 }
 
-func isTestFailure(call *ast.CallExpr) bool {
+// isTestFailure reports whether call is a method call such as t.Errorf. It accepts any receiver,
+// because fixtures embed *testing.T, but not a package such as fmt.
+func isTestFailure(f sourceFile, call *ast.CallExpr) bool {
 	method, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok || len(call.Args) == 0 || !slices.Contains(failureMethodNames, method.Sel.Name) {
 		return false
 	}
-
-	receiver := method.X
-	if field, ok := receiver.(*ast.SelectorExpr); ok {
-		receiver = field.Sel
-	}
-	return slices.Contains(testVariableNames, types.ExprString(receiver))
+	return importPathForName(f, types.ExprString(method.X)) == ""
 }
 
 // hasWords reports whether an argument of the call is literal text with at least one word.
 func hasWords(call *ast.CallExpr) bool {
 	return slices.ContainsFunc(call.Args, func(arg ast.Expr) bool {
-		return wordPattern.MatchString(formatVerbPattern.ReplaceAllString(literalText(arg), " "))
+		return wordPattern.MatchString(placeholderPattern.ReplaceAllString(literalText(arg), " "))
 	})
 }
 
@@ -87,7 +83,7 @@ func TestFailureMessageNeedsWords(t *testing.T) {
 	for statement, want := range map[string]int{
 		`t.Errorf("%d, %q", n, s)`:                     1,
 		`c.t.Fatalf("%s:\n\t%+v %5.1fs", a, b, c)`:     1,
-		`t.Error(out)`:                                 1,
+		`fixture.Error(out)`:                           1,
 		`t.Errorf("%v", get("name"))`:                  1,
 		`if err != io.EOF { t.Fatal(err) }`:            1,
 		`if err != nil || n != 1 { t.Fatal(err) }`:     1,
@@ -98,7 +94,7 @@ func TestFailureMessageNeedsWords(t *testing.T) {
 		`t.Fatalf(format, args...)`:                    0,
 		`_ = fmt.Errorf("%s: %w", name, f.Error(), e)`: 0,
 	} {
-		found := findViolationsInFile(t, "client/a_test.go", "package client\nfunc f() { "+statement+" }")
+		found := findViolationsInFile(t, "client/a_test.go", "package client\nimport \"fmt\"\nfunc f() { "+statement+" }")
 		if len(found) != want {
 			t.Errorf("violations in %s = %q, want %d", statement, found, want)
 		}

@@ -50,7 +50,7 @@ var (
 func C(store.KV) {}
 `)
 	if len(found) != 0 {
-		t.Fatalf("found: %q", found)
+		t.Fatalf("violations in a valid package = %q, want none", found)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 			name = name[strings.LastIndex(name, "/")+1:]
 			found := findViolationsInFile(t, c.at, "package "+name+"\n"+c.body)
 			if !slices.ContainsFunc(found, func(f string) bool { return strings.Contains(f, c.want) }) {
-				t.Errorf("want %q, found %q", c.want, found)
+				t.Errorf("violations in %s = %q, want one with %q", c.at, found, c.want)
 			}
 		})
 	}
@@ -117,7 +117,7 @@ func TestPackageFileLimit(t *testing.T) {
 			want = []string{"client: 41 source files; at most 40"}
 		}
 		if found := findStructureViolations(tree); !slices.Equal(found, want) {
-			t.Errorf("with %d files: found %q, want %q", count, found, want)
+			t.Errorf("violations with %d files = %q, want %q", count, found, want)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestDocCommentRequiredUnlessGenerated(t *testing.T) {
 	}
 	want := []string{"client: has no doc.go with a package comment"}
 	if found := findStructureViolations(tree); !slices.Equal(found, want) {
-		t.Errorf("found %q, want %q", found, want)
+		t.Errorf("violations = %q, want %q", found, want)
 	}
 }
 
@@ -150,14 +150,14 @@ func TestStructureRulesSkipExemptFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if found := findStructureViolations(tree); len(found) != 0 {
-		t.Errorf("found %q", found)
+		t.Errorf("violations in exempt files = %q, want none", found)
 	}
 }
 
 func TestLoadTreeRejectsSyntaxErrors(t *testing.T) {
 	for i, source := range []string{"", "package", "package a\nfunc {"} {
 		if _, err := loadTree(fstest.MapFS{fmt.Sprintf("client/%d.go", i): {Data: []byte(source)}}); err == nil {
-			t.Errorf("%q loads", source)
+			t.Errorf("loadTree(%q) succeeded, want a syntax error", source)
 		}
 	}
 }
