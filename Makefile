@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -44,13 +44,17 @@ build: ## build the static binaries bin/multiraftd, bin/mrctl and bin/mrbench
 run: build ## run three nodes in one process (BASE_PORT=7170 for other ports; ARGS='--nodes 1 --data-dir D')
 	@exec bin/multiraftd dev $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(ARGS)
 
-# Cluster tests mostly wait for elections, so more tests run in parallel than there are CPUs. The
-# slowest packages start first. vet is off here because `make lint` runs it.
+# vet is off here because `make lint` runs it. Results are not cached, because Go does not track the
+# source of the binaries that some tests build. The slowest packages start first.
 TEST := go test -vet=off -count=1
 SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/api
+PRODUCT := $(addsuffix /...,./actors ./client ./cmd ./internal ./node ./proto ./raftcore ./router ./transport)
 
-test: ## run the quick tests of all packages with fixed seeds; needs only Go (under 3 minutes; ARGS='-run X -v')
-	$(TEST) -p 3 -parallel 8 $(ARGS) $(SLOWEST) ./...
+test: ## run the unit tests and a few cluster tests with fixed seeds; needs only Go (under 90 seconds; ARGS='-run X -v')
+	$(TEST) -short -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim $(PRODUCT)
+
+test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (3 minutes)
+	$(TEST) -p 3 -parallel 4 -timeout 30m $(ARGS) $(SLOWEST) ./test/sim/... ./...
 
 lint: lint-format lint-code lint-api lint-proto lint-cross ## check formatting, vet, staticcheck, import rules, API and protobuf compatibility, cross-compilation
 	@echo "lint: clean"
@@ -143,16 +147,16 @@ CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))"
 RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 30m
 
 test-long: SEED := $(shell date +%s)
-test-long: deps cc ## run all tests with the race detector and a new seed, after fuzzing and 200 simulations (17 minutes; SEED=N repeats a run)
+test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (17 minutes; SEED=N repeats a run)
 	@echo "seed $(SEED): repeat this run with make test-long SEED=$(SEED)"
 	@test/tools/fuzz 2s fresh
 	@$(MAKE) --no-print-directory sim SEED= ARGS= SEEDS=200 FROM=$(SEED)
 	TEST_LONG=1 TEST_SEED=$(SEED) $(TEST) $(ARGS) $(SEQUENTIAL)
-	TEST_LONG=1 TEST_SEED=$(SEED) $(RACE) -parallel 4 $(ARGS) $(CONCURRENT)
+	TEST_LONG=1 TEST_SEED=$(SEED) TEST_REAL_TIME=1 $(RACE) -parallel 4 $(ARGS) $(CONCURRENT)
 
 # With the race detector, even an idle test cluster uses a sixth of a CPU. With more than four tests
 # at a time, a brief slowdown of a two-CPU machine makes tests time out.
-test-race: cc ## run the quick tests of the concurrent packages with the race detector; needs a C compiler
+test-race: cc ## run the unit and cluster tests of the concurrent packages with the race detector; needs a C compiler
 	$(RACE) -parallel 2 $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
 
 test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (14 minutes; SHORT=1 for half; ARGS='-h')

@@ -3,6 +3,8 @@ package raftcore
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // FuzzStep interleaves arbitrary peer messages with local actions and checks that:
@@ -35,7 +37,7 @@ func randomFuzzInput(random *rand.Rand, n int) []byte {
 
 func TestStepSurvivesRandomMessages(t *testing.T) {
 	useFixedElectionTimeouts(t)
-	const programs = 2000
+	programs := testkit.ShortOrFull(500, 2000)
 	random := rand.New(rand.NewPCG(5, 6))
 	var sum stepFuzzer
 	// At the end, the test requires a nonzero count for every rejection reason. Exempt

@@ -20,7 +20,7 @@ import (
 // appended records.
 func TestCompactionMatchesModel(t *testing.T) {
 	t.Parallel()
-	for run := range uint64(testkit.QuickOrLong(60, 3000)) {
+	for run := range uint64(testkit.QuickOrLong(testkit.ShortOrFull(15, 60), 3000)) {
 		rng := rand.New(rand.NewPCG(uint64(testkit.Seed()), run))
 		m := &model{fixture: newFixture(t, Limits{KeyMapBytes: 16 << rng.IntN(7), PackBytes: 100 << rng.IntN(5)}), rng: rng, policy: compactImmediatelyPolicy}
 		m.policy.MinLagMillis, m.policy.HeadBytes, m.policy.HeadMillis = rng.Int64N(2)*300, rng.Int64N(400), rng.Int64N(500)

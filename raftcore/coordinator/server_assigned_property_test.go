@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // consumerGroupSim simulates a consumer group with both classic and KIP-848 members, which join,
@@ -391,7 +392,7 @@ func (s *simMember) leaveGroup() {
 }
 
 func TestAssignmentIsExclusiveAndConverges(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range testkit.ShortOrFull[uint64](10, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := newConsumerGroupSim(t, seed)
 			c.addMember()

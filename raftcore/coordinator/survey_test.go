@@ -21,7 +21,10 @@ func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 	r.coordinator.Serve(&JoinRequest{Group: "c", GeneratedMemberID: "m", SessionTimeoutMillis: SessionTimeoutMillisMin, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(JoinResponse, error) {}})
 	for most, want := range map[int]string{6: "[c 2 a 2 b 2] 0", 5: "[c 2 a 2] 1", 1: "[] 3"} {
+		replied := false
 		r.coordinator.Serve(&GroupOffsetsRequest{MaxOffsets: most, Reply: func(s GroupOffsetsResponse, err error) {
+			replied = true
+
 			var all []any
 			for _, g := range s.Groups {
 				all = append(all, g.Group, len(g.CommittedOffsets))
@@ -30,5 +33,8 @@ func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 				t.Errorf("GroupOffsets(MaxOffsets %d) = %s, %v, want %s (offsets per group, omitted groups)", most, got, err, want)
 			}
 		}})
+		if !replied {
+			t.Errorf("GroupOffsets(MaxOffsets %d) sent no reply, want %s", most, want)
+		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // journaledFixture is a JournaledKV on a crashable in-memory disk, with a model of its expected
@@ -96,7 +97,7 @@ func (r *journaledFixture) crashAndVerifyContents() {
 }
 
 func TestJournalSurvivesCrashAfterGC(t *testing.T) {
-	for seed := range uint64(150) {
+	for seed := range testkit.ShortOrFull[uint64](30, 150) {
 		r := newJournaledFixture(t, seed)
 		dropped := false
 		for range 5 {

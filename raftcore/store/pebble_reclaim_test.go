@@ -91,6 +91,7 @@ func awaitTableBytesAtMost(t *testing.T, dir string, before, want int64) {
 // Raft groups that write concurrently share SSTables, so deleting one Raft group's entries never
 // covers a whole SSTable. The space must still be reclaimed.
 func TestReclaimSpaceInSharedSSTables(t *testing.T) {
+	testkit.Integration(t)
 	const groups, entries, entryBytes = 24, 1024, 4 << 10
 	dir := filepath.Join(t.TempDir(), "store")
 	counters := new(Counters)

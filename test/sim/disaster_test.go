@@ -11,6 +11,7 @@ import (
 var disasterSeedCount = testkit.QuickOrLong[uint64](12, 40)
 
 func TestDisasterRecoveryFencesLostDisks(t *testing.T) {
+	testkit.Integration(t)
 	from := testkit.Seed()
 	t.Logf("seeds %d to %d", from, from+disasterSeedCount-1)
 	recovered, returned := uint64(0), uint64(0)

@@ -37,11 +37,6 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// sweepSeedCount is the number of seeds that TestSeedsViolateNoInvariant runs, and
-// determinismSeedCount the number that TestSeedTraceIsDeterministic runs. Both are lower in the
-// quick test suite.
-var sweepSeedCount, determinismSeedCount = testkit.QuickOrLong[uint64](12, 200), testkit.QuickOrLong[uint64](2, 5)
-
 // mutatedBuildDir holds the output of buildWithMutations. It is empty until that has run.
 var mutatedBuildDir string
 
@@ -59,7 +54,8 @@ var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 })
 
 func TestSeedsViolateNoInvariant(t *testing.T) {
-	o := sweep.Options{FirstSeed: testkit.Seed(), SeedCount: sweepSeedCount, WorkerCount: runtime.NumCPU(), FaultNames: faultNames[:]}
+	seedCount := testkit.QuickOrLong(testkit.ShortOrFull[uint64](4, 12), 200)
+	o := sweep.Options{FirstSeed: testkit.Seed(), SeedCount: seedCount, WorkerCount: runtime.NumCPU(), FaultNames: faultNames[:]}
 	t.Logf("seeds %d to %d", o.FirstSeed, o.FirstSeed+o.SeedCount-1)
 	var out bytes.Buffer
 	if err := sweep.Run(t.Context(), o, &out, io.Discard); err != nil {
@@ -92,6 +88,7 @@ func TestSeedsExerciseCompaction(t *testing.T) {
 // TestSeedsExerciseTransactions checks that transactions commit, abort and are fenced in the first
 // seedsMax seeds. Without these events, the simulator's transaction checks would pass trivially.
 func TestSeedsExerciseTransactions(t *testing.T) {
+	testkit.Integration(t)
 	const seedsMax = 30
 	var missing []faultKind
 	for k := transactionMessageDelayed; k < firstRebalancingEvent; k++ {
@@ -156,6 +153,7 @@ func TestCompactionFinishesWithTransactions(t *testing.T) {
 }
 
 func TestTransactionScenarioIsDeterministic(t *testing.T) {
+	testkit.Integration(t)
 	seed := testkit.Seed()
 	if first, second := runTransactionScenario(seed, nil), runTransactionScenario(seed, nil); first.TraceHash != second.TraceHash {
 		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
@@ -163,6 +161,7 @@ func TestTransactionScenarioIsDeterministic(t *testing.T) {
 }
 
 func TestOverloadedClusterElectsLeaders(t *testing.T) {
+	testkit.Integration(t)
 	r := runOverloadScenario(1, 200, func(string) {})
 	if r.Violation != "" || r.FaultCounts[nodeCrashed] != 1 || r.AckedRecords == 0 {
 		t.Errorf("overload scenario had violation %q, %d crashes and %d acknowledged records, want none, 1 and at least 1", r.Violation, r.FaultCounts[nodeCrashed], r.AckedRecords)
@@ -170,6 +169,7 @@ func TestOverloadedClusterElectsLeaders(t *testing.T) {
 }
 
 func TestSeedRunnerPrintsSummaryOnInterrupt(t *testing.T) {
+	testkit.Integration(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
@@ -283,7 +283,8 @@ func TestRegressionSeedsPass(t *testing.T) {
 }
 
 func TestSeedTraceIsDeterministic(t *testing.T) {
-	for seed := uint64(1); seed <= determinismSeedCount; seed++ {
+	testkit.Integration(t)
+	for seed := uint64(1); seed <= testkit.QuickOrLong[uint64](2, 5); seed++ {
 		first, second := runSeed(seed, nil), runSeed(seed, nil)
 		before := runtime.GOMAXPROCS(1)
 		third := runSeed(seed, nil)
@@ -301,6 +302,7 @@ func TestSeedTraceIsDeterministic(t *testing.T) {
 }
 
 func TestVerboseLoggingKeepsTraceHash(t *testing.T) {
+	testkit.Integration(t)
 	lines := 0
 	verbose, quiet := runSeed(3, func(string) { lines++ }), runSeed(3, nil)
 	if verbose.TraceHash != quiet.TraceHash || lines == 0 {
@@ -393,7 +395,7 @@ func TestSeedRunnerErrorNamesFailedSeed(t *testing.T) {
 	for k := range numFaultKinds {
 		names = append(names, fmt.Sprint(k))
 	}
-	if strings.Contains(strings.Join(names, ";"), ";;") {
+	if slices.Contains(names, "") {
 		t.Fatalf("fault names = %q, want none empty", names)
 	}
 }

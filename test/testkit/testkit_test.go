@@ -3,6 +3,8 @@ package testkit
 import (
 	"errors"
 	"fmt"
+	"net"
+	"os"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -35,7 +37,7 @@ func TestEventuallyReturnsWhenTrue(t *testing.T) {
 		start := time.Now()
 		Eventually(t, "10 s have passed", func() bool { return time.Since(start) >= 10*time.Second })
 		if took := time.Since(start); took < 10*time.Second || took > 10*time.Second+pollIntervalMax {
-			t.Errorf("returned after %v, want 10s", took)
+			t.Errorf("Eventually() returned after %v, want 10s", took)
 		}
 	})
 }
@@ -44,13 +46,13 @@ func TestEventuallyTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := captureFailure(t, func(t testing.TB) { Eventually(t, "it rains", func() bool { return false }) })
 		if want := "timed out after 1m0s waiting until it rains: the condition is false"; got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("Eventually() failed with %q, want %q", got, want)
 		}
 		got = captureFailure(t, func(t testing.TB) {
 			Eventually(t, "it rains", func() error { return errors.New("sunny") }, WaitTimeout(time.Hour))
 		})
 		if want := "timed out after 1h0m0s waiting until it rains: sunny"; got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("Eventually() failed with %q, want %q", got, want)
 		}
 	})
 }
@@ -62,4 +64,40 @@ func TestSeedIsFixedUnlessSet(t *testing.T) {
 			t.Errorf("TEST_SEED=%q: got seed %d, want %d", text, got, want)
 		}
 	}
+}
+
+func TestWithFakeClockSkipsNetworkWaits(t *testing.T) {
+	t.Setenv("TEST_REAL_TIME", "")
+	WithFakeClock(t, func(t *testing.T) {
+		conn := dialOwnListener(t)
+		start := time.Now()
+		Must(t, conn.SetDeadline(start.Add(Timeout)))
+
+		_, err := conn.Read(make([]byte, 1))
+		if took := time.Since(start); !errors.Is(err, os.ErrDeadlineExceeded) || took != Timeout {
+			t.Errorf("Read() = %v after %v, want a timeout after exactly %v", err, took, Timeout)
+		}
+	})
+}
+
+func TestWithFakeClockUsesTCPOnRealTime(t *testing.T) {
+	t.Setenv("TEST_REAL_TIME", "1")
+	WithFakeClock(t, func(t *testing.T) {
+		conn := dialOwnListener(t)
+		if _, ok := conn.(*net.TCPConn); !ok {
+			t.Errorf("Dial() returned a %T, want a TCP connection", conn)
+		}
+	})
+}
+
+func dialOwnListener(t *testing.T) net.Conn {
+	addr := ReserveAddr(t)
+	listener, err := NetworkOf(t).Listen(addr)
+	Must(t, err)
+	t.Cleanup(func() { Must(t, listener.Close()) })
+
+	conn, err := NetworkOf(t).Dial(t.Context(), addr)
+	Must(t, err)
+	t.Cleanup(func() { Must(t, conn.Close()) })
+	return conn
 }

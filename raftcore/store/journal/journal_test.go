@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // simulatePowerLoss simulates a power loss. Any prefix of each unsynced write may survive, so a
@@ -87,7 +89,7 @@ func appendRandomFrame(t testing.TB, j *Journal, rnd *rand.Rand, n int) appended
 }
 
 func TestCrashKeepsSyncedPrefix(t *testing.T) {
-	for seed := range uint64(500) {
+	for seed := range testkit.ShortOrFull[uint64](100, 500) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		o := Options{FS: NewMemFS(), SegmentBytes: 2 << 10}
 		var from Position
