@@ -15,6 +15,10 @@ import (
 // synctest does not report a test that waits forever as a deadlock.
 const fakeTimeMax = 30 * time.Minute
 
+// fakeStartTime is the time at which each test starts. synctest starts in 2000, but clients do not
+// accept a record's storage time if it is that early.
+var fakeStartTime = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
+
 // WithFakeClock runs test in a testing/synctest bubble with its own in-memory network, which
 // NetworkOf returns. The clock advances only while all goroutines of the test are blocked, so a busy
 // machine cannot cause an election or a timeout.
@@ -34,6 +38,8 @@ func WithFakeClock(t *testing.T, test func(t *testing.T)) {
 	defer memoryNetworks.Delete(t.Name())
 
 	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(fakeStartTime))
+
 		watchdog := time.AfterFunc(fakeTimeMax, func() {
 			debug.SetTraceback("all")
 			panic(fmt.Sprintf("%s is still running after %v on the fake clock", t.Name(), fakeTimeMax))
