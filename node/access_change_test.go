@@ -59,7 +59,7 @@ func startAuthCluster(t *testing.T) *authCluster {
 
 func (g *authCluster) connect(addr string, tlsConfig *tls.Config) *grpc.ClientConn {
 	g.t.Helper()
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(tlsConfig)))
+	conn, err := dialGRPC(g.t, addr, credentials.NewTLS(tlsConfig))
 	g.must(err)
 	g.topLevelTest.Cleanup(func() { g.must(conn.Close()) })
 	return conn
@@ -93,121 +93,131 @@ func (g *authCluster) awaitStatusCodeOnAllNodes(what string, want codes.Code) {
 }
 
 func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	create := func() error {
-		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
-		return err
-	}
-	rules := func(add, remove []*multiraftv1.AccessRule) error {
-		_, err := g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
-		return err
-	}
-	password := func(p string) error {
-		_, err := g.accessClient.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: scramKeys(t, p)})
-		return err
-	}
-	var leader raftcore.NodeID
-	for _, step := range []struct {
-		what string
-		do   func() error
-		then codes.Code
-	}{
-		{"a user is made", create, codes.OK},
-		{"a rule is removed", func() error { return rules(nil, testUserReadACL) }, codes.PermissionDenied},
-		{"a rule is added", func() error { return rules(testUserReadACL, nil) }, codes.OK},
-		{"the password is changed", func() error { return password("other") }, codes.Unauthenticated},
-		{"the password is as before", func() error { return password("secret") }, codes.OK},
-		{"a rule is removed, and the leader stops", func() error {
-			leader = g.replicaStatus(1, raftcore.MetadataGroup).Leader
-			defer g.Stop(leader)
-			return rules(nil, testUserReadACL)
-		}, codes.PermissionDenied},
-		{"the leader of before starts", func() error { g.Start(leader); return nil }, codes.PermissionDenied},
-		{"a rule is added after that", func() error { return rules(testUserReadACL, nil) }, codes.OK},
-		{"the user is deleted", func() error {
-			_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		create := func() error {
+			_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
 			return err
-		}, codes.Unauthenticated},
-	} {
-		must(t, step.do())
-		g.awaitStatusCodeOnAllNodes(step.what, step.then)
-	}
+		}
+		rules := func(add, remove []*multiraftv1.AccessRule) error {
+			_, err := g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
+			return err
+		}
+		password := func(p string) error {
+			_, err := g.accessClient.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: scramKeys(t, p)})
+			return err
+		}
+		var leader raftcore.NodeID
+		for _, step := range []struct {
+			what string
+			do   func() error
+			then codes.Code
+		}{
+			{"a user is made", create, codes.OK},
+			{"a rule is removed", func() error { return rules(nil, testUserReadACL) }, codes.PermissionDenied},
+			{"a rule is added", func() error { return rules(testUserReadACL, nil) }, codes.OK},
+			{"the password is changed", func() error { return password("other") }, codes.Unauthenticated},
+			{"the password is as before", func() error { return password("secret") }, codes.OK},
+			{"a rule is removed, and the leader stops", func() error {
+				leader = g.replicaStatus(1, raftcore.MetadataGroup).Leader
+				defer g.Stop(leader)
+				return rules(nil, testUserReadACL)
+			}, codes.PermissionDenied},
+			{"the leader of before starts", func() error { g.Start(leader); return nil }, codes.PermissionDenied},
+			{"a rule is added after that", func() error { return rules(testUserReadACL, nil) }, codes.OK},
+			{"the user is deleted", func() error {
+				_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})
+				return err
+			}, codes.Unauthenticated},
+		} {
+			must(t, step.do())
+			g.awaitStatusCodeOnAllNodes(step.what, step.then)
+		}
+	})
 }
 
 // If the last two administrators delete their own users at the same time, exactly one deletion must
 // succeed. The requests go to different nodes, so at least one is forwarded to the leader of the
 // metadata Raft group.
 func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	names := []string{"ada", "bob"}
-	for _, name := range names {
-		mayAlter := []*multiraftv1.AccessRule{{Principal: "User:" + name, Operation: "alter", Kind: "cluster"}}
-		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: scramKeys(t, "secret"), Rules: mayAlter})
-		must(t, err)
-	}
-	loginAs := func(name string) context.Context {
-		return metadata.AppendToOutgoingContext(g.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
-	}
-	for id := range raftcore.NodeID(3) {
-		testkit.Eventually(t, "the node knows both users", func() bool {
-			_, err := multiraftv1.NewAccessServiceClient(g.conns[id+1]).ListUsers(loginAs("bob"), &multiraftv1.ListUsersRequest{})
-			return err == nil
-		})
-	}
-	deleteSelf := func(name string, id raftcore.NodeID) error {
-		_, err := multiraftv1.NewAccessServiceClient(g.conns[id]).DeleteUser(loginAs(name), &multiraftv1.DeleteUserRequest{Name: name})
-		return err
-	}
-	errs := make([]error, len(names))
-	var wg sync.WaitGroup
-	for i, name := range names {
-		wg.Go(func() { errs[i] = deleteSelf(name, raftcore.NodeID(i+1)) })
-	}
-	wg.Wait()
-	if (errs[0] == nil) == (errs[1] == nil) {
-		t.Fatalf("concurrent DeleteUser() of the last 2 administrators = %v, want exactly 1 success", errs)
-	}
-	last := names[1-slices.Index(errs, nil)]
-	for id := range raftcore.NodeID(3) {
-		if err := deleteSelf(last, id+1); status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "last administrator") {
-			t.Errorf(`node %d: DeleteUser(%s) = %v, want PermissionDenied with "last administrator"`, id+1, last, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		names := []string{"ada", "bob"}
+		for _, name := range names {
+			mayAlter := []*multiraftv1.AccessRule{{Principal: "User:" + name, Operation: "alter", Kind: "cluster"}}
+			_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: scramKeys(t, "secret"), Rules: mayAlter})
+			must(t, err)
 		}
-	}
-	// The last administrator cannot delete itself, but a super user (Config.Admins) may delete it.
-	_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: last})
-	must(t, err)
+		loginAs := func(name string) context.Context {
+			return metadata.AppendToOutgoingContext(g.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
+		}
+		for id := range raftcore.NodeID(3) {
+			testkit.Eventually(t, "the node knows both users", func() bool {
+				_, err := multiraftv1.NewAccessServiceClient(g.conns[id+1]).ListUsers(loginAs("bob"), &multiraftv1.ListUsersRequest{})
+				return err == nil
+			})
+		}
+		deleteSelf := func(name string, id raftcore.NodeID) error {
+			_, err := multiraftv1.NewAccessServiceClient(g.conns[id]).DeleteUser(loginAs(name), &multiraftv1.DeleteUserRequest{Name: name})
+			return err
+		}
+		errs := make([]error, len(names))
+		var wg sync.WaitGroup
+		for i, name := range names {
+			wg.Go(func() { errs[i] = deleteSelf(name, raftcore.NodeID(i+1)) })
+		}
+		wg.Wait()
+		if (errs[0] == nil) == (errs[1] == nil) {
+			t.Fatalf("concurrent DeleteUser() of the last 2 administrators = %v, want exactly 1 success", errs)
+		}
+		last := names[1-slices.Index(errs, nil)]
+		for id := range raftcore.NodeID(3) {
+			if err := deleteSelf(last, id+1); status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "last administrator") {
+				t.Errorf(`node %d: DeleteUser(%s) = %v, want PermissionDenied with "last administrator"`, id+1, last, err)
+			}
+		}
+		// The last administrator cannot delete itself, but a super user (Config.Admins) may delete it.
+		_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: last})
+		must(t, err)
+	})
 }
 
 // A node that was down restarts with outdated ACLs. It must not honor an ACL that was revoked while
 // it was down.
 func TestRestartedNodeIgnoresRevokedACL(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
-	must(t, err)
-	g.awaitStatusCodeOnAllNodes("a user is made", codes.OK)
-	down := raftcore.NodeID(3)
-	if g.replicaStatus(1, raftcore.MetadataGroup).Leader == down {
-		down = 2
-	}
-	g.Stop(down)
-	_, err = g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: testUserReadACL})
-	must(t, err)
-	ctx, cancel := context.WithCancel(g.ctx)
-	asked := make(chan error, 1)
-	go func() {
-		for ctx.Err() == nil {
-			if code := g.describeTopicAsTestUser(down); code == codes.OK {
-				asked <- fmt.Errorf("the request succeeded on a node that has just started, want it denied")
-				return
-			}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"), Rules: testUserReadACL})
+		must(t, err)
+		g.awaitStatusCodeOnAllNodes("a user is made", codes.OK)
+		down := raftcore.NodeID(3)
+		if g.replicaStatus(1, raftcore.MetadataGroup).Leader == down {
+			down = 2
 		}
-		asked <- nil
-	}()
-	g.Start(down)
-	g.awaitStatusCodeOnAllNodes("a node was down", codes.PermissionDenied)
-	cancel()
-	must(t, <-asked)
+		g.Stop(down)
+		_, err = g.accessClient.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Remove: testUserReadACL})
+		must(t, err)
+		ctx, cancel := context.WithCancel(g.ctx)
+		asked := make(chan error, 1)
+		go func() {
+			for ctx.Err() == nil {
+				if code := g.describeTopicAsTestUser(down); code == codes.OK {
+					asked <- fmt.Errorf("the request succeeded on a node that has just started, want it denied")
+					return
+				}
+				testkit.AdvanceClock(t, time.Millisecond)
+			}
+			asked <- nil
+		}()
+		g.Start(down)
+		g.awaitStatusCodeOnAllNodes("a node was down", codes.PermissionDenied)
+		cancel()
+		must(t, <-asked)
+	})
 }

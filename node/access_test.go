@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -78,37 +77,40 @@ func (l *inProcessCluster) restartWithConfig(id raftcore.NodeID, change func(*Co
 }
 
 func TestEnableTLSAndAuthByRollingRestart(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	l, o := startInProcessCluster(t), newTestCA(t)
-	for id := raftcore.NodeID(1); id <= 3; id++ {
-		host, _, err := net.SplitHostPort(l.Configs[id].PeerAddr)
-		must(t, err)
-		own := o.nodeCert(id, host)
-		l.restartWithConfig(id, func(c *Config) {
-			c.ClientTLS, c.PeerTLS, c.TLSOptional, c.Admins = own, own, true, []string{"User:root"}
-		})
-		l.appendRecord() // the client still uses plaintext, which all nodes accept
-	}
-	addrs := clientAddrs(l.testCluster)
-	admin := o.clientTLS("root")
-	must(t, l.client.Close())
-	l.client = openClient(t, client.Config{Addrs: addrs, TLS: admin})
-	for id := raftcore.NodeID(1); id <= 3; id++ {
-		l.restartWithConfig(id, func(c *Config) { c.TLSOptional = false })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		l, o := startInProcessCluster(t), newTestCA(t)
+		for id := raftcore.NodeID(1); id <= 3; id++ {
+			host, _, err := net.SplitHostPort(l.Configs[id].PeerAddr)
+			must(t, err)
+			own := o.nodeCert(id, host)
+			l.restartWithConfig(id, func(c *Config) {
+				c.ClientTLS, c.PeerTLS, c.TLSOptional, c.Admins = own, own, true, []string{"User:root"}
+			})
+			l.appendRecord() // the client still uses plaintext, which all nodes accept
+		}
+		addrs := clientAddrs(l.testCluster)
+		admin := o.clientTLS("root")
+		must(t, l.client.Close())
+		l.client = openClient(t, client.Config{Addrs: addrs, TLS: admin})
+		for id := raftcore.NodeID(1); id <= 3; id++ {
+			l.restartWithConfig(id, func(c *Config) { c.TLSOptional = false })
+			l.appendRecord()
+		}
+		l.enableAuthorization(admin, l.Configs[1].ClientAddr)
+		for _, n := range l.Nodes {
+			testkit.Eventually(l.t, "every node enforces ACLs", n.authorizer.On)
+		}
 		l.appendRecord()
-	}
-	l.enableAuthorization(admin, l.Configs[1].ClientAddr)
-	for _, n := range l.Nodes {
-		testkit.Eventually(l.t, "every node enforces ACLs", n.authorizer.On)
-	}
-	l.appendRecord()
-	stranger, err := client.Open(client.Config{Addrs: addrs, TLS: o.clientTLS("stranger")})
-	must(t, err)
-	defer stranger.Close()
-	if _, err := stranger.Describe(l.ctx, "t", false); !errors.Is(err, client.NotAllowed) {
-		t.Errorf("unauthorized Describe() = %v, want NotAllowed", err)
-	}
-	l.assertAppendedRecordsStored()
+		stranger, err := dialClient(t, client.Config{Addrs: addrs, TLS: o.clientTLS("stranger")})
+		must(t, err)
+		defer stranger.Close()
+		if _, err := stranger.Describe(l.ctx, "t", false); !errors.Is(err, client.NotAllowed) {
+			t.Errorf("unauthorized Describe() = %v, want NotAllowed", err)
+		}
+		l.assertAppendedRecordsStored()
+	})
 }
 
 // enableAuthorization turns authorization on through the node at addr, using an admin's client
@@ -116,7 +118,7 @@ func TestEnableTLSAndAuthByRollingRestart(t *testing.T) {
 func (l *inProcessCluster) enableAuthorization(adminTLS *tls.Config, addr string) {
 	l.t.Helper()
 	l.awaitNodesConnected(adminTLS)
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(adminTLS)))
+	conn, err := dialGRPC(l.t, addr, credentials.NewTLS(adminTLS))
 	l.must(err)
 	defer conn.Close()
 	_, err = multiraftv1.NewAccessServiceClient(conn).SetAuthorization(l.ctx, &multiraftv1.SetAuthorizationRequest{On: true})
@@ -129,7 +131,7 @@ func (l *inProcessCluster) enableAuthorization(adminTLS *tls.Config, addr string
 func (l *inProcessCluster) awaitNodesConnected(adminTLS *tls.Config) {
 	l.t.Helper()
 	for _, from := range l.IDs() {
-		conn, err := grpc.NewClient(l.clientAddr(from), grpc.WithTransportCredentials(credentials.NewTLS(adminTLS)))
+		conn, err := dialGRPC(l.t, l.clientAddr(from), credentials.NewTLS(adminTLS))
 		l.must(err)
 		for _, to := range l.IDs() {
 			testkit.Eventually(l.t, fmt.Sprintf("node %d reaches node %d", from, to), func() error {
@@ -143,40 +145,46 @@ func (l *inProcessCluster) awaitNodesConnected(adminTLS *tls.Config) {
 }
 
 func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	ctx := testkit.Context(t)
-	n := startNode(t, withAuthorization)
-	c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
-	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
-		t.Errorf("anonymous CreateTopic() = %v, want NotAllowed for User:ANONYMOUS on topic:t", err)
-	}
-	awaitFirstUser(t, n)
-	if _, err := n.passwordVerifier.Check("root", "secret"); err != nil {
-		t.Errorf("checking the first user's password failed: %v", err)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		ctx := testkit.Context(t)
+		n := startNode(t, withAuthorization)
+		c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
+		if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
+			t.Errorf("anonymous CreateTopic() = %v, want NotAllowed for User:ANONYMOUS on topic:t", err)
+		}
+		awaitFirstUser(t, n)
+		if _, err := n.passwordVerifier.Check("root", "secret"); err != nil {
+			t.Errorf("checking the first user's password failed: %v", err)
+		}
+	})
 }
 
 // A joining node must authenticate with a password until it has a certificate for its node ID. It
 // cannot have that certificate earlier, because the cluster assigns the ID during the join.
 func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	o := newTestCA(t)
-	first := startNodeWithAuthorization(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
-	own := o.nodeCert(0, "127.0.0.1")
-	cfg := Config{KV: store.NewMem(), ClientAddr: testkit.ReserveAddr(t), PeerAddr: testkit.ReserveAddr(t),
-		ClientTLS: own, PeerTLS: own, Admins: []string{"User:root"}, User: "root", Password: "secret", Join: []string{first.ClientAddr()}}
-	second, err := Start(t.Context(), cfg)
-	must(t, err)
-	defer second.Close()
-	must(t, second.Ready(t.Context()))
-	c, err := client.Open(client.Config{Addrs: []string{second.ClientAddr()}, TLS: o.clientTLS("root")})
-	must(t, err)
-	defer c.Close()
-	if _, _, err := c.CreateTopic(t.Context(), "t", 1, 1); !errors.Is(err, client.NotAllowed) {
-		t.Errorf("CreateTopic() forwarded by a node without a node certificate = %v, want NotAllowed", err)
-	}
-	bound, err := o.ca.Node(2, []string{"127.0.0.1"}, o.ca.Until())
-	must(t, errors.Join(err, os.Remove(own.Cert), os.Remove(own.Key), bound.Write(own.Cert, own.Key)))
-	_, _, err = c.CreateTopic(t.Context(), "t", 1, 1)
-	must(t, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		o := newTestCA(t)
+		first := startNodeWithAuthorization(t, o, func(c *Config) { c.PeerTLS = c.ClientTLS })
+		own := o.nodeCert(0, "127.0.0.1")
+		cfg := Config{KV: store.NewMem(), ClientAddr: testkit.ReserveAddr(t), PeerAddr: testkit.ReserveAddr(t),
+			ClientTLS: own, PeerTLS: own, Admins: []string{"User:root"}, User: "root", Password: "secret", Join: []string{first.ClientAddr()}}
+		second, err := Start(t.Context(), onTestNetwork(t, cfg))
+		must(t, err)
+		defer second.Close()
+		must(t, second.Ready(t.Context()))
+		c, err := dialClient(t, client.Config{Addrs: []string{second.ClientAddr()}, TLS: o.clientTLS("root")})
+		must(t, err)
+		defer c.Close()
+		if _, _, err := c.CreateTopic(t.Context(), "t", 1, 1); !errors.Is(err, client.NotAllowed) {
+			t.Errorf("CreateTopic() forwarded by a node without a node certificate = %v, want NotAllowed", err)
+		}
+		bound, err := o.ca.Node(2, []string{"127.0.0.1"}, o.ca.Until())
+		must(t, errors.Join(err, os.Remove(own.Cert), os.Remove(own.Key), bound.Write(own.Cert, own.Key)))
+		_, _, err = c.CreateTopic(t.Context(), "t", 1, 1)
+		must(t, err)
+	})
 }

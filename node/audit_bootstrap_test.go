@@ -64,21 +64,27 @@ func auditSummaries(lines []auditLine) (summaries []string) {
 }
 
 func TestAuditLogRecordsFirstUserAfterSlowWrite(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	_, file, release := startNodeBlockedOnFirstUser(t)
-	time.AfterFunc(4*electionTimeoutMin, release)
-	want := []string{"node 1 create-user user:" + firstUserName + " done", "node 1 set-authorization cluster done"}
-	if got := auditSummaries(awaitAuditLines(t, file, len(want))); !slices.Equal(got, want) {
-		t.Errorf("audit log = %q, want %q", got, want)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		_, file, release := startNodeBlockedOnFirstUser(t)
+		time.AfterFunc(4*electionTimeoutMin, release)
+		want := []string{"node 1 create-user user:" + firstUserName + " done", "node 1 set-authorization cluster done"}
+		if got := auditSummaries(awaitAuditLines(t, file, len(want))); !slices.Equal(got, want) {
+			t.Errorf("audit log = %q, want %q", got, want)
+		}
+	})
 }
 
 func TestAuditLogRecordsUnknownOutcomeOfFirstUser(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n, file, _ := startNodeBlockedOnFirstUser(t)
-	n.stopBackgroundLoops() // the first step of Close
-	want := []string{"node 1 set-authorization cluster unknown"}
-	if got := auditSummaries(awaitAuditLines(t, file, len(want))); !slices.Equal(got, want) {
-		t.Errorf("audit log = %q, want %q", got, want)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n, file, _ := startNodeBlockedOnFirstUser(t)
+		n.stopBackgroundLoops() // the first step of Close
+		want := []string{"node 1 set-authorization cluster unknown"}
+		if got := auditSummaries(awaitAuditLines(t, file, len(want))); !slices.Equal(got, want) {
+			t.Errorf("audit log = %q, want %q", got, want)
+		}
+	})
 }

@@ -24,13 +24,16 @@ type compactedBackupFixture struct {
 }
 
 func TestBackupOfCompactedTopics(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := openClient(t, client.Config{Addrs: clientAddrs(startCluster(t, 3))})
-	t.Run("deleted key stays deleted", func(t *testing.T) {
-		(&compactedBackupFixture{t, testkit.Context(t), c}).testRestoreOmitsDeletedKey()
-	})
-	t.Run("backup of an earlier release", func(t *testing.T) {
-		(&compactedBackupFixture{t, testkit.Context(t), c}).testRestoreFromEarlierRelease()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := openClient(t, client.Config{Addrs: clientAddrs(startCluster(t, 3))})
+		testkit.Step(t, "deleted key stays deleted", func(t *testing.T) {
+			(&compactedBackupFixture{t, testkit.Context(t), c}).testRestoreOmitsDeletedKey()
+		})
+		testkit.Step(t, "backup of an earlier release", func(t *testing.T) {
+			(&compactedBackupFixture{t, testkit.Context(t), c}).testRestoreFromEarlierRelease()
+		})
 	})
 }
 

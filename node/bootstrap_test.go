@@ -243,27 +243,32 @@ func TestBootstrapRejectsDifferentNodeLists(t *testing.T) {
 }
 
 func TestBootstrapResumesWithStoredNodeList(t *testing.T) {
-	kv := store.NewMem()
-	b := new(store.Batch)
-	store.PutNodeRecord(b, store.Node{Cluster: "c-1", StoreID: "s-1", NodeID: 1, State: raftv1.StoreState_STORE_STATE_FOUNDING,
-		Bootstrap: "1=127.0.0.1:1,2=" + testkit.ReserveAddr(t) + ",3=" + testkit.ReserveAddr(t)})
-	if err := kv.Commit(b, true); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	waits := slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", cancel}, nil))
-	_, err := Start(ctx, Config{ID: 1, KV: kv, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Logger: waits})
-	if !errors.Is(err, context.Canceled) {
-		t.Fatalf("Start() = %v, want context.Canceled while waiting for the other bootstrap nodes", err)
-	}
-	v, err := kv.View()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer v.Close()
-	if groups, err := store.LoadReplicas(v); err != nil || len(groups) != 0 {
-		t.Fatalf("LoadReplicas() = %+v, %v, want no replicas before the bootstrap completes", groups, err)
-	}
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		kv := store.NewMem()
+		b := new(store.Batch)
+		store.PutNodeRecord(b, store.Node{Cluster: "c-1", StoreID: "s-1", NodeID: 1, State: raftv1.StoreState_STORE_STATE_FOUNDING,
+			Bootstrap: "1=127.0.0.1:1,2=" + testkit.ReserveAddr(t) + ",3=" + testkit.ReserveAddr(t)})
+		if err := kv.Commit(b, true); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		waits := slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", cancel}, nil))
+		cfg := Config{ID: 1, KV: kv, ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Logger: waits}
+		_, err := Start(ctx, onTestNetwork(t, cfg))
+		if !errors.Is(err, context.Canceled) {
+			t.Fatalf("Start() = %v, want context.Canceled while waiting for the other bootstrap nodes", err)
+		}
+		v, err := kv.View()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer v.Close()
+		if groups, err := store.LoadReplicas(v); err != nil || len(groups) != 0 {
+			t.Fatalf("LoadReplicas() = %+v, %v, want no replicas before the bootstrap completes", groups, err)
+		}
+	})
 }
 
 // cancelingLogWriter is a log writer that calls cancel when a line contains triggerText.

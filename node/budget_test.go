@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport"
 )
 
@@ -40,11 +41,14 @@ func TestCompactionKeyMapScalesWithMemory(t *testing.T) {
 }
 
 func TestCleanerLimitsComeFromConfig(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := startNode(t, func(cfg *Config) { cfg.MemoryBytes, cfg.CompactionBytesPerSecond = 512<<20, 5<<20 })
-	var cfg dispatch.Config
-	n.actorDependencies().Adjust(&cfg)
-	if cfg.Cleaner.KeyMapBytes != 32<<20 || cfg.Cleaner.BytesPerSecond != 5<<20 {
-		t.Errorf("the cleaner's limits are %+v, want a key map of 32 MiB and 5 MiB per second", cfg.Cleaner)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := startNode(t, func(cfg *Config) { cfg.MemoryBytes, cfg.CompactionBytesPerSecond = 512<<20, 5<<20 })
+		var cfg dispatch.Config
+		n.actorDependencies().Adjust(&cfg)
+		if cfg.Cleaner.KeyMapBytes != 32<<20 || cfg.Cleaner.BytesPerSecond != 5<<20 {
+			t.Errorf("the cleaner's limits are %+v, want a key map of 32 MiB and 5 MiB per second", cfg.Cleaner)
+		}
+	})
 }

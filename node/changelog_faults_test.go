@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -21,52 +20,58 @@ import (
 // key is deleted and its tombstone expires. It then catches up on one partition from the Raft log
 // and on another from a snapshot, and becomes the leader of both.
 func TestCompactedKeyStaysDeletedAfterOutage(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	// Prevent elections, because one partition must catch up from the Raft log. Only the current
-	// leader retains the log entries that a lagging replica needs. A new leader would have to send
-	// a snapshot.
-	c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = withStableLeaders })
-	byLog, bySnapshot := newCompactedTestTopic(t, c, "by-log", 3), newCompactedTestTopic(t, c, "by-snapshot", 3)
-	forBoth := func(f func(*compactedTestTopic)) { f(byLog); f(bySnapshot) }
-	forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted=1", "kept=1", "changed=1") })
-	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
-	down := raftcore.NodeID(1)
-	for down == byLog.leader() || down == bySnapshot.leader() {
-		down++
-	}
-	logGeneration, snapshotGeneration := byLog.mustLoadReplica(down).storageKeyVersion, bySnapshot.mustLoadReplica(down).storageKeyVersion
-	last := c.replicaStatus(down, bySnapshot.group).Last
-	c.stopNode(down)
-	forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted", "changed=2") })
-	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(2) })
-	// Write 2 MiB so that the stopped node will need a snapshot of this topic. A leader retains log
-	// entries for a lagging replica only while they are smaller than a snapshot.
-	bySnapshot.appendKeyValues("changed="+strings.Repeat("x", 2<<20), "changed=3")
-	bySnapshot.awaitCompacted(2)
-	leader := bySnapshot.leader()
-	testkit.Eventually(t, "the leader has truncated its log", func() bool { return c.replicaStatus(leader, bySnapshot.group).FirstIndex > last+1 })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		// Prevent elections, because one partition must catch up from the Raft log. Only the current
+		// leader retains the log entries that a lagging replica needs. A new leader would have to send
+		// a snapshot.
+		c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = withStableLeaders })
+		byLog, bySnapshot := newCompactedTestTopic(t, c, "by-log", 3), newCompactedTestTopic(t, c, "by-snapshot", 3)
+		forBoth := func(f func(*compactedTestTopic)) { f(byLog); f(bySnapshot) }
+		forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted=1", "kept=1", "changed=1") })
+		forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
+		down := raftcore.NodeID(1)
+		for down == byLog.leader() || down == bySnapshot.leader() {
+			down++
+		}
+		logGeneration, snapshotGeneration := byLog.mustLoadReplica(down).storageKeyVersion, bySnapshot.mustLoadReplica(down).storageKeyVersion
+		last := c.replicaStatus(down, bySnapshot.group).Last
+		c.stopNode(down)
+		forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted", "changed=2") })
+		forBoth(func(l *compactedTestTopic) { l.awaitCompacted(2) })
+		// Write 2 MiB so that the stopped node will need a snapshot of this topic. A leader retains log
+		// entries for a lagging replica only while they are smaller than a snapshot.
+		bySnapshot.appendKeyValues("changed="+strings.Repeat("x", 2<<20), "changed=3")
+		bySnapshot.awaitCompacted(2)
+		leader := bySnapshot.leader()
+		testkit.Eventually(t, "the leader has truncated its log", func() bool { return c.replicaStatus(leader, bySnapshot.group).FirstIndex > last+1 })
 
-	c.startNodes(down)
-	forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
-	if byLog.mustLoadReplica(down).storageKeyVersion != logGeneration || bySnapshot.mustLoadReplica(down).storageKeyVersion == snapshotGeneration {
-		t.Errorf("want a snapshot only of the second partition, got %+v and %+v", byLog.mustLoadReplica(down), bySnapshot.mustLoadReplica(down))
-	}
-	forBoth(func(l *compactedTestTopic) { l.moveLeaderTo(down) })
+		c.startNodes(down)
+		forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
+		if byLog.mustLoadReplica(down).storageKeyVersion != logGeneration || bySnapshot.mustLoadReplica(down).storageKeyVersion == snapshotGeneration {
+			t.Errorf("want a snapshot only of the second partition, got %+v and %+v", byLog.mustLoadReplica(down), bySnapshot.mustLoadReplica(down))
+		}
+		forBoth(func(l *compactedTestTopic) { l.moveLeaderTo(down) })
+	})
 }
 
 func TestCompactedTopicSurvivesDisasterRecovery(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := newProxiedCluster(t, nil)
-	l := newCompactedTestTopic(t, c, "t", 3)
-	l.appendKeyValues("deleted=1", "kept=1", "changed=1", "deleted", "changed=2")
-	l.awaitCompacted(3)
-	l.awaitRaftLogTruncation(1)
-	c.stopNode(2)
-	c.stopNode(3)
-	c.recoverOnNode1(func(*recovery.Report) {})
-	l.wantCompactedRecordsReadable()
-	l.appendKeyValues("kept", "changed=3")
-	l.awaitCompacted(1)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newProxiedCluster(t, nil)
+		l := newCompactedTestTopic(t, c, "t", 3)
+		l.appendKeyValues("deleted=1", "kept=1", "changed=1", "deleted", "changed=2")
+		l.awaitCompacted(3)
+		l.awaitRaftLogTruncation(1)
+		c.stopNode(2)
+		c.stopNode(3)
+		c.recoverOnNode1(func(*recovery.Report) {})
+		l.wantCompactedRecordsReadable()
+		l.appendKeyValues("kept", "changed=3")
+		l.awaitCompacted(1)
+	})
 }
 
 // awaitRaftLogTruncation waits until a node has truncated its Raft log past the first pack
@@ -78,26 +83,26 @@ func (l *compactedTestTopic) awaitRaftLogTruncation(id raftcore.NodeID) {
 	})
 }
 
-// TestCompactedTopicEndToEnd runs end-to-end scenarios on compacted topics. The subtests share a
+// TestCompactedTopicEndToEnd runs end-to-end scenarios on compacted topics. The steps share a
 // cluster, and each has its own topic.
 func TestCompactedTopicEndToEnd(t *testing.T) {
-	// Only the subtests are parallel, so that they start at once and the cluster stops after them.
-	c := newProxiedCluster(t, func(c *proxiedCluster) {
-		c.configureNode = func(cfg *Config) {
-			withStableLeaders(cfg)
-			cfg.KV = rot.Wrap(cfg.KV)
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newProxiedCluster(t, func(c *proxiedCluster) {
+			c.configureNode = func(cfg *Config) {
+				withStableLeaders(cfg)
+				cfg.KV = rot.Wrap(cfg.KV)
+			}
+		})
+		for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
+			"new replica": testAddReplicaToCompactedTopic, "corrupt pack": testRepairOfCompactedRecords, "undelete and recreate": testUndeleteCompactedTopic,
+			"largest batch": testCompactionOfLargestBatch, "idle": testIdleTopicIsNotRecompacted, "policy delete": testDeletePolicyStopsCompaction,
+			"reader": testReaderOnCompactedTopic, "consumer": testConsumerOnCompactedTopic,
+		} {
+			testkit.Step(t, name, func(t *testing.T) { test(t, c) })
 		}
 	})
-	for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
-		"new replica": testAddReplicaToCompactedTopic, "corrupt pack": testRepairOfCompactedRecords, "undelete and recreate": testUndeleteCompactedTopic,
-		"largest batch": testCompactionOfLargestBatch, "idle": testIdleTopicIsNotRecompacted, "policy delete": testDeletePolicyStopsCompaction,
-		"reader": testReaderOnCompactedTopic, "consumer": testConsumerOnCompactedTopic,
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(t, c)
-		})
-	}
 }
 
 func testAddReplicaToCompactedTopic(t *testing.T, c *proxiedCluster) {
@@ -209,7 +214,7 @@ func testDeletePolicyStopsCompaction(t *testing.T, c *proxiedCluster) {
 	l := newCompactedTestTopic(t, c, "to-delete", 3)
 	l.appendKeyValues("a=1", "a=2")
 	l.awaitCompacted(3)
-	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(t, c.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(t, err)
 	l.appendKeyValues("a=3", "a=4")
 	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: l.name},

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 var errDiskBroken = errors.New("the disk is broken")
@@ -30,35 +31,38 @@ func (k commitFailingKV) Commit(b *store.Batch, sync bool) error {
 }
 
 func TestProposalsFailAfterClose(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for name, fails := range map[string]bool{"a store that works": false, "a store that has failed": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			kv := commitFailingKV{store.NewMem(), make(chan struct{})}
-			n := startNode(t, func(cfg *Config) { cfg.KV = kv })
-			if fails {
-				close(kv.startFailing)
-				proposeToMetadataGroup(n)
-				<-n.Done()
-				if !errors.Is(n.Err(), errDiskBroken) {
-					t.Errorf("Err() = %v, want errDiskBroken", n.Err())
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				kv := commitFailingKV{store.NewMem(), make(chan struct{})}
+				n := startNode(t, func(cfg *Config) { cfg.KV = kv })
+				if fails {
+					close(kv.startFailing)
+					proposeToMetadataGroup(n)
+					<-n.Done()
+					if !errors.Is(n.Err(), errDiskBroken) {
+						t.Errorf("Err() = %v, want errDiskBroken", n.Err())
+					}
 				}
-			}
-			if err := n.Close(); err != nil {
-				t.Fatal(err)
-			}
-			// The proposal must fail with ErrStopped. A replica that was still running would return
-			// a not-leader or unknown-outcome error instead.
-			select {
-			case res := <-proposeToMetadataGroup(n):
-				if !errors.Is(res.Err, actors.ErrStopped) {
-					t.Fatalf("proposal after Close() = %+v, want ErrStopped", res)
+				if err := n.Close(); err != nil {
+					t.Fatal(err)
 				}
-			case <-ctx.Done():
-				t.Fatal("proposal after Close() timed out, want ErrStopped")
-			}
+				// The proposal must fail with ErrStopped. A replica that was still running would return
+				// a not-leader or unknown-outcome error instead.
+				select {
+				case res := <-proposeToMetadataGroup(n):
+					if !errors.Is(res.Err, actors.ErrStopped) {
+						t.Fatalf("proposal after Close() = %+v, want ErrStopped", res)
+					}
+				case <-ctx.Done():
+					t.Fatal("proposal after Close() timed out, want ErrStopped")
+				}
+			})
 		})
 	}
 }

@@ -12,38 +12,43 @@ import (
 	"google.golang.org/grpc/encoding/gzip"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
+// This is the gRPC smoke test of "make test", so it does not call testkit.Integration.
 func TestGzipClientAppendsAndReads(t *testing.T) {
 	t.Parallel()
-	// A node blocks a client after repeated abusive requests. The test sends enough gzip requests
-	// to get blocked if the node wrongly counted them as abusive.
-	const records = 200
-	n := startNode(t)
-	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name))}})
-	must(t, err)
-	defer func() { must(t, c.Close()) }()
-	_, _, err = c.CreateTopic(t.Context(), "t", 1, 1)
-	must(t, err)
-	for i := range records {
-		_, err := c.AppendOnce(t.Context(), "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", i)})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		// A node blocks a client after repeated abusive requests. The test sends enough gzip requests
+		// to get blocked if the node wrongly counted them as abusive.
+		const records = 200
+		n := startNode(t)
+		options := []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name))}
+		c, err := dialClient(t, client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: options})
 		must(t, err)
-	}
-	r, err := c.NewReader(t.Context(), "t", client.ReadConfig{})
-	must(t, err)
-	defer r.Close()
-	for i := 0; ; i++ {
-		rec, err := r.Next(t.Context())
-		if errors.Is(err, io.EOF) {
-			if i != records {
-				t.Errorf("read %d records, want %d", i, records)
+		defer func() { must(t, c.Close()) }()
+		_, _, err = c.CreateTopic(t.Context(), "t", 1, 1)
+		must(t, err)
+		for i := range records {
+			_, err := c.AppendOnce(t.Context(), "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", i)})
+			must(t, err)
+		}
+		r, err := c.NewReader(t.Context(), "t", client.ReadConfig{})
+		must(t, err)
+		defer r.Close()
+		for i := 0; ; i++ {
+			rec, err := r.Next(t.Context())
+			if errors.Is(err, io.EOF) {
+				if i != records {
+					t.Errorf("read %d records, want %d", i, records)
+				}
+				return
 			}
-			return
+			if must(t, err); string(rec.Value) != fmt.Sprintf("record %d", i) {
+				t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
+			}
 		}
-		if must(t, err); string(rec.Value) != fmt.Sprintf("record %d", i) {
-			t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
-		}
-	}
+	})
 }
 
 func TestRegisteredGzipCompressorRoundTrip(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
@@ -75,6 +75,7 @@ func (r *corruptibleCluster) appendInBackground(topic string) {
 				return
 			}
 			r.appendedRecordCount++
+			testkit.AdvanceClock(r.t, 10*time.Millisecond)
 		}
 	})
 }
@@ -125,7 +126,7 @@ func (r *corruptibleCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g ra
 // readFromNode reads a topic from one node, without retrying on other nodes.
 func (r *corruptibleCluster) readFromNode(id raftcore.NodeID, topic string) {
 	r.t.Helper()
-	conn, err := grpc.NewClient(r.Configs[id].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(r.t, r.Configs[id].ClientAddr, insecure.NewCredentials())
 	must(r.t, err)
 	defer func() { must(r.t, conn.Close()) }()
 	desc, err := r.client.Describe(r.ctx, topic, false)
@@ -155,69 +156,79 @@ func (r *corruptibleCluster) metricValue(id raftcore.NodeID, name string) float6
 }
 
 func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newCorruptibleCluster(t)
-	for _, disk := range r.corruptibleStores { // disks are independent: the order does not matter
-		disk.RejectRepairs()
-	}
-	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
-	must(t, err)
-	g := r.raftGroupOf("t")
-	r.appendInBackground("t")
-	defer func() {
-		for id := range r.Nodes { // nodes are independent: the order does not matter
-			if t.Failed() {
-				t.Logf("replica on node %d: %+v", id, *r.replicaStatus(id, g))
-			}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newCorruptibleCluster(t)
+		for _, disk := range r.corruptibleStores { // disks are independent: the order does not matter
+			disk.RejectRepairs()
 		}
-	}()
-	for range 2 {
-		testkit.Eventually(r.t, "there is a leader", func() bool { return r.replicaStatus(1, g).Leader != 0 })
-		leader := r.replicaStatus(1, g).Leader
-		r.corruptAndAwaitReplacement(leader, g, func() { r.corruptibleStores[leader].ReportAllCorruption() })
-		follower := leader%3 + 1
-		r.corruptAndAwaitReplacement(follower, g, func() { r.readFromNode(follower, "t") })
-	}
-	r.stopProducerAndVerify("t")
-	counted := 0.0
-	for id := range r.Nodes { // the order does not matter for a sum
-		counted += r.metricValue(id, "router_replicas_damaged_total")
-	}
-	if counted != 4 {
-		t.Errorf("%v damaged replicas were counted, want 4", counted)
-	}
-	t.Logf("%d records were appended meanwhile", r.appendedRecordCount)
+		_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
+		must(t, err)
+		g := r.raftGroupOf("t")
+		r.appendInBackground("t")
+		defer func() {
+			for id := range r.Nodes { // nodes are independent: the order does not matter
+				if t.Failed() {
+					t.Logf("replica on node %d: %+v", id, *r.replicaStatus(id, g))
+				}
+			}
+		}()
+		for range 2 {
+			var leader raftcore.NodeID
+			testkit.Eventually(r.t, "there is a leader", func() bool {
+				leader = r.replicaStatus(1, g).Leader
+				return leader != 0
+			})
+
+			r.corruptAndAwaitReplacement(leader, g, func() { r.corruptibleStores[leader].ReportAllCorruption() })
+			follower := leader%3 + 1
+			r.corruptAndAwaitReplacement(follower, g, func() { r.readFromNode(follower, "t") })
+		}
+		r.stopProducerAndVerify("t")
+		counted := 0.0
+		for id := range r.Nodes { // the order does not matter for a sum
+			counted += r.metricValue(id, "router_replicas_damaged_total")
+		}
+		if counted != 4 {
+			t.Errorf("%v damaged replicas were counted, want 4", counted)
+		}
+		t.Logf("%d records were appended meanwhile", r.appendedRecordCount)
+	})
 }
 
 // Corrupt log entries must be repaired in place, without replacing a replica, as long as some node
 // has an intact copy of each entry. Here two replicas each have a different corrupt entry, and the
 // third replica lags.
 func TestRepairTwoCorruptReplicas(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newCorruptibleCluster(t)
-	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
-	must(t, err)
-	g := r.raftGroupOf("t")
-	r.stopNode3AndAppend(g)
-	last := r.replicaStatus(1, g).Applied
-	for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
-		if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.MatchEntryAt(index)); n != 1 || err != nil {
-			t.Fatalf("CorruptMatchingValues(entry %d) = %d, %v, want 1 entry", index, n, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newCorruptibleCluster(t)
+		_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
+		must(t, err)
+		g := r.raftGroupOf("t")
+		r.stopNode3AndAppend(g)
+		last := r.replicaStatus(1, g).Applied
+		for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
+			if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.MatchEntryAt(index)); n != 1 || err != nil {
+				t.Fatalf("CorruptMatchingValues(entry %d) = %d, %v, want 1 entry", index, n, err)
+			}
 		}
-	}
-	r.startNodes(3)
-	testkit.Eventually(t, "both entries are repaired", func() bool {
-		return r.corruptibleStores[1].ReportAllCorruption()+r.corruptibleStores[2].ReportAllCorruption() == 0
-	})
-	testkit.Eventually(t, "all replicas are equal and healthy", func() bool {
-		return r.replicaStatus(3, g).Applied >= last && r.replicaStatus(1, g).Damage+r.replicaStatus(2, g).Damage == ""
-	})
-	r.stopProducerAndVerify("t")
-	for id := raftcore.NodeID(1); id <= 2; id++ {
-		if repaired, replaced := r.metricValue(id, "replica_entries_repaired_total"), r.metricValue(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
-			t.Errorf("node %d repaired %v entries and replaced %v replicas, want 1 and 0", id, repaired, replaced)
+		r.startNodes(3)
+		testkit.Eventually(t, "both entries are repaired", func() bool {
+			return r.corruptibleStores[1].ReportAllCorruption()+r.corruptibleStores[2].ReportAllCorruption() == 0
+		})
+		testkit.Eventually(t, "all replicas are equal and healthy", func() bool {
+			return r.replicaStatus(3, g).Applied >= last && r.replicaStatus(1, g).Damage+r.replicaStatus(2, g).Damage == ""
+		})
+		r.stopProducerAndVerify("t")
+		for id := raftcore.NodeID(1); id <= 2; id++ {
+			if repaired, replaced := r.metricValue(id, "replica_entries_repaired_total"), r.metricValue(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
+				t.Errorf("node %d repaired %v entries and replaced %v replicas, want 1 and 0", id, repaired, replaced)
+			}
 		}
-	}
+	})
 }
 
 // stopNode3AndAppend stops node 3 and appends five entries, so that only nodes 1 and 2 have them.
@@ -232,65 +243,75 @@ func (r *corruptibleCluster) stopNode3AndAppend(g raftcore.GroupID) {
 }
 
 func TestRepairMetadataEntries(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newCorruptibleCluster(t)
-	if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.MatchEntryAt(2)); n == 0 || err != nil {
-		t.Fatalf("CorruptMatchingValues(metadata entry 2) = %d, %v, want at least 1 entry", n, err)
-	}
-	testkit.Eventually(t, "the entry is repaired", func() bool { return r.corruptibleStores[2].ReportAllCorruption() == 0 })
-	must(t, r.Nodes[2].Err())
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newCorruptibleCluster(t)
+		if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.MatchEntryAt(2)); n == 0 || err != nil {
+			t.Fatalf("CorruptMatchingValues(metadata entry 2) = %d, %v, want at least 1 entry", n, err)
+		}
+		testkit.Eventually(t, "the entry is repaired", func() bool { return r.corruptibleStores[2].ReportAllCorruption() == 0 })
+		must(t, r.Nodes[2].Err())
+	})
 }
 
 // A node that cannot load its metadata stops, refuses to restart, and explains how to replace it.
 func TestCorruptMetadataStopsNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newCorruptibleCluster(t)
-	r.Stop(2)
-	if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.IsAppliedStateKey); n == 0 || err != nil {
-		t.Fatalf("CorruptMatchingValues(applied state) = %d, %v, want at least 1 value", n, err)
-	}
-	r.StartWithoutWaiting(2)
-	select {
-	case <-r.Nodes[2].Done():
-	case <-r.ctx.Done():
-		t.Fatal("node 2 kept running with corrupt metadata, want it to stop")
-	}
-	wantOut := func(err error) {
-		t.Helper()
-		var storage *StorageError
-		if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.CorruptFileName) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
-			t.Errorf("node error with corrupt metadata = %v, want a StorageError with the file name and the remedy", err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newCorruptibleCluster(t)
+		r.Stop(2)
+		if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.IsAppliedStateKey); n == 0 || err != nil {
+			t.Fatalf("CorruptMatchingValues(applied state) = %d, %v, want at least 1 value", n, err)
 		}
-	}
-	wantOut(r.Nodes[2].Err())
-	must(t, r.Nodes[2].Close())
-	_, err := Start(r.ctx, Config{KV: r.corruptibleStores[2], ClientAddr: r.Configs[2].ClientAddr, PeerAddr: r.Configs[2].PeerAddr})
-	wantOut(err)
-	_, _, err = r.client.CreateTopic(r.ctx, "t", 1, 2)
-	must(t, err) // the other nodes keep working
+		r.StartWithoutWaiting(2)
+		select {
+		case <-r.Nodes[2].Done():
+		case <-r.ctx.Done():
+			t.Fatal("node 2 kept running with corrupt metadata, want it to stop")
+		}
+		wantOut := func(err error) {
+			t.Helper()
+			var storage *StorageError
+			if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.CorruptFileName) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
+				t.Errorf("node error with corrupt metadata = %v, want a StorageError with the file name and the remedy", err)
+			}
+		}
+		wantOut(r.Nodes[2].Err())
+		must(t, r.Nodes[2].Close())
+		cfg := Config{KV: r.corruptibleStores[2], ClientAddr: r.Configs[2].ClientAddr, PeerAddr: r.Configs[2].PeerAddr}
+		_, err := Start(r.ctx, onTestNetwork(t, cfg))
+		wantOut(err)
+		_, _, err = r.client.CreateTopic(r.ctx, "t", 1, 2)
+		must(t, err) // the other nodes keep working
+	})
 }
 
 func TestOnlyReplicaKeepsServingWhenCorrupt(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	r := newCorruptibleCluster(t)
-	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)
-	must(t, err)
-	r.appendRecords("t", 0, 10, 10)
-	g := r.raftGroupOf("t")
-	id := raftcore.NodeID(1)
-	for r.replicaStatus(id, g).Leader != id {
-		id++
-	}
-	if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.IsEntryKey); n == 0 || err != nil {
-		t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 1 entry", n, err)
-	}
-	r.corruptibleStores[id].ReportAllCorruption()
-	testkit.Eventually(r.t, "replicas_damaged is 1", func() bool { return r.metricValue(id, "replicas_damaged") == 1 })
-	r.appendRecords("t", 10, 20, 10)
-	health, err := r.client.ClusterHealth(r.ctx)
-	must(t, err)
-	want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.CorruptFileName)
-	if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool { return h.GetWhat() == want }) {
-		t.Errorf("got health reasons %v, want %q", health.GetReasons(), want)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newCorruptibleCluster(t)
+		_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)
+		must(t, err)
+		r.appendRecords("t", 0, 10, 10)
+		g := r.raftGroupOf("t")
+		id := raftcore.NodeID(1)
+		for r.replicaStatus(id, g).Leader != id {
+			id++
+		}
+		if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.IsEntryKey); n == 0 || err != nil {
+			t.Fatalf("CorruptMatchingValues(all entries) = %d, %v, want at least 1 entry", n, err)
+		}
+		r.corruptibleStores[id].ReportAllCorruption()
+		testkit.Eventually(r.t, "replicas_damaged is 1", func() bool { return r.metricValue(id, "replicas_damaged") == 1 })
+		r.appendRecords("t", 10, 20, 10)
+		health, err := r.client.ClusterHealth(r.ctx)
+		must(t, err)
+		want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.CorruptFileName)
+		if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool { return h.GetWhat() == want }) {
+			t.Errorf("got health reasons %v, want %q", health.GetReasons(), want)
+		}
+	})
 }

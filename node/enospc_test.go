@@ -19,6 +19,7 @@ import (
 // If the disk fills up before the disk space monitor notices, the node must stop without losing
 // acknowledged records. This can happen when another process fills the disk between two polls.
 func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
+	// This test runs on real time, because it fills a real file system.
 	testkit.SkipUnlessLong(t, "fills a file system")
 	t.Parallel()
 	if os.Geteuid() != 0 {
@@ -93,7 +94,7 @@ func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string)
 	if err := n.Ready(ctx); err != nil {
 		t.Fatalf("Ready() failed: %v", errors.Join(err, n.Close()))
 	}
-	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, UnreachableTimeout: time.Second})
+	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
 	if err != nil {
 		t.Fatalf("client.Open() failed: %v", errors.Join(err, n.Close()))
 	}
@@ -103,10 +104,18 @@ func startWithFakeFreeSpace(ctx context.Context, t *testing.T, dir, peer string)
 // appendUntilFailure appends until the node fails, and returns the number of acknowledged records.
 func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Client) (acked int) {
 	t.Helper()
+	running, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-n.Done():
+			cancel()
+		case <-running.Done():
+		}
+	}()
+
 	for n.Err() == nil {
-		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
-		receipt, err := c.AppendOnce(attempt, "t", 0, client.Record{Value: make([]byte, 1<<20)})
-		cancel()
+		receipt, err := c.AppendOnce(running, "t", 0, client.Record{Value: make([]byte, 1<<20)})
 		if err == nil {
 			if receipt.Offset != int64(acked) {
 				t.Fatalf("AppendOnce() = offset %d, want %d", receipt.Offset, acked)

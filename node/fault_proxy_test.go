@@ -2,11 +2,14 @@ package node
 
 import (
 	"bytes"
+	"context"
 	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // encodedSnapshotRPCPath is the gRPC path /multiraft.raft.v1.RaftService/InstallSnapshot,
@@ -34,7 +37,7 @@ type faultProxy struct {
 }
 
 func newFaultProxy(t *testing.T, to string) *faultProxy {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := testkit.NetworkOf(t).Listen("127.0.0.1:0")
 	must(t, err)
 	w := &faultProxy{t: t, listener: l, targetAddr: to, openConns: map[net.Conn]bool{}, random: rand.New(rand.NewPCG(1, 2)), bytesUntilFault: 600 << 10}
 	w.goroutines.Go(w.acceptLoop)
@@ -60,7 +63,7 @@ func (w *faultProxy) acceptLoop() {
 			w.mu.Unlock()
 			continue
 		}
-		far, err := net.Dial("tcp", w.targetAddr)
+		far, err := testkit.NetworkOf(w.t).Dial(context.Background(), w.targetAddr)
 		if err != nil {
 			_ = near.Close() // the target node is down, so close the client's connection too
 			continue

@@ -1,7 +1,12 @@
 package node
 
 import (
+	"crypto/tls"
+	"net/http"
 	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -18,8 +23,23 @@ var must = testkit.Must
 
 // testConfig returns the configuration of a node with reserved addresses and an in-memory store.
 func testConfig(t testing.TB) Config {
-	return Config{KV: store.NewMem(), ClientAddr: testkit.ReserveAddr(t), PeerAddr: testkit.ReserveAddr(t), HTTPAddr: testkit.ReserveAddr(t)}
+	return onTestNetwork(t, Config{
+		KV:         store.NewMem(),
+		ClientAddr: testkit.ReserveAddr(t),
+		PeerAddr:   testkit.ReserveAddr(t),
+		HTTPAddr:   testkit.ReserveAddr(t),
+	})
 }
+
+// onTestNetwork returns cfg, changed to listen and dial on the test's network.
+func onTestNetwork(t testing.TB, cfg Config) Config {
+	cfg.Listen = testkit.NetworkOf(t).Listen
+	cfg.Dial = testkit.NetworkOf(t).Dial
+	return cfg
+}
+
+// isOnRealTime reports whether the test runs on the real clock and on TCP.
+func isOnRealTime(t testing.TB) bool { return testkit.NetworkOf(t) == testkit.Network{} }
 
 // clusterConfigs returns the configurations that bootstrap a cluster of size nodes.
 func clusterConfigs(t testing.TB, size int, options ...func(*Config)) map[raftcore.NodeID]Config {
@@ -58,7 +78,7 @@ func startNode(t testing.TB, options ...func(*Config)) *Node {
 // openClient opens a client that is closed when the test ends.
 func openClient(t testing.TB, cfg client.Config) *client.Client {
 	t.Helper()
-	c, err := client.Open(cfg)
+	c, err := dialClient(t, cfg)
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	return c
@@ -69,4 +89,29 @@ func clientAddrs(c *testCluster) (addrs []string) {
 		addrs = append(addrs, c.Configs[id].ClientAddr)
 	}
 	return addrs
+}
+
+// dialClient opens a client on the test's network. The caller must close it.
+func dialClient(t testing.TB, cfg client.Config) (*client.Client, error) {
+	cfg.DialOptions = append([]grpc.DialOption{dialOption(t)}, cfg.DialOptions...)
+	return client.Open(cfg)
+}
+
+// dialGRPC opens a gRPC connection on the test's network. The caller must close it.
+func dialGRPC(t testing.TB, addr string, creds credentials.TransportCredentials) (*grpc.ClientConn, error) {
+	return grpc.NewClient(addr, dialOption(t), grpc.WithTransportCredentials(creds))
+}
+
+func dialOption(t testing.TB) grpc.DialOption {
+	return grpc.WithContextDialer(testkit.NetworkOf(t).Dial)
+}
+
+// newHTTPClient returns a client on the test's network that keeps no connection open. tlsConfig may
+// be nil.
+func newHTTPClient(t testing.TB, tlsConfig *tls.Config) *http.Client {
+	return &http.Client{Transport: &http.Transport{
+		DialContext:       testkit.NetworkOf(t).DialContext,
+		TLSClientConfig:   tlsConfig,
+		DisableKeepAlives: true,
+	}}
 }

@@ -30,8 +30,8 @@ const (
 	clientConnectionLimit = 600              // limit on each node's client connections
 )
 
-// inProcessCluster is an in-process cluster of three nodes on real connections. It has a topic "t"
-// with one partition, and a well-behaved client.
+// inProcessCluster is an in-process cluster of three nodes. It has a topic "t" with one partition,
+// and a well-behaved client.
 type inProcessCluster struct {
 	*testCluster
 	t            *testing.T // the current subtest
@@ -213,6 +213,7 @@ func (l *inProcessCluster) clientAddr(id raftcore.NodeID) string { return l.Conf
 // dial opens a gRPC connection with message size limits far above those of a real client.
 func (l *inProcessCluster) dial(addr string, opts ...grpc.DialOption) *grpc.ClientConn {
 	l.t.Helper()
+	opts = append([]grpc.DialOption{dialOption(l.t)}, opts...)
 	conn, err := grpc.NewClient("passthrough:///"+addr, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(128<<20), grpc.MaxCallRecvMsgSize(128<<20)))...)
 	l.must(err)
@@ -233,8 +234,10 @@ const hostileSourceIP = "127.0.0.2"
 // so that it can violate the protocol.
 func (l *inProcessCluster) dialRawHTTP2(addr string, settings ...http2.Setting) *guardtest.Client {
 	l.t.Helper()
-	c, err := guardtest.Dial(l.ctx, hostileSourceIP, addr, settings...)
+	conn, err := testkit.NetworkOf(l.t).From(hostileSourceIP).Dial(l.ctx, addr)
 	l.must(err)
+
+	c := guardtest.NewClient(conn, settings...)
 	// The node may have closed the connection already.
 	l.topLevelTest.Cleanup(func() { _ = c.Close() })
 	return c

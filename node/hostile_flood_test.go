@@ -65,6 +65,7 @@ func floodCases() []floodCase {
 }
 
 func TestFloodsUseBoundedMemory(t *testing.T) {
+	// This test runs on real time, because it floods real sockets and measures memory.
 	testkit.SkipUnlessLong(t, "floods")
 	// The store is on disk so that records do not count as heap. The election timeout is long
 	// because the floods take most of the CPU.

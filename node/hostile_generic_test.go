@@ -19,6 +19,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
@@ -139,10 +140,12 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 	// Compress before dialing. Compression is slow, and the node closes a connection whose
 	// handshake takes too long.
 	bomb := gzippedZeros20MiB()
-	c, err := guardtest.Dial(s.ctx, hostileSourceIP, addr)
+	conn, err := testkit.NetworkOf(s.t).From(hostileSourceIP).Dial(s.ctx, addr)
 	if err != nil {
 		return err
 	}
+
+	c := guardtest.NewClient(conn)
 	defer c.Close()
 	id, err := c.OpenStream(method, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -20,25 +21,28 @@ import (
 )
 
 func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	l := startInProcessCluster(t)
-	for addr, want := range map[string]map[http2.SettingID]uint32{
-		l.clientAddr(1): {http2.SettingMaxConcurrentStreams: 1000, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 64 << 10},
-		l.peerAddr(1):   {http2.SettingMaxConcurrentStreams: 16, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 8 << 20},
-	} {
-		c := l.dialRawHTTP2(addr)
-		l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
-			if len(seen.Settings) == 0 {
-				return false
-			}
-			for id, v := range want {
-				if seen.Settings[id] != v {
-					t.Errorf("listener %s: HTTP/2 setting %v = %d, want %d", addr, id, seen.Settings[id], v)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		l := startInProcessCluster(t)
+		for addr, want := range map[string]map[http2.SettingID]uint32{
+			l.clientAddr(1): {http2.SettingMaxConcurrentStreams: 1000, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 64 << 10},
+			l.peerAddr(1):   {http2.SettingMaxConcurrentStreams: 16, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 8 << 20},
+		} {
+			c := l.dialRawHTTP2(addr)
+			l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+				if len(seen.Settings) == 0 {
+					return false
 				}
-			}
-			return true
-		}))
-	}
+				for id, v := range want {
+					if seen.Settings[id] != v {
+						t.Errorf("listener %s: HTTP/2 setting %v = %d, want %d", addr, id, seen.Settings[id], v)
+					}
+				}
+				return true
+			}))
+		}
+	})
 }
 
 // endlessZerosCompressor is a gRPC compressor that decompresses any input to an endless stream of
@@ -62,63 +66,70 @@ var registeredZerosCompressor = new(endlessZerosCompressor)
 func init() { encoding.RegisterCompressor(registeredZerosCompressor) }
 
 func TestDecompressionStopsAtLimit(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	l := startInProcessCluster(t)
-	for addr, path := range map[string]string{l.clientAddr(1): appendPath, l.peerAddr(1): "/multiraft.raft.v1.RaftService/Exchange"} {
-		before := registeredZerosCompressor.decompressedBytes.Load()
-		c := l.dialRawHTTP2(addr)
-		id, err := c.OpenStream(path, hpack.HeaderField{Name: "grpc-encoding", Value: "bomb"})
-		l.must(err)
-		l.must(c.Send(id, append(guardtest.GRPCLengthPrefix(true, 20), make([]byte, 20)...), true))
-		l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
-			end := seen.StreamOutcomes[id]
-			if end != "" && end[:2] != "8 " {
-				t.Errorf("compression bomb to %s ended with %q, want code 8 (ResourceExhausted)", path, end)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		l := startInProcessCluster(t)
+		for addr, path := range map[string]string{l.clientAddr(1): appendPath, l.peerAddr(1): "/multiraft.raft.v1.RaftService/Exchange"} {
+			before := registeredZerosCompressor.decompressedBytes.Load()
+			c := l.dialRawHTTP2(addr)
+			id, err := c.OpenStream(path, hpack.HeaderField{Name: "grpc-encoding", Value: "bomb"})
+			l.must(err)
+			l.must(c.Send(id, append(guardtest.GRPCLengthPrefix(true, 20), make([]byte, 20)...), true))
+			l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+				end := seen.StreamOutcomes[id]
+				if end != "" && end[:2] != "8 " {
+					t.Errorf("compression bomb to %s ended with %q, want code 8 (ResourceExhausted)", path, end)
+				}
+				return end != ""
+			}))
+			if n := registeredZerosCompressor.decompressedBytes.Load() - before; n < 16<<20 || n > 32<<20 {
+				t.Errorf("compression bomb to %s was decompressed to %d MiB, want 16 to 32", path, n>>20)
 			}
-			return end != ""
-		}))
-		if n := registeredZerosCompressor.decompressedBytes.Load() - before; n < 16<<20 || n > 32<<20 {
-			t.Errorf("compression bomb to %s was decompressed to %d MiB, want 16 to 32", path, n>>20)
 		}
-	}
-	l.appendRecord()
+		l.appendRecord()
+	})
 }
 
 func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	l := startInProcessCluster(t)
-	s := &hostileClient{inProcessCluster: l, conns: map[string]*grpc.ClientConn{}}
-	s.leader, s.follower = l.leaderAndFollower()
-	before := l.awaitReplicasInSync()
-	victim, group := l.Nodes[s.follower], l.partitionRaftGroup
-	shown := func(g raftcore.GroupID) *actors.Status {
-		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
-			return h.Board.Load()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		l := startInProcessCluster(t)
+		s := &hostileClient{inProcessCluster: l, conns: map[string]*grpc.ClientConn{}}
+		s.leader, s.follower = l.leaderAndFollower()
+		before := l.awaitReplicasInSync()
+		victim, group := l.Nodes[s.follower], l.partitionRaftGroup
+		shown := func(g raftcore.GroupID) *actors.Status {
+			if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
+				return h.Board.Load()
+			}
+			// The failed replica is gone, and its replacement has not started yet.
+			return &actors.Status{}
 		}
-		// The failed replica is gone, and its replacement has not started yet.
-		return &actors.Status{}
-	}
-	first := shown(group).Replica
-	// Resend the forged heartbeat until the node has stopped (quarantined) the replica. A heartbeat
-	// can be lost, because the real leader reconnects and its stream replaces the forged one.
-	for l.counterValue(s.follower, "raft_quarantines_total", "") == 0 {
-		s.sendTooHighCommitIndex(victim)
-	}
-	if shown(raftcore.MetadataGroup).Failure != "" {
-		t.Error("an invalid commit index also stopped the metadata replica, want only the partition replica stopped")
-	}
-	for range 20 {
-		l.appendRecord()
-	}
-	testkit.Eventually(l.t, "a replacement replica is a voter", func() bool {
-		now := shown(group)
-		return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
+		first := shown(group).Replica
+		// Resend the forged heartbeat until the node has stopped (quarantined) the replica. A heartbeat
+		// can be lost, because the real leader reconnects and its stream replaces the forged one.
+		for l.counterValue(s.follower, "raft_quarantines_total", "") == 0 {
+			s.sendTooHighCommitIndex(victim)
+			testkit.AdvanceClock(t, 10*time.Millisecond)
+		}
+		if shown(raftcore.MetadataGroup).Failure != "" {
+			t.Error("an invalid commit index also stopped the metadata replica, want only the partition replica stopped")
+		}
+		for range 20 {
+			l.appendRecord()
+		}
+		testkit.Eventually(l.t, "a replacement replica is a voter", func() bool {
+			now := shown(group)
+			return now.Replica != first && slices.Contains(now.VoterIDs, now.Replica) && !now.Joint
+		})
+		after := l.awaitReplicasInSync()
+		if after[group].Applied < before[group].Applied+20 {
+			t.Errorf("20 appends changed the status from %+v to %+v, want at least 20 more entries applied", before[group], after[group])
+		}
+		l.assertAppendedRecordsStored()
 	})
-	after := l.awaitReplicasInSync()
-	if after[group].Applied < before[group].Applied+20 {
-		t.Errorf("20 appends changed the status from %+v to %+v, want at least 20 more entries applied", before[group], after[group])
-	}
-	l.assertAppendedRecordsStored()
 }
 
 // sendTooHighCommitIndex impersonates the leader and sends a heartbeat to the victim

@@ -163,7 +163,7 @@ func (s caseRunner) runAllCases(t *testing.T, cases []invalidInputCase, rows map
 			continue
 		}
 		delete(rows, c.name())
-		t.Run(c.name(), func(t *testing.T) {
+		testkit.Step(t, c.name(), func(t *testing.T) {
 			outer := s.t
 			s.t = t
 			defer func() { s.t = outer }()
@@ -257,24 +257,26 @@ func TestEveryRPCHasInvalidInputCases(t *testing.T) {
 
 func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 	testkit.SkipUnlessLong(t, "hundreds of invalid requests, each between two appends")
-	rows := loadExpectedRejections(t)
-	total := len(rows)
-	l := startInProcessCluster(t)
-	s := newHostileClient(l)
-	refused, unchanged := caseRunner{s}.runAllCases(t, s.allCases(), rows)
-	// The remaining cases impersonate a node, which must be stopped first. A running node would
-	// reconnect, and its new stream would replace the forged one.
-	s.stopSecondFollower()
-	more, moreUnchanged := caseRunner{s}.runAllCases(t, s.casesImpersonatingStoppedNode(), rows)
-	l.Start(s.secondFollower)
-	for name := range rows {
-		t.Errorf("nothing tests the row %q of testdata/hostile.md", name)
-	}
-	l.assertAppendedRecordsStored()
-	for id := range l.Nodes {
-		if n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", ""); n != 0 {
-			t.Errorf("node %d has %d failed replicas after the invalid requests, want 0", id, n)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		rows := loadExpectedRejections(t)
+		total := len(rows)
+		l := startInProcessCluster(t)
+		s := newHostileClient(l)
+		refused, unchanged := caseRunner{s}.runAllCases(t, s.allCases(), rows)
+		// The remaining cases impersonate a node, which must be stopped first. A running node would
+		// reconnect, and its new stream would replace the forged one.
+		s.stopSecondFollower()
+		more, moreUnchanged := caseRunner{s}.runAllCases(t, s.casesImpersonatingStoppedNode(), rows)
+		l.Start(s.secondFollower)
+		for name := range rows {
+			t.Errorf("nothing tests the row %q of testdata/hostile.md", name)
 		}
-	}
-	t.Logf("%d rows, %d with the documented response, hash chains unchanged after %d", total, refused+more, unchanged+moreUnchanged)
+		l.assertAppendedRecordsStored()
+		for id := range l.Nodes {
+			if n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", ""); n != 0 {
+				t.Errorf("node %d has %d failed replicas after the invalid requests, want 0", id, n)
+			}
+		}
+		t.Logf("%d rows, %d with the documented response, hash chains unchanged after %d", total, refused+more, unchanged+moreUnchanged)
+	})
 }

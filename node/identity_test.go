@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -71,6 +70,8 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 }
 
 func TestStartAcceptsMountPointAsDataDir(t *testing.T) {
+	// This test runs on real time, because it tests a Pebble store in a real data directory.
+	testkit.Integration(t)
 	dir := t.TempDir()
 	for _, name := range ignoredDirEntryPatterns {
 		must(t, os.Mkdir(filepath.Join(dir, strings.Replace(name, "*", "0000000000a1b2c300000001", 1)), 0o700))
@@ -81,6 +82,8 @@ func TestStartAcceptsMountPointAsDataDir(t *testing.T) {
 }
 
 func TestStartIncrementsRestartCounter(t *testing.T) {
+	// This test runs on real time, because it tests a Pebble store in a real data directory.
+	testkit.Integration(t)
 	dir := t.TempDir()
 	for want := uint64(1); want <= 3; want++ {
 		n, err := Start(t.Context(), singleNodeConfig(t, dir))
@@ -111,6 +114,8 @@ func TestValidateReportsAllProblems(t *testing.T) {
 }
 
 func TestAdvertisedAddrUsesBoundPort(t *testing.T) {
+	// This test runs on real time, because it tests the ports of real sockets.
+	testkit.Integration(t)
 	cfg := singleNodeConfig(t, t.TempDir())
 	cfg.ClientAddr, cfg.PeerAddr, cfg.Bootstrap = "localhost:0", "localhost:0", map[raftcore.NodeID]string{1: "localhost:0"}
 	n, err := Start(t.Context(), cfg)
@@ -150,6 +155,8 @@ func TestValidateRejectsInvalidRack(t *testing.T) {
 }
 
 func TestStartFailureReleasesResources(t *testing.T) {
+	// This test runs on real time, because it tests real sockets and Pebble's directory lock.
+	testkit.Integration(t)
 	t.Parallel()
 	first, err := Start(t.Context(), singleNodeConfig(t, t.TempDir()))
 	if err != nil {
@@ -172,6 +179,8 @@ func TestStartFailureReleasesResources(t *testing.T) {
 }
 
 func TestStartReportsCorruptStore(t *testing.T) {
+	// This test runs on real time, because it tests a Pebble store in a real data directory.
+	testkit.Integration(t)
 	dir := t.TempDir()
 	n, err := Start(t.Context(), singleNodeConfig(t, dir))
 	if err != nil {
@@ -196,31 +205,35 @@ func TestStartReportsCorruptStore(t *testing.T) {
 }
 
 func TestLiveButNotReadyDuringBootstrap(t *testing.T) {
-	cfg := singleNodeConfig(t, t.TempDir())
-	cfg.HTTPAddr, cfg.PeerAddr, cfg.ClientAddr = testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)
-	cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: testkit.ReserveAddr(t)}
-	ctx, cancel := context.WithCancel(t.Context())
-	cfg.Logger = slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", func() {
-		for path, want := range map[string]int{"/livez": 200, "/readyz": 503, "/metrics": 200} {
-			resp, err := http.Get("http://" + cfg.HTTPAddr + path)
-			if err != nil {
-				t.Error(err)
-				continue
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cfg := testConfig(t)
+		cfg.ID = 1
+		cfg.Bootstrap = map[raftcore.NodeID]string{1: cfg.PeerAddr, 2: testkit.ReserveAddr(t)}
+		ctx, cancel := context.WithCancel(t.Context())
+		cfg.Logger = slog.New(slog.NewTextHandler(cancelingLogWriter{"is unreachable", func() {
+			for path, want := range map[string]int{"/livez": 200, "/readyz": 503, "/metrics": 200} {
+				resp, err := newHTTPClient(t, nil).Get("http://" + cfg.HTTPAddr + path)
+				if err != nil {
+					t.Error(err)
+					continue
+				}
+				resp.Body.Close()
+				if resp.StatusCode != want {
+					t.Errorf("GET %s during bootstrap = status %d, want %d", path, resp.StatusCode, want)
+				}
 			}
-			resp.Body.Close()
-			if resp.StatusCode != want {
-				t.Errorf("GET %s during bootstrap = status %d, want %d", path, resp.StatusCode, want)
+			if conn, err := testkit.NetworkOf(t).Dial(t.Context(), cfg.ClientAddr); err == nil {
+				conn.Close()
+				t.Error("dialing the client port succeeded during bootstrap, want an error")
 			}
+			cancel()
+		}}, nil))
+		if _, err := Start(ctx, cfg); !errors.Is(err, context.Canceled) {
+			t.Fatalf("Start() canceled during bootstrap = %v, want context.Canceled", err)
 		}
-		if conn, err := net.Dial("tcp", cfg.ClientAddr); err == nil {
-			conn.Close()
-			t.Error("dialing the client port succeeded during bootstrap, want an error")
-		}
-		cancel()
-	}}, nil))
-	if _, err := Start(ctx, cfg); !errors.Is(err, context.Canceled) {
-		t.Fatalf("Start() canceled during bootstrap = %v, want context.Canceled", err)
-	}
+	})
 }
 
 func TestDataDirVersionIsNeverLowered(t *testing.T) {

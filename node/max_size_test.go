@@ -156,26 +156,28 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 	testkit.SkipUnlessLong(t, "replicates hundreds of MiB")
 	for name, most := range map[string]int{"by default": 0, "as large as can be configured": configurableRecordBytesMax} {
 		t.Run(name, func(t *testing.T) {
-			l := &maxRecordSizeFixture{recordBytesMax: cmp.Or(most, recordBytesMaxDefault)}
-			l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(c *Config) { c.RecordBytesMax = most } })
-			_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
-			if err != nil || !ready {
-				t.Fatalf("CreateTopicWith() = ready %v, %v, want a ready topic", ready, err)
-			}
-			g := l.raftGroupOf("t")
-			l.producer = l.newProducer()
-			l.appendMaxSizeBatchAndRecord()
-			testkit.Eventually(l.t, "node 3 has replicated the batch and the record", func() bool { return l.isNode3CaughtUp(g) })
-			l.assertOversizedAppendsFail()
-			l.forceSnapshotCatchUp(g)
-			must(t, l.producer.Close(l.ctx))
-			for id := range l.Configs {
-				l.stopNode(id)
-				l.startNodes(id)
-				must(t, l.Nodes[id].Ready(l.ctx))
-			}
-			l.assertRecordsReadable("t", 0)
-			l.assertRecordsReadable("again", l.backupAndRestore(l.ctx, "t", "again"))
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				l := &maxRecordSizeFixture{recordBytesMax: cmp.Or(most, recordBytesMaxDefault)}
+				l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(c *Config) { c.RecordBytesMax = most } })
+				_, ready, err := l.client.CreateTopicWith(l.ctx, "t", 1, 3, client.Retention{Bytes: 2 * appendBytesMax})
+				if err != nil || !ready {
+					t.Fatalf("CreateTopicWith() = ready %v, %v, want a ready topic", ready, err)
+				}
+				g := l.raftGroupOf("t")
+				l.producer = l.newProducer()
+				l.appendMaxSizeBatchAndRecord()
+				testkit.Eventually(l.t, "node 3 has replicated the batch and the record", func() bool { return l.isNode3CaughtUp(g) })
+				l.assertOversizedAppendsFail()
+				l.forceSnapshotCatchUp(g)
+				must(t, l.producer.Close(l.ctx))
+				for id := range l.Configs {
+					l.stopNode(id)
+					l.startNodes(id)
+					must(t, l.Nodes[id].Ready(l.ctx))
+				}
+				l.assertRecordsReadable("t", 0)
+				l.assertRecordsReadable("again", l.backupAndRestore(l.ctx, "t", "again"))
+			})
 		})
 	}
 }

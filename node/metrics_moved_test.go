@@ -208,6 +208,7 @@ func (m *metricsFixture) runScenario(what string, scenario func(), names ...stri
 const metricChangeTimeout = 20 * time.Second
 
 func TestEveryMetricChangesInSomeScenario(t *testing.T) {
+	// This test runs on real time, because it needs Pebble's metrics and a connection flood.
 	testkit.SkipUnlessLong(t, "18 scenarios in a row")
 	m := newMetricsFixture(t)
 	m.runScenario("traffic", m.appendAndRead, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",

@@ -466,9 +466,9 @@ func (nopReceiver) Frame(uint64, *raftv1.Frame) {}
 func (nopReceiver) Lost(uint64, []uint64)       {}
 func (nopReceiver) Gone(uint64)                 {}
 
-// nopCloseKV is a placeholder store whose Close does nothing. The fixture normally opens each
+// nopCloseKV is a store whose Close does nothing. The fixture normally opens each
 // node's store, and closes it when the node stops. If a node manages its own store, the fixture
-// holds a nopCloseKV instead.
+// holds an empty nopCloseKV instead.
 type nopCloseKV struct{ store.KV }
 
 func (nopCloseKV) Close() error { return nil }

@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
@@ -24,7 +23,7 @@ const expectedRaftGroupCount = 1000 + 16 + 1
 func startNodeWith1000Partitions(t testing.TB) *Node {
 	t.Helper()
 	n := startNode(t)
-	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
+	c, err := dialClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 	must(t, err)
 	_, ready, err := c.CreateTopic(t.Context(), "wide", 1000, 1)
 	if err != nil || !ready {
@@ -36,11 +35,16 @@ func startNodeWith1000Partitions(t testing.TB) *Node {
 }
 
 func TestMetricsOutputSizeAndLint(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := startNodeWith1000Partitions(t)
-	began := time.Now()
-	_, text := httpGetFromNode(t, n, "/metrics")
-	t.Logf("%d groups: %d bytes, %d samples, in %v", len(n.core.Table().Groups()), len(text), strings.Count(text, "\n")-strings.Count(text, "\n#"), time.Since(began))
+
+	var text string
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		_, text = httpGetFromNode(t, startNodeWith1000Partitions(t), "/metrics")
+	})
+
+	samples := strings.Count(text, "\n") - strings.Count(text, "\n#")
+	t.Logf("%d groups: %d bytes, %d samples", expectedRaftGroupCount, len(text), samples)
 	if len(text) > scrapeBytesMax {
 		t.Errorf("GET /metrics returned %d bytes, want at most %d", len(text), scrapeBytesMax)
 	}

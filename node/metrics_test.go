@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 var updateDocs = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
@@ -70,9 +72,12 @@ func joinInBackticks(names []string) string {
 }
 
 func TestThePageOnMetricsIsUpToDate(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	n := startNode(t)
-	checkGeneratedDoc(t, metricsDocPath, generateMetricsDoc(n.collectMetrics()))
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := startNode(t)
+		checkGeneratedDoc(t, metricsDocPath, generateMetricsDoc(n.collectMetrics()))
+	})
 }
 
 // checkGeneratedDoc compares a committed file with its generated content, or rewrites it with
@@ -94,15 +99,18 @@ func checkGeneratedDoc(t *testing.T, path string, want []byte) {
 }
 
 func TestMetricsHaveUniqueNameTypeAndHelp(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	var names []string
-	for _, m := range startNode(t).collectMetrics() {
-		if m.help == "" || slices.Contains(names, m.name) {
-			t.Errorf("metric %s has help %q and duplicate = %v, want help text and a unique name", m.name, m.help, slices.Contains(names, m.name))
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		var names []string
+		for _, m := range startNode(t).collectMetrics() {
+			if m.help == "" || slices.Contains(names, m.name) {
+				t.Errorf("metric %s has help %q and duplicate = %v, want help text and a unique name", m.name, m.help, slices.Contains(names, m.name))
+			}
+			if strings.HasSuffix(m.name, "_total") != (m.kind == counter) {
+				t.Errorf("metric %s is a %s, want the suffix _total on all counters and nothing else", m.name, m.kind)
+			}
+			names = append(names, m.name)
 		}
-		if strings.HasSuffix(m.name, "_total") != (m.kind == counter) {
-			t.Errorf("metric %s is a %s, want the suffix _total on all counters and nothing else", m.name, m.kind)
-		}
-		names = append(names, m.name)
-	}
+	})
 }

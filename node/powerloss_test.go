@@ -98,6 +98,8 @@ func (c *powerLossCluster) stop() {
 // Every acknowledged record must survive a power loss on all nodes. This is a harder test than kill
 // -9, because a power loss also discards the page cache.
 func TestPowerLossKeepsAcknowledgedRecords(t *testing.T) {
+	// This test runs on real time, because it tests what Pebble and the journal have fsynced.
+	testkit.Integration(t)
 	t.Parallel()
 	const perRound = 20
 	rounds := testkit.QuickOrLong(10, 100)

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // firstBatchOfProducer returns a producer's first batch, with one record.
@@ -24,37 +24,40 @@ func firstBatchOfProducer(t *testing.T, topic uint64, producer int64) *multiraft
 }
 
 func TestDeduplicationSurvivesManyNewProducers(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	n := startNode(t)
-	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}})
-	must(t, err)
-	defer func() { must(t, c.Close()) }()
-	topic, _, err := c.CreateTopic(ctx, "t", 1, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn, err := grpc.NewClient(n.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	log := multiraftv1.NewLogServiceClient(conn)
-	once := func() *multiraftv1.Receipt {
-		r, err := log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: firstBatchOfProducer(t, topic, 1)})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		n := startNode(t)
+		c, err := dialClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
+		must(t, err)
+		defer func() { must(t, c.Close()) }()
+		topic, _, err := c.CreateTopic(ctx, "t", 1, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return r.GetReceipt()
-	}
-	if r := once(); r.GetDuplicate() {
-		t.Fatalf("first append reported as a duplicate: %v", r)
-	}
-	appendFromNewProducers(ctx, t, log, topic, 40_000)
-	if r := once(); !r.GetDuplicate() || r.GetFirstOffset() != 0 {
-		t.Fatalf("retried AppendOnce() = %v, want a duplicate at offset 0", r)
-	}
+		conn, err := dialGRPC(t, n.ClientAddr(), insecure.NewCredentials())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		log := multiraftv1.NewLogServiceClient(conn)
+		once := func() *multiraftv1.Receipt {
+			r, err := log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: firstBatchOfProducer(t, topic, 1)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r.GetReceipt()
+		}
+		if r := once(); r.GetDuplicate() {
+			t.Fatalf("first append reported as a duplicate: %v", r)
+		}
+		appendFromNewProducers(ctx, t, log, topic, 40_000)
+		if r := once(); !r.GetDuplicate() || r.GetFirstOffset() != 0 {
+			t.Fatalf("retried AppendOnce() = %v, want a duplicate at offset 0", r)
+		}
+	})
 }
 
 // appendFromNewProducers appends one record from each of count new producers.

@@ -28,7 +28,7 @@ type proxiedCluster struct {
 	proxy  *faultProxy
 	client *client.Client
 	// disks holds each node's in-memory file system. A node's Pebble store is reopened on that file
-	// system at each start.
+	// system at each start. Tests on the fake clock do not use it.
 	disks        map[raftcore.NodeID]vfs.FS
 	kvs          map[raftcore.NodeID]store.KV
 	storeOptions store.PebbleOptions
@@ -69,16 +69,34 @@ func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedClust
 func (a *proxiedCluster) startNodes(ids ...raftcore.NodeID) {
 	a.t.Helper()
 	for _, id := range ids {
-		options := a.storeOptions
-		options.Dir, options.FS, options.OnFatal = "store", a.disks[id], func(err error) { a.t.Errorf("store of node %d failed: %v", id, err) }
-		kv, err := store.OpenPebble(options)
-		must(a.t, err)
+		kv := a.openStore(id)
 		cfg := a.Configs[id]
 		cfg.KV, a.kvs[id] = kv, kv
 		a.configureNode(&cfg)
 		a.Configs[id] = cfg
 	}
 	a.StartWithoutWaiting(ids...)
+}
+
+// openStore opens or reopens a node's store. It uses Pebble only on real time, because Pebble keeps
+// channels in process-wide pools, and a channel cannot leave its synctest bubble.
+func (a *proxiedCluster) openStore(id raftcore.NodeID) store.KV {
+	a.t.Helper()
+	if !isOnRealTime(a.t) {
+		if kv := a.kvs[id]; kv != nil {
+			return kv
+		}
+		return nopCloseKV{store.NewMem()}
+	}
+
+	options := a.storeOptions
+	options.Dir = "store"
+	options.FS = a.disks[id]
+	options.OnFatal = func(err error) { a.t.Errorf("store of node %d failed: %v", id, err) }
+
+	kv, err := store.OpenPebble(options)
+	must(a.t, err)
+	return kv
 }
 
 func (a *proxiedCluster) stopNode(id raftcore.NodeID) {
@@ -136,7 +154,10 @@ func (a *proxiedCluster) createTopicNeedingSnapshot(topic string) (g raftcore.Gr
 	}
 	g = a.raftGroupOf(topic)
 	a.appendRecords(topic, 0, 20, recordBytes)
-	testkit.Eventually(a.t, "node 3 has the first records", func() bool { return a.replicaStatus(3, g).HighWatermark == 20 })
+	testkit.Eventually(a.t, "node 3 has the first records", func() bool {
+		h, ok := a.Nodes[3].core.Table().Hosted(g)
+		return ok && h.Board.StoredBounds().HighWatermark == 20 && a.replicaStatus(3, g).HighWatermark == 20
+	})
 	last := a.replicaStatus(3, g).Last
 	a.stopNode(3)
 	a.appendRecords(topic, 20, total, recordBytes)
@@ -193,6 +214,7 @@ func (a *proxiedCluster) readOffsetRangeFromStore(id raftcore.NodeID, g raftcore
 }
 
 func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for name, row := range map[string]struct{ cuts, flips int32 }{
 		"undisturbed":                {},
@@ -201,36 +223,38 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The cases run one at a time, because each needs almost 1 GiB with the race detector.
-			a := newProxiedCluster(t, nil)
-			g, records := a.createTopicNeedingSnapshot("t")
-			a.proxy.disconnectsToInject.Store(row.cuts)
-			a.proxy.bitFlipsToInject.Store(row.flips)
-			a.restartNode3AndCatchUp(g)
-			start, high := a.readOffsetRangeFromStore(3, g)
-			if start == 0 || int(high) != records {
-				t.Fatalf("node 3 stores offsets [%d, %d), want a start above 0 and end %d", start, high, records)
-			}
-			c := &a.Nodes[3].counters.actors
-			if c.SnapshotsInstalled.Load() == 0 {
-				t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
-			}
-			resumed := a.Nodes[1].peerTransport.Counters().SnapshotStreamsResumed.Load() + a.Nodes[2].peerTransport.Counters().SnapshotStreamsResumed.Load()
-			if row.cuts+row.flips > 0 && resumed < uint64(row.cuts+row.flips)/2 {
-				t.Fatalf("%d snapshot streams were resumed, want at least %d", resumed, (row.cuts+row.flips)/2)
-			}
-			if c.ChunksRefused.Load() == 0 && row.flips > 0 {
-				t.Fatalf("no snapshot chunk was rejected after %d bit flips, want at least 1", row.flips)
-			}
-			if left := a.proxy.disconnectsToInject.Load(); left != 0 {
-				t.Fatalf("the proxy did not inject %d of %d disconnects", left, row.cuts)
-			}
-			if left := a.proxy.bitFlipsToInject.Load(); left != 0 {
-				t.Fatalf("the proxy did not inject %d of %d bit flips", left, row.flips)
-			}
-			t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
-			a.appendRecords("t", records, records+10, 10)
-			testkit.Eventually(a.t, "node 3 catches up", func() bool {
-				return a.isNode3CaughtUp(g) && a.replicaStatus(3, g).HighWatermark == raftcore.Offset(records+10)
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				a := newProxiedCluster(t, nil)
+				g, records := a.createTopicNeedingSnapshot("t")
+				a.proxy.disconnectsToInject.Store(row.cuts)
+				a.proxy.bitFlipsToInject.Store(row.flips)
+				a.restartNode3AndCatchUp(g)
+				start, high := a.readOffsetRangeFromStore(3, g)
+				if start == 0 || int(high) != records {
+					t.Fatalf("node 3 stores offsets [%d, %d), want a start above 0 and end %d", start, high, records)
+				}
+				c := &a.Nodes[3].counters.actors
+				if c.SnapshotsInstalled.Load() == 0 {
+					t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
+				}
+				resumed := a.Nodes[1].peerTransport.Counters().SnapshotStreamsResumed.Load() + a.Nodes[2].peerTransport.Counters().SnapshotStreamsResumed.Load()
+				if row.cuts+row.flips > 0 && resumed < uint64(row.cuts+row.flips)/2 {
+					t.Fatalf("%d snapshot streams were resumed, want at least %d", resumed, (row.cuts+row.flips)/2)
+				}
+				if c.ChunksRefused.Load() == 0 && row.flips > 0 {
+					t.Fatalf("no snapshot chunk was rejected after %d bit flips, want at least 1", row.flips)
+				}
+				if left := a.proxy.disconnectsToInject.Load(); left != 0 {
+					t.Fatalf("the proxy did not inject %d of %d disconnects", left, row.cuts)
+				}
+				if left := a.proxy.bitFlipsToInject.Load(); left != 0 {
+					t.Fatalf("the proxy did not inject %d of %d bit flips", left, row.flips)
+				}
+				t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
+				a.appendRecords("t", records, records+10, 10)
+				testkit.Eventually(a.t, "node 3 catches up", func() bool {
+					return a.isNode3CaughtUp(g) && a.replicaStatus(3, g).HighWatermark == raftcore.Offset(records+10)
+				})
 			})
 		})
 	}
@@ -238,40 +262,52 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 
 func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 	testkit.SkipUnlessLong(t, "needs spare CPU during a rate-limited snapshot")
-	a := newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
-	_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)
-	must(t, err)
-	other := a.raftGroupOf("other")
-	g, _ := a.createTopicNeedingSnapshot("t")
-	a.startNodes(3)
-	c := &a.Nodes[3].counters.actors
-	testkit.Eventually(a.t, "the snapshot arrives", func() bool { return c.SnapshotChunks.Load() > 0 })
-	terms := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}
-	began, appended, slowest, followed := time.Now(), 0, time.Duration(0), raftcore.Index(0)
-	first := a.replicaStatus(3, other).Applied
-	for c.SnapshotsInstalled.Load() == 0 {
-		one := time.Now()
-		_, err := a.client.AppendOnce(a.ctx, "other", 0, client.Record{Value: []byte("x")})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		a := newProxiedCluster(t, func(a *proxiedCluster) { a.configureNode = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
+		_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)
 		must(t, err)
-		slowest = max(slowest, time.Since(one))
-		appended++
-		followed = a.replicaStatus(3, other).Applied - first
-	}
-	t.Logf("%d appends to another group acknowledged in the %v of the snapshot, the slowest in %v; node 3 applied %d entries of it", appended, time.Since(began), slowest, followed)
-	if appended < 100 || followed < 50 {
-		t.Errorf("during the snapshot, another group acknowledged %d appends and node 3 applied %d, want at least 100 and 50", appended, followed)
-	}
-	if now := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}; now != terms {
-		t.Errorf("got terms %v, want %v: a follower missed heartbeats", now, terms)
-	}
-	testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other) })
+		other := a.raftGroupOf("other")
+		g, _ := a.createTopicNeedingSnapshot("t")
+		a.startNodes(3)
+		c := &a.Nodes[3].counters.actors
+		testkit.Eventually(a.t, "the snapshot arrives", func() bool { return c.SnapshotChunks.Load() > 0 })
+		terms := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}
+		began, appended, slowest, followed := time.Now(), 0, time.Duration(0), raftcore.Index(0)
+		first := a.replicaStatus(3, other).Applied
+		for c.SnapshotsInstalled.Load() == 0 {
+			one := time.Now()
+			_, err := a.client.AppendOnce(a.ctx, "other", 0, client.Record{Value: []byte("x")})
+			must(t, err)
+			slowest = max(slowest, time.Since(one))
+			appended++
+			testkit.AdvanceClock(t, 10*time.Millisecond)
+			followed = a.replicaStatus(3, other).Applied - first
+		}
+		t.Logf("%d appends to another group acknowledged in the %v of the snapshot, the slowest in %v; node 3 applied %d entries of it", appended, time.Since(began), slowest, followed)
+		if appended < 100 || followed < 50 {
+			t.Errorf("during the snapshot, another group acknowledged %d appends and node 3 applied %d, want at least 100 and 50", appended, followed)
+		}
+		if now := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}; now != terms {
+			t.Errorf("got terms %v, want %v: a follower missed heartbeats", now, terms)
+		}
+		testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other) })
+	})
 }
 
 func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
+	// This test runs on real time, because a busy reader races with Pebble's writes.
+	testkit.Integration(t)
 	t.Parallel()
 	a := newProxiedCluster(t, nil)
 	g, records := a.createTopicNeedingSnapshot("t")
+
+	// Hold the snapshot back until the reader has seen the old state.
+	gate := make(chan struct{})
+	releaseSnapshot := sync.OnceFunc(func() { close(gate) })
+	defer releaseSnapshot()
+	a.proxy.unblockSnapshots.Store(&gate)
 	a.startNodes(3)
+
 	stop := make(chan struct{})
 	var reads atomic.Int32
 	var reader sync.WaitGroup
@@ -295,6 +331,10 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 			}
 		}
 	})
+
+	testkit.Eventually(t, "a full read has run before the snapshot install", func() bool { return reads.Load() > 0 })
+	releaseSnapshot()
+
 	testkit.Eventually(a.t, "node 3 has caught up", func() bool { return a.isNode3CaughtUp(g) })
 	before := reads.Load()
 	testkit.Eventually(t, "a full read has run after the snapshot install", func() bool { return reads.Load() >= before+2 })
@@ -307,30 +347,33 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 }
 
 func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	a := newProxiedCluster(t, func(a *proxiedCluster) {
-		a.configureNode = func(cfg *Config) { cfg.metadataLogRetention = actors.Keep{Entries: 10, Bytes: 1 << 20} }
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		a := newProxiedCluster(t, func(a *proxiedCluster) {
+			a.configureNode = func(cfg *Config) { cfg.metadataLogRetention = actors.Keep{Entries: 10, Bytes: 1 << 20} }
+		})
+		a.stopNode(3)
+		for i := range 24 {
+			_, _, err := a.client.CreateTopic(a.ctx, fmt.Sprint("topic", i), 1, 3)
+			must(t, err)
+		}
+		if first := a.replicaStatus(1, raftcore.MetadataGroup).FirstIndex; first < 12 {
+			t.Fatalf("first index of the metadata log = %d, want at least 12", first)
+		}
+		a.startNodes(3)
+		testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
+			return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.isNode3CaughtUp(raftcore.MetadataGroup)
+		})
+		if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
+			t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
+		}
+		must(t, a.Nodes[3].Ready(a.ctx))
+		a.stopNode(3)
+		a.startNodes(3)
+		must(t, a.Nodes[3].Ready(a.ctx))
+		if n := len(a.Nodes[3].core.Table().Meta.Topics()); n != 24 {
+			t.Fatalf("node 3 has %d topics after a restart, want 24", n)
+		}
 	})
-	a.stopNode(3)
-	for i := range 24 {
-		_, _, err := a.client.CreateTopic(a.ctx, fmt.Sprint("topic", i), 1, 3)
-		must(t, err)
-	}
-	if first := a.replicaStatus(1, raftcore.MetadataGroup).FirstIndex; first < 12 {
-		t.Fatalf("first index of the metadata log = %d, want at least 12", first)
-	}
-	a.startNodes(3)
-	testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
-		return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.isNode3CaughtUp(raftcore.MetadataGroup)
-	})
-	if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
-		t.Fatal("node 3 installed no snapshot while catching up, want at least 1")
-	}
-	must(t, a.Nodes[3].Ready(a.ctx))
-	a.stopNode(3)
-	a.startNodes(3)
-	must(t, a.Nodes[3].Ready(a.ctx))
-	if n := len(a.Nodes[3].core.Table().Meta.Topics()); n != 24 {
-		t.Fatalf("node 3 has %d topics after a restart, want 24", n)
-	}
 }

@@ -16,6 +16,8 @@ import (
 // The health probes must respond while the store is opening. To hold the node in that state, the
 // test blocks Start in its first free space check, just before the store opens.
 func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
+	// This test runs on real time, because it tests a Pebble store in a real data directory.
+	testkit.Integration(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

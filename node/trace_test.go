@@ -220,37 +220,40 @@ func assertSpansStartInOrder(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 }
 
 func TestAppendTraceCoversAllReplicas(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startTracedCluster(t, 0)
-	p, err := c.client.NewProducer(c.ctx, "traced", client.ProducerConfig{OnAck: func(a client.Ack) {}})
-	must(t, err)
-	ticket, err := p.Append(c.ctx, 0, client.Record{Value: []byte("traced")})
-	must(t, err)
-	_, err = ticket.Wait(c.ctx)
-	must(t, err)
-	must(t, p.Close(c.ctx))
-	tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], expectedSpansPerAppend)
-	tree.checkAppendTraceStructure(t)
-	c.awaitFsyncLinks()
-	one := func(name string) sdktrace.ReadOnlySpan { return tree.spansNamed(name)[0] }
-	assertSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
-	assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
-	leader, seen := spanNodeID(one(trace.SpanAppend)), map[int64]bool{}
-	for _, w := range tree.spansNamed(trace.SpanWrite) {
-		seen[spanNodeID(w)] = true
-		if on := tree.byID[w.Parent().SpanID()]; spanNodeID(w) == leader != (on.Name() == trace.SpanAppend) {
-			t.Errorf("parent of node %d's write span = %q, want the append span on leader %d and on no other node", spanNodeID(w), on.Name(), leader)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startTracedCluster(t, 0)
+		p, err := c.client.NewProducer(c.ctx, "traced", client.ProducerConfig{OnAck: func(a client.Ack) {}})
+		must(t, err)
+		ticket, err := p.Append(c.ctx, 0, client.Record{Value: []byte("traced")})
+		must(t, err)
+		_, err = ticket.Wait(c.ctx)
+		must(t, err)
+		must(t, p.Close(c.ctx))
+		tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], expectedSpansPerAppend)
+		tree.checkAppendTraceStructure(t)
+		c.awaitFsyncLinks()
+		one := func(name string) sdktrace.ReadOnlySpan { return tree.spansNamed(name)[0] }
+		assertSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
+		assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
+		leader, seen := spanNodeID(one(trace.SpanAppend)), map[int64]bool{}
+		for _, w := range tree.spansNamed(trace.SpanWrite) {
+			seen[spanNodeID(w)] = true
+			if on := tree.byID[w.Parent().SpanID()]; spanNodeID(w) == leader != (on.Name() == trace.SpanAppend) {
+				t.Errorf("parent of node %d's write span = %q, want the append span on leader %d and on no other node", spanNodeID(w), on.Name(), leader)
+			}
 		}
-	}
-	if len(seen) != 3 {
-		t.Errorf("trace has write spans from %d nodes, want 3", len(seen))
-	}
-	if q := strings.Split(spanAttribute(one(trace.SpanCommit), trace.AttrQuorum), ","); len(q) != 2 || q[0] == q[1] {
-		t.Errorf("quorum of the commit span = %v, want 2 distinct members", q)
-	}
-	if merged := spanAttribute(one(trace.SpanPropose), trace.AttrMerged); merged != "1" {
-		t.Errorf("propose span reports %q merged appends, want 1", merged)
-	}
+		if len(seen) != 3 {
+			t.Errorf("trace has write spans from %d nodes, want 3", len(seen))
+		}
+		if q := strings.Split(spanAttribute(one(trace.SpanCommit), trace.AttrQuorum), ","); len(q) != 2 || q[0] == q[1] {
+			t.Errorf("quorum of the commit span = %v, want 2 distinct members", q)
+		}
+		if merged := spanAttribute(one(trace.SpanPropose), trace.AttrMerged); merged != "1" {
+			t.Errorf("propose span reports %q merged appends, want 1", merged)
+		}
+	})
 }
 
 func spanLinksTo(from, to sdktrace.ReadOnlySpan) bool {
@@ -258,34 +261,37 @@ func spanLinksTo(from, to sdktrace.ReadOnlySpan) bool {
 }
 
 func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startTracedCluster(t, 0)
-	const together = 16
-	once := map[string]int{}
-	for name, n := range expectedSpansPerAppend {
-		once[name] = n
-	}
-	delete(once, trace.SpanReply) // a unary append has no separate reply span
-	for sent, merged := together, false; !merged; sent += together {
-		if c.ctx.Err() != nil {
-			t.Fatal("timed out before any concurrent appends were merged into one proposal")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startTracedCluster(t, 0)
+		const together = 16
+		once := map[string]int{}
+		for name, n := range expectedSpansPerAppend {
+			once[name] = n
 		}
-		var all sync.WaitGroup
-		for range together {
-			all.Go(func() {
-				if _, err := c.client.AppendOnce(c.ctx, "traced", 0, client.Record{Value: []byte("v")}); err != nil {
-					t.Error(err)
-				}
-			})
+		delete(once, trace.SpanReply) // a unary append has no separate reply span
+		for sent, merged := together, false; !merged; sent += together {
+			if c.ctx.Err() != nil {
+				t.Fatal("timed out before any concurrent appends were merged into one proposal")
+			}
+			var all sync.WaitGroup
+			for range together {
+				all.Go(func() {
+					if _, err := c.client.AppendOnce(c.ctx, "traced", 0, client.Record{Value: []byte("v")}); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			all.Wait()
+			for _, id := range c.awaitTraceIDs(trace.SpanClientAppend, sent) {
+				tree := c.awaitTrace(id, once)
+				tree.checkAppendTraceStructure(t)
+				merged = merged || spanAttribute(tree.spansNamed(trace.SpanPropose)[0], trace.AttrMerged) != "1"
+			}
 		}
-		all.Wait()
-		for _, id := range c.awaitTraceIDs(trace.SpanClientAppend, sent) {
-			tree := c.awaitTrace(id, once)
-			tree.checkAppendTraceStructure(t)
-			merged = merged || spanAttribute(tree.spansNamed(trace.SpanPropose)[0], trace.AttrMerged) != "1"
-		}
-	}
-	c.awaitFsyncLinks()
+		c.awaitFsyncLinks()
+	})
 }
 
 // awaitFsyncLinks waits until each exported write span and an fsync span of the same node link to
@@ -318,43 +324,46 @@ func (c *tracedCluster) awaitTraceIDs(name string, n int) []string {
 }
 
 func TestElectionTraceCoversVoters(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startTracedCluster(t, 0)
-	part := c.createTopic("elects")
-	won := func() string {
-		for _, s := range c.exporter.GetSpans().Snapshots() {
-			if s.Name() == trace.SpanElection && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(part.GetGroupId()) && spanAttribute(s, trace.AttrResult) == "won" {
-				return s.SpanContext().TraceID().String()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startTracedCluster(t, 0)
+		part := c.createTopic("elects")
+		won := func() string {
+			for _, s := range c.exporter.GetSpans().Snapshots() {
+				if s.Name() == trace.SpanElection && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(part.GetGroupId()) && spanAttribute(s, trace.AttrResult) == "won" {
+					return s.SpanContext().TraceID().String()
+				}
+			}
+			return ""
+		}
+		testkit.Eventually(c.t, "an election of the group is traced", func() bool { return won() != "" })
+		var tree *spanTree
+		testkit.Eventually(c.t, "the election trace is complete", func() bool {
+			tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
+			return tree.describeMismatches(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasSpanWithMissingParent() &&
+				// Also wait for the spans of the followers' responses. The followers respond to the
+				// pre-vote, the vote and the new leader's first log entry.
+				len(tree.spansNamed(trace.SpanAnswer)) > 3
+		})
+		leader, granted := spanNodeID(tree.spansNamed(trace.SpanElection)[0]), map[string]bool{}
+		for _, v := range tree.spansNamed(trace.SpanVote) {
+			if spanAttribute(v, trace.AttrResult) == "granted" {
+				granted[spanAttribute(v, trace.AttrPreVote)] = true
 			}
 		}
-		return ""
-	}
-	testkit.Eventually(c.t, "an election of the group is traced", func() bool { return won() != "" })
-	var tree *spanTree
-	testkit.Eventually(c.t, "the election trace is complete", func() bool {
-		tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
-		return tree.describeMismatches(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasSpanWithMissingParent() &&
-			// Also wait for the spans of the followers' responses. The followers respond to the
-			// pre-vote, the vote and the new leader's first log entry.
-			len(tree.spansNamed(trace.SpanAnswer)) > 3
+		for _, s := range tree.spansNamed(trace.SpanReceive) {
+			if spanNodeID(s) == leader {
+				t.Error("election trace has a receive span on the leader, want them only on followers")
+			}
+		}
+		if leader != int64(part.GetLeader()) || !granted["true"] || !granted["false"] {
+			t.Errorf("election span is on node %d with grants %v (keyed by pre-vote), want node %d with a pre-vote and a vote", leader, granted, part.GetLeader())
+		}
+		if t.Failed() {
+			t.Logf("the trace has\n%s", tree)
+		}
 	})
-	leader, granted := spanNodeID(tree.spansNamed(trace.SpanElection)[0]), map[string]bool{}
-	for _, v := range tree.spansNamed(trace.SpanVote) {
-		if spanAttribute(v, trace.AttrResult) == "granted" {
-			granted[spanAttribute(v, trace.AttrPreVote)] = true
-		}
-	}
-	for _, s := range tree.spansNamed(trace.SpanReceive) {
-		if spanNodeID(s) == leader {
-			t.Error("election trace has a receive span on the leader, want them only on followers")
-		}
-	}
-	if leader != int64(part.GetLeader()) || !granted["true"] || !granted["false"] {
-		t.Errorf("election span is on node %d with grants %v (keyed by pre-vote), want node %d with a pre-vote and a vote", leader, granted, part.GetLeader())
-	}
-	if t.Failed() {
-		t.Logf("the trace has\n%s", tree)
-	}
 }
 
 // hasSpanWithMissingParent reports whether any span's parent is missing.
@@ -365,31 +374,34 @@ func (tree *spanTree) hasSpanWithMissingParent() bool {
 }
 
 func TestSnapshotTraceCoversBothNodes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	exporter := &spanRetainingExporter{tracetest.NewInMemoryExporter()}
-	a := newProxiedCluster(t, func(a *proxiedCluster) {
-		a.configureNode = func(c *Config) { c.Tracing = tracing.Config{Exporter: exporter} }
-	})
-	g, _ := a.createTopicNeedingSnapshot("t")
-	a.restartNode3AndCatchUp(g)
-	var tree *spanTree
-	testkit.Eventually(a.t, "the snapshot trace is complete", func() bool {
-		for _, s := range exporter.GetSpans().Snapshots() {
-			if s.Name() == trace.SpanSnapshot && s.Status().Description == "" && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(g) {
-				tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())
-				if tree.describeMismatches(map[string]int{trace.SpanSnapshot: 1, trace.SpanSnapshotIn: 1, trace.SpanInstall: 1}) == "" {
-					return true
-				} // else this snapshot was never installed; check the next trace
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		exporter := &spanRetainingExporter{tracetest.NewInMemoryExporter()}
+		a := newProxiedCluster(t, func(a *proxiedCluster) {
+			a.configureNode = func(c *Config) { c.Tracing = tracing.Config{Exporter: exporter} }
+		})
+		g, _ := a.createTopicNeedingSnapshot("t")
+		a.restartNode3AndCatchUp(g)
+		var tree *spanTree
+		testkit.Eventually(a.t, "the snapshot trace is complete", func() bool {
+			for _, s := range exporter.GetSpans().Snapshots() {
+				if s.Name() == trace.SpanSnapshot && s.Status().Description == "" && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(g) {
+					tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())
+					if tree.describeMismatches(map[string]int{trace.SpanSnapshot: 1, trace.SpanSnapshotIn: 1, trace.SpanInstall: 1}) == "" {
+						return true
+					} // else this snapshot was never installed; check the next trace
+				}
 			}
+			return false
+		})
+		out, in, install := tree.spansNamed(trace.SpanSnapshot)[0], tree.spansNamed(trace.SpanSnapshotIn)[0], tree.spansNamed(trace.SpanInstall)[0]
+		assertSpansStartInOrder(t, out, in, install)
+		if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
+			t.Errorf("want node 3's receive and install spans as children of another node's snapshot span, got:\n%s", tree)
 		}
-		return false
+		if n := spanAttribute(out, trace.AttrChunks); n == "" || n == "0" {
+			t.Errorf("snapshot span reports %q chunks, want at least 1", n)
+		}
 	})
-	out, in, install := tree.spansNamed(trace.SpanSnapshot)[0], tree.spansNamed(trace.SpanSnapshotIn)[0], tree.spansNamed(trace.SpanInstall)[0]
-	assertSpansStartInOrder(t, out, in, install)
-	if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
-		t.Errorf("want node 3's receive and install spans as children of another node's snapshot span, got:\n%s", tree)
-	}
-	if n := spanAttribute(out, trace.AttrChunks); n == "" || n == "0" {
-		t.Errorf("snapshot span reports %q chunks, want at least 1", n)
-	}
 }
