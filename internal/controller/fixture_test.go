@@ -92,21 +92,24 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 			r.handleProposal(m)
 		}
 	}, opts...))
+	stopped := false
 	r.routerPID = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *actor.Started:
 			r.controllerPID = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfterTicks, MinuteTicks: 100, Node: 1,
 				ElectionTicks: testElectionTicks, Board: &r.healthFindings, Counters: &actors.Counters{}, Logger: silent}, opts...))
+		case *actor.Stopped:
+			stopped = true
 		case *LeaderTransferRequest:
 			r.handleTransferRequest(m)
 		}
 	}, opts...))
 	r.dispatcher.runQueued()
 	t.Cleanup(func() {
-		f := r.system.Root.StopFuture(r.routerPID)
+		r.system.Root.Stop(r.routerPID)
 		r.dispatcher.runQueued()
-		if err := f.Wait(); err != nil {
-			t.Error(err)
+		if !stopped {
+			t.Error("the controller's parent is still running after Stop(), want it stopped")
 		}
 	})
 	return r
