@@ -20,8 +20,8 @@ func TestDiskStallIncludesStateMachineWrites(t *testing.T) {
 	r.queueForReplica(ms...)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
-	if ends[0].Err != nil || r.status().Stalled {
-		t.Fatalf("append = %v with status %+v, want no error and no stall yet", ends[0].Err, r.status())
+	if !ends[0].completed || ends[0].Err != nil || r.status().Stalled {
+		t.Fatalf("append = %+v with status %+v, want it completed with no error and no stall yet", ends[0], r.status())
 	}
 	for range ElectionTicksDefault {
 		r.ticks.addTick()

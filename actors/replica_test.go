@@ -289,28 +289,63 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	if n := beats(30); n < 8 || n > 11 {
 		t.Fatalf("leader with a stalled disk sent %d heartbeats in 30 ticks, want 8 to 11 (one election timeout)", n)
 	}
-	// The stalled leader must not send appends either. Like a heartbeat, an append would reset the
-	// followers' election timeouts.
-	ms, ends := newProposals(t, "b")
-	r.queueForReplica(ms...)
-	for _, s := range r.runUntilIdle() {
-		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND {
-			t.Fatalf("leader with a stalled disk sent %v, want no appends", s.env)
-		}
+
+	// Without heartbeats there are no responses, so CheckQuorum fails.
+	if s := r.status(); s.Role == raftcore.Leader {
+		t.Fatalf("status after a disk stall of 30 ticks = %+v, want the leader to have stepped down", s)
 	}
-	if s := r.status(); s.Role == raftcore.Leader && !errors.Is(ends[0].Err, ErrDiskStalled) {
-		t.Fatalf("proposal with a stalled disk = %v, want ErrDiskStalled", ends[0].Err)
+}
+
+func TestStalledLeaderSendsNoAppendsUntilDiskRecovers(t *testing.T) {
+	r := newFixture(t, nil)
+	r.electAsLeader()
+	tick := func() []sentMessage {
+		r.ticks.addTick()
+		r.queueForReplica(ticksPending{})
+		return r.runUntilIdle()
 	}
+
+	// The stall is detected one tick after CheckQuorum has marked the followers inactive. The leader
+	// then has no successor, so it starts no leadership transfer, which would queue proposals.
+	heartbeat := requireOneMessage(t, tick(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	r.diskStalled = true
+	proposals, _ := newProposals(t, "a")
+	r.queueForReplica(proposals...)
+	r.runUntilIdle()
+	for range ElectionTicksDefault {
+		tick()
+	}
+	if s := r.status(); s.Role != raftcore.Leader || !s.Stalled {
+		t.Fatalf("status after a write blocked for an election timeout = %+v, want a stalled leader", s)
+	}
+
+	proposals, results := newProposals(t, "b")
+	r.queueForReplica(proposals...)
+	if out := r.runUntilIdle(); len(out) > 0 || !errors.Is(results[0].Err, ErrDiskStalled) {
+		t.Fatalf("proposal with a stalled disk = %v and sent %v, want ErrDiskStalled and nothing", results[0].Err, out)
+	}
+
+	// Raft sends an append when a lagging follower responds to a heartbeat. Like a heartbeat, the
+	// append would reset the follower's election timeout.
+	respond := func() []sentMessage {
+		response := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: heartbeat.Term}
+		r.queueForReplica(newInboundMessages(2, response))
+		return r.runUntilIdle()
+	}
+	if out := respond(); len(out) > 0 {
+		t.Fatalf("leader with a stalled disk sent %v, want nothing", out)
+	}
+
 	r.diskStalled = false
 	for _, w := range r.heldWrites {
 		r.system.Root.Send(r.logWriterPID, w)
 	}
 	r.runUntilIdle()
-	if s := r.status(); s.Role == raftcore.Leader {
-		if n := beats(5); n != 5 {
-			t.Fatalf("leader sent %d heartbeats in 5 ticks after the disk recovered, want 5", n)
-		}
+
+	for range 5 {
+		requireOneMessage(t, tick(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	}
+	requireOneMessage(t, respond(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 }
 
 // If an entry commits just as the leader steps down, its result must still report that a majority

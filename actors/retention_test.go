@@ -307,11 +307,15 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	if r.status().Last != 3 {
 		t.Fatalf("last index after a small append at DiskSpaceCritical = %d, want 3", r.status().Last)
 	}
+
 	space.Set(DiskSpaceEnough)
-	r.queueForReplica(third(large))
-	r.runUntilIdle()
-	if r.status().Last != 3 || len(r.panics) > 0 {
-		t.Fatalf("after disk space recovered: last index %d, panics %v, want 3 and none", r.status().Last, r.panics)
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 3, LogTerm: 5, Commit: 2,
+		Entries: []*raftv1.LogEntry{{Term: 5, Index: 4, Data: large}},
+	}))
+	requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
+	if r.status().Last != 4 || len(r.panics) > 0 {
+		t.Fatalf("after disk space recovered: last index %d, panics %v, want 4 and none", r.status().Last, r.panics)
 	}
 }
 

@@ -249,11 +249,12 @@ func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 			t.Errorf("InstallSnapshot(%s) = %+v, want rejection %v", name, a, row.want)
 		}
 	}
+	g.modifyChunk = nil
+	if a := c.sendChunk(0, make([]byte, SnapshotChunkBytesMax+1), false); !errors.Is(a.Err, ErrSnapshotChunkTooLarge) {
+		t.Fatalf("InstallSnapshot(oversized chunk) = %+v, want ErrSnapshotChunkTooLarge", a)
+	}
 	if n := g.nodes[3].counters.SnapshotsBegun.Load(); n != 0 {
 		t.Fatalf("SnapshotsBegun after invalid requests = %d, want 0", n)
-	}
-	if a := c.sendChunk(0, make([]byte, SnapshotChunkBytesMax+1), false); a.Err == nil {
-		t.Fatal("a chunk over SnapshotChunkBytesMax was accepted, want an error")
 	}
 }
 
@@ -310,7 +311,7 @@ func TestPartialSnapshotDeletedOnRestart(t *testing.T) {
 	g.nodes[3].crash()
 	g.nodes[3].wantOnlyOneDataCopy(1)
 	a := c.sendNextChunk()
-	if a.Err != nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
+	if a.Err != nil || a.Snapshot == nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
 		t.Fatalf("snapshot chunk after the follower restarted = %+v, want a rejection with next offset 0", a)
 	}
 	c.nextChunk, c.offset = 0, 0

@@ -178,9 +178,15 @@ func TestCleanerContinuesAfterReadError(t *testing.T) {
 		f.deliver(inPlanning)
 		f.wantJobFinished(inPass, nowMillis+1000+retryDelayMillis)
 		f.wantJobFinished(inPlanning, nowMillis+retryDelayMillis)
-		if reported := len(f.corruptions) == 2; reported != errors.Is(err, store.ErrDamaged) {
-			t.Errorf("read error %q caused %d corruption reports, want 2 if and only if it is ErrDamaged", err, len(f.corruptions))
+
+		wantReports := 0
+		if errors.Is(err, store.ErrDamaged) {
+			wantReports = 2
 		}
+		if len(f.corruptions) != wantReports {
+			t.Errorf("read error %q caused %d corruption reports, want %d", err, len(f.corruptions), wantReports)
+		}
+
 		f.viewErr = nil
 		f.deliver(f.newJob(2, ""))
 		f.runAllCompactions()

@@ -126,7 +126,8 @@ func TestPausedRebalancingPlansButDoesNotMove(t *testing.T) {
 	r.setRebalancing(false)
 	r.tick(testRebalanceAfterTicks + 50)
 	r.wantReplicaCounts(24, 24, 24, 0, 0, 0)
-	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || r.countLoggedActions("Refused") > 0 {
+	refused := r.countLoggedActions(raftcore.Refused.String())
+	if s := r.healthFindings.Rebalancing.Load(); len(s.Planned) != 36 || refused > 0 {
 		t.Errorf("paused rebalancing has status %+v after actions %v, want 36 planned moves and no refused command", s, r.controllerActionLog)
 	}
 	r.setRebalancing(true)

@@ -198,10 +198,17 @@ func TestCompactionHistoryStaysEvenlySpaced(t *testing.T) {
 	for i := range int64(passes) {
 		h = h.withCompaction(CompletedCompaction{raftcore.Offset(i), i})
 	}
-	for i := 1; i < len(h); i++ {
-		if len(h) != compactionHistoryLenMax || h[len(h)-1].CompletedAtMillis != passes-1 || h[i].CompletedAtMillis != int64(h[i].CleanedEndOffset) || h[i].CompletedAtMillis-h[i-1].CompletedAtMillis > passes/15 {
-			t.Fatalf("compaction history = %v, want %d unaltered entries at most %d ms apart, ending at %d", h, compactionHistoryLenMax, passes/15, passes-1)
+
+	if len(h) != compactionHistoryLenMax || h[len(h)-1].CompletedAtMillis != passes-1 {
+		t.Fatalf("compaction history = %v, want %d entries ending at %d", h, compactionHistoryLenMax, passes-1)
+	}
+
+	var previousMillis int64
+	for i, c := range h {
+		if c.CompletedAtMillis != int64(c.CleanedEndOffset) || c.CompletedAtMillis-previousMillis > passes/15 {
+			t.Fatalf("compaction history = %v, want entry %d unaltered, after a gap of at most %d ms", h, i, passes/15)
 		}
+		previousMillis = c.CompletedAtMillis
 	}
 }
 

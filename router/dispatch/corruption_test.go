@@ -50,7 +50,7 @@ func (r *clusterFixture) replaceReplica(g raftcore.GroupID) {
 }
 
 func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
-	marked, born := 0, 0
+	marked, unmarked := 0, 0
 	for steps, all := 0, false; !all; steps++ {
 		r, g := newCorruptionFixture(t)
 		old := r.publishedReplicaStatus(g).Replica
@@ -69,6 +69,7 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 			t.Fatalf("status after power loss at step %d = %+v, want replica %d still failed with a corrupt log", steps, st, old)
 		}
 		if !reported {
+			unmarked++
 			continue
 		}
 		marked++
@@ -81,10 +82,9 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 		if st := r.publishedReplicaStatus(g); st.Replica <= old || st.Failure != "" || len(st.VoterIDs) > 0 {
 			t.Fatalf("status of the replacement replica = %+v, want an ID above %d, no failure and no voters", st, old)
 		}
-		born++
 	}
-	if marked == 0 || born != marked {
-		t.Errorf("%d replicas were marked corrupt and %d replaced, want equal nonzero counts", marked, born)
+	if marked == 0 || unmarked == 0 {
+		t.Errorf("power failed %d times before the corruption report and %d after, want both nonzero", unmarked, marked)
 	}
 }
 
