@@ -62,7 +62,7 @@ func TestConsoleAdminActions(t *testing.T) {
 			run  func(*consoleFixture)
 		}{
 			{"Guards", checkUntrustedFormsRejected}, {"Settings", checkSettings}, {"DeleteAndUndelete", checkDeleteAndUndelete}, {"ConsumerGroup", checkConsumerGroup},
-			{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Tail", checkLiveTail}, {"Compacted", checkCompactedTopic},
+			{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Paging", checkPaging}, {"Tail", checkLiveTail}, {"Compacted", checkCompactedTopic},
 		} {
 			testkit.Step(t, tc.name, func(t *testing.T) {
 				r := *shared
@@ -182,13 +182,6 @@ func checkAppend(r *consoleFixture) {
 }
 
 const recordIDPattern = `id="record-(.*?)"`
-
-// This test runs on real time, because the console ignores storage times before 2017.
-func TestPagingFollowsStorageTime(t *testing.T) {
-	testkit.Integration(t)
-	t.Parallel()
-	checkPaging(newFixture(t, func(*node.Config) {}))
-}
 
 // checkPaging checks that the links between pages of records lead through all records in both
 // directions. It also checks that the console displays and filters records by the time at which the

@@ -38,7 +38,7 @@ func TestReadCompactedTopic(t *testing.T) {
 			{"?limit=1", "", []string{empty}},
 			{"?from=2", "", []string{tombstone}},
 			{"?from=-2", "", []string{tombstone}},
-			{"?from=1990-01-01T00:00:00Z", "", []string{empty, tombstone}},
+			{"?from=2020-01-01T00:00:00Z", "", []string{empty, tombstone}},
 			{"?follow=true&from=start&limit=2", "", []string{"id: 2\n", "id: 4\n"}},
 			{"?follow=true&limit=1", "2", []string{tombstone}},
 		} {

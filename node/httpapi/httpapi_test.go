@@ -94,7 +94,7 @@ func TestCurlAppendsAndReads(t *testing.T) {
 			"from=-1":                     "b,first of 1",
 			"limit=2":                     "first of 0,hello",
 			"from=end":                    "",
-			"from=1990-01-01T00:00:00Z":   "first of 0,hello,a,b,first of 1",
+			"from=2020-01-01T00:00:00Z":   "first of 0,hello,a,b,first of 1",
 			"from=2120-01-01T00:00:00Z":   "",
 			"partition=0&from=1&limit=1":  "hello",
 			"partition=1&from=start&x=yz": "first of 1",
