@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// defaultClusterID is the initial ID of a cluster created by Start.
-const defaultClusterID = "6f1b0a52-6f0d-4d5e-9d6c-000000000001"
+// DefaultClusterID is the initial ID of a cluster created by Start.
+const DefaultClusterID = "6f1b0a52-6f0d-4d5e-9d6c-000000000001"
 
 // messageBytesMax is the gRPC message size limit. It is larger than any batch.
 const messageBytesMax = 64 << 20
@@ -54,6 +54,7 @@ type Call struct {
 // Cluster is an in-memory cluster of nodes that share a set of topics.
 type Cluster struct {
 	mu                       sync.Mutex
+	listen                   ListenFunc // nil means TCP
 	nodes                    nodeList
 	topics                   map[string]*topic
 	chooseFault              func(Call) Fault
@@ -96,13 +97,24 @@ type topic struct {
 
 // Start starts a cluster of n nodes with IDs 1 to n.
 func Start(n int) (*Cluster, error) {
-	return StartAt(defaultClusterID, slices.Repeat([]string{"127.0.0.1:0"}, n)...)
+	return StartAt(DefaultClusterID, slices.Repeat([]string{"127.0.0.1:0"}, n)...)
 }
 
 // StartAt starts a cluster with the given cluster ID and one node per address. Use it to start a
 // different cluster at the addresses of stopped nodes.
 func StartAt(id string, addrs ...string) (*Cluster, error) {
+	return StartOn(nil, id, addrs...)
+}
+
+// ListenFunc opens the listener of a node at addr (host:port).
+type ListenFunc func(addr string) (net.Listener, error)
+
+// StartOn is like StartAt, but calls listen each time a node starts. Use it to run the cluster on
+// an in-memory network, as testing/synctest requires. The caller must keep the addresses of stopped
+// nodes free. If listen is nil, StartOn behaves like StartAt.
+func StartOn(listen ListenFunc, id string, addrs ...string) (*Cluster, error) {
 	c := &Cluster{topics: make(map[string]*topic), topicIDByCreateRequestID: make(map[string]uint64), recordBytesMax: 4 << 20, clusterID: id, clusterVersion: defaultClusterVersion}
+	c.listen = listen
 	c.coordinator = groupCoordinator{cluster: c, groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), members: make(map[string]*groupMember)}
 	for i, addr := range addrs {
 		c.nodes = append(c.nodes, &node{id: uint64(i + 1), addr: addr})
@@ -122,14 +134,7 @@ func (c *Cluster) StartNode(id uint64) error {
 	if n.server != nil {
 		return fmt.Errorf("clienttest: node %d is already running", id)
 	}
-	if n.releasePort == nil {
-		// Ignore a failure to reserve the port. Either the address is a host name, which cannot be
-		// reserved, or Listen below fails too.
-		if addr, free, err := reservePort(n.addr); err == nil {
-			n.addr, n.releasePort = addr, free
-		}
-	}
-	lis, err := net.Listen("tcp", n.addr)
+	lis, err := n.openListener(c.listen)
 	if err != nil {
 		return fmt.Errorf("clienttest: %w", err)
 	}

@@ -2,6 +2,7 @@ package clienttest
 
 import (
 	"cmp"
+	"net"
 
 	"google.golang.org/grpc"
 )
@@ -13,6 +14,22 @@ type node struct {
 	server        *grpc.Server  // nil while the node is stopped
 	serverStopped chan struct{} // closed when server has closed its listener
 	releasePort   func()        // nil if the port is not reserved
+}
+
+// openListener listens on the node's address with listen, or on a reserved TCP port if listen is nil.
+func (n *node) openListener(listen ListenFunc) (net.Listener, error) {
+	if listen != nil {
+		return listen(n.addr)
+	}
+
+	if n.releasePort == nil {
+		// Ignore a failure to reserve the port. Either the address is a host name, which cannot be
+		// reserved, or Listen below fails too.
+		if addr, free, err := reservePort(n.addr); err == nil {
+			n.addr, n.releasePort = addr, free
+		}
+	}
+	return net.Listen("tcp", n.addr)
 }
 
 func (n *node) releaseReservedPort() {
