@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 var testProducerID = recordbatch.Producer{ID: 1}
@@ -35,96 +36,106 @@ func TestValidateReportsAllErrors(t *testing.T) {
 }
 
 func TestCreateTopicRetryIsIdempotent(t *testing.T) {
-	cluster, c := startCluster(t, 2)
-	calls := 0
-	cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		calls++
-		return clienttest.BreakAfter
-	})
-	id, ready, err := c.CreateTopic(testContext(t), "t", 3, 2)
-	if err != nil || id != 1 || !ready || calls != 1 {
-		t.Fatalf("CreateTopic() with a lost response = ID %d, ready %v, %v after %d creations, want ID 1, ready after 1 creation", id, ready, err, calls)
-	}
-	if _, _, err := c.CreateTopic(testContext(t), "t", 3, 2); !errors.Is(err, TopicExists) {
-		t.Errorf("CreateTopic(existing topic) = %v, want TopicExists", err)
-	}
-	if _, _, err := c.CreateTopic(testContext(t), "u", 3, 3); !errors.Is(err, NotEnoughNodes) {
-		t.Errorf("CreateTopic(3 replicas) on 2 nodes = %v, want NotEnoughNodes", err)
-	}
-	topics, err := c.ListTopics(testContext(t))
-	if err != nil || len(topics) != 1 || topics[0].GetName() != "t" {
-		t.Errorf("ListTopics() = %v, %v, want only topic t", topics, err)
-	}
-}
-
-func TestAdminCallsWorkWithNodeDown(t *testing.T) {
-	cluster, c := startCluster(t, 3)
-	cluster.StopNode(2)
-	st, err := c.ClusterStatus(testContext(t))
-	if err != nil || len(st.GetNodes()) != 3 || st.GetNodes()[1].GetAlive() {
-		t.Errorf("ClusterStatus() = %v, %v, want 3 nodes with node 2 down", st, err)
-	}
-	health, err := c.ClusterHealth(testContext(t))
-	if err != nil || health.GetHealthy() {
-		t.Errorf("ClusterHealth() with a node down = %v, %v, want unhealthy", health, err)
-	}
-	if g, err := c.DescribeGroup(testContext(t), 1); err != nil || len(g.GetReplicas()) != 3 {
-		t.Errorf("DescribeGroup(1) = %v, %v, want 3 replicas", g, err)
-	}
-	if _, err := c.DescribeGroup(testContext(t), 99); !errors.Is(err, UnknownGroup) {
-		t.Errorf("DescribeGroup(99) = %v, want UnknownGroup", err)
-	}
-}
-
-func TestCallFailsWhenUnreachable(t *testing.T) {
-	cluster, _ := startCluster(t, 1)
-	cluster.StopNode(1)
-	c, err := Open(Config{Addrs: cluster.Addrs(), UnreachableTimeout: time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("ListTopics() with the cluster down = %v, want ErrUnreachable", err)
-	}
-	if err := c.Close(); err != nil {
-		t.Error(err)
-	}
-	if _, err := c.ListTopics(testContext(t)); !errors.Is(err, ErrClosed) {
-		t.Errorf("ListTopics() after Close = %v, want ErrClosed", err)
-	}
-}
-
-func TestCallHonorsContextDeadline(t *testing.T) {
-	cluster, c := startCluster(t, 1)
-	cluster.StopNode(1)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
-	defer cancel()
-	if _, err := c.ListTopics(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("ListTopics() with the cluster down = %v, want context.DeadlineExceeded", err)
-	}
-}
-
-func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
-	cluster, c := startCluster(t, 2)
-	cluster.CreateTopic("t", 1)
-	for i, fault := range []clienttest.Fault{clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded, clienttest.UnknownStored, clienttest.BreakAfter} {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 2)
 		calls := 0
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 			calls++
-			if calls == 1 {
-				return fault
-			}
-			return clienttest.None
+			return clienttest.BreakAfter
 		})
-		receipt, err := c.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")})
-		if unknown := fault >= clienttest.UnknownStored; errors.Is(err, OutcomeUnknown) != unknown || unknown && calls != 1 {
-			t.Errorf("fault %d: AppendOnce() = %v after %d attempts, want OutcomeUnknown = %v and no retry of an unknown outcome", fault, err, calls, unknown)
+		id, ready, err := c.CreateTopic(testContext(t), "t", 3, 2)
+		if err != nil || id != 1 || !ready || calls != 1 {
+			t.Fatalf("CreateTopic() with a lost response = ID %d, ready %v, %v after %d creations, want ID 1, ready after 1 creation", id, ready, err, calls)
 		}
-		records, rerr := cluster.Records("t", 0)
-		if rerr != nil || len(records) != i+1 || err == nil && receipt.Offset != int64(i) {
-			t.Errorf("fault %d: after AppendOnce, Records() = %d records, %v and the receipt is %+v, want %d records and offset %d on success", fault, len(records), rerr, receipt, i+1, i)
+		if _, _, err := c.CreateTopic(testContext(t), "t", 3, 2); !errors.Is(err, TopicExists) {
+			t.Errorf("CreateTopic(existing topic) = %v, want TopicExists", err)
 		}
-	}
+		if _, _, err := c.CreateTopic(testContext(t), "u", 3, 3); !errors.Is(err, NotEnoughNodes) {
+			t.Errorf("CreateTopic(3 replicas) on 2 nodes = %v, want NotEnoughNodes", err)
+		}
+		topics, err := c.ListTopics(testContext(t))
+		if err != nil || len(topics) != 1 || topics[0].GetName() != "t" {
+			t.Errorf("ListTopics() = %v, %v, want only topic t", topics, err)
+		}
+	})
+}
+
+func TestAdminCallsWorkWithNodeDown(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 3)
+		cluster.StopNode(2)
+		st, err := c.ClusterStatus(testContext(t))
+		if err != nil || len(st.GetNodes()) != 3 || st.GetNodes()[1].GetAlive() {
+			t.Errorf("ClusterStatus() = %v, %v, want 3 nodes with node 2 down", st, err)
+		}
+		health, err := c.ClusterHealth(testContext(t))
+		if err != nil || health.GetHealthy() {
+			t.Errorf("ClusterHealth() with a node down = %v, %v, want unhealthy", health, err)
+		}
+		if g, err := c.DescribeGroup(testContext(t), 1); err != nil || len(g.GetReplicas()) != 3 {
+			t.Errorf("DescribeGroup(1) = %v, %v, want 3 replicas", g, err)
+		}
+		if _, err := c.DescribeGroup(testContext(t), 99); !errors.Is(err, UnknownGroup) {
+			t.Errorf("DescribeGroup(99) = %v, want UnknownGroup", err)
+		}
+	})
+}
+
+func TestCallFailsWhenUnreachable(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, _ := startCluster(t, 1)
+		cluster.StopNode(1)
+		c, err := Open(onTestNetwork(t, Config{Addrs: cluster.Addrs(), UnreachableTimeout: time.Millisecond}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("ListTopics() with the cluster down = %v, want ErrUnreachable", err)
+		}
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+		if _, err := c.ListTopics(testContext(t)); !errors.Is(err, ErrClosed) {
+			t.Errorf("ListTopics() after Close = %v, want ErrClosed", err)
+		}
+	})
+}
+
+func TestCallHonorsContextDeadline(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		cluster.StopNode(1)
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
+		defer cancel()
+		if _, err := c.ListTopics(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("ListTopics() with the cluster down = %v, want context.DeadlineExceeded", err)
+		}
+	})
+}
+
+func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 2)
+		cluster.CreateTopic("t", 1)
+		for i, fault := range []clienttest.Fault{clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded, clienttest.UnknownStored, clienttest.BreakAfter} {
+			calls := 0
+			cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+				calls++
+				if calls == 1 {
+					return fault
+				}
+				return clienttest.None
+			})
+			receipt, err := c.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")})
+			if unknown := fault >= clienttest.UnknownStored; errors.Is(err, OutcomeUnknown) != unknown || unknown && calls != 1 {
+				t.Errorf("fault %d: AppendOnce() = %v after %d attempts, want OutcomeUnknown = %v and no retry of an unknown outcome", fault, err, calls, unknown)
+			}
+			records, rerr := cluster.Records("t", 0)
+			if rerr != nil || len(records) != i+1 || err == nil && receipt.Offset != int64(i) {
+				t.Errorf("fault %d: after AppendOnce, Records() = %d records, %v and the receipt is %+v, want %d records and offset %d on success", fault, len(records), rerr, receipt, i+1, i)
+			}
+		}
+	})
 }
 
 func TestErrorClassification(t *testing.T) {

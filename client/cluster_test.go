@@ -16,13 +16,14 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // startOtherCluster starts a second cluster at addrs. Its topic "users" has the same ID as topic
 // "t" in the first cluster.
 func startOtherCluster(t *testing.T, addrs ...string) *clienttest.Cluster {
 	t.Helper()
-	cluster, err := clienttest.StartAt("another", addrs...)
+	cluster, err := clienttest.StartOn(testkit.NetworkOf(t).Listen, "another", addrs...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,20 +48,22 @@ func wantWrongCluster(t *testing.T, err error) {
 func TestProducerFailsOnWrongCluster(t *testing.T) {
 	for name, cfg := range map[string]ProducerConfig{"on a stream": {}, "in unary calls": {Unary: true}} {
 		t.Run(name, func(t *testing.T) {
-			cluster, c := startCluster(t, 3)
-			cluster.CreateTopic("t", 1)
-			p := newTestProducer(t, c, "t", cfg)
-			appendNumberedRecords(t, p, 0, 10)
-			cluster.Close()
-			// Wait for the disconnect. Otherwise the next record could be sent on a connection to
-			// the stopped cluster and fail with OutcomeUnknown.
-			awaitDisconnect(t, p)
-			users := startOtherCluster(t, cluster.Addrs()...)
-			for range 2 {
-				_, err := appendOneRecord(t, p)
-				wantWrongCluster(t, err)
-			}
-			wantNumberedRecords(t, users, "users", 0, 0)
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				cluster, c := startCluster(t, 3)
+				cluster.CreateTopic("t", 1)
+				p := newTestProducer(t, c, "t", cfg)
+				appendNumberedRecords(t, p, 0, 10)
+				cluster.Close()
+				// Wait for the disconnect. Otherwise the next record could be sent on a connection to
+				// the stopped cluster and fail with OutcomeUnknown.
+				awaitDisconnect(t, p)
+				users := startOtherCluster(t, cluster.Addrs()...)
+				for range 2 {
+					_, err := appendOneRecord(t, p)
+					wantWrongCluster(t, err)
+				}
+				wantNumberedRecords(t, users, "users", 0, 0)
+			})
 		})
 	}
 }
@@ -97,169 +100,183 @@ func appendOneRecord(t *testing.T, p *Producer) (int64, error) {
 
 func TestReaderFailsOnWrongCluster(t *testing.T) {
 	t.Parallel()
-	cluster, c := startClusterWithRecords(t, 3, 10)
-	r := newTestReader(t, c, ReadConfig{Follow: true})
-	wantReadRange(t, r, 0, 10)
-	cluster.Close()
-	users := startOtherCluster(t, cluster.Addrs()...)
-	other, err := Open(Config{Addrs: users.Addrs()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close()
-	appendNumberedRecords(t, newTestProducer(t, other, "users", ProducerConfig{}), 0, 20)
-	rec, err := r.Next(testContext(t))
-	if err == nil {
-		t.Fatalf("Next() from a different cluster = %q at offset %d, want an error", rec.Value, rec.Offset)
-	}
-	wantWrongCluster(t, err)
-	_, err = c.ListTopics(testContext(t))
-	wantWrongCluster(t, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startClusterWithRecords(t, 3, 10)
+		r := newTestReader(t, c, ReadConfig{Follow: true})
+		wantReadRange(t, r, 0, 10)
+		cluster.Close()
+		users := startOtherCluster(t, cluster.Addrs()...)
+		other, err := Open(onTestNetwork(t, Config{Addrs: users.Addrs()}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer other.Close()
+		appendNumberedRecords(t, newTestProducer(t, other, "users", ProducerConfig{}), 0, 20)
+		rec, err := r.Next(testContext(t))
+		if err == nil {
+			t.Fatalf("Next() from a different cluster = %q at offset %d, want an error", rec.Value, rec.Offset)
+		}
+		wantWrongCluster(t, err)
+		_, err = c.ListTopics(testContext(t))
+		wantWrongCluster(t, err)
+	})
 }
 
 func TestClientSkipsOtherClustersAddress(t *testing.T) {
-	cluster, c := startClusterWithRecords(t, 3, 10)
-	cluster.StopNode(1)
-	users := startOtherCluster(t, cluster.Addrs()[0])
-	p := newTestProducer(t, c, "t", ProducerConfig{})
-	// Repeat, so that the round-robin order puts each address first at some point.
-	for i := range 12 {
-		cluster.MoveLeader("t", 0, uint64(2+i%2))
-		if _, err := appendOneRecord(t, p); err != nil {
-			t.Fatal(err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startClusterWithRecords(t, 3, 10)
+		cluster.StopNode(1)
+		users := startOtherCluster(t, cluster.Addrs()[0])
+		p := newTestProducer(t, c, "t", ProducerConfig{})
+		// Repeat, so that the round-robin order puts each address first at some point.
+		for i := range 12 {
+			cluster.MoveLeader("t", 0, uint64(2+i%2))
+			if _, err := appendOneRecord(t, p); err != nil {
+				t.Fatal(err)
+			}
+			r := newTestReader(t, c, ReadConfig{From: Offset(int64(10 + i))})
+			if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "an order" {
+				t.Fatalf("Next() = %q, %v, want \"an order\"", rec.Value, err)
+			}
 		}
-		r := newTestReader(t, c, ReadConfig{From: Offset(int64(10 + i))})
-		if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "an order" {
-			t.Fatalf("Next() = %q, %v, want \"an order\"", rec.Value, err)
+		elections := 5
+		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+			if elections == 0 {
+				return clienttest.None
+			}
+			elections--
+			return clienttest.NoLeader
+		})
+		if _, err := c.AppendOnce(testContext(t), "t", 0, Record{}); err != nil || elections != 0 {
+			t.Errorf("AppendOnce() = %v with %d NoLeader faults left, want nil with 0 left", err, elections)
 		}
-	}
-	elections := 5
-	cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		if elections == 0 {
-			return clienttest.None
-		}
-		elections--
-		return clienttest.NoLeader
+		wantNumberedRecords(t, users, "users", 0, 0)
 	})
-	if _, err := c.AppendOnce(testContext(t), "t", 0, Record{}); err != nil || elections != 0 {
-		t.Errorf("AppendOnce() = %v with %d NoLeader faults left, want nil with 0 left", err, elections)
-	}
-	wantNumberedRecords(t, users, "users", 0, 0)
 }
 
 func TestClientPicksClusterThatHasTheTopic(t *testing.T) {
-	cluster, _ := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	users := startOtherCluster(t, "127.0.0.1:0")
-	for i, addrs := range [][]string{slices.Concat(cluster.Addrs(), users.Addrs()), slices.Concat(users.Addrs(), cluster.Addrs())} {
-		c, err := Open(Config{Addrs: addrs})
-		if err != nil {
-			t.Fatal(err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, _ := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		users := startOtherCluster(t, testkit.ReserveAddr(t))
+		for i, addrs := range [][]string{slices.Concat(cluster.Addrs(), users.Addrs()), slices.Concat(users.Addrs(), cluster.Addrs())} {
+			c, err := Open(onTestNetwork(t, Config{Addrs: addrs}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if _, err := appendOneRecord(t, newTestProducer(t, c, "t", ProducerConfig{})); err != nil {
+				t.Errorf("address order %d: append failed: %v", i, err)
+			}
+			if _, err := c.Describe(testContext(t), "users", false); !errors.Is(err, UnknownTopic) {
+				t.Errorf("address order %d: Describe(topic of the other cluster) = %v, want UnknownTopic", i, err)
+			}
 		}
-		defer c.Close()
-		if _, err := appendOneRecord(t, newTestProducer(t, c, "t", ProducerConfig{})); err != nil {
-			t.Errorf("address order %d: append failed: %v", i, err)
-		}
-		if _, err := c.Describe(testContext(t), "users", false); !errors.Is(err, UnknownTopic) {
-			t.Errorf("address order %d: Describe(topic of the other cluster) = %v, want UnknownTopic", i, err)
-		}
-	}
-	wantNumberedRecords(t, users, "users", 0, 0)
+		wantNumberedRecords(t, users, "users", 0, 0)
+	})
 }
 
 func TestConcurrentCallsReachOnlyOneCluster(t *testing.T) {
-	cluster, _ := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	users := startOtherCluster(t, "127.0.0.1:0")
-	for range 50 {
-		c, err := Open(Config{Addrs: []string{cluster.Addrs()[0], users.Addrs()[0]}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		var names sync.Map
-		var calls sync.WaitGroup
-		for range 4 {
-			calls.Go(func() {
-				topics, err := c.ListTopics(testContext(t))
-				if err != nil {
-					t.Error(err)
-					return
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, _ := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		users := startOtherCluster(t, testkit.ReserveAddr(t))
+		for range 50 {
+			c, err := Open(onTestNetwork(t, Config{Addrs: []string{cluster.Addrs()[0], users.Addrs()[0]}}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			var names sync.Map
+			var calls sync.WaitGroup
+			for range 4 {
+				calls.Go(func() {
+					topics, err := c.ListTopics(testContext(t))
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					names.Store(topics[0].GetName(), true)
+				})
+			}
+			calls.Wait()
+			if _, orders := names.Load("t"); orders {
+				if _, both := names.Load("users"); both {
+					t.Fatal("concurrent ListTopics calls on one client reached two clusters, want one")
 				}
-				names.Store(topics[0].GetName(), true)
-			})
-		}
-		calls.Wait()
-		if _, orders := names.Load("t"); orders {
-			if _, both := names.Load("users"); both {
-				t.Fatal("concurrent ListTopics calls on one client reached two clusters, want one")
+			}
+			if err := c.Close(); err != nil {
+				t.Fatal(err)
 			}
 		}
-		if err := c.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
+	})
 }
 
 // A retried CreateTopic call must not create the topic in a second cluster. In this test, the
 // response to the Client's first request is lost, and the next address belongs to another cluster.
 func TestRetryNeverWritesToSecondCluster(t *testing.T) {
-	cluster, _ := startCluster(t, 1)
-	users := startOtherCluster(t, "127.0.0.1:0")
-	lost := false
-	lose := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if method != multiraftv1.AdminService_CreateTopic_FullMethodName || lost {
-			return call(ctx, method, req, reply, conn, opts...)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, _ := startCluster(t, 1)
+		users := startOtherCluster(t, testkit.ReserveAddr(t))
+		lost := false
+		lose := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method != multiraftv1.AdminService_CreateTopic_FullMethodName || lost {
+				return call(ctx, method, req, reply, conn, opts...)
+			}
+			lost = true
+			// Send the request without opts. The client then never sees the response header, and so
+			// does not learn the cluster ID from it.
+			if err := call(ctx, method, req, reply, conn); err != nil {
+				return err
+			}
+			return status.Error(codes.Unavailable, "the answer is lost")
 		}
-		lost = true
-		// Send the request without opts. The client then never sees the response header, and so
-		// does not learn the cluster ID from it.
-		if err := call(ctx, method, req, reply, conn); err != nil {
-			return err
+		c, err := Open(onTestNetwork(t, Config{Addrs: []string{cluster.Addrs()[0], users.Addrs()[0]}, DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lose)}}))
+		if err != nil {
+			t.Fatal(err)
 		}
-		return status.Error(codes.Unavailable, "the answer is lost")
-	}
-	c, err := Open(Config{Addrs: []string{cluster.Addrs()[0], users.Addrs()[0]}, DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lose)}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	_, _, err = c.CreateTopic(testContext(t), "new", 1, 1)
-	if !lost || !errors.Is(err, WrongCluster) {
-		t.Errorf("CreateTopic() = %v (first response dropped: %v), want WrongCluster after a dropped response", err, lost)
-	}
-	if n := len(cluster.Topics()) + len(users.Topics()); n != 2 {
-		t.Errorf("after CreateTopic the clusters have topics %v and %v, want 2 in total", cluster.Topics(), users.Topics())
-	}
+		defer c.Close()
+		_, _, err = c.CreateTopic(testContext(t), "new", 1, 1)
+		if !lost || !errors.Is(err, WrongCluster) {
+			t.Errorf("CreateTopic() = %v (first response dropped: %v), want WrongCluster after a dropped response", err, lost)
+		}
+		if n := len(cluster.Topics()) + len(users.Topics()); n != 2 {
+			t.Errorf("after CreateTopic the clusters have topics %v and %v, want 2 in total", cluster.Topics(), users.Topics())
+		}
+	})
 }
 
 func TestClientAcceptsMissingClusterID(t *testing.T) {
-	cluster, c := startCluster(t, 3)
-	cluster.SetID("")
-	cluster.CreateTopic("t", 1)
-	p := newTestProducer(t, c, "t", ProducerConfig{})
-	appendNumberedRecords(t, p, 0, 10)
-	if _, _, err := c.CreateTopic(testContext(t), "new", 1, 1); err != nil {
-		t.Error(err)
-	}
-	cluster.SetID("named after an upgrade")
-	if _, err := c.ListTopics(testContext(t)); err != nil {
-		t.Error(err)
-	}
-	cluster.SetID("another")
-	if _, err := c.ListTopics(testContext(t)); !errors.Is(err, WrongCluster) {
-		t.Errorf("ListTopics() after the cluster ID changed = %v, want WrongCluster", err)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 3)
+		cluster.SetID("")
+		cluster.CreateTopic("t", 1)
+		p := newTestProducer(t, c, "t", ProducerConfig{})
+		appendNumberedRecords(t, p, 0, 10)
+		if _, _, err := c.CreateTopic(testContext(t), "new", 1, 1); err != nil {
+			t.Error(err)
+		}
+		cluster.SetID("named after an upgrade")
+		if _, err := c.ListTopics(testContext(t)); err != nil {
+			t.Error(err)
+		}
+		cluster.SetID("another")
+		if _, err := c.ListTopics(testContext(t)); !errors.Is(err, WrongCluster) {
+			t.Errorf("ListTopics() after the cluster ID changed = %v, want WrongCluster", err)
+		}
+	})
 }
 
 func TestClientRejectsNodeThatMissedRecovery(t *testing.T) {
-	cluster, c := startCluster(t, 1)
-	for _, tt := range []struct {
-		recovery uint64
-		accepted bool
-	}{{0, true}, {7, true}, {0, false}, {6, false}, {7, true}, {8, true}, {7, false}} {
-		cluster.SetRecovery(tt.recovery)
-		if _, err := c.ClusterStatus(t.Context()); (err == nil) != tt.accepted || err != nil && !errors.Is(err, WrongCluster) {
-			t.Errorf("ClusterStatus() from a node at recovery %d = %v, want accepted = %v (WrongCluster if rejected)", tt.recovery, err, tt.accepted)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		for _, tt := range []struct {
+			recovery uint64
+			accepted bool
+		}{{0, true}, {7, true}, {0, false}, {6, false}, {7, true}, {8, true}, {7, false}} {
+			cluster.SetRecovery(tt.recovery)
+			if _, err := c.ClusterStatus(t.Context()); (err == nil) != tt.accepted || err != nil && !errors.Is(err, WrongCluster) {
+				t.Errorf("ClusterStatus() from a node at recovery %d = %v, want accepted = %v (WrongCluster if rejected)", tt.recovery, err, tt.accepted)
+			}
 		}
-	}
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 var testCodecs = []Compression{Gzip, Snappy, LZ4, Zstd}
@@ -81,76 +82,83 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	for _, compression := range testCodecs {
 		t.Run(compression.String(), func(t *testing.T) {
-			cluster, _ := startCluster(t, 3)
-			cluster.CreateTopic("t", 1)
-			cluster.SetFault(randomFaults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
-			c, sent := openRecordingClient(t, cluster)
-			p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10, Compression: compression})
-			appendNumberedRecords(t, p, 0, 5000)
-			wantNumberedRecords(t, cluster, "t", 0, 5000)
-			// Require only half of the batches to be compressed. Small batches are sent
-			// uncompressed, because compression would enlarge them.
-			if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
-				t.Errorf("%d of %d stored batches are compressed, want at least half and Compresses() = true", n, all)
-			}
-			if sent.countRetries(t) == 0 {
-				t.Error("no batch was resent, want the injected faults to cause a retry")
-			}
-			wantReadRange(t, newTestReader(t, c, ReadConfig{ResponseBytes: 1000}), 0, 5000)
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				cluster, _ := startCluster(t, 3)
+				cluster.CreateTopic("t", 1)
+				cluster.SetFault(randomFaults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+				c, sent := openRecordingClient(t, cluster)
+				p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10, Compression: compression})
+				appendNumberedRecords(t, p, 0, 5000)
+				wantNumberedRecords(t, cluster, "t", 0, 5000)
+				// Require only half of the batches to be compressed. Small batches are sent
+				// uncompressed, because compression would enlarge them.
+				if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
+					t.Errorf("%d of %d stored batches are compressed, want at least half and Compresses() = true", n, all)
+				}
+				if sent.countRetries(t) == 0 {
+					t.Error("no batch was resent, want the injected faults to cause a retry")
+				}
+				wantReadRange(t, newTestReader(t, c, ReadConfig{ResponseBytes: 1000}), 0, 5000)
+			})
 		})
 	}
 }
 
 func TestCompressionStartsAfterUpgrade(t *testing.T) {
-	cluster, c := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	cluster.SetPlainOnly(true)
-	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd})
-	appendNumberedRecords(t, p, 0, 1000)
-	if n := cluster.Compressed("t", 0); n > 0 || p.Compresses() {
-		t.Fatalf("cluster without compression support stored %d compressed batches, want 0 and Compresses() = false", n)
-	}
-	cluster.SetPlainOnly(false)
-	p.mu.Lock()
-	p.nextMetadataRefreshAt = time.Time{} // make the metadata refresh due
-	p.mu.Unlock()
-	for ctx := testContext(t); cluster.Compressed("t", 0) == 0; {
-		if ctx.Err() != nil {
-			t.Fatal("timed out waiting for a compressed batch after the cluster upgrade")
-		}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		cluster.SetPlainOnly(true)
+		p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd})
 		appendNumberedRecords(t, p, 0, 1000)
-	}
+		if n := cluster.Compressed("t", 0); n > 0 || p.Compresses() {
+			t.Fatalf("cluster without compression support stored %d compressed batches, want 0 and Compresses() = false", n)
+		}
+		cluster.SetPlainOnly(false)
+		p.mu.Lock()
+		p.nextMetadataRefreshAt = time.Time{} // make the metadata refresh due
+		p.mu.Unlock()
+		for ctx := testContext(t); cluster.Compressed("t", 0) == 0; {
+			if ctx.Err() != nil {
+				t.Fatal("timed out waiting for a compressed batch after the cluster upgrade")
+			}
+			testkit.AdvanceClock(t, 100*time.Millisecond)
+			appendNumberedRecords(t, p, 0, 1000)
+		}
+	})
 }
 
 func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
-	cluster, c := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	p := newTestProducer(t, c, "t", ProducerConfig{Compression: LZ4})
-	if !p.Compresses() {
-		t.Fatal("Compresses() = false on a cluster that supports compression, want true")
-	}
-	cluster.SetPlainOnly(true)
-	refusals, enough := 0, make(chan struct{})
-	cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		if refusals++; refusals == 3 {
-			close(enough)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		p := newTestProducer(t, c, "t", ProducerConfig{Compression: LZ4})
+		if !p.Compresses() {
+			t.Fatal("Compresses() = false on a cluster that supports compression, want true")
 		}
-		return clienttest.None
+		cluster.SetPlainOnly(true)
+		refusals, enough := 0, make(chan struct{})
+		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+			if refusals++; refusals == 3 {
+				close(enough)
+			}
+			return clienttest.None
+		})
+		ctx := testContext(t)
+		// A batch that does not shrink is sent uncompressed, so the record must compress well.
+		if _, err := p.Append(ctx, 0, Record{Value: make([]byte, 4096)}); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-enough:
+		case <-ctx.Done():
+			t.Fatal("timed out waiting for the producer to retry the rejected batch twice")
+		}
+		cluster.SetPlainOnly(false)
+		if err := p.Flush(ctx); err != nil || cluster.Compressed("t", 0) != 1 {
+			t.Errorf("Flush() = %v with %d compressed batches stored, want nil and 1", err, cluster.Compressed("t", 0))
+		}
 	})
-	ctx := testContext(t)
-	// A batch that does not shrink is sent uncompressed, so the record must compress well.
-	if _, err := p.Append(ctx, 0, Record{Value: make([]byte, 4096)}); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case <-enough:
-	case <-ctx.Done():
-		t.Fatal("timed out waiting for the producer to retry the rejected batch twice")
-	}
-	cluster.SetPlainOnly(false)
-	if err := p.Flush(ctx); err != nil || cluster.Compressed("t", 0) != 1 {
-		t.Errorf("Flush() = %v with %d compressed batches stored, want nil and 1", err, cluster.Compressed("t", 0))
-	}
 }
 
 func TestCopyingBatchesPreservesCompression(t *testing.T) {

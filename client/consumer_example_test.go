@@ -1,3 +1,5 @@
+// This example runs on real time, because the fake clock needs a testing.T.
+
 package client_test
 
 import (

@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // readAllBatches calls NextBatch until io.EOF.
@@ -29,37 +30,39 @@ func readAllBatches(t *testing.T, r *Reader) (batches [][]byte) {
 
 func TestNextBatchResumesAfterFaults(t *testing.T) {
 	t.Parallel()
-	cluster, c := startClusterWithRecords(t, 3, 2000)
-	want := cluster.Batches("t", 0)
-	calls := 0
-	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		if calls++; call.Read && calls%3 == 0 {
-			return clienttest.BreakBefore
-		}
-		return clienttest.None
-	})
-	r := newTestReader(t, c, ReadConfig{ResponseBytes: 1000})
-	got := readAllBatches(t, r)
-	if len(got) != want || r.Offset() != 2000 {
-		t.Fatalf("NextBatch returned %d batches up to offset %d, want %d up to offset 2000", len(got), r.Offset(), want)
-	}
-	records, err := cluster.Records("t", 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	next := int64(0)
-	for _, b := range got {
-		rs, err := recordbatch.Decode(b)
-		if err != nil || rs[0].Offset != next {
-			t.Fatalf("Decode(batch) = %v, %v, want records from offset %d", rs, err, next)
-		}
-		for i := range rs {
-			if string(rs[i].Value) != string(records[next].Value) {
-				t.Fatalf("value read at offset %d = %q, want %q", next, rs[i].Value, records[next].Value)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startClusterWithRecords(t, 3, 2000)
+		want := cluster.Batches("t", 0)
+		calls := 0
+		cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
+			if calls++; call.Read && calls%3 == 0 {
+				return clienttest.BreakBefore
 			}
-			next++
+			return clienttest.None
+		})
+		r := newTestReader(t, c, ReadConfig{ResponseBytes: 1000})
+		got := readAllBatches(t, r)
+		if len(got) != want || r.Offset() != 2000 {
+			t.Fatalf("NextBatch returned %d batches up to offset %d, want %d up to offset 2000", len(got), r.Offset(), want)
 		}
-	}
+		records, err := cluster.Records("t", 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		next := int64(0)
+		for _, b := range got {
+			rs, err := recordbatch.Decode(b)
+			if err != nil || rs[0].Offset != next {
+				t.Fatalf("Decode(batch) = %v, %v, want records from offset %d", rs, err, next)
+			}
+			for i := range rs {
+				if string(rs[i].Value) != string(records[next].Value) {
+					t.Fatalf("value read at offset %d = %q, want %q", next, rs[i].Value, records[next].Value)
+				}
+				next++
+			}
+		}
+	})
 }
 
 func TestFirstBatchMayPrecedeStartOffset(t *testing.T) {
@@ -99,47 +102,51 @@ func encodeBatches(t *testing.T, n int) (batches [][]byte, records int) {
 
 func TestAppendBatchExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
-	cluster, c := startCluster(t, 3)
-	cluster.CreateTopic("t", 1)
-	cluster.SetFault(randomFaults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
-	p := newTestProducer(t, c, "t", ProducerConfig{})
-	batches, records := encodeBatches(t, 100)
-	for _, b := range batches {
-		given := bytes.Clone(b)
-		if _, err := p.AppendBatch(testContext(t), 0, b); err != nil {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 3)
+		cluster.CreateTopic("t", 1)
+		cluster.SetFault(randomFaults(3, clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
+		p := newTestProducer(t, c, "t", ProducerConfig{})
+		batches, records := encodeBatches(t, 100)
+		for _, b := range batches {
+			given := bytes.Clone(b)
+			if _, err := p.AppendBatch(testContext(t), 0, b); err != nil {
+				t.Fatal(err)
+			}
+			if !bytes.Equal(given, b) {
+				t.Fatal("AppendBatch modified the caller's batch, want it unchanged")
+			}
+			clear(b) // AppendBatch must have copied b
+		}
+		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		if !bytes.Equal(given, b) {
-			t.Fatal("AppendBatch modified the caller's batch, want it unchanged")
-		}
-		clear(b) // AppendBatch must have copied b
-	}
-	if err := p.Flush(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	wantStoredBatches(t, cluster, len(batches), records)
+		wantStoredBatches(t, cluster, len(batches), records)
+	})
 }
 
 func TestAppendBatchRenewsExpiredProducerID(t *testing.T) {
-	cluster, c := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	p := newTestProducer(t, c, "t", ProducerConfig{})
-	batches, records := encodeBatches(t, 20)
-	for i, b := range batches {
-		if i == 10 {
-			if err := p.Flush(testContext(t)); err != nil {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		p := newTestProducer(t, c, "t", ProducerConfig{})
+		batches, records := encodeBatches(t, 20)
+		for i, b := range batches {
+			if i == 10 {
+				if err := p.Flush(testContext(t)); err != nil {
+					t.Fatal(err)
+				}
+				cluster.ForgetProducers("t", 0)
+			}
+			if _, err := p.AppendBatch(testContext(t), 0, b); err != nil {
 				t.Fatal(err)
 			}
-			cluster.ForgetProducers("t", 0)
 		}
-		if _, err := p.AppendBatch(testContext(t), 0, b); err != nil {
+		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := p.Flush(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	wantStoredBatches(t, cluster, len(batches), records)
+		wantStoredBatches(t, cluster, len(batches), records)
+	})
 }
 
 // wantStoredBatches checks that the partition holds exactly the batches from encodeBatches.
@@ -186,33 +193,35 @@ func TestAppendAndAppendBatchKeepOrder(t *testing.T) {
 }
 
 func TestAppendBatchRejectsInvalidInput(t *testing.T) {
-	cluster, c := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	p := newTestProducer(t, c, "t", ProducerConfig{BufferBytes: 1})
-	good, err := recordbatch.Encode(nil, recordbatch.None, []Record{{}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	bad := bytes.Clone(good)
-	bad[len(bad)-1]++
-	for _, tt := range []struct {
-		partition int
-		batch     []byte
-		want      Reason
-	}{{0, nil, InvalidBatch}, {0, bad, InvalidBatch}, {1, good, UnknownPartition}, {AnyPartition, good, UnknownPartition}} {
-		if _, err := p.AppendBatch(testContext(t), tt.partition, tt.batch); !errors.Is(err, tt.want) {
-			t.Errorf("AppendBatch(partition %d, %d bytes) = %v, want %s", tt.partition, len(tt.batch), err, tt.want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		p := newTestProducer(t, c, "t", ProducerConfig{BufferBytes: 1})
+		good, err := recordbatch.Encode(nil, recordbatch.None, []Record{{}})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	cluster.MoveLeader("t", 0, 0)
-	if _, err := p.AppendBatch(testContext(t), 0, good); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := p.AppendBatch(ctx, 0, good); !errors.Is(err, context.Canceled) {
-		t.Errorf("AppendBatch(canceled context) with a full buffer = %v, want context.Canceled", err)
-	}
+		bad := bytes.Clone(good)
+		bad[len(bad)-1]++
+		for _, tt := range []struct {
+			partition int
+			batch     []byte
+			want      Reason
+		}{{0, nil, InvalidBatch}, {0, bad, InvalidBatch}, {1, good, UnknownPartition}, {AnyPartition, good, UnknownPartition}} {
+			if _, err := p.AppendBatch(testContext(t), tt.partition, tt.batch); !errors.Is(err, tt.want) {
+				t.Errorf("AppendBatch(partition %d, %d bytes) = %v, want %s", tt.partition, len(tt.batch), err, tt.want)
+			}
+		}
+		cluster.MoveLeader("t", 0, 0)
+		if _, err := p.AppendBatch(testContext(t), 0, good); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := p.AppendBatch(ctx, 0, good); !errors.Is(err, context.Canceled) {
+			t.Errorf("AppendBatch(canceled context) with a full buffer = %v, want context.Canceled", err)
+		}
+	})
 }
 
 func TestCreateTopicDedupesByRequestID(t *testing.T) {

@@ -11,11 +11,12 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func openClientAs(t *testing.T, cluster *clienttest.Cluster, user, password string) *Client {
 	t.Helper()
-	c, err := Open(Config{Addrs: cluster.Addrs(), User: user, Password: password})
+	c, err := Open(onTestNetwork(t, Config{Addrs: cluster.Addrs(), User: user, Password: password}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,99 +25,107 @@ func openClientAs(t *testing.T, cluster *clienttest.Cluster, user, password stri
 }
 
 func TestCredentialsSentWithEveryCall(t *testing.T) {
-	cluster, anonymous := startCluster(t, 3)
-	cluster.CreateTopic("t", 1)
-	cluster.SetLogin("ada", "a:b ü")
-	c := openClientAs(t, cluster, "ada", "a:b ü")
-	appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
-	wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
-	for name, other := range map[string]*Client{"no credentials": anonymous, "wrong password": openClientAs(t, cluster, "ada", "b")} {
-		began := time.Now()
-		if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > rpcAttemptTimeout {
-			t.Errorf("%s: ListTopics() = %v after %v, want LoginFailed within %v", name, err, time.Since(began), rpcAttemptTimeout)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, anonymous := startCluster(t, 3)
+		cluster.CreateTopic("t", 1)
+		cluster.SetLogin("ada", "a:b ü")
+		c := openClientAs(t, cluster, "ada", "a:b ü")
+		appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
+		wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+		for name, other := range map[string]*Client{"no credentials": anonymous, "wrong password": openClientAs(t, cluster, "ada", "b")} {
+			began := time.Now()
+			if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > rpcAttemptTimeout {
+				t.Errorf("%s: ListTopics() = %v after %v, want LoginFailed within %v", name, err, time.Since(began), rpcAttemptTimeout)
+			}
 		}
-	}
+	})
 }
 
 func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 	t.Parallel()
-	for _, unary := range []bool{false, true} {
-		cluster, _ := startCluster(t, 3)
-		cluster.CreateTopic("t", 1)
-		cluster.SetLogin("ada", "one")
-		c := openClientAs(t, cluster, "ada", "one")
-		p, r := newTestProducer(t, c, "t", ProducerConfig{Unary: unary}), newTestReader(t, c, ReadConfig{Follow: true})
-		appendNumberedRecords(t, p, 0, 10)
-		wantReadRange(t, r, 0, 10)
-		cluster.SetLogin("ada", "two")
-		// Restart the nodes to close the open streams. A stream is authenticated only when it
-		// opens, so it would keep working with the old password.
-		for id := range uint64(3) {
-			cluster.StopNode(id + 1)
-			if err := cluster.StartNode(id + 1); err != nil {
-				t.Fatal(err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		for _, unary := range []bool{false, true} {
+			cluster, _ := startCluster(t, 3)
+			cluster.CreateTopic("t", 1)
+			cluster.SetLogin("ada", "one")
+			c := openClientAs(t, cluster, "ada", "one")
+			p, r := newTestProducer(t, c, "t", ProducerConfig{Unary: unary}), newTestReader(t, c, ReadConfig{Follow: true})
+			appendNumberedRecords(t, p, 0, 10)
+			wantReadRange(t, r, 0, 10)
+			cluster.SetLogin("ada", "two")
+			// Restart the nodes to close the open streams. A stream is authenticated only when it
+			// opens, so it would keep working with the old password.
+			for id := range uint64(3) {
+				cluster.StopNode(id + 1)
+				if err := cluster.StartNode(id + 1); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, err := r.Next(testContext(t)); !errors.Is(err, LoginFailed) {
+				t.Errorf("Next() after a password change = %v, want LoginFailed", err)
+			}
+			for range 2 {
+				if _, err := appendOneRecord(t, p); !errors.Is(err, LoginFailed) {
+					t.Errorf("append (unary %v) after a password change = %v, want LoginFailed", unary, err)
+				}
 			}
 		}
-		if _, err := r.Next(testContext(t)); !errors.Is(err, LoginFailed) {
-			t.Errorf("Next() after a password change = %v, want LoginFailed", err)
-		}
-		for range 2 {
-			if _, err := appendOneRecord(t, p); !errors.Is(err, LoginFailed) {
-				t.Errorf("append (unary %v) after a password change = %v, want LoginFailed", unary, err)
-			}
-		}
-	}
+	})
 }
 
 func TestAuthDenialFailsEveryRecord(t *testing.T) {
-	cluster, c := startCluster(t, 3)
-	cluster.CreateTopic("t", 1)
-	p, r := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100}), newTestReader(t, c, ReadConfig{})
-	appendNumberedRecords(t, p, 0, 10)
-	cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.Denied })
-	var tickets []Ticket
-	for range 100 { // enough for many batches
-		ticket, err := p.Append(testContext(t), 0, Record{Value: []byte("an order")})
-		if err != nil {
-			t.Fatal(err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 3)
+		cluster.CreateTopic("t", 1)
+		p, r := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100}), newTestReader(t, c, ReadConfig{})
+		appendNumberedRecords(t, p, 0, 10)
+		cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.Denied })
+		var tickets []Ticket
+		for range 100 { // enough for many batches
+			ticket, err := p.Append(testContext(t), 0, Record{Value: []byte("an order")})
+			if err != nil {
+				t.Fatal(err)
+			}
+			tickets = append(tickets, ticket)
 		}
-		tickets = append(tickets, ticket)
-	}
-	for i, ticket := range tickets {
-		if _, err := ticket.Wait(testContext(t)); !errors.Is(err, NotAllowed) || !strings.Contains(err.Error(), "may not write") {
-			t.Fatalf("Wait() for denied record %d = %v, want NotAllowed containing \"may not write\"", i, err)
+		for i, ticket := range tickets {
+			if _, err := ticket.Wait(testContext(t)); !errors.Is(err, NotAllowed) || !strings.Contains(err.Error(), "may not write") {
+				t.Fatalf("Wait() for denied record %d = %v, want NotAllowed containing \"may not write\"", i, err)
+			}
 		}
-	}
-	if _, err := r.Next(testContext(t)); !errors.Is(err, NotAllowed) {
-		t.Errorf("Next() without permission = %v, want NotAllowed", err)
-	}
-	cluster.SetFault(nil)
-	// Discard the append error, which the next Flush would otherwise return again.
-	_ = p.Flush(testContext(t))
-	if offset, err := appendOneRecord(t, p); offset != 10 || err != nil {
-		t.Errorf("append after permission was restored = offset %d, %v, want offset 10", offset, err)
-	}
+		if _, err := r.Next(testContext(t)); !errors.Is(err, NotAllowed) {
+			t.Errorf("Next() without permission = %v, want NotAllowed", err)
+		}
+		cluster.SetFault(nil)
+		// Discard the append error, which the next Flush would otherwise return again.
+		_ = p.Flush(testContext(t))
+		if offset, err := appendOneRecord(t, p); offset != 10 || err != nil {
+			t.Errorf("append after permission was restored = offset %d, %v, want offset 10", offset, err)
+		}
+	})
 }
 
 // The client retries a denied request a few times, because a node may learn of a new ACL slightly
 // later than other nodes.
 func TestAuthDenialIsRetriedBriefly(t *testing.T) {
-	cluster, c := startCluster(t, 3)
-	cluster.CreateTopic("t", 1)
-	late := func() func(clienttest.Call) clienttest.Fault {
-		refusals := 0
-		return func(clienttest.Call) clienttest.Fault {
-			if refusals++; refusals <= accessDeniedTriesMax {
-				return clienttest.Denied
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 3)
+		cluster.CreateTopic("t", 1)
+		late := func() func(clienttest.Call) clienttest.Fault {
+			refusals := 0
+			return func(clienttest.Call) clienttest.Fault {
+				if refusals++; refusals <= accessDeniedTriesMax {
+					return clienttest.Denied
+				}
+				return clienttest.None
 			}
-			return clienttest.None
 		}
-	}
-	p := newTestProducer(t, c, "t", ProducerConfig{})
-	cluster.SetFault(late())
-	appendNumberedRecords(t, p, 0, 10)
-	cluster.SetFault(late())
-	wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+		p := newTestProducer(t, c, "t", ProducerConfig{})
+		cluster.SetFault(late())
+		appendNumberedRecords(t, p, 0, 10)
+		cluster.SetFault(late())
+		wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+	})
 }
 
 func TestAuthRequiresTLSForRemoteNodes(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,7 +28,7 @@ func unusedAddrs(t *testing.T, n int) (addrs []string) {
 
 func openTestClient(t *testing.T, cfg Config) *Client {
 	t.Helper()
-	c, err := Open(cfg)
+	c, err := Open(onTestNetwork(t, cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,13 +41,15 @@ func openTestClient(t *testing.T, cfg Config) *Client {
 }
 
 func TestUnreachableErrorListsAddresses(t *testing.T) {
-	addrs := unusedAddrs(t, 3)
-	c := openTestClient(t, Config{Addrs: addrs, UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
-	_, err := c.ListTopics(testContext(t))
-	want := "no node is reachable: " + strings.Join(addrs, ", ") + ": connection refused; check that the nodes are running"
-	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "desc =") {
-		t.Errorf("ListTopics() = %v, want ErrUnreachable containing %q and no raw gRPC status", err, want)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		addrs := unusedAddrs(t, 3)
+		c := openTestClient(t, Config{Addrs: addrs, UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
+		_, err := c.ListTopics(testContext(t))
+		want := "no node is reachable: " + strings.Join(addrs, ", ") + ": connection refused; check that the nodes are running"
+		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "desc =") {
+			t.Errorf("ListTopics() = %v, want ErrUnreachable containing %q and no raw gRPC status", err, want)
+		}
+	})
 }
 
 // lateContext reports an expired deadline once expired is set, but is done only when the embedded
@@ -62,21 +63,23 @@ func (c *lateContext) Deadline() (time.Time, bool) { return time.Unix(1, 0), c.e
 
 func TestDeadlineDuringBackoffKeepsUnreachableError(t *testing.T) {
 	t.Parallel()
-	inner, cancel := context.WithCancel(testContext(t))
-	defer cancel()
-	ctx := &lateContext{Context: inner}
-	failAttempt := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
-		if ctx.expired.Swap(true) {
-			cancel()
-			return status.Error(codes.DeadlineExceeded, "context deadline exceeded")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		inner, cancel := context.WithCancel(testContext(t))
+		defer cancel()
+		ctx := &lateContext{Context: inner}
+		failAttempt := func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+			if ctx.expired.Swap(true) {
+				cancel()
+				return status.Error(codes.DeadlineExceeded, "context deadline exceeded")
+			}
+			time.AfterFunc(500*time.Millisecond, cancel) // much later than the first retry is due
+			return status.Error(codes.Unavailable, "connection refused")
 		}
-		time.AfterFunc(500*time.Millisecond, cancel) // much later than the first retry is due
-		return status.Error(codes.Unavailable, "connection refused")
-	}
-	c := openTestClient(t, Config{Addrs: unusedAddrs(t, 1), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAttempt)}})
-	if _, err := c.ListTopics(ctx); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("ListTopics() with a deadline during backoff = %v, want ErrUnreachable", err)
-	}
+		c := openTestClient(t, Config{Addrs: unusedAddrs(t, 1), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAttempt)}})
+		if _, err := c.ListTopics(ctx); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("ListTopics() with a deadline during backoff = %v, want ErrUnreachable", err)
+		}
+	})
 }
 
 func TestOutageIsLoggedPeriodically(t *testing.T) {
@@ -109,55 +112,59 @@ func TestOutageIsLoggedPeriodically(t *testing.T) {
 }
 
 func TestErrorResponseEndsOutage(t *testing.T) {
-	cluster, c := startCluster(t, 1)
-	c.addressBook.markFailed(cluster.Addrs()[0], testStartTime, &Error{})
-	if _, err := c.Describe(testContext(t), "t", false); !errors.Is(err, UnknownTopic) {
-		t.Fatalf("Describe(missing topic) = %v, want UnknownTopic", err)
-	}
-	if since, due, _ := c.addressBook.nextOutageLogEvent(testStartTime.Add(time.Hour)); !since.IsZero() || due {
-		t.Errorf("nextOutageLogEvent() after an error response = since %v, due %v, want no outage", since, due)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		c.addressBook.markFailed(cluster.Addrs()[0], testStartTime, &Error{})
+		if _, err := c.Describe(testContext(t), "t", false); !errors.Is(err, UnknownTopic) {
+			t.Fatalf("Describe(missing topic) = %v, want UnknownTopic", err)
+		}
+		if since, due, _ := c.addressBook.nextOutageLogEvent(testStartTime.Add(time.Hour)); !since.IsZero() || due {
+			t.Errorf("nextOutageLogEvent() after an error response = since %v, due %v, want no outage", since, due)
+		}
+	})
 }
 
 func TestClientSkipsAddressWithoutClientAPI(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	peer := grpc.NewServer() // serves no client API, like a node's port for Raft traffic
-	go func() { _ = peer.Serve(lis) }()
-	defer peer.Stop()
-	wrong := lis.Addr().String()
-	alone := openTestClient(t, Config{Addrs: []string{wrong}})
-	_, err = alone.ListTopics(testContext(t))
-	if err == nil || errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), wrong+" is not the client address of a node") || !strings.Contains(err.Error(), "peer address") {
-		t.Errorf("ListTopics() on a peer address = %v, want a \"not the client address\" error with a peer address hint, not ErrUnreachable", err)
-	}
-	cluster, direct := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	if _, err := direct.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")}); err != nil {
-		t.Fatal(err)
-	}
-	for _, addrs := range [][]string{{wrong, cluster.Addrs()[0]}, {cluster.Addrs()[0], wrong}} {
-		both := openTestClient(t, Config{Addrs: addrs})
-		r, err := both.NewReader(testContext(t), "t", ReadConfig{})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		lis, err := testkit.NetworkOf(t).Listen("127.0.0.1:0")
 		if err != nil {
-			t.Fatalf("NewReader() with a peer address and a client address failed: %v", err)
+			t.Fatal(err)
 		}
-		r.leaderNodeID = 0 // make the Reader forget the leader, as during an election
-		if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "x" {
-			t.Errorf("Next() with a peer address and a client address = %v, %v, want value x", rec, err)
+		peer := grpc.NewServer() // serves no client API, like a node's port for Raft traffic
+		go func() { _ = peer.Serve(lis) }()
+		defer peer.Stop()
+		wrong := lis.Addr().String()
+		alone := openTestClient(t, Config{Addrs: []string{wrong}})
+		_, err = alone.ListTopics(testContext(t))
+		if err == nil || errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), wrong+" is not the client address of a node") || !strings.Contains(err.Error(), "peer address") {
+			t.Errorf("ListTopics() on a peer address = %v, want a \"not the client address\" error with a peer address hint, not ErrUnreachable", err)
 		}
-		if err := r.Close(); err != nil {
-			t.Error(err)
+		cluster, direct := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		if _, err := direct.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")}); err != nil {
+			t.Fatal(err)
 		}
-	}
-	cluster.StopNode(1)
-	down := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...), UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
-	want := wrong + ": unknown service"
-	if _, err := down.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "connection refused") {
-		t.Errorf("ListTopics() with a peer address and a stopped node = %v, want ErrUnreachable containing %q and \"connection refused\"", err, want)
-	}
+		for _, addrs := range [][]string{{wrong, cluster.Addrs()[0]}, {cluster.Addrs()[0], wrong}} {
+			both := openTestClient(t, Config{Addrs: addrs})
+			r, err := both.NewReader(testContext(t), "t", ReadConfig{})
+			if err != nil {
+				t.Fatalf("NewReader() with a peer address and a client address failed: %v", err)
+			}
+			r.leaderNodeID = 0 // make the Reader forget the leader, as during an election
+			if rec, err := r.Next(testContext(t)); err != nil || string(rec.Value) != "x" {
+				t.Errorf("Next() with a peer address and a client address = %v, %v, want value x", rec, err)
+			}
+			if err := r.Close(); err != nil {
+				t.Error(err)
+			}
+		}
+		cluster.StopNode(1)
+		down := openTestClient(t, Config{Addrs: append([]string{wrong}, cluster.Addrs()...), UnreachableTimeout: time.Nanosecond, Logger: slog.New(slog.DiscardHandler)})
+		want := wrong + ": unknown service"
+		if _, err := down.ListTopics(testContext(t)); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "connection refused") {
+			t.Errorf("ListTopics() with a peer address and a stopped node = %v, want ErrUnreachable containing %q and \"connection refused\"", err, want)
+		}
+	})
 }
 
 func TestReaderSkipsRecordsDeletedByRetention(t *testing.T) {

@@ -28,31 +28,35 @@ func expireDeliveryTimeoutBetweenRetries(t *testing.T, p *Producer) {
 
 func TestProducerTimeoutIncludesCause(t *testing.T) {
 	t.Parallel()
-	// Map order does not matter.
-	for fault, cause := range map[clienttest.Fault]error{clienttest.NoLeader: NoLeader, clienttest.DiskFull: DiskFull} {
-		cluster, c := startCluster(t, 1)
-		cluster.CreateTopic("t", 1)
-		cluster.SetFault(func(clienttest.Call) clienttest.Fault { return fault })
-		p := newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: time.Hour})
-		ticket, err := p.Append(testContext(t), 0, Record{})
-		testkit.Must(t, err)
-		expireDeliveryTimeoutBetweenRetries(t, p)
-		if _, err := ticket.Wait(testContext(t)); !errors.Is(err, cause) || !errors.Is(err, ErrTimedOut) {
-			t.Errorf("Wait() after the delivery timeout = %v, want ErrTimedOut caused by %v", err, cause)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		// Map order does not matter.
+		for fault, cause := range map[clienttest.Fault]error{clienttest.NoLeader: NoLeader, clienttest.DiskFull: DiskFull} {
+			cluster, c := startCluster(t, 1)
+			cluster.CreateTopic("t", 1)
+			cluster.SetFault(func(clienttest.Call) clienttest.Fault { return fault })
+			p := newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: time.Hour})
+			ticket, err := p.Append(testContext(t), 0, Record{})
+			testkit.Must(t, err)
+			expireDeliveryTimeoutBetweenRetries(t, p)
+			if _, err := ticket.Wait(testContext(t)); !errors.Is(err, cause) || !errors.Is(err, ErrTimedOut) {
+				t.Errorf("Wait() after the delivery timeout = %v, want ErrTimedOut caused by %v", err, cause)
+			}
 		}
-	}
+	})
 }
 
 func TestProducerTimeoutEndsFlush(t *testing.T) {
 	t.Parallel()
-	cluster, c := startCluster(t, 1)
-	cluster.CreateTopic("t", 1)
-	cluster.MoveLeader("t", 0, 0)
-	p := newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: 50 * time.Millisecond})
-	_, err := p.Append(testContext(t), 0, Record{})
-	testkit.Must(t, err)
-	// The outcome is unknown if an attempt is in flight when the timeout expires.
-	if err := p.Flush(testContext(t)); !errors.Is(err, ErrTimedOut) && !errors.Is(err, OutcomeUnknown) {
-		t.Errorf("Flush() without a leader = %v, want ErrTimedOut or OutcomeUnknown", err)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startCluster(t, 1)
+		cluster.CreateTopic("t", 1)
+		cluster.MoveLeader("t", 0, 0)
+		p := newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: 50 * time.Millisecond})
+		_, err := p.Append(testContext(t), 0, Record{})
+		testkit.Must(t, err)
+		// The outcome is unknown if an attempt is in flight when the timeout expires.
+		if err := p.Flush(testContext(t)); !errors.Is(err, ErrTimedOut) && !errors.Is(err, OutcomeUnknown) {
+			t.Errorf("Flush() without a leader = %v, want ErrTimedOut or OutcomeUnknown", err)
+		}
+	})
 }

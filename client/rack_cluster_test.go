@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -76,7 +75,8 @@ func (c *rackCluster) newReader(id raftcore.NodeID) *rackReader {
 		s, err := open(ctx, desc, conn, method, opts...)
 		return nodeTrackingStream{s, conn.Target(), &r.lastServingNodeAddr}, err
 	}
-	cl, err := client.OpenInRack(client.Config{Addrs: []string{c.Configs[1].ClientAddr}, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(track)}}, rackOf(id))
+	cl, err := client.OpenInRack(client.Config{Addrs: []string{c.Configs[1].ClientAddr},
+		DialOptions: []grpc.DialOption{nodes.DialOption(c.t), grpc.WithChainStreamInterceptor(track)}}, rackOf(id))
 	testkit.Must(c.t, err)
 	c.t.Cleanup(func() { testkit.Must(c.t, cl.Close()) })
 	r.client = cl
@@ -126,28 +126,34 @@ func (r *rackReader) awaitReadsFrom(id raftcore.NodeID) {
 // Each attempt uses a new Reader. An election or a stall makes a Reader decline redirects to
 // followers for a while, and that delay doubles each time, up to a minute.
 func TestReaderUsesFollowerInRealCluster(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startRackCluster(t, 3)
-	for _, id := range []raftcore.NodeID{2, 3} {
-		r := c.newReader(id)
-		testkit.Eventually(t, fmt.Sprint("node ", id, " serves and counts records"), func() bool {
-			r.reopen()
-			return r.appendAndRead(id) && c.hasReadBytesMetric(id, "same")
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startRackCluster(t, 3)
+		for _, id := range []raftcore.NodeID{2, 3} {
+			r := c.newReader(id)
+			testkit.Eventually(t, fmt.Sprint("node ", id, " serves and counts records"), func() bool {
+				r.reopen()
+				return r.appendAndRead(id) && c.hasReadBytesMetric(id, "same")
+			})
+		}
 
-	// Read from a rack that has no node, and check that the metric counts those bytes under the
-	// label "other". Retry, because a node starts counting only after it has learned its own rack
-	// from the cluster metadata.
-	r := c.newReader(9)
-	testkit.Eventually(t, "a node counts bytes for another rack", func() bool {
-		r.appendAndRead(9)
-		return slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasReadBytesMetric(id, "other") })
+		// Read from a rack that has no node, and check that the metric counts those bytes under the
+		// label "other". Retry, because a node starts counting only after it has learned its own rack
+		// from the cluster metadata.
+		r := c.newReader(9)
+		testkit.Eventually(t, "a node counts bytes for another rack", func() bool {
+			r.appendAndRead(9)
+			return slices.ContainsFunc(c.IDs(), func(id raftcore.NodeID) bool { return c.hasReadBytesMetric(id, "other") })
+		})
 	})
 }
 
 func (c *rackCluster) hasReadBytesMetric(id raftcore.NodeID, rackLabel string) bool {
-	resp, err := http.Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
+	transport := &http.Transport{DialContext: testkit.NetworkOf(c.t).DialContext, DisableKeepAlives: true}
+	httpClient := http.Client{Transport: transport}
+
+	resp, err := httpClient.Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
 	testkit.Must(c.t, err)
 	metrics, err := io.ReadAll(resp.Body)
 	testkit.Must(c.t, errors.Join(err, resp.Body.Close()))
@@ -157,58 +163,60 @@ func (c *rackCluster) hasReadBytesMetric(id raftcore.NodeID, rackLabel string) b
 // stallingKV wraps a node's key-value store. Its writes block while the test holds stallLock.
 type stallingKV struct {
 	store.KV
-	stallLock *sync.RWMutex
+	stallLock chan struct{} // has capacity 1; waiting for a mutex would stop the fake clock
 }
 
 func (kv stallingKV) Commit(b *store.Batch, sync bool) error {
-	kv.stallLock.RLock()
-	defer kv.stallLock.RUnlock()
+	kv.stallLock <- struct{}{}
+	defer func() { <-kv.stallLock }()
 	return kv.KV.Commit(b, sync)
 }
 
 func TestRackReadSurvivesFollowerFaults(t *testing.T) {
 	testkit.SkipUnlessLong(t, "waits for the redirect delay after each fault")
 	t.Parallel()
-	const follower = 3
-	var stall sync.RWMutex
-	c := startRackCluster(t, 4, func(cfg *node.Config) {
-		if cfg.ID == follower {
-			cfg.KV = stallingKV{cfg.KV, &stall}
-		}
-	})
-	moveTo := func(ids ...uint64) {
-		move, err := c.admin.MovePartition(testkit.Context(t), "t", 0, ids)
-		testkit.Must(t, err)
-		testkit.Eventually(t, "the partition has moved", func() bool {
-			if !move.GetDone() {
-				move, err = c.admin.MoveProgress(testkit.Context(t), "t", 0, move.GetTargetId())
-				testkit.Must(t, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		const follower = 3
+		stall := make(chan struct{}, 1)
+		c := startRackCluster(t, 4, func(cfg *node.Config) {
+			if cfg.ID == follower {
+				cfg.KV = stallingKV{cfg.KV, stall}
 			}
-			return move.GetDone()
 		})
-	}
-	moveTo(1, 2, follower)
-	r := c.newReader(follower)
-	for _, fault := range []struct {
-		name       string
-		start, end func()
-	}{
-		{"stalled disk", stall.Lock, stall.Unlock},
-		{"stopped", func() { c.Stop(follower) }, func() { c.Start(follower) }},
-		{"moved away", func() { moveTo(1, 2, 4) }, func() { moveTo(1, 2, follower) }},
-	} {
-		began := time.Now()
+		moveTo := func(ids ...uint64) {
+			move, err := c.admin.MovePartition(testkit.Context(t), "t", 0, ids)
+			testkit.Must(t, err)
+			testkit.Eventually(t, "the partition has moved", func() bool {
+				if !move.GetDone() {
+					move, err = c.admin.MoveProgress(testkit.Context(t), "t", 0, move.GetTargetId())
+					testkit.Must(t, err)
+				}
+				return move.GetDone()
+			})
+		}
+		moveTo(1, 2, follower)
+		r := c.newReader(follower)
+		for _, fault := range []struct {
+			name       string
+			start, end func()
+		}{
+			{"stalled disk", func() { stall <- struct{}{} }, func() { <-stall }},
+			{"stopped", func() { c.Stop(follower) }, func() { c.Start(follower) }},
+			{"moved away", func() { moveTo(1, 2, 4) }, func() { moveTo(1, 2, follower) }},
+		} {
+			began := time.Now()
+			r.awaitReadsFrom(follower)
+			t.Logf("reached the follower after %v", time.Since(began))
+			fault.start()
+			func() {
+				defer fault.end()
+				began = time.Now()
+				if r.appendAndRead(follower) {
+					t.Errorf("%s: the faulty follower served the read, want another node", fault.name)
+				}
+				t.Logf("%s: read the next record after %v", fault.name, time.Since(began))
+			}()
+		}
 		r.awaitReadsFrom(follower)
-		t.Logf("reached the follower after %v", time.Since(began))
-		fault.start()
-		func() {
-			defer fault.end()
-			began = time.Now()
-			if r.appendAndRead(follower) {
-				t.Errorf("%s: the faulty follower served the read, want another node", fault.name)
-			}
-			t.Logf("%s: read the next record after %v", fault.name, time.Since(began))
-		}()
-	}
-	r.awaitReadsFrom(follower)
+	})
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const rackTestRecordCount = 100
@@ -50,8 +51,9 @@ func newRackFixture(t *testing.T, rack string, options ...grpc.DialOption) *rack
 	for i, name := range []string{"a", "b", "c"} {
 		f.cluster.SetRack(uint64(i+1), name)
 	}
-	c, err := OpenInRack(Config{Addrs: f.cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
-		DialOptions: append(options, grpc.WithChainStreamInterceptor(f.intercept))}, rack)
+	cfg := Config{Addrs: f.cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+		DialOptions: append(options, grpc.WithChainStreamInterceptor(f.intercept))}
+	c, err := OpenInRack(onTestNetwork(t, cfg), rack)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,14 +131,16 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 		{name: "older release", rack: "c", older: true, wantSource: 1, wantWarning: "older release"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newRackFixture(t, tt.rack)
-			f.cluster.SetPlainOnly(tt.older)
-			wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecordCount)
-			wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
-			f.wantServingNodes(t, tt.wantSource)
-			if log := f.log.String(); !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
-				t.Errorf("client log = %q, want only the warning %q, once (no output if empty)", log, tt.wantWarning)
-			}
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				f := newRackFixture(t, tt.rack)
+				f.cluster.SetPlainOnly(tt.older)
+				wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecordCount)
+				wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
+				f.wantServingNodes(t, tt.wantSource)
+				if log := f.log.String(); !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
+					t.Errorf("client log = %q, want only the warning %q, once (no output if empty)", log, tt.wantWarning)
+				}
+			})
 		})
 	}
 }
@@ -148,45 +152,49 @@ func TestRackMustBeUTF8(t *testing.T) {
 }
 
 func TestConsumerReadsFromReplicaInRack(t *testing.T) {
-	f := newRackFixture(t, "c")
-	k, err := f.client.NewConsumer(testContext(t), "g", []string{"t"}, ConsumerConfig{ToEnd: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for want := range int64(rackTestRecordCount) {
-		if rec, err := k.Next(testContext(t)); err != nil || rec.Offset != want {
-			t.Errorf("Next() = offset %d, %v, want offset %d", rec.Offset, err, want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		f := newRackFixture(t, "c")
+		k, err := f.client.NewConsumer(testContext(t), "g", []string{"t"}, ConsumerConfig{ToEnd: true})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if _, err := k.Next(testContext(t)); !errors.Is(err, io.EOF) {
-		t.Errorf("Next() after the last record = %v, want io.EOF", err)
-	}
-	if err := k.Close(); err != nil {
-		t.Error(err)
-	}
-	f.wantServingNodes(t, 3)
+		for want := range int64(rackTestRecordCount) {
+			if rec, err := k.Next(testContext(t)); err != nil || rec.Offset != want {
+				t.Errorf("Next() = offset %d, %v, want offset %d", rec.Offset, err, want)
+			}
+		}
+		if _, err := k.Next(testContext(t)); !errors.Is(err, io.EOF) {
+			t.Errorf("Next() after the last record = %v, want io.EOF", err)
+		}
+		if err := k.Close(); err != nil {
+			t.Error(err)
+		}
+		f.wantServingNodes(t, 3)
+	})
 }
 
 // After any error from a follower, the Reader falls back to the leader. That includes errors that
 // would be fatal if the leader returned them. A follower's errors do not count against
 // RetryTimeout.
 func TestRackReaderUsesLeaderAfterFollowerError(t *testing.T) {
-	for _, fault := range []clienttest.Fault{clienttest.NoLeader, clienttest.Behind, clienttest.Denied, clienttest.BreakBefore} {
-		f := newRackFixture(t, "c")
-		var injected atomic.Bool
-		f.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-			if call.Node != 3 {
-				return clienttest.None
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		for _, fault := range []clienttest.Fault{clienttest.NoLeader, clienttest.Behind, clienttest.Denied, clienttest.BreakBefore} {
+			f := newRackFixture(t, "c")
+			var injected atomic.Bool
+			f.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
+				if call.Node != 3 {
+					return clienttest.None
+				}
+				injected.Store(true)
+				return fault
+			})
+			wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
+			f.wantServingNodes(t, 1)
+			if !injected.Load() {
+				t.Errorf("fault %d was not injected, want the reader to try follower 3", fault)
 			}
-			injected.Store(true)
-			return fault
-		})
-		wantReadRange(t, newTestReader(t, f.client, ReadConfig{RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
-		f.wantServingNodes(t, 1)
-		if !injected.Load() {
-			t.Errorf("fault %d was not injected, want the reader to try follower 3", fault)
 		}
-	}
+	})
 }
 
 // failingReadStream is a read stream that fails after its first response. It imitates a replica
@@ -210,42 +218,48 @@ func (s *failingReadStream) RecvMsg(m any) error {
 // without a rack does. In this test, a replica accepts the stream and then ends it with NoLeader or
 // NotLeader.
 func TestRackReaderWaitsForLeader(t *testing.T) {
-	for _, reason := range []Reason{NoLeader, NotLeader} {
-		refusal, err := status.New(codes.Unavailable, "not in sync").WithDetails(&errdetails.ErrorInfo{Reason: string(reason), Domain: errorDomain})
-		if err != nil {
-			t.Fatal(err)
-		}
-		refusalsLeft := 2
-		refuse := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			s, err := open(ctx, desc, conn, method, opts...)
-			if err != nil || refusalsLeft == 0 {
-				return s, err
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		for _, reason := range []Reason{NoLeader, NotLeader} {
+			refusal, err := status.New(codes.Unavailable, "not in sync").WithDetails(&errdetails.ErrorInfo{Reason: string(reason), Domain: errorDomain})
+			if err != nil {
+				t.Fatal(err)
 			}
-			refusalsLeft--
-			return &failingReadStream{ClientStream: s, err: refusal.Err()}, nil
+			refusalsLeft := 2
+			refuse := func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+				s, err := open(ctx, desc, conn, method, opts...)
+				if err != nil || refusalsLeft == 0 {
+					return s, err
+				}
+				refusalsLeft--
+				return &failingReadStream{ClientStream: s, err: refusal.Err()}, nil
+			}
+			f := newRackFixture(t, "a", grpc.WithChainStreamInterceptor(refuse))
+			wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
 		}
-		f := newRackFixture(t, "a", grpc.WithChainStreamInterceptor(refuse))
-		wantReadRange(t, newTestReader(t, f.client, ReadConfig{Follow: true, RetryTimeout: time.Nanosecond}), 0, rackTestRecordCount)
-	}
+	})
 }
 
 func TestRackReaderResumesOnLeader(t *testing.T) {
-	f := newRackFixture(t, "c")
-	f.failAfterResponses = 1
-	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
-	if len(f.servingNodeIDs) < 2 || f.servingNodeIDs[0] != 3 || f.servingNodeIDs[1] != 1 {
-		t.Errorf("nodes that served the reads = %v, want follower 3 and then leader 1", f.servingNodeIDs)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		f := newRackFixture(t, "c")
+		f.failAfterResponses = 1
+		wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
+		if len(f.servingNodeIDs) < 2 || f.servingNodeIDs[0] != 3 || f.servingNodeIDs[1] != 1 {
+			t.Errorf("nodes that served the reads = %v, want follower 3 and then leader 1", f.servingNodeIDs)
+		}
+	})
 }
 
 func TestRackReaderRetriesFollowerAfterDelay(t *testing.T) {
-	f := newRackFixture(t, "c")
-	f.failAfterResponses, f.skipRedirectDelays = 1, true
-	wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
-	f.wantServingNodes(t, 3)
-	if want := 2 * f.cluster.Batches("t", 0); len(f.requests) != want {
-		t.Errorf("%d read requests, want %d: one redirect and one read per batch", len(f.requests), want)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		f := newRackFixture(t, "c")
+		f.failAfterResponses, f.skipRedirectDelays = 1, true
+		wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
+		f.wantServingNodes(t, 3)
+		if want := 2 * f.cluster.Batches("t", 0); len(f.requests) != want {
+			t.Errorf("%d read requests, want %d: one redirect and one read per batch", len(f.requests), want)
+		}
+	})
 }
 
 func TestRedirectDelayBacksOff(t *testing.T) {
@@ -292,43 +306,45 @@ func (c dataDroppingConn) Read(p []byte) (int, error) {
 }
 
 func TestRackReaderLeavesUnresponsiveFollower(t *testing.T) {
-	var f *rackFixture
-	var muted, probeTimedOut atomic.Bool
-	dial := func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-		if err != nil || addr != f.cluster.Addrs()[2] {
-			return conn, err
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		var f *rackFixture
+		var muted, probeTimedOut atomic.Bool
+		dial := func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := testkit.NetworkOf(t).Dial(ctx, addr)
+			if err != nil || addr != f.cluster.Addrs()[2] {
+				return conn, err
+			}
+			return dataDroppingConn{conn, &muted}, nil
 		}
-		return dataDroppingConn{conn, &muted}, nil
-	}
-	// Shorten the timeout only for health checks of the muted node, so that the checks of other
-	// nodes do not time out on a slow machine.
-	shortenProbe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if method != healthv1.Health_Check_FullMethodName || !strings.HasSuffix(conn.Target(), f.cluster.Addrs()[2]) {
-			return call(ctx, method, req, reply, conn, opts...)
+		// Shorten the timeout only for health checks of the muted node, so that the checks of other
+		// nodes do not time out on a slow machine.
+		shortenProbe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method != healthv1.Health_Check_FullMethodName || !strings.HasSuffix(conn.Target(), f.cluster.Addrs()[2]) {
+				return call(ctx, method, req, reply, conn, opts...)
+			}
+			if !muted.Load() {
+				return nil
+			}
+			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+			defer cancel()
+			err := call(ctx, method, req, reply, conn, opts...)
+			probeTimedOut.Store(status.Code(err) == codes.DeadlineExceeded)
+			return err
 		}
-		if !muted.Load() {
-			return nil
-		}
-		ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-		defer cancel()
-		err := call(ctx, method, req, reply, conn, opts...)
-		probeTimedOut.Store(status.Code(err) == codes.DeadlineExceeded)
-		return err
-	}
-	f = newRackFixture(t, "c", grpc.WithContextDialer(dial), grpc.WithChainUnaryInterceptor(shortenProbe))
-	f.client.nodeProber.interval = 10 * time.Millisecond
-	producer := newTestProducer(t, f.client, "t", ProducerConfig{})
-	r := newTestReader(t, f.client, ReadConfig{Follow: true})
-	wantReadRange(t, r, 0, rackTestRecordCount)
+		f = newRackFixture(t, "c", grpc.WithContextDialer(dial), grpc.WithChainUnaryInterceptor(shortenProbe))
+		f.client.nodeProber.interval = 10 * time.Millisecond
+		producer := newTestProducer(t, f.client, "t", ProducerConfig{})
+		r := newTestReader(t, f.client, ReadConfig{Follow: true})
+		wantReadRange(t, r, 0, rackTestRecordCount)
 
-	muted.Store(true)
-	appendNumberedRecords(t, producer, 0, 1)
-	if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecordCount {
-		t.Fatalf("Next() with an unresponsive follower = offset %d, %v, want offset %d", rec.Offset, err, rackTestRecordCount)
-	}
-	f.wantServingNodes(t, 3, 1)
-	if !probeTimedOut.Load() {
-		t.Error("the Reader left the follower, but no health check timed out")
-	}
+		muted.Store(true)
+		appendNumberedRecords(t, producer, 0, 1)
+		if rec, err := r.Next(testContext(t)); err != nil || rec.Offset != rackTestRecordCount {
+			t.Fatalf("Next() with an unresponsive follower = offset %d, %v, want offset %d", rec.Offset, err, rackTestRecordCount)
+		}
+		f.wantServingNodes(t, 3, 1)
+		if !probeTimedOut.Load() {
+			t.Error("the Reader left the follower, but no health check timed out")
+		}
+	})
 }

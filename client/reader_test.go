@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // startClusterWithRecords starts a cluster whose topic "t" holds the numbers 0 to n-1 in its only
@@ -75,49 +76,55 @@ func TestReaderReadsRequestedOffsetRange(t *testing.T) {
 
 func TestReaderResumesAfterFaults(t *testing.T) {
 	t.Parallel()
-	cluster, c := startClusterWithRecords(t, 3, 500)
-	cluster.SetFault(randomFaults(3, clienttest.NoLeader, clienttest.BreakBefore))
-	r := newTestReader(t, c, ReadConfig{From: Offset(7), ResponseBytes: 1})
-	wantReadRange(t, r, 7, 500)
-	if start, end := r.Bounds(); start != 0 || end != 500 {
-		t.Errorf("Bounds() = %d, %d, want 0, 500", start, end)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startClusterWithRecords(t, 3, 500)
+		cluster.SetFault(randomFaults(3, clienttest.NoLeader, clienttest.BreakBefore))
+		r := newTestReader(t, c, ReadConfig{From: Offset(7), ResponseBytes: 1})
+		wantReadRange(t, r, 7, 500)
+		if start, end := r.Bounds(); start != 0 || end != 500 {
+			t.Errorf("Bounds() = %d, %d, want 0, 500", start, end)
+		}
+	})
 }
 
 func TestReaderStopsAtInitialEndOffset(t *testing.T) {
-	cluster, c := startClusterWithRecords(t, 2, 50)
-	r := newTestReader(t, c, ReadConfig{ResponseBytes: 1})
-	if _, err := r.Next(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	p := newTestProducer(t, c, "t", ProducerConfig{})
-	if _, err := p.Append(testContext(t), 0, Record{Value: []byte("later")}); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Flush(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
-	cluster.StopNode(1)
-	wantReadRange(t, r, 1, 50)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startClusterWithRecords(t, 2, 50)
+		r := newTestReader(t, c, ReadConfig{ResponseBytes: 1})
+		if _, err := r.Next(testContext(t)); err != nil {
+			t.Fatal(err)
+		}
+		p := newTestProducer(t, c, "t", ProducerConfig{})
+		if _, err := p.Append(testContext(t), 0, Record{Value: []byte("later")}); err != nil {
+			t.Fatal(err)
+		}
+		if err := p.Flush(testContext(t)); err != nil {
+			t.Fatal(err)
+		}
+		cluster.StopNode(1)
+		wantReadRange(t, r, 1, 50)
+	})
 }
 
 func TestReaderFollowsNewRecords(t *testing.T) {
-	cluster, c := startClusterWithRecords(t, 2, 10)
-	r := newTestReader(t, c, ReadConfig{Follow: true})
-	wantReadRange(t, r, 0, 10)
-	ctx, cancel := context.WithCancel(testContext(t))
-	time.AfterFunc(10*time.Millisecond, cancel)
-	if _, err := r.Next(ctx); !errors.Is(err, context.Canceled) {
-		t.Fatalf("Next() canceled while waiting for records = %v, want context.Canceled", err)
-	}
-	cluster.StopNode(1)
-	p := newTestProducer(t, c, "t", ProducerConfig{})
-	for i := 10; i < 20; i++ {
-		if _, err := p.Append(testContext(t), 0, Record{Value: fmt.Append(nil, i)}); err != nil {
-			t.Fatal(err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startClusterWithRecords(t, 2, 10)
+		r := newTestReader(t, c, ReadConfig{Follow: true})
+		wantReadRange(t, r, 0, 10)
+		ctx, cancel := context.WithCancel(testContext(t))
+		time.AfterFunc(10*time.Millisecond, cancel)
+		if _, err := r.Next(ctx); !errors.Is(err, context.Canceled) {
+			t.Fatalf("Next() canceled while waiting for records = %v, want context.Canceled", err)
 		}
-	}
-	wantReadRange(t, r, 10, 20)
+		cluster.StopNode(1)
+		p := newTestProducer(t, c, "t", ProducerConfig{})
+		for i := 10; i < 20; i++ {
+			if _, err := p.Append(testContext(t), 0, Record{Value: fmt.Append(nil, i)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantReadRange(t, r, 10, 20)
+	})
 }
 
 func TestReaderReportsOffsetOutOfRange(t *testing.T) {
@@ -133,12 +140,14 @@ func TestReaderReportsOffsetOutOfRange(t *testing.T) {
 }
 
 func TestReaderRetryTimeout(t *testing.T) {
-	cluster, c := startClusterWithRecords(t, 1, 10)
-	r := newTestReader(t, c, ReadConfig{RetryTimeout: 10 * time.Millisecond})
-	cluster.StopNode(1)
-	if _, err := r.Next(testContext(t)); !errors.Is(err, ErrUnreachable) {
-		t.Fatalf("Next() with the cluster down = %v, want ErrUnreachable", err)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster, c := startClusterWithRecords(t, 1, 10)
+		r := newTestReader(t, c, ReadConfig{RetryTimeout: 10 * time.Millisecond})
+		cluster.StopNode(1)
+		if _, err := r.Next(testContext(t)); !errors.Is(err, ErrUnreachable) {
+			t.Fatalf("Next() with the cluster down = %v, want ErrUnreachable", err)
+		}
+	})
 }
 
 func TestReaderDetectsGapAndCorruption(t *testing.T) {

@@ -29,23 +29,26 @@ type transactionFixture struct {
 }
 
 func TestTransactionFaults(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	cluster := nodes.Start(t, 1)
-	c := cluster.Client(client.Config{})
-	for name, test := range map[string]func(*transactionFixture){ // the order does not matter
-		"start-offset": testConsumerCommitsStartOffset,
-		"lost-abort":   testAbortIsNotRepeated,
-		"lost-commit":  testTransactorEndsUnconfirmedCommit,
-		"withheld":     testRebalanceWaitsForOpenTransaction,
-		"old-reader":   testOldReaderFailsAtOpenTransaction,
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := &transactionFixture{t, testkit.Context(t), cluster, c, name}
-			_, _, err := c.CreateTopic(f.ctx, name, 1, 1)
-			testkit.Must(t, err)
-			test(f)
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster := nodes.Start(t, 1)
+		c := cluster.Client(client.Config{})
+		for name, test := range map[string]func(*transactionFixture){ // the order does not matter
+			"start-offset": testConsumerCommitsStartOffset,
+			"lost-abort":   testAbortIsNotRepeated,
+			"lost-commit":  testTransactorEndsUnconfirmedCommit,
+			"withheld":     testRebalanceWaitsForOpenTransaction,
+			"old-reader":   testOldReaderFailsAtOpenTransaction,
+		} {
+			testkit.Step(t, name, func(t *testing.T) {
+				f := &transactionFixture{t, testkit.Context(t), cluster, c, name}
+				_, _, err := c.CreateTopic(f.ctx, name, 1, 1)
+				testkit.Must(t, err)
+				test(f)
+			})
+		}
+	})
 }
 
 // newTransactor returns a Transactor whose transactions do not time out during the test.
@@ -158,7 +161,8 @@ func testTransactorEndsUnconfirmedCommit(f *transactionFixture) {
 }
 
 func (f *transactionFixture) dial() *grpc.ClientConn {
-	conn, err := grpc.NewClient(f.cluster.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(f.cluster.Configs[1].ClientAddr, nodes.DialOption(f.t),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	testkit.Must(f.t, err)
 	f.t.Cleanup(func() { testkit.Must(f.t, conn.Close()) })
 	return conn
