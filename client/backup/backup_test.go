@@ -16,6 +16,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestBackupCopiesBatchesUnchanged(t *testing.T) {
@@ -65,25 +66,27 @@ func TestBackupCopiesSelectedTopics(t *testing.T) {
 }
 
 func TestBackupSurvivesReadFaults(t *testing.T) {
-	r := newFixtureWithRecords(t)
-	calls, broken := 0, 0
-	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if calls++; c.Read && calls%3 == 0 && broken < 20 {
-			broken++
-			return []clienttest.Fault{clienttest.BreakBefore, clienttest.NoLeader}[broken%2]
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixtureWithRecords(t)
+		calls, broken := 0, 0
+		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if calls++; c.Read && calls%3 == 0 && broken < 20 {
+				broken++
+				return []clienttest.Fault{clienttest.BreakBefore, clienttest.NoLeader}[broken%2]
+			}
+			return clienttest.None
+		})
+		dir := newBackupDir(t)
+		r.mustBackUp(dir)
+		if broken == 0 {
+			t.Fatal("no read fault was injected during Backup, want at least one")
 		}
-		return clienttest.None
+		mustVerify(t, dir)
+		to := newFixture(t)
+		to.mustRestore(dir)
+		to.wantSameRecords("a", 0, r, "a")
+		to.wantSameRecords("b", 0, r, "b")
 	})
-	dir := newBackupDir(t)
-	r.mustBackUp(dir)
-	if broken == 0 {
-		t.Fatal("no read fault was injected during Backup, want at least one")
-	}
-	mustVerify(t, dir)
-	to := newFixture(t)
-	to.mustRestore(dir)
-	to.wantSameRecords("a", 0, r, "a")
-	to.wantSameRecords("b", 0, r, "b")
 }
 
 func TestBackupRejectsNonEmptyDir(t *testing.T) {
@@ -140,72 +143,80 @@ func TestBackupLocksDir(t *testing.T) {
 }
 
 func TestBackupCleansUpWhenInterrupted(t *testing.T) {
-	r := newFixtureWithRecords(t)
-	dir := newBackupDir(t)
-	ctx, cancel := context.WithCancelCause(r.ctx())
-	why := errors.New("interrupt signal received")
-	reads := 0
-	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if c.Read {
-			if reads++; reads == 4 {
-				cancel(why)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixtureWithRecords(t)
+		dir := newBackupDir(t)
+		ctx, cancel := context.WithCancelCause(r.ctx())
+		why := errors.New("interrupt signal received")
+		reads := 0
+		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if c.Read {
+				if reads++; reads == 4 {
+					cancel(why)
+				}
 			}
-		}
-		return clienttest.None
+			return clienttest.None
+		})
+		_, err := Backup(ctx, r.client, Options{Dir: dir, Timeout: 10 * time.Second})
+		wantError(t, err, why, dir+" is unchanged")
+		wantNotExist(t, dir)
 	})
-	_, err := Backup(ctx, r.client, Options{Dir: dir, Timeout: 10 * time.Second})
-	wantError(t, err, why, dir+" is unchanged")
-	wantNotExist(t, dir)
 }
 
 func TestBackupFailsOnWrongCluster(t *testing.T) {
-	r, dir := newFixtureWithRecords(t), newBackupDir(t)
-	reading := make(chan struct{})
-	begun := sync.OnceFunc(func() { close(reading) })
-	r.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		begun()
-		return clienttest.NoLeader
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r, dir := newFixtureWithRecords(t), newBackupDir(t)
+		reading := make(chan struct{})
+		begun := sync.OnceFunc(func() { close(reading) })
+		r.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+			begun()
+			return clienttest.NoLeader
+		})
+		go func() {
+			<-reading
+			r.cluster.SetID("another")
+		}()
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
+		wantError(t, err, client.WrongCluster, "another")
+		wantNotExist(t, dir)
 	})
-	go func() {
-		<-reading
-		r.cluster.SetID("another")
-	}()
-	_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
-	wantError(t, err, client.WrongCluster, "another")
-	wantNotExist(t, dir)
 }
 
 func TestBackupTimesOutWithoutLeader(t *testing.T) {
-	r := newFixtureWithRecords(t)
-	dir := newBackupDir(t)
-	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
-	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 50 * time.Millisecond})
-	if !errors.Is(err, client.NoLeader) && !errors.Is(err, ErrStalled) {
-		t.Errorf("Backup() without a leader = %v, want NoLeader or ErrStalled", err)
-	}
-	wantNotExist(t, dir)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixtureWithRecords(t)
+		dir := newBackupDir(t)
+		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 50 * time.Millisecond})
+		if !errors.Is(err, client.NoLeader) && !errors.Is(err, ErrStalled) {
+			t.Errorf("Backup() without a leader = %v, want NoLeader or ErrStalled", err)
+		}
+		wantNotExist(t, dir)
+	})
 }
 
 func TestStallWatchdogIgnoresSlowDisk(t *testing.T) {
-	var p Progress
-	ctx, stop := p.startWatchdog(t.Context(), time.Millisecond)
-	defer stop()
-	<-ctx.Done()
-	wantError(t, context.Cause(ctx), ErrStalled)
-
-	slow, stopSlow := p.startWatchdog(t.Context(), time.Millisecond)
-	err := p.trackDiskIO(func() error {
-		again, stop := (&Progress{}).startWatchdog(t.Context(), 20*time.Millisecond)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		var p Progress
+		ctx, stop := p.startWatchdog(t.Context(), time.Millisecond)
 		defer stop()
-		// Simulate slow disk I/O. The second watchdog serves only as a timer: it fires after 20
-		// times the timeout of the first.
-		<-again.Done()
-		return slow.Err()
+		<-ctx.Done()
+		wantError(t, context.Cause(ctx), ErrStalled)
+
+		slow, stopSlow := p.startWatchdog(t.Context(), time.Millisecond)
+		err := p.trackDiskIO(func() error {
+			again, stop := (&Progress{}).startWatchdog(t.Context(), 20*time.Millisecond)
+			defer stop()
+			// Simulate slow disk I/O. The second watchdog serves only as a timer: it fires after 20
+			// times the timeout of the first.
+			<-again.Done()
+			return slow.Err()
+		})
+		stopSlow()
+		if err != nil {
+			t.Errorf("trackDiskIO(slow I/O) = %v, want nil because the watchdog ignores disk time", err)
+		}
 	})
-	stopSlow()
-	if err != nil {
-		t.Errorf("trackDiskIO(slow I/O) = %v, want nil because the watchdog ignores disk time", err)
-	}
 }
 
 // deleteRecordsDuringRead creates a partition with 1 MiB batches, and simulates retention that
@@ -250,26 +261,30 @@ func deleteRecordsDuringRead(r *fixture, times int) {
 }
 
 func TestBackupRetriesIfRetentionDeletesRecords(t *testing.T) {
-	r := newFixture(t)
-	deleteRecordsDuringRead(r, 2)
-	dir := newBackupDir(t)
-	r.mustBackUp(dir)
-	m := mustVerify(t, dir)
-	if p := m.Topics[0].Partitions[0]; p.Start != 4 || p.End != 16 || len(p.Segments) != 1 {
-		t.Errorf("partition backed up during retention = %+v, want offsets [4, 16) in 1 segment", p)
-	}
-	if n := len(readAllFiles(t, dir)); n != 2 {
-		t.Errorf("backup has %d files, want 2 with none left from failed attempts", n)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t)
+		deleteRecordsDuringRead(r, 2)
+		dir := newBackupDir(t)
+		r.mustBackUp(dir)
+		m := mustVerify(t, dir)
+		if p := m.Topics[0].Partitions[0]; p.Start != 4 || p.End != 16 || len(p.Segments) != 1 {
+			t.Errorf("partition backed up during retention = %+v, want offsets [4, 16) in 1 segment", p)
+		}
+		if n := len(readAllFiles(t, dir)); n != 2 {
+			t.Errorf("backup has %d files, want 2 with none left from failed attempts", n)
+		}
+	})
 }
 
 func TestBackupFailsIfRetentionOutrunsCopy(t *testing.T) {
-	r := newFixture(t)
-	deleteRecordsDuringRead(r, copyTriesMax)
-	dir := newBackupDir(t)
-	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 10 * time.Second})
-	wantError(t, err, ErrRetired, "a/0", "all 5 attempts")
-	wantNotExist(t, dir)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t)
+		deleteRecordsDuringRead(r, copyTriesMax)
+		dir := newBackupDir(t)
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Timeout: 10 * time.Second})
+		wantError(t, err, ErrRetired, "a/0", "all 5 attempts")
+		wantNotExist(t, dir)
+	})
 }
 
 func TestBackupOmitsDeletedRecords(t *testing.T) {

@@ -2,16 +2,14 @@ package backup
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // newClusterVersion8Fixture returns a fixture whose cluster supports compaction.
@@ -201,31 +199,33 @@ func (r *fixture) appendAtOffset(topic string, offset int64, text string) {
 // the rejected batch's offsets, and the batch could never be restored.
 func TestRestoreWithGapsResumes(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
-	for i := range 8 {
-		b, err := recordbatch.Compress(from.encodeKeyedRecords(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
-		from.must(err)
-		from.must(from.cluster.Append("c", 0, b))
-	}
-	from.compact()
-	from.mustBackUpIncrementally(p, 0)
-	// Count the append requests. Start at -1 to exclude the request that creates the topic.
-	appends := -1
-	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if appends += boolToInt(!c.Read); !c.Read && appends == 3 {
-			return clienttest.TooLarge
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+		for i := range 8 {
+			b, err := recordbatch.Compress(from.encodeKeyedRecords(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
+			from.must(err)
+			from.must(from.cluster.Append("c", 0, b))
 		}
-		return clienttest.None
+		from.compact()
+		from.mustBackUpIncrementally(p, 0)
+		// Count the append requests. Start at -1 to exclude the request that creates the topic.
+		appends := -1
+		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if appends += boolToInt(!c.Read); !c.Read && appends == 3 {
+				return clienttest.TooLarge
+			}
+			return clienttest.None
+		})
+		if _, err := to.restoreWith(RestoreOptions{Place: p}); err == nil {
+			t.Fatal("Restore() succeeded despite a rejected batch, want an error")
+		}
+		to.wantCompactionEnabled("c", false)
+		if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].WereThere != 2 || restored[0].Records != 7 {
+			t.Errorf("resumed Restore() = %+v, want Records 7, WereThere 2", restored)
+		}
+		to.wantSameRecords("c", 0, from, "c")
+		to.wantCompactionEnabled("c", true)
 	})
-	if _, err := to.restoreWith(RestoreOptions{Place: p}); err == nil {
-		t.Fatal("Restore() succeeded despite a rejected batch, want an error")
-	}
-	to.wantCompactionEnabled("c", false)
-	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].WereThere != 2 || restored[0].Records != 7 {
-		t.Errorf("resumed Restore() = %+v, want Records 7, WereThere 2", restored)
-	}
-	to.wantSameRecords("c", 0, from, "c")
-	to.wantCompactionEnabled("c", true)
 }
 
 func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
@@ -254,76 +254,16 @@ func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 // batch.
 func TestRestoreWithGapsDetectsOtherWriter(t *testing.T) {
 	t.Parallel()
-	_, p := backUpTopicWithGaps(t)
-	for records, want := range map[string]string{"x=0": "offset 0 differs", "x=0 x=1 x=2 x=3": "already in use"} {
-		to := newClusterVersion8Fixture(t)
-		hasRead := false
-		err := to.runWithInterruption(func() error { _, err := to.restoreWith(RestoreOptions{Place: p}); return err },
-			func(c clienttest.Call) bool { hasRead = hasRead || c.Read; return hasRead && !c.Read }, clienttest.Overloaded, func() { to.appendKeyedRecords(records) })
-		wantError(t, err, ErrForeign, want)
-	}
-}
-
-// runWithInterruption runs operation, calls f in the middle of it, and returns operation's result.
-// To pause operation until f returns, the fake cluster fails each call for which matches returns
-// true. It fails them with fault, which must be retriable.
-func (r *fixture) runWithInterruption(operation func() error, matches func(clienttest.Call) bool, fault clienttest.Fault, f func()) error {
-	r.Helper()
-	reached, result := make(chan struct{}), make(chan error, 1)
-	signalReached := sync.OnceFunc(func() { close(reached) })
-	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if !matches(c) {
-			return clienttest.None
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		_, p := backUpTopicWithGaps(t)
+		for records, want := range map[string]string{"x=0": "offset 0 differs", "x=0 x=1 x=2 x=3": "already in use"} {
+			to := newClusterVersion8Fixture(t)
+			hasRead := false
+			err := to.runWithInterruption(func() error { _, err := to.restoreWith(RestoreOptions{Place: p}); return err },
+				func(c clienttest.Call) bool { hasRead = hasRead || c.Read; return hasRead && !c.Read }, clienttest.Overloaded, func() { to.appendKeyedRecords(records) })
+			wantError(t, err, ErrForeign, want)
 		}
-		signalReached()
-		return fault
 	})
-	go func() { result <- operation() }()
-	select {
-	case err := <-result:
-		r.Fatalf("the operation ended before it was interrupted: %v", err)
-	case <-reached:
-	}
-	f()
-	r.cluster.SetFault(nil)
-	return <-result
-}
-
-// backUpWithInterruption runs a first backup to p. It pauses the backup after the first response
-// with records, calls f, and lets the backup finish.
-func (r *fixture) backUpWithInterruption(p Place, f func()) {
-	r.Helper()
-	// Count the fault function's calls: one when the stream opens, and one before each response.
-	reads := 0
-	r.must(r.runWithInterruption(func() error { _, err := Backup(r.ctx(), r.client, Options{Place: p, NoUsers: true}); return err },
-		func(clienttest.Call) bool { reads++; return reads > 2 }, clienttest.BreakBefore, f))
-}
-
-// oneMiBRecord is a "key=value" record so large that a read response holds nothing else.
-var oneMiBRecord = "large=" + strings.Repeat("x", 1<<20)
-
-func TestBackupKeepsKeysCompactedDuringCopy(t *testing.T) {
-	t.Parallel()
-	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyedRecords(oneMiBRecord, "a=0", "b=0")
-	from.backUpWithInterruption(p, func() {
-		from.appendKeyedRecords("c=0", "a=1")
-		from.compact()
-	})
-	to.restoreFrom(p, time.Time{})
-	to.wantSameRecords("c", 0, from, "c")
-}
-
-func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
-	t.Parallel()
-	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
-	from.appendKeyedRecords("a=0 "+oneMiBRecord, "a large", "b=0")
-	from.backUpWithInterruption(p, from.compactAndExpireTombstones)
-	to.restoreFrom(p, time.Time{})
-	to.wantKeyedRecords("c", "4:b=0")
-	if len(p.files) != 2 {
-		t.Errorf("files after the restarted backup = %v, want 2 files", slices.Sorted(maps.Keys(p.files)))
-	}
 }
 
 func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {

@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -29,7 +31,8 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	cluster, err := clienttest.Start(3)
+	addrs := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
+	cluster, err := clienttest.StartOn(testkit.NetworkOf(t).Listen, clienttest.DefaultClusterID, addrs...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +45,8 @@ func newFixture(t *testing.T) *fixture {
 // openNewClient replaces the fixture's client with a new one.
 func (r *fixture) openNewClient() {
 	r.Helper()
-	c, err := client.Open(client.Config{Addrs: r.cluster.Addrs()})
+	dialer := grpc.WithContextDialer(testkit.NetworkOf(r.T).Dial)
+	c, err := client.Open(client.Config{Addrs: r.cluster.Addrs(), DialOptions: []grpc.DialOption{dialer}})
 	r.must(err)
 	r.client = c
 	r.Cleanup(func() { r.must(c.Close()) })

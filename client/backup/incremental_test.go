@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
@@ -53,82 +54,88 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 
 func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 	t.Parallel()
-	r := newFixtureWithRecords(t)
-	dir := newBackupDir(t)
-	r.mustBackUp(dir)
-	before := readAllFiles(t, dir)
-	r.appendBatches("a", 0, 4)
-	r.appendBatches("a", 1, 4)
-	reads := 0
-	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if c.Read && c.Partition == 2 {
-			if reads++; reads == 1 {
-				go r.cluster.DeleteTopic("a") // ends all reads of the topic
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixtureWithRecords(t)
+		dir := newBackupDir(t)
+		r.mustBackUp(dir)
+		before := readAllFiles(t, dir)
+		r.appendBatches("a", 0, 4)
+		r.appendBatches("a", 1, 4)
+		reads := 0
+		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if c.Read && c.Partition == 2 {
+				if reads++; reads == 1 {
+					go r.cluster.DeleteTopic("a") // ends all reads of the topic
+				}
+				return clienttest.NoLeader
 			}
-			return clienttest.NoLeader
+			return clienttest.None
+		})
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, Topics: []string{"a", "b"}, Timeout: 10 * time.Second})
+		wantError(t, err, client.UnknownTopic)
+		if now := readAllFiles(t, dir); !reflect.DeepEqual(before, now) {
+			t.Errorf("failed backup modified the directory (%d files before, %d after), want it unchanged", len(before), len(now))
 		}
-		return clienttest.None
+		mustVerify(t, dir)
 	})
-	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, Topics: []string{"a", "b"}, Timeout: 10 * time.Second})
-	wantError(t, err, client.UnknownTopic)
-	if now := readAllFiles(t, dir); !reflect.DeepEqual(before, now) {
-		t.Errorf("failed backup modified the directory (%d files before, %d after), want it unchanged", len(before), len(now))
-	}
-	mustVerify(t, dir)
 }
 
 func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 	t.Parallel()
-	r := newFixtureWithRecords(t)
-	dir := newBackupDir(t)
-	r.mustBackUp(dir)
-	want := readAllFiles(t, dir)
-	r.appendBatches("a", 0, 4)
-	r.cluster.CreateTopic("c", 4)
-	r.appendBatches("c", 0, 1)
-	r.appendBatches("c", 1, 1)
-	deleting := false
-	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		// Delete topics a and c when the backup reaches partition 3, after it has copied other
-		// partitions of both.
-		if c.Read && c.Partition == 3 && !deleting {
-			deleting = true
-			go func() { r.cluster.DeleteTopic("a"); r.cluster.DeleteTopic("c") }()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixtureWithRecords(t)
+		dir := newBackupDir(t)
+		r.mustBackUp(dir)
+		want := readAllFiles(t, dir)
+		r.appendBatches("a", 0, 4)
+		r.cluster.CreateTopic("c", 4)
+		r.appendBatches("c", 0, 1)
+		r.appendBatches("c", 1, 1)
+		deleting := false
+		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			// Delete topics a and c when the backup reaches partition 3, after it has copied other
+			// partitions of both.
+			if c.Read && c.Partition == 3 && !deleting {
+				deleting = true
+				go func() { r.cluster.DeleteTopic("a"); r.cluster.DeleteTopic("c") }()
+			}
+			if c.Read && c.Partition >= 2 {
+				return clienttest.NoLeader
+			}
+			return clienttest.None
+		})
+		res, err := r.backupIncremental(dir)
+		r.must(err)
+		if len(res.Added) != 1 || len(res.Notes) != 1 || res.Notes[0] != "these topics were deleted during the backup and were skipped: a, c" {
+			t.Errorf("Backup() = %+v, want 1 topic in Added and one note that the deleted topics a and c were skipped", res)
 		}
-		if c.Read && c.Partition >= 2 {
-			return clienttest.NoLeader
+		if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
+			t.Errorf("manifest topics = %+v, want 2, the first still with 353 records", m.Topics)
 		}
-		return clienttest.None
+		now := readAllFiles(t, dir)
+		want["/"+manifestName] = now["/"+manifestName]
+		if !reflect.DeepEqual(want, now) {
+			t.Errorf("backup modified segment files (%d files before, %d after), want only the manifest changed", len(want), len(now))
+		}
+		wantNotExist(t, filepath.Join(dir, topicDir(3)))
 	})
-	res, err := r.backupIncremental(dir)
-	r.must(err)
-	if len(res.Added) != 1 || len(res.Notes) != 1 || res.Notes[0] != "these topics were deleted during the backup and were skipped: a, c" {
-		t.Errorf("Backup() = %+v, want 1 topic in Added and one note that the deleted topics a and c were skipped", res)
-	}
-	if m := mustVerify(t, dir); len(m.Topics) != 2 || m.Topics[0].Records() != 353 {
-		t.Errorf("manifest topics = %+v, want 2, the first still with 353 records", m.Topics)
-	}
-	now := readAllFiles(t, dir)
-	want["/"+manifestName] = now["/"+manifestName]
-	if !reflect.DeepEqual(want, now) {
-		t.Errorf("backup modified segment files (%d files before, %d after), want only the manifest changed", len(want), len(now))
-	}
-	wantNotExist(t, filepath.Join(dir, topicDir(3)))
 }
 
 func TestBackupNeverSkipsExistingTopic(t *testing.T) {
 	t.Parallel()
-	r := newFixtureWithRecords(t)
-	dir := newBackupDir(t)
-	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if c.Read && c.Partition == 2 {
-			return clienttest.Behind
-		}
-		return clienttest.None
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixtureWithRecords(t)
+		dir := newBackupDir(t)
+		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if c.Read && c.Partition == 2 {
+				return clienttest.Behind
+			}
+			return clienttest.None
+		})
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
+		wantError(t, err, client.UnknownTopic)
+		wantNotExist(t, dir)
 	})
-	_, err := Backup(r.ctx(), r.client, Options{Dir: dir})
-	wantError(t, err, client.UnknownTopic)
-	wantNotExist(t, dir)
 }
 
 func TestIncrementalOverwritesLeftoverFiles(t *testing.T) {
@@ -151,7 +158,7 @@ func TestIncrementalOverwritesLeftoverFiles(t *testing.T) {
 func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change   func(r *fixture, dir string)
-		want     error
+		want     error // nil if the error has no sentinel; the message must then start with wantText
 		wantText string
 	}{
 		"another cluster": {func(r *fixture, _ string) { r.cluster.SetID("another"); r.openNewClient() }, ErrOtherCluster, "this cluster's ID is another"},
@@ -161,9 +168,10 @@ func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 				r.cluster.Truncate("b", 0)
 			}
 		}, ErrRetired, "b/0"},
-		"re-created topic": {func(r *fixture, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil, "topic b was deleted and re-created"},
-		"no backup":        {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
-		"a damaged one":    {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
+		"re-created topic": {func(r *fixture, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil,
+			"backup: topic b was deleted and re-created since the last backup; start a new backup in another location"},
+		"no backup":     {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
+		"a damaged one": {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixtureWithRecords(t)
@@ -172,10 +180,11 @@ func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 			tt.change(r, dir)
 			before := readAllFiles(t, dir)
 			_, err := r.backupIncremental(dir)
-			if tt.want == nil {
-				tt.want = err
+			if tt.want != nil {
+				wantError(t, err, tt.want, tt.wantText)
+			} else if err == nil || !strings.HasPrefix(err.Error(), tt.wantText) {
+				t.Errorf("incremental Backup() = %v, want an error that starts with %q", err, tt.wantText)
 			}
-			wantError(t, err, tt.want, tt.wantText)
 			if err == nil || !reflect.DeepEqual(before, readAllFiles(t, dir)) {
 				t.Errorf("incremental Backup() = %v, want an error and an unchanged directory", err)
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
@@ -41,112 +42,120 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 
 func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
-	from, to := newFixture(t), newFixture(t)
-	from.cluster.CreateTopic("a", 2)
-	// Write 20 batches that are too large for the restore to merge, so that it sends at least 20
-	// append requests. SetFault below makes every second request fail.
-	for p := range 2 {
-		from.appendBatches("a", p, 1000, 1, 1000, 2, 1000, 3, 1000, 4, 1000, 5)
-	}
-	dir := newBackupDir(t)
-	from.mustBackUp(dir)
-	calls, failed := 0, 0
-	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		kinds := []clienttest.Fault{clienttest.NotLeader, clienttest.UnknownStored, clienttest.UnknownLost, clienttest.BreakAfter, clienttest.BreakBefore, clienttest.Overloaded}
-		if calls++; calls%2 == 0 && failed < 40 {
-			failed++
-			return kinds[failed%len(kinds)]
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, to := newFixture(t), newFixture(t)
+		from.cluster.CreateTopic("a", 2)
+		// Write 20 batches that are too large for the restore to merge, so that it sends at least 20
+		// append requests. SetFault below makes every second request fail.
+		for p := range 2 {
+			from.appendBatches("a", p, 1000, 1, 1000, 2, 1000, 3, 1000, 4, 1000, 5)
 		}
-		return clienttest.None
+		dir := newBackupDir(t)
+		from.mustBackUp(dir)
+		calls, failed := 0, 0
+		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			kinds := []clienttest.Fault{clienttest.NotLeader, clienttest.UnknownStored, clienttest.UnknownLost, clienttest.BreakAfter, clienttest.BreakBefore, clienttest.Overloaded}
+			if calls++; calls%2 == 0 && failed < 40 {
+				failed++
+				return kinds[failed%len(kinds)]
+			}
+			return clienttest.None
+		})
+		to.mustRestore(dir)
+		if failed < 10 {
+			t.Fatalf("%d faults were injected during Restore, want at least 10", failed)
+		}
+		to.wantSameRecords("a", 0, from, "a")
+		to.wantSameRecords("a", 1, from, "a")
 	})
-	to.mustRestore(dir)
-	if failed < 10 {
-		t.Fatalf("%d faults were injected during Restore, want at least 10", failed)
-	}
-	to.wantSameRecords("a", 0, from, "a")
-	to.wantSameRecords("a", 1, from, "a")
 }
 
 func TestRestoreResumesAfterFailure(t *testing.T) {
 	t.Parallel()
-	from, to := newFixture(t), newFixture(t)
-	from.cluster.CreateTopic("a", 2)
-	from.appendBatches("a", 0, 3000, 1, 3000, 2, 2000, 1, 1, 1)
-	from.appendBatches("a", 1, 7, 2500, 2500, 2500)
-	from.cluster.Truncate("a", 1) // the partition now starts at offset 7
-	from.commitOffset("g", "a", 1, 4000)
-	from.cluster.CreateTopic("b", 1)
-	from.appendBatches("b", 0, 10)
-	dir := newBackupDir(t)
-	from.mustBackUp(dir)
-	stored := 0
-	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if c.Read {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, to := newFixture(t), newFixture(t)
+		from.cluster.CreateTopic("a", 2)
+		from.appendBatches("a", 0, 3000, 1, 3000, 2, 2000, 1, 1, 1)
+		from.appendBatches("a", 1, 7, 2500, 2500, 2500)
+		from.cluster.Truncate("a", 1) // the partition now starts at offset 7
+		from.commitOffset("g", "a", 1, 4000)
+		from.cluster.CreateTopic("b", 1)
+		from.appendBatches("b", 0, 10)
+		dir := newBackupDir(t)
+		from.mustBackUp(dir)
+		stored := 0
+		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if c.Read {
+				return clienttest.None
+			}
+			if stored++; stored > 3 {
+				return clienttest.TooLarge
+			}
 			return clienttest.None
+		})
+		restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
+		if err == nil || len(restored) != 2 || !strings.Contains(err.Error(), "cannot restore topic a: cannot append to partition ") || !strings.Contains(err.Error(), "at offset ") {
+			t.Fatalf("Restore() with rejected appends = %+v, %v, want 2 topics and an append error naming topic a, the partition and the offset", restored, err)
 		}
-		if stored++; stored > 3 {
-			return clienttest.TooLarge
+		if n := len(to.storedRecords("a", 0)) + len(to.storedRecords("a", 1)); n == 0 || n >= 15506 {
+			t.Fatalf("failed restore stored %d records, want some but not all of 15506", n)
 		}
-		return clienttest.None
+		if _, err := to.client.DescribeConsumerGroup(to.ctx(), "g"); !errors.Is(err, client.UnknownConsumerGroup) {
+			t.Errorf("DescribeConsumerGroup() after a partial restore = %v, want UnknownConsumerGroup", err)
+		}
+		to.cluster.SetFault(nil)
+		again := to.mustRestore(dir)
+		to.wantCommitted("g", "a/1=4000")
+		if again[0].WereThere == 0 || again[0].Records == 0 || again[0].WereThere+again[0].Records != 15506 {
+			t.Errorf("resumed Restore() = %+v, want nonzero Records and WereThere totaling 15506 for topic a", again)
+		}
+		for p := range 2 {
+			to.wantSameRecords("a", p, from, "a")
+		}
+		to.wantSameRecords("b", 0, from, "b")
+		if once := to.mustRestore(dir); once[0].Records != 0 || once[0].WereThere != 15506 || once[1].WereThere != 10 {
+			t.Errorf("Restore() after a complete restore = %+v, want no new records, and WereThere 15506 and 10", once)
+		}
 	})
-	restored, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
-	if err == nil || len(restored) != 2 || !strings.Contains(err.Error(), "cannot restore topic a: cannot append to partition ") || !strings.Contains(err.Error(), "at offset ") {
-		t.Fatalf("Restore() with rejected appends = %+v, %v, want 2 topics and an append error naming topic a, the partition and the offset", restored, err)
-	}
-	if n := len(to.storedRecords("a", 0)) + len(to.storedRecords("a", 1)); n == 0 || n >= 15506 {
-		t.Fatalf("failed restore stored %d records, want some but not all of 15506", n)
-	}
-	if _, err := to.client.DescribeConsumerGroup(to.ctx(), "g"); !errors.Is(err, client.UnknownConsumerGroup) {
-		t.Errorf("DescribeConsumerGroup() after a partial restore = %v, want UnknownConsumerGroup", err)
-	}
-	to.cluster.SetFault(nil)
-	again := to.mustRestore(dir)
-	to.wantCommitted("g", "a/1=4000")
-	if again[0].WereThere == 0 || again[0].Records == 0 || again[0].WereThere+again[0].Records != 15506 {
-		t.Errorf("resumed Restore() = %+v, want nonzero Records and WereThere totaling 15506 for topic a", again)
-	}
-	for p := range 2 {
-		to.wantSameRecords("a", p, from, "a")
-	}
-	to.wantSameRecords("b", 0, from, "b")
-	if once := to.mustRestore(dir); once[0].Records != 0 || once[0].WereThere != 15506 || once[1].WereThere != 10 {
-		t.Errorf("Restore() after a complete restore = %+v, want no new records, and WereThere 15506 and 10", once)
-	}
 }
 
 func TestRestoreReportsCancelCause(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
-	dir := newBackupDir(t)
-	from.mustBackUp(dir, "b")
-	r, restored := to.createRestoredTopic(dir, "b")
-	ctx, cancel := context.WithCancelCause(to.ctx())
-	why := errors.New("interrupt signal received")
-	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if c.Read {
-			return clienttest.None
-		}
-		cancel(why)
-		return clienttest.SwallowedReply
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, to := newFixtureWithRecords(t), newFixture(t)
+		dir := newBackupDir(t)
+		from.mustBackUp(dir, "b")
+		r, restored := to.createRestoredTopic(dir, "b")
+		ctx, cancel := context.WithCancelCause(to.ctx())
+		why := errors.New("interrupt signal received")
+		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if c.Read {
+				return clienttest.None
+			}
+			cancel(why)
+			return clienttest.SwallowedReply
+		})
+		wantError(t, r.appendMissingRecords(ctx, restored, nil), why)
 	})
-	wantError(t, r.appendMissingRecords(ctx, restored, nil), why)
 }
 
 func TestRestoreListsTopicItMayHaveCreated(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
-	dir := newBackupDir(t)
-	from.mustBackUp(dir)
-	ctx, cancel := context.WithCancel(to.ctx())
-	to.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		cancel()
-		return clienttest.BreakAfter
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, to := newFixtureWithRecords(t), newFixture(t)
+		dir := newBackupDir(t)
+		from.mustBackUp(dir)
+		ctx, cancel := context.WithCancel(to.ctx())
+		to.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+			cancel()
+			return clienttest.BreakAfter
+		})
+		restored, err := Restore(ctx, to.client, RestoreOptions{Dir: dir})
+		wantError(t, err, context.Canceled)
+		topics, err := to.client.ListTopics(to.ctx())
+		to.must(err)
+		if len(topics) != 1 || len(restored) != 1 || restored[0].As != topics[0].GetName() || restored[0].ID != 0 {
+			t.Errorf("canceled Restore() = %+v and the cluster has %v, want the one created topic reported with ID 0", restored, topics)
+		}
 	})
-	restored, err := Restore(ctx, to.client, RestoreOptions{Dir: dir})
-	wantError(t, err, context.Canceled)
-	topics, err := to.client.ListTopics(to.ctx())
-	to.must(err)
-	if len(topics) != 1 || len(restored) != 1 || restored[0].As != topics[0].GetName() || restored[0].ID != 0 {
-		t.Errorf("canceled Restore() = %+v and the cluster has %v, want the one created topic reported with ID 0", restored, topics)
-	}
 }
 
 func TestRestoreResumesMidBatch(t *testing.T) {
@@ -263,36 +272,38 @@ func (r *fixture) createRestoredTopic(dir, name string) (*restoreRun, []Restored
 }
 
 func TestRestoreDetectsConcurrentProducer(t *testing.T) {
-	from, to := newFixture(t), newFixture(t)
-	from.cluster.CreateTopic("a", 1)
-	from.appendBatches("a", 0, 3000, 3000, 3000, 3000, 3000, 3000)
-	dir := newBackupDir(t)
-	from.mustBackUp(dir)
-	intruder, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{Value: []byte("intruder")}})
-	to.must(err)
-	var intrusion sync.WaitGroup
-	var there atomic.Bool
-	appends := 0
-	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		if c.Read {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, to := newFixture(t), newFixture(t)
+		from.cluster.CreateTopic("a", 1)
+		from.appendBatches("a", 0, 3000, 3000, 3000, 3000, 3000, 3000)
+		dir := newBackupDir(t)
+		from.mustBackUp(dir)
+		intruder, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{Value: []byte("intruder")}})
+		to.must(err)
+		var intrusion sync.WaitGroup
+		var there atomic.Bool
+		appends := 0
+		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+			if c.Read {
+				return clienttest.None
+			}
+			if appends++; appends == 2 {
+				intrusion.Go(func() {
+					if err := to.cluster.Append("a", 0, intruder); err != nil {
+						t.Error(err)
+					}
+					there.Store(true)
+				})
+			}
+			if appends >= 2 && !there.Load() {
+				return clienttest.NoLeader
+			}
 			return clienttest.None
-		}
-		if appends++; appends == 2 {
-			intrusion.Go(func() {
-				if err := to.cluster.Append("a", 0, intruder); err != nil {
-					t.Error(err)
-				}
-				there.Store(true)
-			})
-		}
-		if appends >= 2 && !there.Load() {
-			return clienttest.NoLeader
-		}
-		return clienttest.None
+		})
+		_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
+		intrusion.Wait()
+		wantError(t, err, ErrForeign, "stop other producers")
 	})
-	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir})
-	intrusion.Wait()
-	wantError(t, err, ErrForeign, "stop other producers")
 }
 
 func TestRestoreDetectsExtraRecordsAtEnd(t *testing.T) {
