@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestAliasProduceAndConsume(t *testing.T) {
@@ -39,25 +40,27 @@ func TestReplicationFactorFlagIsAlias(t *testing.T) {
 }
 
 func TestAliasEarliestAndLatest(t *testing.T) {
-	c := startCluster(t, 1)
-	c.cluster.CreateTopic("t", 1)
-	c.mustRun("a\nb\n", "append", "t")
-	for _, step := range []struct{ args, want string }{
-		{"read t --from earliest --to latest", "a b"},
-		{"read t --from EARLIEST --to Latest", "a b"},
-		{"read t --from latest", ""},
-		{"read t --group old --from Earliest", "a b"},
-		{"read t --group new --from LATEST", ""},
-		{"consumer reset g --topic t --to Latest", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 0 - 2"},
-		{"consumer reset g --topic t --to EARLIEST", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 0 2 0"},
-	} {
-		if got := collapseSpaces(c.mustRun("", strings.Fields(step.args)...)); got != step.want {
-			t.Errorf("mrctl %s printed %q, want %q", step.args, got, step.want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.cluster.CreateTopic("t", 1)
+		c.mustRun("a\nb\n", "append", "t")
+		for _, step := range []struct{ args, want string }{
+			{"read t --from earliest --to latest", "a b"},
+			{"read t --from EARLIEST --to Latest", "a b"},
+			{"read t --from latest", ""},
+			{"read t --group old --from Earliest", "a b"},
+			{"read t --group new --from LATEST", ""},
+			{"consumer reset g --topic t --to Latest", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 0 - 2"},
+			{"consumer reset g --topic t --to EARLIEST", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 0 2 0"},
+		} {
+			if got := collapseSpaces(c.mustRun("", strings.Fields(step.args)...)); got != step.want {
+				t.Errorf("mrctl %s printed %q, want %q", step.args, got, step.want)
+			}
 		}
-	}
-	if r := c.run(nil, "read", "t", "--to", "earliest"); r.exitCode != cli.ExitUsage {
-		t.Errorf("read --to earliest = %+v, want ExitUsage", r)
-	}
+		if r := c.run(nil, "read", "t", "--to", "earliest"); r.exitCode != cli.ExitUsage {
+			t.Errorf("read --to earliest = %+v, want ExitUsage", r)
+		}
+	})
 }
 
 func TestAliasShownInHelp(t *testing.T) {

@@ -3,13 +3,16 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // endlessReader returns lines forever, and calls onHundredthRead on the 100th Read.
 type endlessReader struct {
+	t               *testing.T
 	readCount       int
 	onHundredthRead func()
 }
@@ -18,21 +21,25 @@ func (e *endlessReader) Read(p []byte) (int, error) {
 	if e.readCount++; e.readCount == 100 {
 		e.onHundredthRead()
 	}
+
+	testkit.AdvanceClock(e.t, 10*time.Millisecond)
 	return copy(p, "line\n"), nil
 }
 
 func TestAppendReportsDeletedTopic(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
-	c.cluster.CreateTopic("t", 2)
-	c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		if call.Partition == 1 { // keep this append in flight until the command ends
-			return clienttest.SwallowedReply
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.cluster.CreateTopic("t", 2)
+		c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
+			if call.Partition == 1 { // keep this append in flight until the command ends
+				return clienttest.SwallowedReply
+			}
+			return clienttest.None
+		})
+		stdin := &endlessReader{t: t, onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
+		if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
+			t.Errorf("append during topic deletion = %+v, want ExitFailed with UNKNOWN_TOPIC and no 'closed' error", r)
 		}
-		return clienttest.None
 	})
-	stdin := &endlessReader{onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
-	if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
-		t.Errorf("append during topic deletion = %+v, want ExitFailed with UNKNOWN_TOPIC and no 'closed' error", r)
-	}
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 // startClusterWithBackup starts a cluster with topics "a" and "b" and backs it up. It returns the
@@ -110,89 +112,97 @@ func TestBackupJSONOutput(t *testing.T) {
 
 func TestBackupErrorsAndExitCodes(t *testing.T) {
 	t.Parallel()
-	c, dir := startClusterWithBackup(t)
-	for _, tt := range []struct {
-		want       int
-		wantStderr string
-		args       []string
-	}{
-		{cli.ExitUsage, "mrctl backup needs DIR", []string{"backup"}},
-		{cli.ExitUsage, "--as requires exactly one --topic", []string{"restore", dir, "--as", "x"}},
-		{cli.ExitUsage, "--as must not be empty", []string{"restore", dir, "--topic", "a", "--as", ""}},
-		{cli.ExitUsage, "--replicas must be at least 1", []string{"restore", dir, "--replicas", "0"}},
-		{cli.ExitUsage, "--timeout must be positive", []string{"backup", "verify", dir, "--timeout", "0s"}},
-		{cli.ExitFailed, "the backup location is not empty", []string{"backup", dir}},
-		{cli.ExitFailed, "topic c does not exist in the cluster", []string{"backup", dir + "2", "--topic", "c"}},
-		{cli.ExitFailed, "TOPIC_EXISTS", []string{"restore", dir}},
-		{cli.ExitFailed, "no such file", []string{"restore", dir + "2"}},
-		{cli.ExitFailed, "no such file", []string{"backup", "verify", dir + "2"}},
-		{cli.ExitFailed, "no manifest.json found", []string{"backup", "show", t.TempDir()}},
-		{cli.ExitUnreachable, "is unchanged", []string{"backup", dir + "2", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
-	} {
-		r := c.run(nil, tt.args...)
-		if r.exitCode != tt.want || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
-			t.Errorf("mrctl %v = %+v, want exit code %d, %q in stderr and empty stdout", tt.args, r, tt.want, tt.wantStderr)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, dir := startClusterWithBackup(t)
+		for _, tt := range []struct {
+			want       int
+			wantStderr string
+			args       []string
+		}{
+			{cli.ExitUsage, "mrctl backup needs DIR", []string{"backup"}},
+			{cli.ExitUsage, "--as requires exactly one --topic", []string{"restore", dir, "--as", "x"}},
+			{cli.ExitUsage, "--as must not be empty", []string{"restore", dir, "--topic", "a", "--as", ""}},
+			{cli.ExitUsage, "--replicas must be at least 1", []string{"restore", dir, "--replicas", "0"}},
+			{cli.ExitUsage, "--timeout must be positive", []string{"backup", "verify", dir, "--timeout", "0s"}},
+			{cli.ExitFailed, "the backup location is not empty", []string{"backup", dir}},
+			{cli.ExitFailed, "topic c does not exist in the cluster", []string{"backup", dir + "2", "--topic", "c"}},
+			{cli.ExitFailed, "TOPIC_EXISTS", []string{"restore", dir}},
+			{cli.ExitFailed, "no such file", []string{"restore", dir + "2"}},
+			{cli.ExitFailed, "no such file", []string{"backup", "verify", dir + "2"}},
+			{cli.ExitFailed, "no manifest.json found", []string{"backup", "show", t.TempDir()}},
+			{cli.ExitUnreachable, "is unchanged", []string{"backup", dir + "2", "--timeout", "1s", "--addr", testkit.ReserveAddr(t)}},
+		} {
+			r := c.run(nil, tt.args...)
+			if r.exitCode != tt.want || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
+				t.Errorf("mrctl %v = %+v, want exit code %d, %q in stderr and empty stdout", tt.args, r, tt.want, tt.wantStderr)
+			}
 		}
-	}
-	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("a failed backup left its directory, want it removed")
-	}
+		if _, err := os.Stat(dir + "2"); err == nil {
+			t.Error("a failed backup left its directory, want it removed")
+		}
+	})
 }
 
 func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
-	c, dir := startClusterWithBackup(t)
-	to := startCluster(t, 3)
-	for name, tt := range map[string]struct {
-		c          *cliFixture
-		read       bool
-		wantStderr string
-		args       []string
-	}{
-		"backup":  {c, true, dir + "2 is unchanged", []string{"backup", dir + "2"}},
-		"restore": {to, false, "To resume it, rerun the command. To undo it, run mrctl topic delete on each topic listed here. Topics created: a b", []string{"restore", dir}},
-	} {
-		ctx, cancel := context.WithCancel(t.Context())
-		writes := 0
-		tt.c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-			if !call.Read {
-				writes++ // count the write requests; the first two create the topics
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, dir := startClusterWithBackup(t)
+		to := startCluster(t, 3)
+		for name, tt := range map[string]struct {
+			c          *cliFixture
+			read       bool
+			wantStderr string
+			args       []string
+		}{
+			"backup":  {c, true, dir + "2 is unchanged", []string{"backup", dir + "2"}},
+			"restore": {to, false, "To resume it, rerun the command. To undo it, run mrctl topic delete on each topic listed here. Topics created: a b", []string{"restore", dir}},
+		} {
+			ctx, cancel := context.WithCancel(t.Context())
+			writes := 0
+			tt.c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
+				if !call.Read {
+					writes++ // count the write requests; the first two create the topics
+				}
+				if call.Read == tt.read && (tt.read || writes > 2) {
+					cancel()
+					return clienttest.NoLeader
+				}
+				return clienttest.None
+			})
+			var out, stderr bytes.Buffer
+			args := append([]string{"--addr", strings.Join(tt.c.cluster.Addrs(), ",")}, tt.args...)
+			if code := run(ctx, args, nil, &out, &stderr, nodes.DialOption(t)); code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.wantStderr) || out.Len() > 0 {
+				t.Errorf("interrupted %s: exit code %d, stdout %q, stderr %q, want ExitFailed, empty stdout and %q", name, code, out.String(), stderr.String(), tt.wantStderr)
 			}
-			if call.Read == tt.read && (tt.read || writes > 2) {
-				cancel()
-				return clienttest.NoLeader
-			}
-			return clienttest.None
-		})
-		var out, stderr bytes.Buffer
-		args := append([]string{"--addr", strings.Join(tt.c.cluster.Addrs(), ",")}, tt.args...)
-		if code := run(ctx, args, nil, &out, &stderr); code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.wantStderr) || out.Len() > 0 {
-			t.Errorf("interrupted %s: exit code %d, stdout %q, stderr %q, want ExitFailed, empty stdout and %q", name, code, out.String(), stderr.String(), tt.wantStderr)
+			tt.c.cluster.SetFault(nil)
 		}
-		tt.c.cluster.SetFault(nil)
-	}
-	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("the interrupted backup left its directory, want it removed")
-	}
-	to.mustRun("", "restore", dir)
-	if want, got := c.mustRun("", "read", "a", "--print", "json"), to.mustRun("", "read", "a", "--print", "json"); want != got {
-		t.Errorf("read after the resumed restore printed %d bytes that differ from the source, want its %d bytes", len(got), len(want))
-	}
+		if _, err := os.Stat(dir + "2"); err == nil {
+			t.Error("the interrupted backup left its directory, want it removed")
+		}
+		to.mustRun("", "restore", dir)
+		if want, got := c.mustRun("", "read", "a", "--print", "json"), to.mustRun("", "read", "a", "--print", "json"); want != got {
+			t.Errorf("read after the resumed restore printed %d bytes that differ from the source, want its %d bytes", len(got), len(want))
+		}
+	})
 }
 
 func TestInterruptedRestoreListsCreatedTopics(t *testing.T) {
-	c, dir := startClusterWithBackup(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		cancel()
-		return clienttest.BreakAfter
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, dir := startClusterWithBackup(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+			cancel()
+			return clienttest.BreakAfter
+		})
+		var out, stderr bytes.Buffer
+		code := run(ctx, []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "restore", dir, "--topic", "a", "--as", "c"},
+			nil, &out, &stderr, nodes.DialOption(t))
+		if code != cli.ExitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly created)\n") {
+			t.Errorf("interrupted restore: exit code %d, output %s%s, want ExitFailed and topic c listed as possibly created", code, out.String(), stderr.String())
+		}
 	})
-	var out, stderr bytes.Buffer
-	code := run(ctx, []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "restore", dir, "--topic", "a", "--as", "c"}, nil, &out, &stderr)
-	if code != cli.ExitFailed || !strings.Contains(stderr.String(), "Topics created: c (possibly created)\n") {
-		t.Errorf("interrupted restore: exit code %d, output %s%s, want ExitFailed and topic c listed as possibly created", code, out.String(), stderr.String())
-	}
 }
 
+// This test runs on real time, because the S3 client dials a real socket.
 func TestBackupRejectsInvalidFlags(t *testing.T) {
 	c, dir := startClusterWithBackup(t)
 	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_SHARED_CREDENTIALS_FILE", "AWS_PROFILE"} {
@@ -222,7 +232,8 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "use https://HOST or http://HOST:PORT") {
 		t.Errorf("backup with no scheme in --s3-endpoint = %+v, want ExitUsage with the valid URL forms", r)
 	}
-	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 is unreachable") {
+	closedEndpoint := "http://" + testkit.ReserveAddr(t)
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", closedEndpoint); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at "+closedEndpoint+" is unreachable") {
 		t.Errorf("backup to a closed S3 port = %+v, want ExitFailed with 'is unreachable'", r)
 	}
 	if _, err := os.Stat(dir); err != nil {

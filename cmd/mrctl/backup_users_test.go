@@ -7,78 +7,85 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestRestoreUsersACLsAndPasswords(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	from, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
-	// Raise the cluster version now. A new cluster would raise it by itself only later, after every
-	// node has reported the versions that it supports.
-	from.runAsRoot("cluster", "finalize")
-	from.runAsRoot("topic", "create", "orders", "--partitions", "1", "--replicas", "1")
-	ada := from.writeFile("ada", "second")
-	from.runAsRoot("user", "create", "ada", "--write", "orders", "--password-file", ada)
-	from.runAsRoot("user", "quota", "ada", "--append", "5MB")
-	from.runAsRoot("acl", "allow", "User:eve", "read", "topic:orders")
-	from.runAsRoot("backup", dir, "--keep", "3")
-	if shown := from.runAsRoot("backup", "show", dir, "-o", "json"); !strings.Contains(shown, `"name":"ada"`) || strings.Contains(shown, "stored_key") {
-		t.Errorf("backup show printed %s, want user ada and no stored_key", shown)
-	}
-	manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
-	if err != nil || strings.Contains(string(manifest), "second") || !strings.Contains(string(manifest), "stored_key") {
-		t.Errorf("ReadFile(manifest.json) = %s, %v, want a stored_key and no plaintext password", manifest, err)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
+		// Raise the cluster version now. A new cluster would raise it by itself only later, after every
+		// node has reported the versions that it supports.
+		from.runAsRoot("cluster", "finalize")
+		from.runAsRoot("topic", "create", "orders", "--partitions", "1", "--replicas", "1")
+		ada := from.writeFile("ada", "second")
+		from.runAsRoot("user", "create", "ada", "--write", "orders", "--password-file", ada)
+		from.runAsRoot("user", "quota", "ada", "--append", "5MB")
+		from.runAsRoot("acl", "allow", "User:eve", "read", "topic:orders")
+		from.runAsRoot("backup", dir, "--keep", "3")
+		if shown := from.runAsRoot("backup", "show", dir, "-o", "json"); !strings.Contains(shown, `"name":"ada"`) || strings.Contains(shown, "stored_key") {
+			t.Errorf("backup show printed %s, want user ada and no stored_key", shown)
+		}
+		manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
+		if err != nil || strings.Contains(string(manifest), "second") || !strings.Contains(string(manifest), "stored_key") {
+			t.Errorf("ReadFile(manifest.json) = %s, %v, want a stored_key and no plaintext password", manifest, err)
+		}
 
-	to := startAuthFixture(t)
-	r := to.runAs("root", to.rootPasswordFile, "", "restore", dir)
-	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "users restored: 1, ACLs restored: 2") {
-		t.Fatalf("restore = %+v, want ExitOK with 1 user and 2 ACLs restored", r)
-	}
-	if r := to.runAs("ada", ada, "a chair\n", "append", "orders"); r.exitCode != cli.ExitOK {
-		t.Errorf("append as a restored user with the original password = %+v, want ExitOK", r)
-	}
-	if want, got := from.runAsRoot("acl", "list"), to.runAsRoot("acl", "list"); want != got {
-		t.Errorf("acl list after the restore printed:\n%swant:\n%s", got, want)
-	}
-	if want, got := from.runAsRoot("user", "list"), to.runAsRoot("user", "list"); want != got {
-		t.Errorf("user list after the restore printed:\n%swant:\n%s", got, want)
-	}
+		to := startAuthFixture(t)
+		r := to.runAs("root", to.rootPasswordFile, "", "restore", dir)
+		if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "users restored: 1, ACLs restored: 2") {
+			t.Fatalf("restore = %+v, want ExitOK with 1 user and 2 ACLs restored", r)
+		}
+		if r := to.runAs("ada", ada, "a chair\n", "append", "orders"); r.exitCode != cli.ExitOK {
+			t.Errorf("append as a restored user with the original password = %+v, want ExitOK", r)
+		}
+		if want, got := from.runAsRoot("acl", "list"), to.runAsRoot("acl", "list"); want != got {
+			t.Errorf("acl list after the restore printed:\n%swant:\n%s", got, want)
+		}
+		if want, got := from.runAsRoot("user", "list"), to.runAsRoot("user", "list"); want != got {
+			t.Errorf("user list after the restore printed:\n%swant:\n%s", got, want)
+		}
 
-	// By default, a restore does not bring back an ACL that was removed after the backup.
-	from.runAsRoot("acl", "remove", "User:eve", "read", "topic:orders")
-	from.runAsRoot("topic", "delete", "orders")
-	if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "the cluster already has users or ACLs") {
-		t.Errorf("restore into the source cluster = %+v, want ExitOK with 'already has users or ACLs'", r)
-	}
-	if rules := from.runAsRoot("acl", "list"); strings.Contains(rules, "eve") {
-		t.Errorf("acl list after a default restore printed:\n%s\nwant eve's ACL to stay removed", rules)
-	}
-	if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir, "--users", "add"); r.exitCode != cli.ExitOK || !strings.Contains(from.runAsRoot("acl", "list"), "eve") {
-		t.Errorf("restore --users add = %+v, want ExitOK and eve's ACL restored", r)
-	}
+		// By default, a restore does not bring back an ACL that was removed after the backup.
+		from.runAsRoot("acl", "remove", "User:eve", "read", "topic:orders")
+		from.runAsRoot("topic", "delete", "orders")
+		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "the cluster already has users or ACLs") {
+			t.Errorf("restore into the source cluster = %+v, want ExitOK with 'already has users or ACLs'", r)
+		}
+		if rules := from.runAsRoot("acl", "list"); strings.Contains(rules, "eve") {
+			t.Errorf("acl list after a default restore printed:\n%s\nwant eve's ACL to stay removed", rules)
+		}
+		if r := from.runAs("root", from.rootPasswordFile, "", "restore", dir, "--users", "add"); r.exitCode != cli.ExitOK || !strings.Contains(from.runAsRoot("acl", "list"), "eve") {
+			t.Errorf("restore --users add = %+v, want ExitOK and eve's ACL restored", r)
+		}
+	})
 }
 
 func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
-	g.runAsRoot("cluster", "finalize")
-	keeper := g.writeFile("keeper", "third")
-	g.runAsRoot("user", "create", "keeper", "--read", "*", "--password-file", keeper)
-	for _, on := range []string{"topic:*", "group:*", "cluster"} {
-		g.runAsRoot("acl", "allow", "User:keeper", "describe", on)
-	}
-	r := g.runAs("keeper", keeper, "", "backup", dir)
-	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "without their SCRAM credentials") {
-		t.Fatalf("backup as a non-admin = %+v, want ExitOK with 'without their SCRAM credentials'", r)
-	}
-	if b, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
-		t.Errorf("ReadFile(manifest.json) = %s, %v, want user keeper and no stored_key", b, err)
-	}
-	to := startAuthFixture(t)
-	if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "restored without a password") {
-		t.Errorf("restore of a backup without credentials = %+v, want ExitOK with 'restored without a password'", r)
-	}
-	if r := to.runAs("keeper", keeper, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("topic list as a user restored without a password = %+v, want ExitAccessDenied", r)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
+		g.runAsRoot("cluster", "finalize")
+		keeper := g.writeFile("keeper", "third")
+		g.runAsRoot("user", "create", "keeper", "--read", "*", "--password-file", keeper)
+		for _, on := range []string{"topic:*", "group:*", "cluster"} {
+			g.runAsRoot("acl", "allow", "User:keeper", "describe", on)
+		}
+		r := g.runAs("keeper", keeper, "", "backup", dir)
+		if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "without their SCRAM credentials") {
+			t.Fatalf("backup as a non-admin = %+v, want ExitOK with 'without their SCRAM credentials'", r)
+		}
+		if b, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
+			t.Errorf("ReadFile(manifest.json) = %s, %v, want user keeper and no stored_key", b, err)
+		}
+		to := startAuthFixture(t)
+		if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "restored without a password") {
+			t.Errorf("restore of a backup without credentials = %+v, want ExitOK with 'restored without a password'", r)
+		}
+		if r := to.runAs("keeper", keeper, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {
+			t.Errorf("topic list as a user restored without a password = %+v, want ExitAccessDenied", r)
+		}
+	})
 }

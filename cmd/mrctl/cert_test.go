@@ -13,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // certCommandJSON is the JSON output of "mrctl cert".
@@ -113,14 +114,16 @@ func TestCertErrorMessages(t *testing.T) {
 }
 
 func TestTLSMisconfigurationErrors(t *testing.T) {
-	c := startCluster(t, 1)
-	dir := t.TempDir()
-	c.mustRun("", "cert", "ca", dir)
-	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
-		t.Errorf("cluster status with only --tls-cert = %+v, want ExitUsage with '--tls-key is missing'", r)
-	}
-	t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
-	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
-		t.Errorf("cluster status over TLS to a plaintext node = %+v, want ExitUnreachable with 'does not use TLS'", r)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		dir := t.TempDir()
+		c.mustRun("", "cert", "ca", dir)
+		if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
+			t.Errorf("cluster status with only --tls-cert = %+v, want ExitUsage with '--tls-key is missing'", r)
+		}
+		t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
+		if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
+			t.Errorf("cluster status over TLS to a plaintext node = %+v, want ExitUnreachable with 'does not use TLS'", r)
+		}
+	})
 }

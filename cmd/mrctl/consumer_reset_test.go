@@ -6,57 +6,60 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func collapseSpaces(s string) string { return strings.Join(strings.Fields(s), " ") }
 
 func TestConsumerResetMovesOffsets(t *testing.T) {
-	c := startCluster(t, 1)
-	c.cluster.CreateTopic("t", 2)
-	c.mustRun("a\nb\nc\n", "append", "t", "--partition", "1")
-	c.cluster.Truncate("t", 1)
-	c.mustRun("d\ne\n", "append", "t", "--partition", "1")
-	now := time.Now().UTC()
-	for _, step := range []struct{ args, out, stderr string }{
-		{"--to start --dry-run", "t 0 - 0 t 1 - 3", ""},
-		{"--to start --partition 1", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 1 - 3", `consumer group "g" does not exist`},
-		{"--to +1 --dry-run", "t 0 - 0 t 1 3 4", "t/0: there is no committed offset"},
-		{"--to end", "t 0 - 0 t 1 3 5", ""},
-		{"--to 4 --partition 1 --dry-run", "t 1 5 4", ""},
-		{"--to 4 --partition 1", "t 1 5 4", ""},
-		{"--to 2", "t 0 0 0 t 1 4 3", "t/0: offset 2 is out of range (log start 0, log end 0); using offset 0"},
-		{"--to @" + now.Add(time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 3 5", ""},
-		{"--to @" + now.Add(-time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 5 3", ""},
-		{"--to +1 --partition 1", "t 1 3 4", ""},
-		{"--to +0 --partition 1", "t 1 4 4", ""},
-		{"--to -0 --partition 1", "t 1 4 4", ""},
-		{"--to +9223372036854775807 --dry-run", "t 0 0 0 t 1 4 5", "using offset 5"},
-		{"--to -9223372036854775808 --dry-run", "t 0 0 0 t 1 4 3", "using offset 3"},
-		{"--to Latest --dry-run", "t 1 4 5", ""},
-		{"--to EARLIEST --dry-run", "t 1 4 3", ""},
-		{"--to +15m --dry-run", "t 1 4 3", ""},
-		{"--to -1 --partition 1", "t 1 4 3", ""},
-		{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
-	} {
-		r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
-		if r.exitCode != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
-			t.Errorf("consumer reset %s = %+v, want ExitOK, %q in stdout and warning %q", step.args, r, step.out, step.stderr)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.cluster.CreateTopic("t", 2)
+		c.mustRun("a\nb\nc\n", "append", "t", "--partition", "1")
+		c.cluster.Truncate("t", 1)
+		c.mustRun("d\ne\n", "append", "t", "--partition", "1")
+		now := time.Now().UTC()
+		for _, step := range []struct{ args, out, stderr string }{
+			{"--to start --dry-run", "t 0 - 0 t 1 - 3", ""},
+			{"--to start --partition 1", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 1 - 3", `consumer group "g" does not exist`},
+			{"--to +1 --dry-run", "t 0 - 0 t 1 3 4", "t/0: there is no committed offset"},
+			{"--to end", "t 0 - 0 t 1 3 5", ""},
+			{"--to 4 --partition 1 --dry-run", "t 1 5 4", ""},
+			{"--to 4 --partition 1", "t 1 5 4", ""},
+			{"--to 2", "t 0 0 0 t 1 4 3", "t/0: offset 2 is out of range (log start 0, log end 0); using offset 0"},
+			{"--to @" + now.Add(time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 3 5", ""},
+			{"--to @" + now.Add(-time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 5 3", ""},
+			{"--to +1 --partition 1", "t 1 3 4", ""},
+			{"--to +0 --partition 1", "t 1 4 4", ""},
+			{"--to -0 --partition 1", "t 1 4 4", ""},
+			{"--to +9223372036854775807 --dry-run", "t 0 0 0 t 1 4 5", "using offset 5"},
+			{"--to -9223372036854775808 --dry-run", "t 0 0 0 t 1 4 3", "using offset 3"},
+			{"--to Latest --dry-run", "t 1 4 5", ""},
+			{"--to EARLIEST --dry-run", "t 1 4 3", ""},
+			{"--to +15m --dry-run", "t 1 4 3", ""},
+			{"--to -1 --partition 1", "t 1 4 3", ""},
+			{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
+		} {
+			r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
+			if r.exitCode != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
+				t.Errorf("consumer reset %s = %+v, want ExitOK, %q in stdout and warning %q", step.args, r, step.out, step.stderr)
+			}
 		}
-	}
-	if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") || !strings.Contains(out, "t 1 5") {
-		t.Errorf("consumer describe printed %q, want committed offsets 0 for t/0 and 5 for t/1", out)
-	}
-	if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
-		t.Errorf("relative reset of an unknown consumer group = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP", r)
-	}
-	// Unlike "consumer reset --to +4", "read --from +4" means offset 4, because a read has no
-	// committed offset to be relative to.
-	if out := c.mustRun("", "read", "t", "--partition", "1", "--from", "+4"); out != "e\n" {
-		t.Errorf("read --from +4 printed %q, want only record e at offset 4", out)
-	}
-	if r := c.run(nil, "read", "t", "--from", "9223372036854775808"); r.exitCode != cli.ExitUsage {
-		t.Errorf("read --from with an offset above MaxInt64 = %+v, want ExitUsage", r)
-	}
+		if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") || !strings.Contains(out, "t 1 5") {
+			t.Errorf("consumer describe printed %q, want committed offsets 0 for t/0 and 5 for t/1", out)
+		}
+		if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
+			t.Errorf("relative reset of an unknown consumer group = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP", r)
+		}
+		// Unlike "consumer reset --to +4", "read --from +4" means offset 4, because a read has no
+		// committed offset to be relative to.
+		if out := c.mustRun("", "read", "t", "--partition", "1", "--from", "+4"); out != "e\n" {
+			t.Errorf("read --from +4 printed %q, want only record e at offset 4", out)
+		}
+		if r := c.run(nil, "read", "t", "--from", "9223372036854775808"); r.exitCode != cli.ExitUsage {
+			t.Errorf("read --from with an offset above MaxInt64 = %+v, want ExitUsage", r)
+		}
+	})
 }
 
 func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
@@ -35,8 +36,10 @@ func main() {
 }
 
 // run executes one mrctl command line and returns the exit code. Tests call it in place of main.
-func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Writer) int {
+func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Writer, dial ...grpc.DialOption) int {
 	o := cli.NewOptions(version, out, stderr)
+	o.DialOptions = dial
+
 	root := newRootCommand(o)
 	root.SetArgs(args)
 	root.TraverseChildren = shadowsGlobalPasswordFlag(root, args)

@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -34,9 +35,14 @@ type runResult struct {
 	stdout, stderr string
 }
 
-func startCluster(t *testing.T, nodes int) *cliFixture {
+func startCluster(t *testing.T, size int) *cliFixture {
 	t.Helper()
-	cluster, err := clienttest.Start(nodes)
+	var addrs []string
+	for range size {
+		addrs = append(addrs, testkit.ReserveAddr(t))
+	}
+
+	cluster, err := clienttest.StartOn(testkit.NetworkOf(t).Listen, clienttest.DefaultClusterID, addrs...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +52,8 @@ func startCluster(t *testing.T, nodes int) *cliFixture {
 
 func (c *cliFixture) run(stdin io.Reader, args ...string) runResult {
 	var out, err bytes.Buffer
-	code := run(c.Context(), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), stdin, &out, &err)
+	code := run(c.Context(), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...),
+		stdin, &out, &err, nodes.DialOption(c.T))
 	return runResult{code, out.String(), err.String()}
 }
 
@@ -92,22 +99,24 @@ func numberedLines(n int) string {
 }
 
 func TestAppendKeepsOrderWithLostResponses(t *testing.T) {
-	c := startCluster(t, 3)
-	c.cluster.CreateTopic("t", 3)
-	calls := 0
-	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		calls++
-		return []clienttest.Fault{clienttest.None, clienttest.UnknownStored, clienttest.None, clienttest.BreakAfter}[calls%4]
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.cluster.CreateTopic("t", 3)
+		calls := 0
+		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+			calls++
+			return []clienttest.Fault{clienttest.None, clienttest.UnknownStored, clienttest.None, clienttest.BreakAfter}[calls%4]
+		})
+		in := numberedLines(5000)
+		c.mustRun(in, "append", "t", "--partition", "1", "--batch-bytes", "10000", "--rate", "1000000")
+		c.cluster.SetFault(nil)
+		if got := c.mustRun("", "read", "t", "--partition", "1"); got != in {
+			t.Fatalf("read --partition 1 printed %d bytes, want the %d appended bytes in order", len(got), len(in))
+		}
+		if got := c.mustRun("", "read", "t"); got != in {
+			t.Fatalf("read of all partitions printed %d bytes, want the %d appended bytes in order", len(got), len(in))
+		}
 	})
-	in := numberedLines(5000)
-	c.mustRun(in, "append", "t", "--partition", "1", "--batch-bytes", "10000", "--rate", "1000000")
-	c.cluster.SetFault(nil)
-	if got := c.mustRun("", "read", "t", "--partition", "1"); got != in {
-		t.Fatalf("read --partition 1 printed %d bytes, want the %d appended bytes in order", len(got), len(in))
-	}
-	if got := c.mustRun("", "read", "t"); got != in {
-		t.Fatalf("read of all partitions printed %d bytes, want the %d appended bytes in order", len(got), len(in))
-	}
 }
 
 func TestAppendPrintsAckForEveryOffset(t *testing.T) {
@@ -203,95 +212,102 @@ func TestReadSkipsPartitionsEndingBeforeStart(t *testing.T) {
 }
 
 func TestReadFollowWaitsInEachPartition(t *testing.T) {
-	c := startCluster(t, 1)
-	c.cluster.CreateTopic("t", 2)
-	c.mustRun(numberedLines(3), "append", "t", "--partition", "0")
-	c.mustRun(numberedLines(10), "append", "t", "--partition", "1")
-	out, in := io.Pipe()
-	var stderr bytes.Buffer
-	ended := make(chan int, 1)
-	go func() {
-		ended <- run(c.Context(), []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "read", "t", "--from", "8", "--follow", "--max", "4", "--print", "partition,offset"}, nil, in, &stderr)
-		in.Close()
-	}()
-	lines := bufio.NewScanner(out)
-	for i, want := range []string{"1\t8", "1\t9", "0\t8", "0\t9"} {
-		if i == 2 {
-			c.mustRun(numberedLines(7), "append", "t", "--partition", "0")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.cluster.CreateTopic("t", 2)
+		c.mustRun(numberedLines(3), "append", "t", "--partition", "0")
+		c.mustRun(numberedLines(10), "append", "t", "--partition", "1")
+		out, in := io.Pipe()
+		var stderr bytes.Buffer
+		ended := make(chan int, 1)
+		go func() {
+			ended <- run(c.Context(), []string{"--addr", strings.Join(c.cluster.Addrs(), ","), "read", "t", "--from", "8", "--follow", "--max", "4", "--print", "partition,offset"},
+				nil, in, &stderr, nodes.DialOption(t))
+			in.Close()
+		}()
+		lines := bufio.NewScanner(out)
+		for i, want := range []string{"1\t8", "1\t9", "0\t8", "0\t9"} {
+			if i == 2 {
+				c.mustRun(numberedLines(7), "append", "t", "--partition", "0")
+			}
+			if !lines.Scan() || lines.Text() != want {
+				t.Errorf("read --follow line %d = %q, want %q", i, lines.Text(), want)
+			}
 		}
-		if !lines.Scan() || lines.Text() != want {
-			t.Errorf("read --follow line %d = %q, want %q", i, lines.Text(), want)
+		if code := <-ended; code != cli.ExitOK {
+			t.Errorf("read --follow --max 4 exited with %d, want ExitOK; stderr: %s", code, stderr.String())
 		}
-	}
-	if code := <-ended; code != cli.ExitOK {
-		t.Errorf("read --follow --max 4 exited with %d, want ExitOK; stderr: %s", code, stderr.String())
-	}
+	})
 }
 
 func TestExitCodes(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 2)
-	c.cluster.CreateTopic("t", 1)
-	for _, tt := range []struct {
-		want int
-		args []string
-	}{
-		{cli.ExitUsage, []string{}},
-		{cli.ExitUsage, []string{"topic"}},
-		{cli.ExitUsage, []string{"nonsense"}},
-		{cli.ExitUsage, []string{"--nonsense"}},
-		{cli.ExitUsage, []string{"topic", "create"}},
-		{cli.ExitUsage, []string{"topic", "list", "extra"}},
-		{cli.ExitUsage, []string{"completion"}},
-		{cli.ExitUsage, []string{"completion", "tcsh"}},
-		{cli.ExitUsage, []string{"topic", "list", "-o", "xml"}},
-		{cli.ExitUsage, []string{"append", "t", "--key", "a", "--key-separator", ":"}},
-		{cli.ExitUsage, []string{"append", "t", "--rate", "fast"}},
-		{cli.ExitUsage, []string{"read", "t", "--from", "yesterday"}},
-		{cli.ExitUsage, []string{"read", "t", "--print", "colour"}},
-		{cli.ExitUsage, []string{"group", "describe", "one"}},
-		{cli.ExitUsage, []string{"topic", "list", "--addr", "nowhere"}},
-		{cli.ExitFailed, []string{"topic", "describe", "nope"}},
-		{cli.ExitFailed, []string{"append", "nope"}},
-		{cli.ExitFailed, []string{"append", "t", "--partition", "7"}},
-		{cli.ExitFailed, []string{"read", "t", "--partition", "7"}},
-		{cli.ExitFailed, []string{"read", "t", "--from", "7"}},
-		{cli.ExitFailed, []string{"topic", "create", "u", "--partitions", "1", "--replicas", "3"}},
-		{cli.ExitUnreachable, []string{"topic", "list", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
-		{cli.ExitOK, []string{"cluster", "health"}},
-		{cli.ExitOK, []string{"--help"}},
-		{cli.ExitOK, []string{"completion", "bash"}},
-		{cli.ExitOK, []string{"version"}},
-	} {
-		if r := c.run(strings.NewReader("x\n"), tt.args...); r.exitCode != tt.want || r.exitCode > 0 && (r.stderr == "" || r.stdout != "") {
-			t.Errorf("mrctl %v = %+v, want exit code %d and, on failure, output on stderr only", tt.args, r, tt.want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 2)
+		c.cluster.CreateTopic("t", 1)
+		for _, tt := range []struct {
+			want int
+			args []string
+		}{
+			{cli.ExitUsage, []string{}},
+			{cli.ExitUsage, []string{"topic"}},
+			{cli.ExitUsage, []string{"nonsense"}},
+			{cli.ExitUsage, []string{"--nonsense"}},
+			{cli.ExitUsage, []string{"topic", "create"}},
+			{cli.ExitUsage, []string{"topic", "list", "extra"}},
+			{cli.ExitUsage, []string{"completion"}},
+			{cli.ExitUsage, []string{"completion", "tcsh"}},
+			{cli.ExitUsage, []string{"topic", "list", "-o", "xml"}},
+			{cli.ExitUsage, []string{"append", "t", "--key", "a", "--key-separator", ":"}},
+			{cli.ExitUsage, []string{"append", "t", "--rate", "fast"}},
+			{cli.ExitUsage, []string{"read", "t", "--from", "yesterday"}},
+			{cli.ExitUsage, []string{"read", "t", "--print", "colour"}},
+			{cli.ExitUsage, []string{"group", "describe", "one"}},
+			{cli.ExitUsage, []string{"topic", "list", "--addr", "nowhere"}},
+			{cli.ExitFailed, []string{"topic", "describe", "nope"}},
+			{cli.ExitFailed, []string{"append", "nope"}},
+			{cli.ExitFailed, []string{"append", "t", "--partition", "7"}},
+			{cli.ExitFailed, []string{"read", "t", "--partition", "7"}},
+			{cli.ExitFailed, []string{"read", "t", "--from", "7"}},
+			{cli.ExitFailed, []string{"topic", "create", "u", "--partitions", "1", "--replicas", "3"}},
+			{cli.ExitUnreachable, []string{"topic", "list", "--timeout", "1s", "--addr", testkit.ReserveAddr(t)}},
+			{cli.ExitOK, []string{"cluster", "health"}},
+			{cli.ExitOK, []string{"--help"}},
+			{cli.ExitOK, []string{"completion", "bash"}},
+			{cli.ExitOK, []string{"version"}},
+		} {
+			if r := c.run(strings.NewReader("x\n"), tt.args...); r.exitCode != tt.want || r.exitCode > 0 && (r.stderr == "" || r.stdout != "") {
+				t.Errorf("mrctl %v = %+v, want exit code %d and, on failure, output on stderr only", tt.args, r, tt.want)
+			}
 		}
-	}
-	c.cluster.StopNode(2)
-	if r := c.run(nil, "cluster", "health", "-o", "json"); r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
-		t.Errorf("cluster health with a stopped node = %+v, want ExitCheckFailed and healthy false with a reason", r)
-	}
+		c.cluster.StopNode(2)
+		if r := c.run(nil, "cluster", "health", "-o", "json"); r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
+			t.Errorf("cluster health with a stopped node = %+v, want ExitCheckFailed and healthy false with a reason", r)
+		}
+	})
 }
 
 // TestAppendUnknownOutcomeExitCode checks that "mrctl append" exits with ExitOutcomeUnknown if the
 // record may have been stored, and with ExitFailed if it was definitely rejected.
 //
-// The test must not run in parallel. Under CPU contention, the rejected append could still be in
-// flight at the timeout, and its outcome would then be unknown too.
+// On the real clock, the test must not run in parallel. Under CPU contention, the rejected append
+// could still be in flight at the timeout, and its outcome would then be unknown too.
 func TestAppendUnknownOutcomeExitCode(t *testing.T) {
-	c := startCluster(t, 1)
-	c.cluster.CreateTopic("t", 1)
-	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
-	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
-		t.Errorf("append with an unknown outcome = %+v, want ExitOutcomeUnknown with 'appended 0 records'", r)
-	}
-	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
-	// Set a retry delay longer than --timeout. No retry is then in flight at the timeout, so the
-	// append is known to have failed.
-	c.cluster.SetRetryAfter(5 * time.Second)
-	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitFailed {
-		t.Errorf("append without a leader = %+v, want ExitFailed", r)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.cluster.CreateTopic("t", 1)
+		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
+		if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
+			t.Errorf("append with an unknown outcome = %+v, want ExitOutcomeUnknown with 'appended 0 records'", r)
+		}
+		c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
+		// Set a retry delay longer than --timeout. No retry is then in flight at the timeout, so the
+		// append is known to have failed.
+		c.cluster.SetRetryAfter(5 * time.Second)
+		if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitFailed {
+			t.Errorf("append without a leader = %+v, want ExitFailed", r)
+		}
+	})
 }
 
 // TestAppendStopsAtOversizedLine checks that append fails at a line above the record size limit,
@@ -316,7 +332,8 @@ func (brokenPipeWriter) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 // runWithClosedStdout runs mrctl with a stdout on which every write fails with EPIPE.
 func (c *cliFixture) runWithClosedStdout(stdin io.Reader, args ...string) runResult {
 	var stderr bytes.Buffer
-	code := run(c.Context(), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...), stdin, brokenPipeWriter{}, &stderr)
+	code := run(c.Context(), append([]string{"--addr", strings.Join(c.cluster.Addrs(), ",")}, args...),
+		stdin, brokenPipeWriter{}, &stderr, nodes.DialOption(c.T))
 	return runResult{code, "", stderr.String()}
 }
 
@@ -332,14 +349,16 @@ func TestReadSucceedsWithClosedStdout(t *testing.T) {
 }
 
 func TestHealthExitCodeIgnoresClosedStdout(t *testing.T) {
-	c := startCluster(t, 2)
-	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitOK {
-		t.Errorf("cluster health with stdout closed = %+v, want ExitOK", r)
-	}
-	c.cluster.StopNode(2)
-	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitCheckFailed {
-		t.Errorf("cluster health with stdout closed and a stopped node = %+v, want ExitCheckFailed", r)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 2)
+		if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitOK {
+			t.Errorf("cluster health with stdout closed = %+v, want ExitOK", r)
+		}
+		c.cluster.StopNode(2)
+		if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitCheckFailed {
+			t.Errorf("cluster health with stdout closed and a stopped node = %+v, want ExitCheckFailed", r)
+		}
+	})
 }
 
 // TestAppendExitCodeWhenStdoutIsClosed checks that "append --receipt" with a closed stdout succeeds

@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // suggestedArgs extracts a suggested mrctl command from a message, and returns the arguments that
@@ -26,31 +27,34 @@ func suggestedArgs(t *testing.T, text, prefix, suffix string) []string {
 // them with sh and runs them. Topic, user and consumer group names with special characters must
 // survive the shell quoting.
 func TestSuggestedCommandsRunInShell(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthFixture(t)
-	g.runAsRoot("topic", "create", "--partitions", "1", "--", "-t")
-	deleted := g.runAs("root", g.rootPasswordFile, "", "topic", "delete", "--", "-t")
-	g.runAsRoot(suggestedArgs(t, deleted.stderr, "mrctl topic undelete", "\n")...)
-	const user = "eve o'hara;"
-	password := g.writeFile("eve", g.runAsRoot("user", "create", user, "--read=-t", "--generate"))
-	for _, group := range []string{"team a;b", "it's $(id) `id`", "--help", "a\nb\t\x1b[2J"} {
-		reset := []string{"consumer", "reset", "--topic=-t", "--to", "start", "--", group}
-		g.runAsRoot(reset...)
-		describe := suggestedArgs(t, g.runAs("", "", "", "group", "describe", "--", group).stderr, "mrctl consumer describe", "\n")
-		denied := g.runAs(user, password, "", describe...)
-		if denied.exitCode != cli.ExitAccessDenied || describe[len(describe)-1] != group {
-			t.Fatalf("suggested command %q = %+v, want ExitAccessDenied and last argument %q", describe, denied, group)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthFixture(t)
+		g.runAsRoot("topic", "create", "--partitions", "1", "--", "-t")
+		deleted := g.runAs("root", g.rootPasswordFile, "", "topic", "delete", "--", "-t")
+		g.runAsRoot(suggestedArgs(t, deleted.stderr, "mrctl topic undelete", "\n")...)
+		const user = "eve o'hara;"
+		password := g.writeFile("eve", g.runAsRoot("user", "create", user, "--read=-t", "--generate"))
+		for _, group := range []string{"team a;b", "it's $(id) `id`", "--help", "a\nb\t\x1b[2J"} {
+			reset := []string{"consumer", "reset", "--topic=-t", "--to", "start", "--", group}
+			g.runAsRoot(reset...)
+			describe := suggestedArgs(t, g.runAs("", "", "", "group", "describe", "--", group).stderr, "mrctl consumer describe", "\n")
+			denied := g.runAs(user, password, "", describe...)
+			if denied.exitCode != cli.ExitAccessDenied || describe[len(describe)-1] != group {
+				t.Fatalf("suggested command %q = %+v, want ExitAccessDenied and last argument %q", describe, denied, group)
+			}
+			g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", " (NOT_ALLOWED)")...)
+			if r := g.runAs(user, password, "", describe...); r.exitCode != cli.ExitOK {
+				t.Errorf("mrctl %q after adding the suggested ACL = %+v, want ExitOK", describe, r)
+			}
 		}
-		g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", " (NOT_ALLOWED)")...)
-		if r := g.runAs(user, password, "", describe...); r.exitCode != cli.ExitOK {
-			t.Errorf("mrctl %q after adding the suggested ACL = %+v, want ExitOK", describe, r)
+		for line := range strings.Lines(g.runAsRoot("acl", "list")) {
+			if out := g.runAsRoot(suggestedArgs(t, line, "mrctl acl", "\n")...); !strings.Contains(out, "there already") {
+				t.Errorf("running the listed command %q printed %q, want it to report an existing ACL", line, out)
+			}
 		}
-	}
-	for line := range strings.Lines(g.runAsRoot("acl", "list")) {
-		if out := g.runAsRoot(suggestedArgs(t, line, "mrctl acl", "\n")...); !strings.Contains(out, "there already") {
-			t.Errorf("running the listed command %q printed %q, want it to report an existing ACL", line, out)
-		}
-	}
+	})
 }
 
 func TestConsumerOutputEscapesControlCharacters(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // committedOffset returns the offset that consumer group "g" has committed in partition 0 of topic
@@ -23,29 +24,31 @@ func (c *cliFixture) committedOffset() string {
 }
 
 func TestReadWithGroupResumesAtCommit(t *testing.T) {
-	c := startCluster(t, 3)
-	c.cluster.CreateTopic("t", 1)
-	c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
-	for _, step := range []struct{ args, out string }{
-		{"--max 3", "0\n1\n2\n"},
-		{"--max 2 --print offset,value", "3\t3\n4\t4\n"},
-		{"", "5\n6\n7\n8\n9\n"},
-		{"", ""},
-		{"--max 1 --follow --from start", "x\n"},
-	} {
-		if step.out == "x\n" {
-			c.mustRun("x", "append", "t")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.cluster.CreateTopic("t", 1)
+		c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
+		for _, step := range []struct{ args, out string }{
+			{"--max 3", "0\n1\n2\n"},
+			{"--max 2 --print offset,value", "3\t3\n4\t4\n"},
+			{"", "5\n6\n7\n8\n9\n"},
+			{"", ""},
+			{"--max 1 --follow --from start", "x\n"},
+		} {
+			if step.out == "x\n" {
+				c.mustRun("x", "append", "t")
+			}
+			if out := c.mustRun("", append([]string{"read", "t", "--group", "g"}, strings.Fields(step.args)...)...); out != step.out {
+				t.Errorf("read --group g %s printed %q, want %q", step.args, out, step.out)
+			}
 		}
-		if out := c.mustRun("", append([]string{"read", "t", "--group", "g"}, strings.Fields(step.args)...)...); out != step.out {
-			t.Errorf("read --group g %s printed %q, want %q", step.args, out, step.out)
+		if at := c.committedOffset(); at != "11" {
+			t.Errorf("committed offset after all reads = %s, want 11", at)
 		}
-	}
-	if at := c.committedOffset(); at != "11" {
-		t.Errorf("committed offset after all reads = %s, want 11", at)
-	}
-	if out := c.mustRun("", "read", "t", "--group", "other", "--from", "end"); out != "" {
-		t.Errorf("read --from end with a new group printed %q, want no output", out)
-	}
+		if out := c.mustRun("", "read", "t", "--group", "other", "--from", "end"); out != "" {
+			t.Errorf("read --from end with a new group printed %q, want no output", out)
+		}
+	})
 }
 
 // runPipedToHead runs mrctl with a pipe as its stdout, and closes the pipe after reading at least n
@@ -77,6 +80,7 @@ func (c *cliFixture) runPipedToHead(n int, args ...string) string {
 	return <-got
 }
 
+// This test runs on real time, because its subject is an operating system pipe.
 func TestReadCommitsOnlyWhatPipeConsumed(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)

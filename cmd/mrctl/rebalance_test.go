@@ -26,7 +26,8 @@ type multiRackClusterFixture struct {
 // collapsed to one space.
 func (f multiRackClusterFixture) run(args string) (int, string) {
 	var out bytes.Buffer
-	code := run(f.t.Context(), append([]string{"--addr", f.Configs[1].ClientAddr}, strings.Fields(args)...), strings.NewReader("record\n"), &out, &out)
+	code := run(f.t.Context(), append([]string{"--addr", f.Configs[1].ClientAddr}, strings.Fields(args)...),
+		strings.NewReader("record\n"), &out, &out, nodes.DialOption(f.t))
 	return code, strings.Join(strings.Fields(out.String()), " ")
 }
 
@@ -52,7 +53,8 @@ func (f multiRackClusterFixture) awaitOutput(args string, wantCode int, pattern 
 func (f multiRackClusterFixture) awaitMetric(series string) {
 	f.t.Helper()
 	positive := regexp.MustCompile(`(?m)^multiraft_` + regexp.QuoteMeta(series) + ` [1-9]`)
-	httpClient := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	transport := &http.Transport{DialContext: testkit.NetworkOf(f.t).DialContext, DisableKeepAlives: true}
+	httpClient := http.Client{Transport: transport}
 	testkit.Eventually(f.t, series+" is positive", func() bool {
 		for _, id := range f.IDs() {
 			resp, err := httpClient.Get("http://" + f.Configs[id].HTTPAddr + "/metrics")
@@ -73,33 +75,36 @@ func (f multiRackClusterFixture) awaitMetric(series string) {
 // so the cluster plans to move a replica there. The move never starts, because RebalanceAfter
 // delays it by an hour. The tests in test/upgrade cover moves that run.
 func TestRebalanceCommands(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	// Nodes 1, 2 and 3 are in racks a, a and b. A node that joins later has ID 0 in its
-	// configuration, which puts it in rack c.
-	inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour }
-	f := multiRackClusterFixture{nodes.Start(t, 3, inRack), t}
-	f.awaitOutput("cluster health", cli.ExitOK, "fewer than three racks")
-	f.wantOutput("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")
-	f.wantOutput("append t", cli.ExitOK, "")
-	f.AddNode(inRack)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		// Nodes 1, 2 and 3 are in racks a, a and b. A node that joins later has ID 0 in its
+		// configuration, which puts it in rack c.
+		inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour }
+		f := multiRackClusterFixture{nodes.Start(t, 3, inRack), t}
+		f.awaitOutput("cluster health", cli.ExitOK, "fewer than three racks")
+		f.wantOutput("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")
+		f.wantOutput("append t", cli.ExitOK, "")
+		f.AddNode(inRack)
 
-	f.awaitOutput("cluster health", cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
-	f.awaitOutput("cluster rebalance", cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
-	f.awaitMetric("groups_rack_dependent")
-	f.awaitMetric(`rebalance_moves{state="planned"}`)
-	f.awaitMetric(`rebalance_bytes{state="planned"}`)
-	f.awaitOutput("node can-stop --rack a", cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
-	f.awaitOutput("node can-stop --rack b -o json", cli.ExitOK, `^{"rack":"b","can_stop":true,"reasons":\[\]}$`)
-	f.wantOutput("node can-stop --rack d", cli.ExitFailed, `no node is in rack "d"`)
+		f.awaitOutput("cluster health", cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
+		f.awaitOutput("cluster rebalance", cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
+		f.awaitMetric("groups_rack_dependent")
+		f.awaitMetric(`rebalance_moves{state="planned"}`)
+		f.awaitMetric(`rebalance_bytes{state="planned"}`)
+		f.awaitOutput("node can-stop --rack a", cli.ExitCheckFailed, `partition 0\) would lose its quorum without rack a`)
+		f.awaitOutput("node can-stop --rack b -o json", cli.ExitOK, `^{"rack":"b","can_stop":true,"reasons":\[\]}$`)
+		f.wantOutput("node can-stop --rack d", cli.ExitFailed, `no node is in rack "d"`)
 
-	f.wantOutput("cluster rebalance --pause", cli.ExitOK, "Rebalancing: off")
-	f.awaitOutput("cluster health", cli.ExitCheckFailed, "rebalancing is off")
-	f.wantOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "")
-	f.awaitOutput("topic describe t", cli.ExitOK, "PINNED-PARTITIONS .?0")
-	f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"enabled":false.*"pinned":\[{"topic":"t","partition":0}\],"pinned_count":1`)
-	f.awaitOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "the partition stops if rack a fails .* mrctl partition unpin t 0")
-	f.wantOutput("partition unpin t", cli.ExitOK, "")
-	f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"pinned_count":0`)
+		f.wantOutput("cluster rebalance --pause", cli.ExitOK, "Rebalancing: off")
+		f.awaitOutput("cluster health", cli.ExitCheckFailed, "rebalancing is off")
+		f.wantOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "")
+		f.awaitOutput("topic describe t", cli.ExitOK, "PINNED-PARTITIONS .?0")
+		f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"enabled":false.*"pinned":\[{"topic":"t","partition":0}\],"pinned_count":1`)
+		f.awaitOutput("partition move t 0 --to 1,2,3 --no-wait", cli.ExitOK, "the partition stops if rack a fails .* mrctl partition unpin t 0")
+		f.wantOutput("partition unpin t", cli.ExitOK, "")
+		f.awaitOutput("cluster rebalance -o json", cli.ExitOK, `"pinned_count":0`)
+	})
 }
 
 func TestRebalanceUsageErrors(t *testing.T) {

@@ -8,47 +8,52 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
-	c := startCluster(t, 3)
-	c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
-	on := func(want string) {
-		t.Helper()
-		var desc topic.Description
-		if err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "t", "-o", "json")), &desc); err != nil || fmt.Sprint(desc.Partitions[0].Replicas) != want {
-			t.Fatalf("topic describe = %+v, %v, want partition 0 on nodes %s", desc, err, want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
+		on := func(want string) {
+			t.Helper()
+			var desc topic.Description
+			if err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "t", "-o", "json")), &desc); err != nil || fmt.Sprint(desc.Partitions[0].Replicas) != want {
+				t.Fatalf("topic describe = %+v, %v, want partition 0 on nodes %s", desc, err, want)
+			}
 		}
-	}
-	r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
-	if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
-		t.Fatalf("partition move from 3 replicas to 1 = %+v, want ExitUsage with both replica counts and a --fewer-copies hint", r)
-	}
-	c.mustRun("", "partition", "move", "t", "0", "--to", "3,2,1")
-	on("[3 2 1]")
-	c.mustRun("", "partition", "move", "t", "0", "--to", "2", "--fewer-copies")
-	on("[2]")
-	// The partition has 1 replica before and after this move, so --fewer-copies is not needed.
-	c.mustRun("", "partition", "move", "t", "0", "--to", "1")
-	on("[1]")
-	c.mustRun("", "partition", "move", "t", "0", "--to", "1,2,3")
-	on("[1 2 3]")
+		r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
+		if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
+			t.Fatalf("partition move from 3 replicas to 1 = %+v, want ExitUsage with both replica counts and a --fewer-copies hint", r)
+		}
+		c.mustRun("", "partition", "move", "t", "0", "--to", "3,2,1")
+		on("[3 2 1]")
+		c.mustRun("", "partition", "move", "t", "0", "--to", "2", "--fewer-copies")
+		on("[2]")
+		// The partition has 1 replica before and after this move, so --fewer-copies is not needed.
+		c.mustRun("", "partition", "move", "t", "0", "--to", "1")
+		on("[1]")
+		c.mustRun("", "partition", "move", "t", "0", "--to", "1,2,3")
+		on("[1 2 3]")
+	})
 }
 
 func TestTopicAlterReplicationFactor(t *testing.T) {
-	c := startCluster(t, 3)
-	c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
-	r := c.run(nil, "topic", "alter", "t", "--replicas", "2", "--retention", "1h", "-o", "json")
-	if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.exitCode != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
-		t.Fatalf("topic alter --replicas 2 = %+v, want ExitOK, '2 of 2 partitions have 2 replicas' and stdout %s", r, want)
-	}
-	if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
-		t.Fatalf("topic alter --replicas 0 = %+v, want ExitUsage", r)
-	}
-	// Move the partition to 3 replicas, one more than the topic's replication factor.
-	c.mustRun("", "partition", "move", "t", "1", "--to", "3,2,1")
-	// Moving back to 2 replicas needs no --fewer-copies, because 2 is the replication factor.
-	c.mustRun("", "partition", "move", "t", "1", "--to", "3,2")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
+		r := c.run(nil, "topic", "alter", "t", "--replicas", "2", "--retention", "1h", "-o", "json")
+		if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.exitCode != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
+			t.Fatalf("topic alter --replicas 2 = %+v, want ExitOK, '2 of 2 partitions have 2 replicas' and stdout %s", r, want)
+		}
+		if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
+			t.Fatalf("topic alter --replicas 0 = %+v, want ExitUsage", r)
+		}
+		// Move the partition to 3 replicas, one more than the topic's replication factor.
+		c.mustRun("", "partition", "move", "t", "1", "--to", "3,2,1")
+		// Moving back to 2 replicas needs no --fewer-copies, because 2 is the replication factor.
+		c.mustRun("", "partition", "move", "t", "1", "--to", "3,2")
+	})
 }
 
 func TestTopicAlterCannotReducePartitions(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
@@ -53,30 +54,34 @@ func TestTopicCreateDefaults(t *testing.T) {
 // TestTopicCreateMatchesAutoCreation compares a topic created without flags with a topic that a
 // Kafka producer auto-creates in the same cluster.
 func TestTopicCreateMatchesAutoCreation(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for _, size := range []int{1, 4} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
-			var kafkaAddrs []string
-			cluster := nodes.Start(t, size, func(cfg *node.Config) {
-				if cfg.ID == 1 {
-					kafkaAddrs = cfg.KafkaAddrs
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				var kafkaAddrs []string
+				cluster := nodes.Start(t, size, func(cfg *node.Config) {
+					if cfg.ID == 1 {
+						kafkaAddrs = cfg.KafkaAddrs
+					}
+				})
+				producer, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddrs...), kgo.Dialer(testkit.NetworkOf(t).DialContext),
+					kgo.AllowAutoTopicCreation())
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer producer.Close()
+				if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "auto"}).FirstErr(); err != nil {
+					t.Fatal(err)
+				}
+				g := &authFixture{T: t, addr: cluster.Nodes[1].ClientAddr()}
+				if r := g.runAs("", "", "", "topic", "create", "manual"); r.exitCode != cli.ExitOK {
+					t.Fatalf("topic create without flags = %+v, want ExitOK", r)
+				}
+				if got := parsePartitionsAndReplicas(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
+					t.Errorf("topic list shows partitions x replicas %v, want the same for topics auto and manual", got)
 				}
 			})
-			producer, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddrs...), kgo.AllowAutoTopicCreation())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer producer.Close()
-			if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "auto"}).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
-			g := &authFixture{T: t, addr: cluster.Nodes[1].ClientAddr()}
-			if r := g.runAs("", "", "", "topic", "create", "manual"); r.exitCode != cli.ExitOK {
-				t.Fatalf("topic create without flags = %+v, want ExitOK", r)
-			}
-			if got := parsePartitionsAndReplicas(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
-				t.Errorf("topic list shows partitions x replicas %v, want the same for topics auto and manual", got)
-			}
 		})
 	}
 }
@@ -85,34 +90,40 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 // cannot choose a replication factor itself. The cluster is too small for the default replication
 // factor. mrctl cannot count the nodes, because the user may not read the cluster status.
 func TestTopicCreateWithoutStatusPermission(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthFixture(t)
-	password := g.writeFile("app", g.runAsRoot("user", "create", "app", "--generate"))
-	g.runAsRoot("acl", "allow", "User:app", "create", "topic:t")
-	if r := g.runAs("app", password, "", "topic", "create", "t"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "set a lower one with --replicas") {
-		t.Errorf("topic create without permission to count nodes = %+v, want ExitAccessDenied with a --replicas hint", r)
-	}
-	if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.exitCode != cli.ExitOK {
-		t.Errorf("topic create --replicas 1 = %+v, want ExitOK", r)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthFixture(t)
+		password := g.writeFile("app", g.runAsRoot("user", "create", "app", "--generate"))
+		g.runAsRoot("acl", "allow", "User:app", "create", "topic:t")
+		if r := g.runAs("app", password, "", "topic", "create", "t"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "set a lower one with --replicas") {
+			t.Errorf("topic create without permission to count nodes = %+v, want ExitAccessDenied with a --replicas hint", r)
+		}
+		if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.exitCode != cli.ExitOK {
+			t.Errorf("topic create --replicas 1 = %+v, want ExitOK", r)
+		}
+	})
 }
 
 func TestCreateIfNotExists(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthFixture(t)
-	first, second := g.writeFile("first", "first password"), g.writeFile("second", "second password")
-	g.runAsRoot("topic", "create", "t", "--partitions=1", "--if-not-exists")
-	g.runAsRoot("user", "create", "app", "--new-password-file", first, "--read=t", "--if-not-exists")
-	if got := collapseSpaces(g.runAsRoot("topic", "create", "t", "--partitions=2", "--if-not-exists")); got != "TOPIC STATUS t EXISTS" {
-		t.Errorf("second topic create --if-not-exists printed %q, want 'TOPIC STATUS t EXISTS'", got)
-	}
-	if got := collapseSpaces(g.runAsRoot("user", "create", "app", "--new-password-file", second, "--if-not-exists")); got != "USER STATUS app exists" {
-		t.Errorf("second user create --if-not-exists printed %q, want 'USER STATUS app exists'", got)
-	}
-	if got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout); !strings.HasPrefix(got["t"], "1") {
-		t.Errorf("topic list shows partitions x replicas %v, want t to keep 1 partition", got)
-	}
-	if r := g.runAs("app", first, "", "topic", "create", "other", "--if-not-exists"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("topic create --if-not-exists without an ACL = %+v, want ExitAccessDenied", r)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthFixture(t)
+		first, second := g.writeFile("first", "first password"), g.writeFile("second", "second password")
+		g.runAsRoot("topic", "create", "t", "--partitions=1", "--if-not-exists")
+		g.runAsRoot("user", "create", "app", "--new-password-file", first, "--read=t", "--if-not-exists")
+		if got := collapseSpaces(g.runAsRoot("topic", "create", "t", "--partitions=2", "--if-not-exists")); got != "TOPIC STATUS t EXISTS" {
+			t.Errorf("second topic create --if-not-exists printed %q, want 'TOPIC STATUS t EXISTS'", got)
+		}
+		if got := collapseSpaces(g.runAsRoot("user", "create", "app", "--new-password-file", second, "--if-not-exists")); got != "USER STATUS app exists" {
+			t.Errorf("second user create --if-not-exists printed %q, want 'USER STATUS app exists'", got)
+		}
+		if got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout); !strings.HasPrefix(got["t"], "1") {
+			t.Errorf("topic list shows partitions x replicas %v, want t to keep 1 partition", got)
+		}
+		if r := g.runAs("app", first, "", "topic", "create", "other", "--if-not-exists"); r.exitCode != cli.ExitAccessDenied {
+			t.Errorf("topic create --if-not-exists without an ACL = %+v, want ExitAccessDenied", r)
+		}
+	})
 }

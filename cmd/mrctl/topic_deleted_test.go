@@ -40,11 +40,11 @@ func TestTopicUndeleteUnderNewName(t *testing.T) {
 	if r := c.run(nil, "topic", "undelete", "t"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
 		t.Fatalf("topic undelete with the name in use = %+v, want ExitFailed with TOPIC_EXISTS", r)
 	}
-	if out := c.mustRun("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(out, "u") {
+	if out := c.mustRun("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(out, "\nu ") {
 		t.Errorf("topic undelete --as u printed %q, want the name u", out)
 	}
 	c.mustRun("", "topic", "undelete", "--id", "1", "--as", "first")
-	if out := c.mustRun("", "topic", "list"); !strings.Contains(out, "first") || !strings.Contains(out, "u") {
+	if out := c.mustRun("", "topic", "list"); !strings.Contains(out, "\nfirst ") || !strings.Contains(out, "\nu ") {
 		t.Errorf("topic list printed %q, want the undeleted topics first and u", out)
 	}
 }

@@ -13,57 +13,51 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/trace"
-	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	alone, err := node.ParseBootstrap("1=127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, err := node.Start(t.Context(), node.Config{ID: 1, DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: "127.0.0.1:0", Bootstrap: alone})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	if err := n.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	ctl := func(stdin string, args ...string) runResult {
-		var out, errs bytes.Buffer
-		code := run(t.Context(), append([]string{"--addr", n.ClientAddr()}, args...), strings.NewReader(stdin), &out, &errs)
-		return runResult{code, out.String(), errs.String()}
-	}
-	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.exitCode != cli.ExitOK {
-		t.Fatalf("topic create = %+v, want ExitOK", r)
-	}
-	if r := ctl("v\n", "append", "t"); strings.Contains(r.stderr, "trace") {
-		t.Errorf("append without --trace = %+v, want no trace ID", r)
-	}
-	r := ctl("v\n", "append", "t", "--trace")
-	id := regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`).FindStringSubmatch(r.stderr)
-	if r.exitCode != cli.ExitOK || id == nil || r.stdout != "" {
-		t.Fatalf("append --trace = %+v, want ExitOK, a trace ID in stderr and empty stdout", r)
-	}
-	r = ctl("", "trace", strings.ToUpper(id[1]))
-	for _, name := range []string{"append receive", "mailbox wait", "log write", "fsync", "commit", "quorum=1", "node 1"} {
-		if !strings.Contains(r.stdout, name) {
-			t.Errorf("mrctl trace output lacks %q:\n%s", name, r.stdout)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := nodes.Start(t, 1).Nodes[1]
+		ctl := func(stdin string, args ...string) runResult {
+			var out, errs bytes.Buffer
+			code := run(t.Context(), append([]string{"--addr", n.ClientAddr()}, args...),
+				strings.NewReader(stdin), &out, &errs, nodes.DialOption(t))
+			return runResult{code, out.String(), errs.String()}
 		}
-	}
-	var tree trace.SpanTree
-	if r = ctl("", "trace", id[1], "-o", "json"); json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
-		t.Errorf("trace -o json = %+v, want the requested trace with at least 9 spans", r)
-	}
-	for _, c := range []struct {
-		id   string
-		code int
-	}{{strings.Repeat("1", 32), cli.ExitFailed}, {"abc", cli.ExitUsage}, {strings.Repeat("0", 32), cli.ExitUsage}} {
-		if r := ctl("", "trace", c.id); r.exitCode != c.code || r.stdout != "" || r.stderr == "" {
-			t.Errorf("trace %s = %+v, want exit code %d and output on stderr only", c.id, r, c.code)
+		if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.exitCode != cli.ExitOK {
+			t.Fatalf("topic create = %+v, want ExitOK", r)
 		}
-	}
+		if r := ctl("v\n", "append", "t"); strings.Contains(r.stderr, "trace") {
+			t.Errorf("append without --trace = %+v, want no trace ID", r)
+		}
+		r := ctl("v\n", "append", "t", "--trace")
+		id := regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`).FindStringSubmatch(r.stderr)
+		if r.exitCode != cli.ExitOK || id == nil || r.stdout != "" {
+			t.Fatalf("append --trace = %+v, want ExitOK, a trace ID in stderr and empty stdout", r)
+		}
+		r = ctl("", "trace", strings.ToUpper(id[1]))
+		for _, name := range []string{"append receive", "mailbox wait", "log write", "fsync", "commit", "quorum=1", "node 1"} {
+			if !strings.Contains(r.stdout, name) {
+				t.Errorf("mrctl trace output lacks %q:\n%s", name, r.stdout)
+			}
+		}
+		var tree trace.SpanTree
+		if r = ctl("", "trace", id[1], "-o", "json"); json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
+			t.Errorf("trace -o json = %+v, want the requested trace with at least 9 spans", r)
+		}
+		for _, c := range []struct {
+			id   string
+			code int
+		}{{strings.Repeat("1", 32), cli.ExitFailed}, {"abc", cli.ExitUsage}, {strings.Repeat("0", 32), cli.ExitUsage}} {
+			if r := ctl("", "trace", c.id); r.exitCode != c.code || r.stdout != "" || r.stderr == "" {
+				t.Errorf("trace %s = %+v, want exit code %d and output on stderr only", c.id, r, c.code)
+			}
+		}
+	})
 }
 
 func TestAppendLimitsTracedBatches(t *testing.T) {
@@ -102,7 +96,7 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 	c := &cliFixture{t, &clienttest.Cluster{}}
 	ask := func(id string) runResult {
 		var out, errs bytes.Buffer
-		code := run(c.Context(), []string{"--addr", "127.0.0.1:1", "trace", id, "--jaeger", jaeger.URL + "/base"}, strings.NewReader(""), &out, &errs)
+		code := run(c.Context(), []string{"--addr", testkit.ReserveAddr(t), "trace", id, "--jaeger", jaeger.URL + "/base"}, strings.NewReader(""), &out, &errs)
 		return runResult{code, out.String(), errs.String()}
 	}
 	r := ask(id)

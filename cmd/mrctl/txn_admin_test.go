@@ -7,33 +7,37 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestTxnCommandsAndACLBackup(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
-	g.runAsRoot("cluster", "finalize")
-	if out := g.runAsRoot("txn", "list", "--all", "-o", "json"); out != "[]\n" {
-		t.Errorf("txn list -o json without transactions printed %q, want []", out)
-	}
-	for _, command := range []string{"describe", "abort"} {
-		if r := g.runAs("root", g.rootPasswordFile, "", "txn", command, "none"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "unknown transactional ID") {
-			t.Errorf("txn %s none = %+v, want ExitFailed with 'unknown transactional ID'", command, r)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
+		g.runAsRoot("cluster", "finalize")
+		if out := g.runAsRoot("txn", "list", "--all", "-o", "json"); out != "[]\n" {
+			t.Errorf("txn list -o json without transactions printed %q, want []", out)
 		}
-	}
+		for _, command := range []string{"describe", "abort"} {
+			if r := g.runAs("root", g.rootPasswordFile, "", "txn", command, "none"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "unknown transactional ID") {
+				t.Errorf("txn %s none = %+v, want ExitFailed with 'unknown transactional ID'", command, r)
+			}
+		}
 
-	g.runAsRoot("topic", "create", "t", "--partitions", "1")
-	g.runAsRoot("acl", "allow", "User:ada", "write", "transactional-id:app-*")
-	g.runAsRoot("backup", dir)
-	// Check that the backup uses format version 4, the lowest that can hold a transactional-ID ACL.
-	// Older mrctl releases also write such an ACL with version 4.
-	if manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
-		t.Errorf("ReadFile(manifest.json) = %s, %v, want format version 4", manifest, err)
-	}
-	g.runAsRoot("acl", "remove", "User:ada", "write", "transactional-id:app-*")
-	g.runAsRoot("topic", "delete", "t")
-	g.runAsRoot("restore", dir)
-	if got, want := collapseSpaces(g.runAsRoot("acl", "list")), "mrctl acl allow User:ada write 'transactional-id:app-*'"; got != want {
-		t.Errorf("acl list after the restore printed %q, want %q", got, want)
-	}
+		g.runAsRoot("topic", "create", "t", "--partitions", "1")
+		g.runAsRoot("acl", "allow", "User:ada", "write", "transactional-id:app-*")
+		g.runAsRoot("backup", dir)
+		// Check that the backup uses format version 4, the lowest that can hold a transactional-ID ACL.
+		// Older mrctl releases also write such an ACL with version 4.
+		if manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
+			t.Errorf("ReadFile(manifest.json) = %s, %v, want format version 4", manifest, err)
+		}
+		g.runAsRoot("acl", "remove", "User:ada", "write", "transactional-id:app-*")
+		g.runAsRoot("topic", "delete", "t")
+		g.runAsRoot("restore", dir)
+		if got, want := collapseSpaces(g.runAsRoot("acl", "list")), "mrctl acl allow User:ada write 'transactional-id:app-*'"; got != want {
+			t.Errorf("acl list after the restore printed %q, want %q", got, want)
+		}
+	})
 }

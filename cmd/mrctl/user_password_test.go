@@ -11,62 +11,66 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
 func TestLoginPasswordIsNotUsedAsNewPassword(t *testing.T) {
-	g := startAuthFixture(t)
-	newFile := g.writeFile("new", "second")
-	const ambiguous = "could be your login password or the new password"
-	for i, tt := range []struct {
-		loginFromEnv bool
-		line         string
-		exitCode     int
-		stderr       string
-		// loginFile, if set, is the password file that must log the newly created user in.
-		loginFile string
-	}{
-		{false, "user create NAME --user root --password-file ROOT --new-password-file NEW", cli.ExitOK, "", newFile},
-		{false, "--user root --password-file ROOT user create NAME --new-password-file NEW", cli.ExitOK, "", newFile},
-		{false, "user create NAME --user root --password-file ROOT --generate", cli.ExitOK, "save the generated password", ""},
-		{false, "user create NAME --user root --password-file ROOT --certificate", cli.ExitOK, "", ""},
-		{false, "user password user0 --password-file ROOT --user root --new-password-file NEW", cli.ExitOK, "", ""},
-		{true, "user create NAME --new-password-file COPY", cli.ExitOK, "is the same as the password of root", g.rootPasswordFile},
+	testkit.Integration(t)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthFixture(t)
+		newFile := g.writeFile("new", "second")
+		const ambiguous = "could be your login password or the new password"
+		for i, tt := range []struct {
+			loginFromEnv bool
+			line         string
+			exitCode     int
+			stderr       string
+			// loginFile, if set, is the password file that must log the newly created user in.
+			loginFile string
+		}{
+			{false, "user create NAME --user root --password-file ROOT --new-password-file NEW", cli.ExitOK, "", newFile},
+			{false, "--user root --password-file ROOT user create NAME --new-password-file NEW", cli.ExitOK, "", newFile},
+			{false, "user create NAME --user root --password-file ROOT --generate", cli.ExitOK, "save the generated password", ""},
+			{false, "user create NAME --user root --password-file ROOT --certificate", cli.ExitOK, "", ""},
+			{false, "user password user0 --password-file ROOT --user root --new-password-file NEW", cli.ExitOK, "", ""},
+			{true, "user create NAME --new-password-file COPY", cli.ExitOK, "is the same as the password of root", g.rootPasswordFile},
 
-		{true, "user create NAME --password-file NEW", cli.ExitOK, "", newFile},
-		{true, "--user root user create NAME --password-file NEW", cli.ExitOK, "", newFile},
-		{false, "--user root --password-file ROOT user create NAME --password-file NEW", cli.ExitOK, "", newFile},
-		{false, "user --password-file ROOT create NAME --user root --password-file NEW", cli.ExitOK, "", newFile},
+			{true, "user create NAME --password-file NEW", cli.ExitOK, "", newFile},
+			{true, "--user root user create NAME --password-file NEW", cli.ExitOK, "", newFile},
+			{false, "--user root --password-file ROOT user create NAME --password-file NEW", cli.ExitOK, "", newFile},
+			{false, "user --password-file ROOT create NAME --user root --password-file NEW", cli.ExitOK, "", newFile},
 
-		{true, "user create NAME --user root --password-file ROOT", cli.ExitUsage, ambiguous, ""},
-		{false, "user create --password-file=NEW --user=root NAME", cli.ExitUsage, ambiguous, ""},
-		{true, "--user root user create NAME --password-file ROOT", cli.ExitUsage, ambiguous, ""},
-		{true, "user create NAME --password-file COPY", cli.ExitUsage, ambiguous, ""},
-		{true, "user password user0 --user root --password-file ROOT", cli.ExitUsage, ambiguous, ""},
-		{true, "user password user0 --password-file ROOT", cli.ExitUsage, ambiguous, ""},
-		{true, "user create NAME --new-password-file=", cli.ExitUsage, "needs a file name", ""},
-		{true, "--password-file ROOT user create NAME --password-file NEW --generate", cli.ExitUsage, "both before and after", ""},
-	} {
-		t.Setenv("MULTIRAFT_USER", "")
-		t.Setenv("MULTIRAFT_PASSWORD_FILE", "")
-		if tt.loginFromEnv {
-			t.Setenv("MULTIRAFT_USER", "root")
-			t.Setenv("MULTIRAFT_PASSWORD_FILE", g.rootPasswordFile)
+			{true, "user create NAME --user root --password-file ROOT", cli.ExitUsage, ambiguous, ""},
+			{false, "user create --password-file=NEW --user=root NAME", cli.ExitUsage, ambiguous, ""},
+			{true, "--user root user create NAME --password-file ROOT", cli.ExitUsage, ambiguous, ""},
+			{true, "user create NAME --password-file COPY", cli.ExitUsage, ambiguous, ""},
+			{true, "user password user0 --user root --password-file ROOT", cli.ExitUsage, ambiguous, ""},
+			{true, "user password user0 --password-file ROOT", cli.ExitUsage, ambiguous, ""},
+			{true, "user create NAME --new-password-file=", cli.ExitUsage, "needs a file name", ""},
+			{true, "--password-file ROOT user create NAME --password-file NEW --generate", cli.ExitUsage, "both before and after", ""},
+		} {
+			t.Setenv("MULTIRAFT_USER", "")
+			t.Setenv("MULTIRAFT_PASSWORD_FILE", "")
+			if tt.loginFromEnv {
+				t.Setenv("MULTIRAFT_USER", "root")
+				t.Setenv("MULTIRAFT_PASSWORD_FILE", g.rootPasswordFile)
+			}
+			name := fmt.Sprint("user", i)
+			placeholders := strings.NewReplacer("NAME", name, "ROOT", g.rootPasswordFile, "NEW", newFile, "COPY", g.writeFile("copy", "first\r\n"))
+			r := g.runAs("", "", "", strings.Fields(placeholders.Replace(tt.line))...)
+			if r.exitCode != tt.exitCode || !strings.Contains(r.stderr, tt.stderr) || tt.stderr == "" && r.stderr != "" {
+				t.Errorf("mrctl %s = %+v, want exit code %d and stderr message %q", tt.line, r, tt.exitCode, tt.stderr)
+			}
+			if tt.loginFile == "" {
+				continue
+			}
+			if r := g.runAs(name, tt.loginFile, "", "topic", "list"); r.exitCode != cli.ExitOK {
+				t.Errorf("after mrctl %s, topic list as the new user = %+v, want ExitOK", tt.line, r)
+			}
 		}
-		name := fmt.Sprint("user", i)
-		placeholders := strings.NewReplacer("NAME", name, "ROOT", g.rootPasswordFile, "NEW", newFile, "COPY", g.writeFile("copy", "first\r\n"))
-		r := g.runAs("", "", "", strings.Fields(placeholders.Replace(tt.line))...)
-		if r.exitCode != tt.exitCode || !strings.Contains(r.stderr, tt.stderr) || tt.stderr == "" && r.stderr != "" {
-			t.Errorf("mrctl %s = %+v, want exit code %d and stderr message %q", tt.line, r, tt.exitCode, tt.stderr)
-		}
-		if tt.loginFile == "" {
-			continue
-		}
-		if r := g.runAs(name, tt.loginFile, "", "topic", "list"); r.exitCode != cli.ExitOK {
-			t.Errorf("after mrctl %s, topic list as the new user = %+v, want ExitOK", tt.line, r)
-		}
-	}
+	})
 }
 
 // TestOnlyPasswordFileShadowsGlobalFlag checks that no subcommand defines a flag with the name of a
@@ -91,43 +95,46 @@ func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
 // in docs/authentication.md. It uses a cluster without TLS, which needs all the steps. A cluster
 // with TLS needs only one of them: logging in with the node's certificate to set the password.
 func TestLostAdminPasswordCanBeReset(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := nodes.Start(t, 1, func(cfg *node.Config) {
-		cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "lost"
-	})
-	g := &authFixture{T: t, addr: c.Nodes[1].ClientAddr()}
-	lost := g.writeFile("lost", "lost")
-	if r := g.runAs("root", lost, "", "user", "delete", "root"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "last administrator") {
-		t.Fatalf("user delete of the only administrator = %+v, want ExitAccessDenied with 'last administrator'", r)
-	}
-	mustRun := func(args ...string) string {
-		t.Helper()
-		r := g.runAs("", "", "", args...)
-		if r.exitCode != cli.ExitOK {
-			t.Fatalf("mrctl %v = %+v, want ExitOK", args, r)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := nodes.Start(t, 1, func(cfg *node.Config) {
+			cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "lost"
+		})
+		g := &authFixture{T: t, addr: c.Nodes[1].ClientAddr()}
+		lost := g.writeFile("lost", "lost")
+		if r := g.runAs("root", lost, "", "user", "delete", "root"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "last administrator") {
+			t.Fatalf("user delete of the only administrator = %+v, want ExitAccessDenied with 'last administrator'", r)
 		}
-		return r.stdout
-	}
-	restart := func(tls tlsfiles.Paths) {
-		c.Stop(1)
-		cfg := c.Configs[1]
-		cfg.ClientTLS, cfg.TLSOptional, cfg.User, cfg.Password = tls, tls.Set(), "", ""
-		c.Configs[1] = cfg
-		c.Start(1)
-	}
-	dir := filepath.Join(t.TempDir(), "rescue")
-	host, _, _ := strings.Cut(g.addr, ":")
-	mustRun("cert", "ca", dir)
-	mustRun("cert", "node", dir, "1", host)
-	tls := tlsfiles.Paths{CA: filepath.Join(dir, "ca.crt"), Cert: filepath.Join(dir, "node-1.crt"), Key: filepath.Join(dir, "node-1.key")}
-	restart(tls)
-	if r := g.runAs("", "", "", "user", "password", "root", "--generate"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("password reset without the node certificate = %+v, want ExitAccessDenied", r)
-	}
-	g.rootPasswordFile = g.writeFile("new", mustRun("--tls-ca", tls.CA, "--tls-cert", tls.Cert, "--tls-key", tls.Key, "user", "password", "root", "--generate"))
-	restart(tlsfiles.Paths{})
-	g.runAsRoot("acl", "list")
-	if r := g.runAs("root", lost, "", "acl", "list"); r.exitCode != cli.ExitAccessDenied {
-		t.Errorf("acl list with the old password = %+v, want ExitAccessDenied", r)
-	}
+		mustRun := func(args ...string) string {
+			t.Helper()
+			r := g.runAs("", "", "", args...)
+			if r.exitCode != cli.ExitOK {
+				t.Fatalf("mrctl %v = %+v, want ExitOK", args, r)
+			}
+			return r.stdout
+		}
+		restart := func(tls tlsfiles.Paths) {
+			c.Stop(1)
+			cfg := c.Configs[1]
+			cfg.ClientTLS, cfg.TLSOptional, cfg.User, cfg.Password = tls, tls.Set(), "", ""
+			c.Configs[1] = cfg
+			c.Start(1)
+		}
+		dir := filepath.Join(t.TempDir(), "rescue")
+		host, _, _ := strings.Cut(g.addr, ":")
+		mustRun("cert", "ca", dir)
+		mustRun("cert", "node", dir, "1", host)
+		tls := tlsfiles.Paths{CA: filepath.Join(dir, "ca.crt"), Cert: filepath.Join(dir, "node-1.crt"), Key: filepath.Join(dir, "node-1.key")}
+		restart(tls)
+		if r := g.runAs("", "", "", "user", "password", "root", "--generate"); r.exitCode != cli.ExitAccessDenied {
+			t.Errorf("password reset without the node certificate = %+v, want ExitAccessDenied", r)
+		}
+		g.rootPasswordFile = g.writeFile("new", mustRun("--tls-ca", tls.CA, "--tls-cert", tls.Cert, "--tls-key", tls.Key, "user", "password", "root", "--generate"))
+		restart(tlsfiles.Paths{})
+		g.runAsRoot("acl", "list")
+		if r := g.runAs("root", lost, "", "acl", "list"); r.exitCode != cli.ExitAccessDenied {
+			t.Errorf("acl list with the old password = %+v, want ExitAccessDenied", r)
+		}
+	})
 }

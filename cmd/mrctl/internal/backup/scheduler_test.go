@@ -10,16 +10,18 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func startCluster(t *testing.T) *clienttest.Cluster {
 	t.Helper()
-	c, err := clienttest.Start(1)
+	c, err := clienttest.StartOn(testkit.NetworkOf(t).Listen, clienttest.DefaultClusterID, testkit.ReserveAddr(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,10 +29,14 @@ func startCluster(t *testing.T) *clienttest.Cluster {
 	return c
 }
 
+func dialOptions(t *testing.T) []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithContextDialer(testkit.NetworkOf(t).Dial)}
+}
+
 // appendRecords appends n records to partition 0 of a topic.
 func appendRecords(t *testing.T, cluster *clienttest.Cluster, topic string, n int) {
 	t.Helper()
-	c, err := client.Open(client.Config{Addrs: cluster.Addrs()})
+	c, err := client.Open(client.Config{Addrs: cluster.Addrs(), DialOptions: dialOptions(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,6 +73,7 @@ func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waitsMax 
 	ctx, cancel := context.WithCancel(t.Context())
 	cmd.SetContext(ctx)
 	o := &cli.Options{NodeAddrs: strings.Join(c.Addrs(), ","), Timeout: 2 * time.Second, OutputFormat: "text"}
+	o.DialOptions = dialOptions(t)
 	n.backupScheduler = backupScheduler{backupOptions: &backupOptions{Options: o, intervalFlag: "1h", clientBackupOptions: backup.Options{Keep: 4}}, cmd: cmd, interval: time.Hour, location: dir, destination: backup.Folder(dir),
 		now: func() time.Time { return n.fakeNow },
 		waitUntil: func(_ context.Context, until time.Time) {
@@ -83,57 +90,61 @@ func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waitsMax 
 }
 
 func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
-	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
-	c.CreateTopic("a", 1)
-	appendRecords(t, c, "a", 10)
-	n := newTestScheduler(t, c, dir, 6)
-	if err := n.backupScheduler.run(n.cmd.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
-		t.Errorf("the scheduler waited %v, want 0s then 5 times 1h, and 6 output lines including a backup of 10 new records:\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
-	}
-	m, err := backup.Load(dir)
-	if err != nil || len(m.Points) != 4 {
-		t.Errorf("backup.Load() = %+v, %v, want 4 restore points", m, err)
-	}
-	// After a restart, the scheduler must wait until the next hourly backup is due instead of
-	// making a backup immediately.
-	n = newTestScheduler(t, c, dir, 1)
-	if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
-		t.Errorf("run() after a restart = %v with waits %v, want nil, one 1h wait and the next due time in stderr:\n%s", err, n.waitDurations, n.stderr.String())
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
+		c.CreateTopic("a", 1)
+		appendRecords(t, c, "a", 10)
+		n := newTestScheduler(t, c, dir, 6)
+		if err := n.backupScheduler.run(n.cmd.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
+			t.Errorf("the scheduler waited %v, want 0s then 5 times 1h, and 6 output lines including a backup of 10 new records:\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
+		}
+		m, err := backup.Load(dir)
+		if err != nil || len(m.Points) != 4 {
+			t.Errorf("backup.Load() = %+v, %v, want 4 restore points", m, err)
+		}
+		// After a restart, the scheduler must wait until the next hourly backup is due instead of
+		// making a backup immediately.
+		n = newTestScheduler(t, c, dir, 1)
+		if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
+			t.Errorf("run() after a restart = %v with waits %v, want nil, one 1h wait and the next due time in stderr:\n%s", err, n.waitDurations, n.stderr.String())
+		}
+	})
 }
 
 func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
-	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
-	c.CreateTopic("a", 1)
-	leaderless := true
-	c.SetFault(func(clienttest.Call) clienttest.Fault {
-		if leaderless {
-			return clienttest.NoLeader
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
+		c.CreateTopic("a", 1)
+		leaderless := true
+		c.SetFault(func(clienttest.Call) clienttest.Fault {
+			if leaderless {
+				return clienttest.NoLeader
+			}
+			return clienttest.None
+		})
+		n := newTestScheduler(t, c, dir, 5)
+		n.Timeout = 50 * time.Millisecond
+		if err := n.backupScheduler.run(n.cmd.Context()); err == nil || len(n.waitDurations) != 1 {
+			t.Fatalf("run() with a failing first backup = %v with waits %v, want an error after one wait", err, n.waitDurations)
 		}
-		return clienttest.None
+		leaderless = false
+		n = newTestScheduler(t, c, dir, 5)
+		wait := n.waitUntil
+		n.waitUntil = func(ctx context.Context, until time.Time) {
+			wait(ctx, until)
+			leaderless = len(n.waitDurations) == 2 || len(n.waitDurations) == 3
+			if n.Timeout = 10 * time.Second; leaderless {
+				n.Timeout = 50 * time.Millisecond
+			}
+		}
+		if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
+			t.Errorf("run() with two failing backups = %v with waits %v, want nil and waits 0s, 1h, 1m, 2m, then 57m or 1h:\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
+		}
+		if stderr := n.stderr.String(); strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
+			t.Errorf("the scheduler logged %q, want 2 failed backups and a retry time", stderr)
+		}
 	})
-	n := newTestScheduler(t, c, dir, 5)
-	n.Timeout = 50 * time.Millisecond
-	if err := n.backupScheduler.run(n.cmd.Context()); err == nil || len(n.waitDurations) != 1 {
-		t.Fatalf("run() with a failing first backup = %v with waits %v, want an error after one wait", err, n.waitDurations)
-	}
-	leaderless = false
-	n = newTestScheduler(t, c, dir, 5)
-	wait := n.waitUntil
-	n.waitUntil = func(ctx context.Context, until time.Time) {
-		wait(ctx, until)
-		leaderless = len(n.waitDurations) == 2 || len(n.waitDurations) == 3
-		if n.Timeout = 10 * time.Second; leaderless {
-			n.Timeout = 50 * time.Millisecond
-		}
-	}
-	if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
-		t.Errorf("run() with two failing backups = %v with waits %v, want nil and waits 0s, 1h, 1m, 2m, then 57m or 1h:\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
-	}
-	if stderr := n.stderr.String(); strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
-		t.Errorf("the scheduler logged %q, want 2 failed backups and a retry time", stderr)
-	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
@@ -53,6 +54,9 @@ type Options struct {
 	// PromptPassword reads a password from the terminal, or returns ErrNoTerminal. Tests replace
 	// it.
 	PromptPassword func(ctx context.Context, question string) (string, error)
+	// DialOptions are added to the gRPC dial options for the nodes. Tests use them to connect over an
+	// in-memory network.
+	DialOptions []grpc.DialOption
 
 	Version string // mrctl version set by the linker, or empty
 }
@@ -116,6 +120,7 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 		return nil, err
 	}
 	cfg := client.Config{Addrs: addrs, TLS: tlsConfig, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.newClientLogger(), Tracer: tracer}
+	cfg.DialOptions = o.DialOptions
 	c, err := client.OpenInRack(cfg, o.Rack)
 	if err != nil {
 		return nil, UsageError(err)

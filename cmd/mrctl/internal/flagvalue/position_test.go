@@ -77,7 +77,10 @@ func FuzzResetTarget(f *testing.F) {
 				t.Errorf("ParseResetTarget(%q) = %+v, %v, want relative offset %d", s, target, err, n)
 			}
 		case errNumber == nil:
-			checkPosition(t, s, target.Position, err, client.Offset(target.OffsetOrDelta))
+			want := ResetTarget{Position: client.Offset(n), OffsetOrDelta: n}
+			if err != nil || target != want {
+				t.Errorf("ParseResetTarget(%q) = %+v, %v, want %+v", s, target, err, want)
+			}
 		case target.IsRelative || (err == nil) != (errPosition == nil):
 			t.Errorf("ParseResetTarget(%q) = %+v, %v, want an absolute target that fails exactly when ParsePosition does (%v)", s, target, err, errPosition)
 		}
