@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/buildinfo"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
@@ -39,8 +40,8 @@ func main() {
 }
 
 // run executes a command line and returns the exit code. Tests call it instead of main.
-func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	root := newRootCommand()
+func run(ctx context.Context, args []string, stdout, stderr io.Writer, dial ...grpc.DialOption) int {
+	root := newRootCommand(dial...)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -64,7 +65,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return code
 }
 
-func newRootCommand() *cobra.Command {
+func newRootCommand(dial ...grpc.DialOption) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "mrbench",
 		Short:         "Benchmark a multiraftd cluster and verify the stored records",
@@ -88,11 +89,11 @@ func newRootCommand() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return asUsageError(cliutil.ExplainFlagError(cmd, err)) })
 	root.AddCommand(
 		newBenchCommand("append", "Produce records from many clients, and measure throughput and latency",
-			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppendCommand),
+			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppendCommand, dial),
 		newBenchCommand("read", "Consume all partitions of a topic as fast as possible, and measure throughput",
-			"--topic bench --clients 4", false, runReadCommand),
+			"--topic bench --clients 4", false, runReadCommand, dial),
 		newBenchCommand("mixed", "Produce and consume records at the same time, and measure the throughput of both",
-			"--topic bench --create --partitions 12 --rate 10000 --duration 30s", true, runProduceAndConsume),
+			"--topic bench --create --partitions 12 --rate 10000 --duration 30s", true, runProduceAndConsume, dial),
 		&cobra.Command{Use: "version", Short: "Print the version", Example: "  mrbench version", Args: rejectPositionalArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mrbench %s (%s)\n", releaseVersion, runtime.Version())
 			return err
@@ -100,8 +101,10 @@ func newRootCommand() *cobra.Command {
 	return root
 }
 
-func newBenchCommand(name, short, exampleFlags string, producesRecords bool, runCommand func(context.Context, *benchJob) error) *cobra.Command {
-	o := &options{}
+func newBenchCommand(name, short, exampleFlags string, producesRecords bool,
+	runCommand func(context.Context, *benchJob) error, dial []grpc.DialOption,
+) *cobra.Command {
+	o := &options{dialOptions: dial}
 	cmd := &cobra.Command{
 		Use:     name + " --topic T",
 		Short:   short,

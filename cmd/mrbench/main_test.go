@@ -11,16 +11,19 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func startCluster(t *testing.T) *clienttest.Cluster {
 	t.Helper()
-	cluster, err := clienttest.Start(3)
+	addrs := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
+	cluster, err := clienttest.StartOn(testkit.NetworkOf(t).Listen, clienttest.DefaultClusterID, addrs...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +38,7 @@ func runBench(t *testing.T, cluster *clienttest.Cluster, commandLine string) (co
 	defer cancel()
 	var out, errs bytes.Buffer
 	args := append(strings.Fields(commandLine), "--addr", strings.Join(cluster.Addrs(), ","))
-	code = run(ctx, args, &out, &errs)
+	code = run(ctx, args, &out, &errs, grpc.WithContextDialer(testkit.NetworkOf(t).Dial))
 	return code, out.String(), errs.String()
 }
 
@@ -88,21 +91,23 @@ func TestAppendReportMatchesStoredRecords(t *testing.T) {
 }
 
 func TestAppendVerifiesDespiteFaults(t *testing.T) {
-	cluster := startCluster(t)
-	runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 100", exitOK)
-	calls := 0
-	cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-		calls++
-		kinds := []clienttest.Fault{clienttest.UnknownStored, clienttest.BreakAfter, clienttest.NotLeader, clienttest.Overloaded}
-		if calls%5 > 0 {
-			return clienttest.None
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster := startCluster(t)
+		runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 100", exitOK)
+		calls := 0
+		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
+			calls++
+			kinds := []clienttest.Fault{clienttest.UnknownStored, clienttest.BreakAfter, clienttest.NotLeader, clienttest.Overloaded}
+			if calls%5 > 0 {
+				return clienttest.None
+			}
+			return kinds[calls/5%len(kinds)]
+		})
+		r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 3000 --size 64 --clients 2 --window 128 --verify", exitOK)
+		if r.AppendStats.Records != 3000 || r.Verification.AckedRecords != 3000 || r.Verification.RecordsFromOtherProducers != 0 || r.ReadStats.Records != 3000 || calls < 10 {
+			t.Errorf("append with faults: stats %+v, verification %+v, %d RPCs, want exactly 3000 records appended, read and verified, and at least 10 RPCs", r.AppendStats, r.Verification, calls)
 		}
-		return kinds[calls/5%len(kinds)]
 	})
-	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 3000 --size 64 --clients 2 --window 128 --verify", exitOK)
-	if r.AppendStats.Records != 3000 || r.Verification.AckedRecords != 3000 || r.Verification.RecordsFromOtherProducers != 0 || r.ReadStats.Records != 3000 || calls < 10 {
-		t.Errorf("append with faults: stats %+v, verification %+v, %d RPCs, want exactly 3000 records appended, read and verified, and at least 10 RPCs", r.AppendStats, r.Verification, calls)
-	}
 }
 
 func TestAppendFailurePrintsPartialReport(t *testing.T) {
@@ -163,11 +168,13 @@ func TestMixedModeReadsProducedRecords(t *testing.T) {
 }
 
 func TestAppendEndsAfterDuration(t *testing.T) {
-	cluster := startCluster(t)
-	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 1 --duration 30ms --rate 2000 --clients 2 --window 16 --verify", exitOK)
-	if r.AppendStats.Records == 0 || r.AppendStats.ScheduleLagMillis == nil || r.Verification.AckedRecords != r.AppendStats.Records {
-		t.Errorf("append --duration --rate: stats %+v, verification %+v, want at least 1 record, all verified, and a schedule lag", r.AppendStats, r.Verification)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster := startCluster(t)
+		r := runBenchJSON(t, cluster, "append --topic t --create --partitions 1 --duration 30ms --rate 2000 --clients 2 --window 16 --verify", exitOK)
+		if r.AppendStats.Records == 0 || r.AppendStats.ScheduleLagMillis == nil || r.Verification.AckedRecords != r.AppendStats.Records {
+			t.Errorf("append --duration --rate: stats %+v, verification %+v, want at least 1 record, all verified, and a schedule lag", r.AppendStats, r.Verification)
+		}
+	})
 }
 
 func TestSignalPrintsPartialReport(t *testing.T) {
@@ -191,17 +198,19 @@ func TestSignalPrintsPartialReport(t *testing.T) {
 }
 
 func TestTextReportHasAllSections(t *testing.T) {
-	cluster := startCluster(t)
-	code, out, errs := runBench(t, cluster, "mixed --topic t --create --partitions 2 --records 64 --size 16 --clients 2 --window 8 --rate 100000 --verify")
-	if code != exitOK {
-		t.Fatalf("mrbench mixed exited with %d, want exitOK: %s%s", code, out, errs)
-	}
-	for _, want := range []string{"durable=majority-fsync", "clients=2", "window=8", "record=16B", "batch=262144B", "rate=100000/s", "records/s", "MB/s",
-		"p50", "p99 ", "p99.9", "max", "errors", "client CPU", "caught up", "verify", "OK"} {
-		if !strings.Contains(out, want) {
-			t.Errorf("the text report lacks %q:\n%s", want, out)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster := startCluster(t)
+		code, out, errs := runBench(t, cluster, "mixed --topic t --create --partitions 2 --records 64 --size 16 --clients 2 --window 8 --rate 100000 --verify")
+		if code != exitOK {
+			t.Fatalf("mrbench mixed exited with %d, want exitOK: %s%s", code, out, errs)
 		}
-	}
+		for _, want := range []string{"durable=majority-fsync", "clients=2", "window=8", "record=16B", "batch=262144B", "rate=100000/s", "records/s", "MB/s",
+			"p50", "p99 ", "p99.9", "max", "errors", "client CPU", "caught up", "verify", "OK"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("the text report lacks %q:\n%s", want, out)
+			}
+		}
+	})
 }
 
 func TestBadCommandLinesAreUsageErrors(t *testing.T) {
@@ -226,34 +235,37 @@ func TestBadCommandLinesAreUsageErrors(t *testing.T) {
 }
 
 func TestSetupErrorsFailBeforeProducing(t *testing.T) {
-	cluster := startCluster(t)
-	cluster.CreateTopic("t", 3)
-	cluster.SetRecordBytesMax(1000)
-	for line, want := range map[string]string{
-		"append --topic u":                                      "UNKNOWN_TOPIC",
-		"append --topic t --partitions 4":                       "has 3 partitions, but --partitions is 4",
-		"append --topic t --size 1001":                          "maximum record size of 1000",
-		"append --topic v --create --partitions 1 --replicas 4": "NOT_ENOUGH_NODES",
-		"read --topic u":                                        "UNKNOWN_TOPIC",
-	} {
-		if code, out, errs := runBench(t, cluster, line); code != exitFailed || out != "" || !strings.Contains(errs, want) {
-			t.Errorf("mrbench %s: exit code %d, stdout %q, stderr %q, want exitFailed, empty stdout and %q", line, code, out, errs, want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		cluster := startCluster(t)
+		cluster.CreateTopic("t", 3)
+		cluster.SetRecordBytesMax(1000)
+		for line, want := range map[string]string{
+			"append --topic u":                                      "UNKNOWN_TOPIC",
+			"append --topic t --partitions 4":                       "has 3 partitions, but --partitions is 4",
+			"append --topic t --size 1001":                          "maximum record size of 1000",
+			"append --topic v --create --partitions 1 --replicas 4": "NOT_ENOUGH_NODES",
+			"read --topic u":                                        "UNKNOWN_TOPIC",
+		} {
+			if code, out, errs := runBench(t, cluster, line); code != exitFailed || out != "" || !strings.Contains(errs, want) {
+				t.Errorf("mrbench %s: exit code %d, stdout %q, stderr %q, want exitFailed, empty stdout and %q", line, code, out, errs, want)
+			}
 		}
-	}
+	})
 }
 
 func TestUnreachableClusterExitCode(t *testing.T) {
 	t.Parallel()
-	cluster := startCluster(t)
-	addr := cluster.Addrs()[0]
-	cluster.Close()
 	for _, command := range []string{"append", "read", "mixed"} {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
-			var out, errs bytes.Buffer
-			if code := run(t.Context(), []string{command, "--topic", "t", "--addr", addr}, &out, &errs); code != exitUnreachable {
-				t.Errorf("mrbench %s on a stopped cluster exited with %d, want exitUnreachable: %s", command, code, errs.String())
-			}
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				cluster := startCluster(t)
+				cluster.Close()
+
+				if code, _, errs := runBench(t, cluster, command+" --topic t"); code != exitUnreachable {
+					t.Errorf("mrbench %s on a stopped cluster exited with %d, want exitUnreachable: %s", command, code, errs)
+				}
+			})
 		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
@@ -51,6 +52,9 @@ type options struct {
 	compression                       client.Compression
 	linger, requestTimeout            time.Duration
 	outputFormat                      string
+
+	// dialOptions has no flag. Tests set it to connect over an in-memory network.
+	dialOptions []grpc.DialOption
 }
 
 func (o *options) bindFlags(f *pflag.FlagSet) {
@@ -143,7 +147,8 @@ func (o *options) openClient() (*client.Client, error) {
 	if err != nil {
 		return nil, asUsageError(err)
 	}
-	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password, UnreachableTimeout: o.unreachableTimeout()})
+	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password,
+		UnreachableTimeout: o.unreachableTimeout(), DialOptions: o.dialOptions})
 	return c, asUsageError(err)
 }
 
