@@ -82,11 +82,13 @@ func TestOutboxCoalescesAndCapsControlMessages(t *testing.T) {
 	wantOutcome(t, o.AddControlMessage(nil), NilMessage)
 	var c Counters
 	c.countControlMessageOutcome(o.AddControlMessage(unknown(1)))
-	c.Each(func(name, _, _, _ string, v uint64) {
-		if name == "transport_controls_folded_total" && v != 1 {
-			t.Errorf("%s = %d, want 1", name, v)
-		}
-	})
+
+	metrics := map[string]uint64{}
+	c.Each(func(name, _, _, _ string, v uint64) { metrics[name] += v })
+	if got := metrics["transport_controls_folded_total"]; got != 1 {
+		t.Errorf("transport_controls_folded_total = %d, want 1", got)
+	}
+
 	if f := o.TakeFrame(frameTargetBytes); len(f.Controls) != queuedControlMessagesMax {
 		t.Fatalf("frame has %d control messages, want %d", len(f.Controls), queuedControlMessagesMax)
 	}

@@ -64,23 +64,25 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 }
 
 func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
-	q := connectedQueue()
-	q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 1))
-	if envelopes, _ := q.markDisconnected(); envelopes != 1 {
-		t.Errorf("markDisconnected dropped %d envelopes, want 1", envelopes)
-	}
-	lost, f := q.takePendingWork()
-	if wantLostGroups(t, lost, 7); f != nil {
-		t.Errorf("takePendingWork after a disconnect returned frame %v, want nil", f)
-	}
-	// Nothing is left to send, so this call only makes the queue signal q.wake for the next event.
-	q.takePendingWork()
-	wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 2)), NotConnected)
-	select {
-	case <-q.wakeSender:
-	default:
-		t.Fatal("the sender was not woken to report the loss")
-	}
-	lost, _ = q.takePendingWork()
-	wantLostGroups(t, lost, 8)
+	synctest.Test(t, func(t *testing.T) {
+		q := connectedQueue()
+		q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 1))
+		if envelopes, _ := q.markDisconnected(); envelopes != 1 {
+			t.Errorf("markDisconnected dropped %d envelopes, want 1", envelopes)
+		}
+		lost, f := q.takePendingWork()
+		if wantLostGroups(t, lost, 7); f != nil {
+			t.Errorf("takePendingWork after a disconnect returned frame %v, want nil", f)
+		}
+		// Nothing is left to send, so this call only makes the queue signal q.wake for the next event.
+		q.takePendingWork()
+		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(8, 2)), NotConnected)
+		select {
+		case <-q.wakeSender:
+		default:
+			t.Fatal("the sender was not woken to report the loss")
+		}
+		lost, _ = q.takePendingWork()
+		wantLostGroups(t, lost, 8)
+	})
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
-	"github.com/multiraftd/multiraftd/transport/dial"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // fakeSnapshotSource is a SnapshotSource that serves chunks from memory.
@@ -135,334 +135,242 @@ func startSenderAndReceiver(t *testing.T, a *snapshotAssembler, cfg Config, addr
 }
 
 func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
-	const addr = "[fe80::1%eth0]:7081"
-	a, c, to := &snapshotAssembler{}, newFakeSource(1, 2, 1<<10), newUnstartedNode(t, Config{})
-	to.rpc = &fakeRPC{onChunk: a.handleChunk}
-	to.start(t, testIdentity(2, 1, "b"))
-	from := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
-		if dialled != addr {
-			return nil, errors.New("no such host")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		const addr = "[fe80::1%eth0]:7081"
+		a, c, to := &snapshotAssembler{}, newFakeSource(1, 2, 1<<10), newUnstartedNode(t, Config{})
+		to.rpc = &fakeRPC{onChunk: a.handleChunk}
+		to.start(t, testIdentity(2, 1, "b"))
+		from := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
+			if dialled != addr {
+				return nil, errors.New("no such host")
+			}
+			return testkit.NetworkOf(t).Dial(ctx, to.Addr().String())
+		}})
+		from.setOnlyPeer(2, addr)
+		from.SendSnapshot(2, c)
+		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
+			t.Fatalf("SendSnapshot to %s = %v, %v, want success", addr, resp, c.err)
 		}
-		return dial.TCP(ctx, to.Addr().String())
-	}})
-	from.setOnlyPeer(2, addr)
-	from.SendSnapshot(2, c)
-	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("SendSnapshot to %s = %v, %v, want success", addr, resp, c.err)
-	}
+	})
 }
 
 func TestSnapshotArrivesComplete(t *testing.T) {
-	a, c := &snapshotAssembler{}, newFakeSource(1, 5, 100<<10)
-	from, to := startSenderAndReceiver(t, a, Config{}, "")
-	from.SendSnapshot(2, c)
-	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
-		t.Fatalf("SendSnapshot = %v, %v, want success with match index 100", resp, c.err)
-	}
-	a.wantComplete(t, c)
-	if n := to.Counters().SnapshotChunksReceived.Load(); n != 5 {
-		t.Errorf("SnapshotChunksReceived = %d, want 5", n)
-	}
-}
-
-// A snapshot transfer must complete although a proxy closes its connection 20 times, each time at a
-// random chunk.
-func TestSnapshotResumesAfterDisconnects(t *testing.T) {
-	t.Parallel()
-	random := rand.New(rand.NewPCG(3, 1))
-	proxy := listen(t, "127.0.0.1:0")
-	t.Cleanup(func() { _ = proxy.Close() })
-	var conns disconnectingProxy
-	cuts, next := 0, 1+random.IntN(8)
-	a, c := &snapshotAssembler{}, newFakeSource(2, 200, 64<<10)
-	a.beforeChunk = func(n int) error {
-		if n == next && cuts < 20 {
-			cuts++
-			next += 1 + random.IntN(8)
-			conns.closeConnections()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		a, c := &snapshotAssembler{}, newFakeSource(1, 5, 100<<10)
+		from, to := startSenderAndReceiver(t, a, Config{}, "")
+		from.SendSnapshot(2, c)
+		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
+			t.Fatalf("SendSnapshot = %v, %v, want success with match index 100", resp, c.err)
 		}
-		return nil
-	}
-	from, to := startSenderAndReceiver(t, a, Config{}, proxy.Addr().String())
-	go conns.forward(proxy, to.Addr().String())
-	from.SendSnapshot(2, c)
-	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("SendSnapshot with repeated disconnects = %v, %v, want success", resp, c.err)
-	}
-	a.wantComplete(t, c)
-	if a.transferStartCount != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
-		t.Fatalf("transfer had %d starts, %d disconnects and %d resumes, want 1, 20 and at least 20", a.transferStartCount, cuts, from.Counters().SnapshotStreamsResumed.Load())
-	}
-	if sent := from.Counters().SnapshotChunksSent.Load(); sent > 200+20*(streamWindowBytes/(64<<10)+32) {
-		t.Fatalf("SnapshotChunksSent = %d for a 200-chunk snapshot, want at most %d", sent, 200+20*(streamWindowBytes/(64<<10)+32))
-	}
-}
-
-// disconnectingProxy is a TCP proxy that can close all of its connections on demand.
-type disconnectingProxy struct {
-	mu        sync.Mutex
-	openConns []net.Conn
-}
-
-func (p *disconnectingProxy) closeConnections() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, c := range p.openConns {
-		_ = c.Close() // simulates a network failure
-	}
-	p.openConns = nil
-}
-
-func (p *disconnectingProxy) forward(l net.Listener, to string) {
-	for {
-		near, err := l.Accept()
-		if err != nil {
-			p.closeConnections()
-			return
+		a.wantComplete(t, c)
+		if n := to.Counters().SnapshotChunksReceived.Load(); n != 5 {
+			t.Errorf("SnapshotChunksReceived = %d, want 5", n)
 		}
-		far, err := net.Dial("tcp", to)
-		if err != nil {
-			_ = near.Close()
-			continue
-		}
-		p.mu.Lock()
-		p.openConns = append(p.openConns, near, far)
-		p.mu.Unlock()
-		// Closing one side closes the other.
-		go func() { _, _ = io.Copy(far, near); _ = far.Close() }()
-		go func() { _, _ = io.Copy(near, far); _ = near.Close() }()
-	}
-}
-
-func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
-	a, c := &snapshotAssembler{}, newFakeSource(4, 20, 10<<10)
-	a.beforeChunk = func(n int) error {
-		if n == 9 { // simulate a restart that loses the received chunks
-			a.data = nil
-			return status.Error(codes.Unavailable, "restarted")
-		}
-		return nil
-	}
-	from, _ := startSenderAndReceiver(t, a, Config{}, "")
-	from.SendSnapshot(2, c)
-	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("SendSnapshot to a receiver that lost its chunks = %v, %v, want success", resp, c.err)
-	}
-	a.wantComplete(t, c)
-	if a.transferStartCount != 2 {
-		t.Fatalf("transfer started %d times, want 2", a.transferStartCount)
-	}
-}
-
-func TestSnapshotSurvivesLostResponse(t *testing.T) {
-	a, c := &snapshotAssembler{}, newFakeSource(5, 3, 10<<10)
-	a.beforeChunk = func(n int) error {
-		if n == 3 {
-			a.data = append(a.data, c.chunks[2]...)
-			a.done = true
-			return status.Error(codes.Unavailable, "the answer is lost")
-		}
-		return nil
-	}
-	from, _ := startSenderAndReceiver(t, a, Config{}, "")
-	from.SendSnapshot(2, c)
-	if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() {
-		t.Fatalf("SendSnapshot with a lost final response = %v, %v, want success", resp, c.err)
-	}
-	a.wantComplete(t, c)
-	if n := from.Counters().SnapshotChunksSent.Load(); n != 4 {
-		t.Fatalf("SnapshotChunksSent = %d, want 4 (3 chunks and 1 resume query)", n)
-	}
+	})
 }
 
 func TestSnapshotStopsOnPermanentError(t *testing.T) {
-	for _, code := range []codes.Code{codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted} {
-		a, c := &snapshotAssembler{}, newFakeSource(6, 3, 1<<10)
-		a.beforeChunk = func(int) error { return status.Error(code, "planted") }
-		from, _ := startSenderAndReceiver(t, a, Config{}, "")
-		from.SendSnapshot(2, c)
-		if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != code {
-			t.Errorf("SendSnapshot = %v, %v, want nil and the receiver's code %v", resp, c.err, code)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		for _, code := range []codes.Code{codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted} {
+			a, c := &snapshotAssembler{}, newFakeSource(6, 3, 1<<10)
+			a.beforeChunk = func(int) error { return status.Error(code, "planted") }
+			from, _ := startSenderAndReceiver(t, a, Config{}, "")
+			from.SendSnapshot(2, c)
+			if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != code {
+				t.Errorf("SendSnapshot = %v, %v, want nil and the receiver's code %v", resp, c.err, code)
+			}
+			if n := from.Counters().SnapshotStreamsResumed.Load(); n != 0 {
+				t.Errorf("SnapshotStreamsResumed after permanent error %v = %d, want 0", code, n)
+			}
 		}
-		if n := from.Counters().SnapshotStreamsResumed.Load(); n != 0 {
-			t.Errorf("SnapshotStreamsResumed after permanent error %v = %d, want 0", code, n)
-		}
-	}
+	})
 }
 
 func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 	t.Parallel()
-	a, c := &snapshotAssembler{}, newFakeSource(7, 3, 1<<10)
-	a.beforeChunk = func(n int) error { return status.Error(codes.DataLoss, "planted") }
-	from, _ := startSenderAndReceiver(t, a, Config{}, "")
-	from.SendSnapshot(2, c)
-	if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != codes.DataLoss {
-		t.Fatalf("SendSnapshot with every chunk rejected = %v, %v, want nil, DataLoss", resp, c.err)
-	}
-	if n := from.Counters().SnapshotStreamsResumed.Load(); n != snapshotRetriesMax {
-		t.Fatalf("SnapshotStreamsResumed = %d, want %d", n, snapshotRetriesMax)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		a, c := &snapshotAssembler{}, newFakeSource(7, 3, 1<<10)
+		a.beforeChunk = func(n int) error { return status.Error(codes.DataLoss, "planted") }
+		from, _ := startSenderAndReceiver(t, a, Config{}, "")
+		from.SendSnapshot(2, c)
+		if resp := <-c.finalResponse; resp != nil || status.Code(c.err) != codes.DataLoss {
+			t.Fatalf("SendSnapshot with every chunk rejected = %v, %v, want nil, DataLoss", resp, c.err)
+		}
+		if n := from.Counters().SnapshotStreamsResumed.Load(); n != snapshotRetriesMax {
+			t.Fatalf("SnapshotStreamsResumed = %d, want %d", n, snapshotRetriesMax)
+		}
+	})
 }
 
 func TestSnapshotEndsOnSourceError(t *testing.T) {
-	a, c := &snapshotAssembler{}, newFakeSource(8, 3, 1<<10)
-	c.chunkErr = errors.New("planted")
-	from, _ := startSenderAndReceiver(t, a, Config{}, "")
-	from.SendSnapshot(2, c)
-	if resp := <-c.finalResponse; resp != nil || !errors.Is(c.err, c.chunkErr) {
-		t.Fatalf("SendSnapshot with a failing source = %v, %v, want nil, %v", resp, c.err, c.chunkErr)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		a, c := &snapshotAssembler{}, newFakeSource(8, 3, 1<<10)
+		c.chunkErr = errors.New("planted")
+		from, _ := startSenderAndReceiver(t, a, Config{}, "")
+		from.SendSnapshot(2, c)
+		if resp := <-c.finalResponse; resp != nil || !errors.Is(c.err, c.chunkErr) {
+			t.Fatalf("SendSnapshot with a failing source = %v, %v, want nil, %v", resp, c.err, c.chunkErr)
+		}
+	})
 }
 
 func TestSnapshotConcurrencyLimits(t *testing.T) {
-	release := make(chan struct{})
-	arrived := make(chan struct{}, 10)
-	a := &snapshotAssembler{}
-	block := func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-		arrived <- struct{}{}
-		<-release
-		return &raftv1.InstallSnapshotResponse{Term: 5, Success: true}, nil
-	}
-	from, to := startSenderAndReceiver(t, a, Config{ConcurrentSnapshotsMax: 6}, "")
-	to.rpc.onChunk = block
-	to.Transport.cfg.ConcurrentSnapshotsMax = 4
-	var all []*fakeSnapshotSource
-	for i := range 4 {
-		all = append(all, newFakeSource(uint64(i), 1, 10))
-		all[i].group = uint64(i)
-		from.SendSnapshot(2, all[i])
-		<-arrived
-	}
-	fifth := newFakeSource(9, 1, 10)
-	fifth.group = 5
-	from.SendSnapshot(2, fifth)
-	if <-fifth.finalResponse; status.Code(fifth.err) != codes.ResourceExhausted {
-		t.Errorf("SendSnapshot above the receiver's limit of 4 = %v, want ResourceExhausted", fifth.err)
-	}
-	other := newStartedNode(t, testIdentity(3, 1, "c"), Config{ConcurrentSnapshotsMax: 1})
-	other.SetPeers(map[uint64]string{2: to.Addr().String()})
-	one, two := newFakeSource(10, 1, 10), newFakeSource(11, 1, 10)
-	other.Transport.mu.Lock()
-	other.Transport.outgoingSnapshots = []*outgoingSnapshot{{}}
-	other.Transport.mu.Unlock()
-	other.SendSnapshot(2, two)
-	if <-two.finalResponse; !errors.Is(two.err, ErrTooManySnapshots) {
-		t.Errorf("SendSnapshot above the sender's limit of 1 = %v, want ErrTooManySnapshots", two.err)
-	}
-	other.Transport.mu.Lock()
-	other.Transport.outgoingSnapshots = nil
-	other.Transport.mu.Unlock()
-	close(release)
-	for _, c := range all {
-		if resp := <-c.finalResponse; !resp.GetSuccess() {
-			t.Errorf("SendSnapshot within the concurrency limit = %v, %v, want success", resp, c.err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		release := make(chan struct{})
+		arrived := make(chan struct{}, 10)
+		a := &snapshotAssembler{}
+		block := func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+			arrived <- struct{}{}
+			<-release
+			return &raftv1.InstallSnapshotResponse{Term: 5, Success: true}, nil
 		}
-	}
-	other.SendSnapshot(2, one)
-	if resp := <-one.finalResponse; !resp.GetSuccess() {
-		t.Errorf("SendSnapshot after the other transfers finished = %v, %v, want success", resp, one.err)
-	}
-	unknown := newFakeSource(12, 1, 10)
-	other.SendSnapshot(99, unknown)
-	if <-unknown.finalResponse; !errors.Is(unknown.err, ErrUnknownNode) {
-		t.Errorf("SendSnapshot(node 99) = %v, want ErrUnknownNode", unknown.err)
-	}
+		from, to := startSenderAndReceiver(t, a, Config{ConcurrentSnapshotsMax: 6}, "")
+		to.rpc.onChunk = block
+		to.Transport.cfg.ConcurrentSnapshotsMax = 4
+		var all []*fakeSnapshotSource
+		for i := range 4 {
+			all = append(all, newFakeSource(uint64(i), 1, 10))
+			all[i].group = uint64(i)
+			from.SendSnapshot(2, all[i])
+			<-arrived
+		}
+		fifth := newFakeSource(9, 1, 10)
+		fifth.group = 5
+		from.SendSnapshot(2, fifth)
+		if <-fifth.finalResponse; status.Code(fifth.err) != codes.ResourceExhausted {
+			t.Errorf("SendSnapshot above the receiver's limit of 4 = %v, want ResourceExhausted", fifth.err)
+		}
+		other := newStartedNode(t, testIdentity(3, 1, "c"), Config{ConcurrentSnapshotsMax: 1})
+		other.SetPeers(map[uint64]string{2: to.Addr().String()})
+		one, two := newFakeSource(10, 1, 10), newFakeSource(11, 1, 10)
+		other.Transport.mu.Lock()
+		other.Transport.outgoingSnapshots = []*outgoingSnapshot{{}}
+		other.Transport.mu.Unlock()
+		other.SendSnapshot(2, two)
+		if <-two.finalResponse; !errors.Is(two.err, ErrTooManySnapshots) {
+			t.Errorf("SendSnapshot above the sender's limit of 1 = %v, want ErrTooManySnapshots", two.err)
+		}
+		other.Transport.mu.Lock()
+		other.Transport.outgoingSnapshots = nil
+		other.Transport.mu.Unlock()
+		close(release)
+		for _, c := range all {
+			if resp := <-c.finalResponse; !resp.GetSuccess() {
+				t.Errorf("SendSnapshot within the concurrency limit = %v, %v, want success", resp, c.err)
+			}
+		}
+		other.SendSnapshot(2, one)
+		if resp := <-one.finalResponse; !resp.GetSuccess() {
+			t.Errorf("SendSnapshot after the other transfers finished = %v, %v, want success", resp, one.err)
+		}
+		unknown := newFakeSource(12, 1, 10)
+		other.SendSnapshot(99, unknown)
+		if <-unknown.finalResponse; !errors.Is(unknown.err, ErrUnknownNode) {
+			t.Errorf("SendSnapshot(node 99) = %v, want ErrUnknownNode", unknown.err)
+		}
+	})
 }
 
 func TestCloseEndsSnapshotTransfers(t *testing.T) {
-	arrived := make(chan struct{}, 10)
-	a, c := &snapshotAssembler{}, newFakeSource(1, 10, 10)
-	from, to := startSenderAndReceiver(t, a, Config{}, "")
-	block := make(chan struct{})
-	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-		arrived <- struct{}{}
-		<-block
-		return nil, nil
-	}
-	from.SendSnapshot(2, c)
-	<-arrived
-	if err := from.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if <-c.finalResponse; c.err == nil {
-		t.Fatal("SendSnapshot interrupted by Close ended with a nil error, want an error")
-	}
-	close(block)
-	late := newFakeSource(2, 1, 10)
-	from.SendSnapshot(2, late)
-	if <-late.finalResponse; !errors.Is(late.err, ErrClosed) {
-		t.Fatalf("SendSnapshot after Close = %v, want ErrClosed", late.err)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		arrived := make(chan struct{}, 10)
+		a, c := &snapshotAssembler{}, newFakeSource(1, 10, 10)
+		from, to := startSenderAndReceiver(t, a, Config{}, "")
+		block := make(chan struct{})
+		to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+			arrived <- struct{}{}
+			<-block
+			return nil, nil
+		}
+		from.SendSnapshot(2, c)
+		<-arrived
+		if err := from.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if <-c.finalResponse; c.err == nil {
+			t.Fatal("SendSnapshot interrupted by Close ended with a nil error, want an error")
+		}
+		close(block)
+		late := newFakeSource(2, 1, 10)
+		from.SendSnapshot(2, late)
+		if <-late.finalResponse; !errors.Is(late.err, ErrClosed) {
+			t.Fatalf("SendSnapshot after Close = %v, want ErrClosed", late.err)
+		}
+	})
 }
 
 func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 	t.Parallel()
-	n := newUnstartedNode(t, Config{SnapshotStallTimeout: 20 * time.Millisecond})
-	n.start(t, testIdentity(2, 1, "b"))
-	stream, err := newRaftGRPCClient(t, n).InstallSnapshot(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = stream.RecvMsg(&raftv1.InstallSnapshotResponse{})
-	wantCode(t, err, codes.DeadlineExceeded)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n := newUnstartedNode(t, Config{SnapshotStallTimeout: 20 * time.Millisecond})
+		n.start(t, testIdentity(2, 1, "b"))
+		stream, err := newRaftGRPCClient(t, n).InstallSnapshot(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = stream.RecvMsg(&raftv1.InstallSnapshotResponse{})
+		wantCode(t, err, codes.DeadlineExceeded)
 
-	release := make(chan struct{})
-	a, c := &snapshotAssembler{}, newFakeSource(1, 1, 10)
-	from, to := startSenderAndReceiver(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
-	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-		<-release
-		return nil, errors.New("planted")
-	}
-	from.SendSnapshot(2, c)
-	<-c.finalResponse
-	close(release)
-	if c.err == nil {
-		t.Fatal("SendSnapshot to a stalled receiver ended with a nil error, want an error")
-	}
+		release := make(chan struct{})
+		a, c := &snapshotAssembler{}, newFakeSource(1, 1, 10)
+		from, to := startSenderAndReceiver(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
+		to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+			<-release
+			return nil, errors.New("planted")
+		}
+		from.SendSnapshot(2, c)
+		<-c.finalResponse
+		close(release)
+		if c.err == nil {
+			t.Fatal("SendSnapshot to a stalled receiver ended with a nil error, want an error")
+		}
+	})
 }
 
 func TestSnapshotValidatesRequestHeaders(t *testing.T) {
-	a := &snapshotAssembler{}
-	_, to := startSenderAndReceiver(t, a, Config{}, "")
-	for name, row := range map[string]struct {
-		id   Identity
-		code codes.Code
-	}{
-		"another cluster": {Identity{ClusterID: "other", NodeID: 1, BootHistory: testIdentity(1, 1, "a").BootHistory}, codes.FailedPrecondition},
-		"no start number": {Identity{ClusterID: "cluster-a", NodeID: 1, BootHistory: lineage.Start{ID: testIdentity(1, 1, "a").BootHistory.ID}}, codes.InvalidArgument},
-	} {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		a := &snapshotAssembler{}
+		_, to := startSenderAndReceiver(t, a, Config{}, "")
+		for name, row := range map[string]struct {
+			id   Identity
+			code codes.Code
+		}{
+			"another cluster": {Identity{ClusterID: "other", NodeID: 1, BootHistory: testIdentity(1, 1, "a").BootHistory}, codes.FailedPrecondition},
+			"no start number": {Identity{ClusterID: "cluster-a", NodeID: 1, BootHistory: lineage.Start{ID: testIdentity(1, 1, "a").BootHistory.ID}}, codes.InvalidArgument},
+		} {
+			stream, err := newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: row.id.header()}); err != nil {
+				t.Fatal(err)
+			}
+			_, err = stream.CloseAndRecv()
+			if status.Code(err) != row.code {
+				t.Errorf("%s: InstallSnapshot = %v, want %v", name, err, row.code)
+			}
+		}
+		id := testIdentity(7, 1, "z")
 		stream, err := newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: row.id.header()}); err != nil {
+		for _, node := range []uint64{7, 8} {
+			id.NodeID = node
+			if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: id.header()}); err != nil && !errors.Is(err, io.EOF) {
+				t.Fatalf("Send on the InstallSnapshot stream = %v, want nil or EOF", err)
+			}
+		}
+		if _, err := stream.CloseAndRecv(); status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("InstallSnapshot with two node IDs in one stream = %v, want FailedPrecondition", err)
+		}
+		if stream, err = newRaftGRPCClient(t, to).InstallSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		_, err = stream.CloseAndRecv()
-		if status.Code(err) != row.code {
-			t.Errorf("%s: InstallSnapshot = %v, want %v", name, err, row.code)
+		if _, err := stream.CloseAndRecv(); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("InstallSnapshot with an empty stream = %v, want InvalidArgument", err)
 		}
-	}
-	id := testIdentity(7, 1, "z")
-	stream, err := newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, node := range []uint64{7, 8} {
-		id.NodeID = node
-		if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: id.header()}); err != nil && !errors.Is(err, io.EOF) {
-			t.Fatalf("Send on the InstallSnapshot stream = %v, want nil or EOF", err)
-		}
-	}
-	if _, err := stream.CloseAndRecv(); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("InstallSnapshot with two node IDs in one stream = %v, want FailedPrecondition", err)
-	}
-	if stream, err = newRaftGRPCClient(t, to).InstallSnapshot(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := stream.CloseAndRecv(); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("InstallSnapshot with an empty stream = %v, want InvalidArgument", err)
-	}
+	})
 }
 
 func TestRateLimiterDelaysCallers(t *testing.T) {

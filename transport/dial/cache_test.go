@@ -59,17 +59,19 @@ func TestLookupIgnoresHangingQueries(t *testing.T) {
 }
 
 func TestNXDOMAINSkipsFallbackQueries(t *testing.T) {
-	n := newDNSCache(func(_ context.Context, _, host string) ([]netip.Addr, error) {
-		if host == "node-1." {
-			// The lookup must not get this far. The trailing dot skips the DNS search domains, and
-			// that name belongs to an unrelated host.
-			return parseAsLookupResult("127.0.0.66")
+	synctest.Test(t, func(t *testing.T) {
+		n := newDNSCache(func(_ context.Context, _, host string) ([]netip.Addr, error) {
+			if host == "node-1." {
+				// The lookup must not get this far. The trailing dot skips the DNS search domains, and
+				// that name belongs to an unrelated host.
+				return parseAsLookupResult("127.0.0.66")
+			}
+			return nil, errNotFound
+		})
+		if got, err := n.lookupAddrs(t.Context(), "node-1"); !errors.Is(err, errNotFound) || got != nil {
+			t.Errorf("lookupAddrs(node-1) = %v, %v, want no addresses and errNotFound", got, err)
 		}
-		return nil, errNotFound
 	})
-	if got, err := n.lookupAddrs(t.Context(), "node-1"); !errors.Is(err, errNotFound) || got != nil {
-		t.Errorf("lookupAddrs(node-1) = %v, %v, want no addresses and errNotFound", got, err)
-	}
 }
 
 func TestLookupPrefersTimeoutOverNotFound(t *testing.T) {
@@ -94,27 +96,41 @@ func TestLookupPrefersTimeoutOverNotFound(t *testing.T) {
 }
 
 func TestLookupContinuesAfterCallerCancels(t *testing.T) {
-	answer, asked := make(chan struct{}), new(atomic.Int64)
-	n := newDNSCache(func(context.Context, string, string) ([]netip.Addr, error) {
-		asked.Add(1)
-		<-answer
-		return parseAsLookupResult("127.0.0.1")
+	synctest.Test(t, func(t *testing.T) {
+		respond := make(chan struct{})
+		var queries atomic.Int64
+		n := newDNSCache(func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+			// Later queries hang, so only the canceled caller's query can supply the address.
+			if queries.Add(1) > 1 {
+				return hangUntilDone(t.Context())
+			}
+
+			select {
+			case <-respond:
+				return parseAsLookupResult("127.0.0.1")
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		})
+
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		var failure *net.DNSError
+		if _, err := n.lookupAddrs(canceled, "node-1"); !errors.As(err, &failure) || failure.Name != "node-1" {
+			t.Fatalf("lookupAddrs with a canceled context = %v, want a DNSError for node-1", err)
+		}
+
+		synctest.Wait()
+		if got := queries.Load(); got != 1 {
+			t.Fatalf("lookupAddrs with a canceled context made %d DNS queries, want 1", got)
+		}
+
+		close(respond)
+		synctest.Wait()
+		if got, err := n.lookupAddrs(t.Context(), "node-1"); err != nil || len(got) != 1 {
+			t.Errorf("lookupAddrs after the background lookup finished = %v, %v, want 1 address", got, err)
+		}
 	})
-	short, cancel := context.WithCancel(t.Context())
-	cancel()
-	var failure *net.DNSError
-	if _, err := n.lookupAddrs(short, "node-1"); !errors.As(err, &failure) || failure.Name != "node-1" {
-		t.Fatalf("lookupAddrs with a canceled context = %v, want a DNSError for node-1", err)
-	}
-	q, _ := n.startLookup("node-1")
-	close(answer)
-	<-q.done
-	if got, err := n.lookupAddrs(t.Context(), "node-1"); err != nil || len(got) != 1 {
-		t.Errorf("lookupAddrs after the background lookup finished = %v, %v, want 1 address", got, err)
-	}
-	if first := asked.Load(); first == 0 {
-		t.Error("no DNS lookup was made")
-	}
 }
 
 // The cache keeps returning a host name's last address while the resolver fails or does not

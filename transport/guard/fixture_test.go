@@ -57,7 +57,7 @@ type testServer struct {
 
 func startEchoServer(t *testing.T, limits Limits) *testServer {
 	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	lis, err := testkit.NetworkOf(t).Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

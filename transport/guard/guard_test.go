@@ -278,31 +278,33 @@ func TestIPv6AddressesInOnePrefixShareHost(t *testing.T) {
 }
 
 func TestWriteTimeoutClosesConnection(t *testing.T) {
-	limits := veryHighLimits()
-	limits.WriteTimeout = 50 * time.Millisecond
-	s := startEchoServer(t, limits)
-	// The response exceeds the kernel's socket buffers. The client never reads, so the server's
-	// write blocks.
-	s.responseBytes = 64 << 20
-	conn, err := s.connect("127.0.0.1")
-	s.must(err)
-	defer conn.Close()
-	_, err = conn.Write([]byte(http2.ClientPreface))
-	s.must(err)
-	fr := http2.NewFramer(conn, nil)
-	s.must(fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30}))
-	s.must(fr.WriteWindowUpdate(0, 1<<30))
-	// block holds the HPACK-encoded headers of a gRPC call: :method, :scheme, :path, :authority and
-	// content-type.
-	block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc"
-	s.must(fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(block), EndHeaders: true}))
-	s.must(fr.WriteData(1, false, guardtest.GRPCLengthPrefix(false, 0)))
-	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == 1 })
-	select {
-	case <-s.receivedCallContexts()[0].Done():
-	case <-s.ctx.Done():
-		t.Fatal("the call was not canceled after its write blocked for longer than WriteTimeout")
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		limits := veryHighLimits()
+		limits.WriteTimeout = 50 * time.Millisecond
+		s := startEchoServer(t, limits)
+		// The response exceeds the kernel's socket buffers. The client never reads, so the server's
+		// write blocks.
+		s.responseBytes = 64 << 20
+		conn, err := s.connect("127.0.0.1")
+		s.must(err)
+		defer conn.Close()
+		_, err = conn.Write([]byte(http2.ClientPreface))
+		s.must(err)
+		fr := http2.NewFramer(conn, nil)
+		s.must(fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30}))
+		s.must(fr.WriteWindowUpdate(0, 1<<30))
+		// block holds the HPACK-encoded headers of a gRPC call: :method, :scheme, :path, :authority and
+		// content-type.
+		block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc"
+		s.must(fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(block), EndHeaders: true}))
+		s.must(fr.WriteData(1, false, guardtest.GRPCLengthPrefix(false, 0)))
+		testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.receivedCallContexts()) == 1 })
+		select {
+		case <-s.receivedCallContexts()[0].Done():
+		case <-s.ctx.Done():
+			t.Fatal("the call was not canceled after its write blocked for longer than WriteTimeout")
+		}
+	})
 }
 
 func TestCloseConnectionEndsItsCalls(t *testing.T) {

@@ -3,7 +3,6 @@ package guard
 import (
 	"bytes"
 	"log/slog"
-	"net"
 	"strings"
 	"testing"
 
@@ -22,7 +21,7 @@ const operatorMethod, nodeMethod = "/any.Operators/Look", "/any.Nodes/Pass"
 // given buffer, which is not safe to read while the server still accepts connections.
 func startServerWithOverflow(t *testing.T, log *bytes.Buffer) *testServer {
 	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	lis, err := testkit.NetworkOf(t).Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,77 +68,83 @@ func (s *testServer) callForStatus(c *guardtest.Client, path string) (outcome st
 const overflowRejectionStatus = "8 no room for more"
 
 func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
-	var log bytes.Buffer
-	s := startServerWithOverflow(t, &log)
-	full := []*guardtest.Client{s.mustDial("127.0.0.1"), s.mustDial("127.0.0.2")}
-	for _, c := range full {
-		if outcome := s.callForStatus(c, testMethod); outcome != "0 " {
-			t.Fatalf("call within the connection limit: status = %q, want 0 (OK)", outcome)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		var log bytes.Buffer
+		s := startServerWithOverflow(t, &log)
+		full := []*guardtest.Client{s.mustDial("127.0.0.1"), s.mustDial("127.0.0.2")}
+		for _, c := range full {
+			if outcome := s.callForStatus(c, testMethod); outcome != "0 " {
+				t.Fatalf("call within the connection limit: status = %q, want 0 (OK)", outcome)
+			}
 		}
-	}
-	operator, node := s.mustDial("127.0.0.1"), s.mustDial("127.0.0.9")
-	for _, try := range []struct {
-		who        *guardtest.Client
-		path, want string
-	}{
-		{operator, operatorMethod, "0 "}, {operator, testMethod, overflowRejectionStatus}, {operator, nodeMethod, overflowRejectionStatus}, {operator, operatorMethod, "0 "},
-		{node, nodeMethod, "0 "}, {node, operatorMethod, "0 "}, {node, testMethod, overflowRejectionStatus},
-	} {
-		if outcome := s.callForStatus(try.who, try.path); outcome != try.want {
-			t.Errorf("call to %s on an overflow connection: status = %q, want %q", try.path, outcome, try.want)
+		operator, node := s.mustDial("127.0.0.1"), s.mustDial("127.0.0.9")
+		for _, try := range []struct {
+			who        *guardtest.Client
+			path, want string
+		}{
+			{operator, operatorMethod, "0 "}, {operator, testMethod, overflowRejectionStatus}, {operator, nodeMethod, overflowRejectionStatus}, {operator, operatorMethod, "0 "},
+			{node, nodeMethod, "0 "}, {node, operatorMethod, "0 "}, {node, testMethod, overflowRejectionStatus},
+		} {
+			if outcome := s.callForStatus(try.who, try.path); outcome != try.want {
+				t.Errorf("call to %s on an overflow connection: status = %q, want %q", try.path, outcome, try.want)
+			}
 		}
-	}
-	s.must(full[0].Close())
-	// The operator connected while the listener was full, so its calls to testMethod were rejected.
-	// Another connection has now closed, so those calls must succeed.
-	testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callForStatus(operator, testMethod) == "0 " })
-	if n := s.counters.Connections.Load(); n != 2 {
-		t.Errorf("%d connections counted as over the limit, want 2", n)
-	}
+		s.must(full[0].Close())
+		// The operator connected while the listener was full, so its calls to testMethod were rejected.
+		// Another connection has now closed, so those calls must succeed.
+		testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callForStatus(operator, testMethod) == "0 " })
+		if n := s.counters.Connections.Load(); n != 2 {
+			t.Errorf("%d connections counted as over the limit, want 2", n)
+		}
+	})
 }
 
 func TestOverflowEvictsIdleConnection(t *testing.T) {
-	s := startServerWithOverflow(t, new(bytes.Buffer))
-	for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
-		s.callForStatus(s.mustDial(host), testMethod)
-	}
-	idle := s.mustDial("127.0.0.3")
-	if outcome := s.callForStatus(idle, testMethod); outcome != overflowRejectionStatus {
-		t.Fatalf("call above the connection limit: status = %q, want %q", outcome, overflowRejectionStatus)
-	}
-	operator := s.mustDial("127.0.0.3")
-	s.must(idle.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
-		return seen.Closed && strings.HasSuffix(seen.GoAwayReason, "no room for more")
-	}))
-	if outcome := s.callForStatus(operator, operatorMethod); outcome != "0 " {
-		t.Errorf("operator call on an overflow connection: status = %q, want 0 (OK)", outcome)
-	}
-	// Another connection from 127.0.0.3 must be refused. A host gets an overflow slot only while it
-	// holds fewer than are free. This host holds one, and only one is free.
-	s.must(s.mustDial("127.0.0.3").Await(s.ctx, isClosed))
-	if outcome := s.callForStatus(s.mustDial("127.0.0.4"), operatorMethod); outcome != "0 " {
-		t.Errorf("operator call from another host: status = %q, want 0 (OK)", outcome)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		s := startServerWithOverflow(t, new(bytes.Buffer))
+		for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
+			s.callForStatus(s.mustDial(host), testMethod)
+		}
+		idle := s.mustDial("127.0.0.3")
+		if outcome := s.callForStatus(idle, testMethod); outcome != overflowRejectionStatus {
+			t.Fatalf("call above the connection limit: status = %q, want %q", outcome, overflowRejectionStatus)
+		}
+		operator := s.mustDial("127.0.0.3")
+		s.must(idle.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+			return seen.Closed && strings.HasSuffix(seen.GoAwayReason, "no room for more")
+		}))
+		if outcome := s.callForStatus(operator, operatorMethod); outcome != "0 " {
+			t.Errorf("operator call on an overflow connection: status = %q, want 0 (OK)", outcome)
+		}
+		// Another connection from 127.0.0.3 must be refused. A host gets an overflow slot only while it
+		// holds fewer than are free. This host holds one, and only one is free.
+		s.must(s.mustDial("127.0.0.3").Await(s.ctx, isClosed))
+		if outcome := s.callForStatus(s.mustDial("127.0.0.4"), operatorMethod); outcome != "0 " {
+			t.Errorf("operator call from another host: status = %q, want 0 (OK)", outcome)
+		}
+	})
 }
 
 func TestRefusalWarningsAreRateLimited(t *testing.T) {
-	var log bytes.Buffer
-	s := startServerWithOverflow(t, &log)
-	for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
-		s.callForStatus(s.mustDial(host), testMethod)
-	}
-	for range 100 {
-		c := s.mustDial("127.0.0.3")
-		s.must(c.Close())
-	}
-	testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
-	// It is safe to read the log buffer now. The listener warns at most once per
-	// refusalWarningInterval, so it finished writing long before it counted the last connection.
-	s.Listener.mu.Lock()
-	defer s.Listener.mu.Unlock()
-	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
-		t.Errorf("log after 100 refused connections:\n%s\nwant one \"refusing new connections\" line with host=127.0.0.3", got)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		var log bytes.Buffer
+		s := startServerWithOverflow(t, &log)
+		for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
+			s.callForStatus(s.mustDial(host), testMethod)
+		}
+		for range 100 {
+			c := s.mustDial("127.0.0.3")
+			s.must(c.Close())
+		}
+		testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
+		// It is safe to read the log buffer now. The listener warns at most once per
+		// refusalWarningInterval, so it finished writing long before it counted the last connection.
+		s.Listener.mu.Lock()
+		defer s.Listener.mu.Unlock()
+		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
+			t.Errorf("log after 100 refused connections:\n%s\nwant one \"refusing new connections\" line with host=127.0.0.3", got)
+		}
+	})
 }
 
 func TestOneHostCannotUseAllConnections(t *testing.T) {

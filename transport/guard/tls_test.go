@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -28,7 +27,8 @@ import (
 // testCerts holds the TLS configs of a test server and its clients.
 type testCerts struct{ server, client *tls.Config }
 
-var newTestCerts = sync.OnceValues(func() (*testCerts, error) {
+// newTestCerts issues certificates that are valid on the caller's clock, whether real or fake.
+func newTestCerts() (*testCerts, error) {
 	until := time.Now().Add(time.Hour)
 	ca, root, err := issue.NewAuthority(until)
 	if err != nil {
@@ -54,7 +54,7 @@ var newTestCerts = sync.OnceValues(func() (*testCerts, error) {
 	server.ClientAuth, server.ClientCAs = tls.RequireAndVerifyClientCert, roots
 	client.RootCAs, client.ServerName = roots, "127.0.0.1"
 	return &testCerts{server, client}, nil
-})
+}
 
 const tlsSubtestPrefix = "TestLimitsApplyWithTLS/"
 
@@ -75,7 +75,7 @@ func (s *testServer) configureTLS() {
 
 // connect dials the server from the given loopback address, with TLS if the server uses it.
 func (s *testServer) connect(from string) (net.Conn, error) {
-	conn, err := guardtest.DialTCP(s.ctx, from, s.addr)
+	conn, err := testkit.NetworkOf(s.t).From(from).Dial(s.ctx, s.addr)
 	if err != nil || s.certs == nil {
 		return conn, err
 	}
@@ -92,7 +92,9 @@ func (s *testServer) dialFrom(from string, settings ...http2.Setting) (*guardtes
 
 // callEcho sends a message of n bytes through a real gRPC client and checks the echo.
 func (s *testServer) callEcho(n int) error {
-	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
+	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()),
+		grpc.WithContextDialer(testkit.NetworkOf(s.t).Dial),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 	s.must(err)
 	defer func() { s.must(conn.Close()) }()
 	answer := new(wrapperspb.BytesValue)
@@ -167,22 +169,24 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 		"an_endless_hello":                    {oversizedClientHello(), "TLS handshake exceeds", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := startEchoServer(t, veryHighLimits())
-			conn, err := guardtest.DialTCP(s.ctx, "127.0.0.1", s.addr)
-			s.must(err)
-			defer conn.Close()
-			_, _ = conn.Write(tc.send) // the server may not read all of an oversized handshake
-			if tc.send != nil && !strings.HasSuffix(name, stalledSubtestSuffix) {
-				testkit.Eventually(s.t, "the failed handshake is counted", func() bool { return s.counters.Handshakes.Load() > 0 })
-				s.must(conn.Close())
-			} else {
-				_, _ = io.Copy(io.Discard, conn) // wait until the server closes the connection
-			}
-			testkit.Eventually(s.t, "the failure is reported", func() bool { return s.handshakeError() != nil })
-			if err := s.handshakeError(); !strings.Contains(err.Error(), tc.why) || s.counters.Handshakes.Load() != tc.counts {
-				t.Errorf("handshake error = %v with %d failures counted, want %q with %d", err, s.counters.Handshakes.Load(), tc.why, tc.counts)
-			}
-			s.must(s.callEcho(1000))
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				s := startEchoServer(t, veryHighLimits())
+				conn, err := testkit.NetworkOf(t).Dial(s.ctx, s.addr)
+				s.must(err)
+				defer conn.Close()
+				_, _ = conn.Write(tc.send) // the server may not read all of an oversized handshake
+				if tc.send != nil && !strings.HasSuffix(name, stalledSubtestSuffix) {
+					testkit.Eventually(s.t, "the failed handshake is counted", func() bool { return s.counters.Handshakes.Load() > 0 })
+					s.must(conn.Close())
+				} else {
+					_, _ = io.Copy(io.Discard, conn) // wait until the server closes the connection
+				}
+				testkit.Eventually(s.t, "the failure is reported", func() bool { return s.handshakeError() != nil })
+				if err := s.handshakeError(); !strings.Contains(err.Error(), tc.why) || s.counters.Handshakes.Load() != tc.counts {
+					t.Errorf("handshake error = %v with %d failures counted, want %q with %d", err, s.counters.Handshakes.Load(), tc.why, tc.counts)
+				}
+				s.must(s.callEcho(1000))
+			})
 		})
 	}
 }
@@ -217,7 +221,7 @@ func clientHello(t *testing.T) []byte {
 
 func TestHandshakeIgnoresPortProbe(t *testing.T) {
 	s := startEchoServer(t, veryHighLimits())
-	conn, err := guardtest.DialTCP(s.ctx, "127.0.0.1", s.addr)
+	conn, err := testkit.NetworkOf(t).Dial(s.ctx, s.addr)
 	s.must(err)
 	s.must(conn.Close())
 	testkit.Eventually(s.t, "the connection is closed and its host is remembered", func() bool {
@@ -231,15 +235,18 @@ func TestHandshakeIgnoresPortProbe(t *testing.T) {
 }
 
 func TestHandshakeExplainsPlaintextRejection(t *testing.T) {
-	s := startEchoServer(t, veryHighLimits())
-	s.certs = nil // the test clients now use plaintext; the server still requires TLS
-	err := s.callEcho(10)
-	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
-		t.Errorf("plaintext call = %v, want Unavailable with %q", err, tlsRequiredMessage)
-	}
-	testkit.Eventually(s.t, "plaintext is reported", func() bool { return errors.Is(s.handshakeError(), errPlaintext) })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		s := startEchoServer(t, veryHighLimits())
+		s.certs = nil // the test clients now use plaintext; the server still requires TLS
+		err := s.callEcho(10)
+		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
+			t.Errorf("plaintext call = %v, want Unavailable with %q", err, tlsRequiredMessage)
+		}
+		testkit.Eventually(s.t, "plaintext is reported", func() bool { return errors.Is(s.handshakeError(), errPlaintext) })
+	})
 }
 
+// This test uses real sockets, because only a TCP reset discards data that the client has not read.
 func TestHandshakeAlertReachesClient(t *testing.T) {
 	s := startEchoServer(t, veryHighLimits())
 	bare := s.certs.client.Clone()
@@ -258,7 +265,7 @@ func TestHandshakeRequiresHTTP2(t *testing.T) {
 	s := startEchoServer(t, veryHighLimits())
 	other := s.certs.client.Clone()
 	other.NextProtos = nil
-	conn, err := guardtest.DialTCP(s.ctx, "127.0.0.1", s.addr)
+	conn, err := testkit.NetworkOf(t).Dial(s.ctx, s.addr)
 	s.must(err)
 	c := tls.Client(conn, other)
 	defer conn.Close()

@@ -95,29 +95,39 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			limits := veryHighLimits()
-			limits.ProtocolViolationBurst, limits.ProtocolViolationsPerSecond = 3, 1e-9
-			s := startEchoServer(t, limits)
-			first := s.dial()
-			for range 3 {
-				offend(s, s.dial())
-			}
-			s.callAndCheckStatus(first, "/any.Known/Call", true)
-			// The host has used exactly its ProtocolViolationBurst of 3, so it may still open a new
-			// connection.
-			s.callAndCheckStatus(s.dial(), "/any.Known/Stream", true)
-			last := s.dial()
-			offend(s, last)
-			s.must(last.Await(s.ctx, isClosed))
-			s.must(s.dial().Await(s.ctx, isClosed))
-			if n := s.counters.Offences.Load(); n == 0 {
-				t.Error("Offences counter = 0 after too many protocol violations, want at least 1")
-			}
-			s.callAndCheckStatus(first, "/any.Known/Call", true) // existing connections keep working
-			other, err := s.dialFrom("127.0.0.2")
-			s.must(err)
-			defer other.Close()
-			s.callAndCheckStatus(other, "/any.Known/Call", true)
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				limits := veryHighLimits()
+				limits.ProtocolViolationBurst, limits.ProtocolViolationsPerSecond = 3, 1e-9
+				s := startEchoServer(t, limits)
+				first := s.dial()
+				for range 3 {
+					offend(s, s.dial())
+				}
+
+				// The client can receive the error before the server has recorded the violation.
+				testkit.Eventually(t, "three violations are recorded", func() bool {
+					s.Listener.mu.Lock()
+					defer s.Listener.mu.Unlock()
+					return s.hosts["127.0.0.1"].violationBucket.tokens < 1
+				})
+
+				s.callAndCheckStatus(first, "/any.Known/Call", true)
+				// The host has used exactly its ProtocolViolationBurst of 3, so it may still open a new
+				// connection.
+				s.callAndCheckStatus(s.dial(), "/any.Known/Stream", true)
+				last := s.dial()
+				offend(s, last)
+				s.must(last.Await(s.ctx, isClosed))
+				s.must(s.dial().Await(s.ctx, isClosed))
+				if n := s.counters.Offences.Load(); n == 0 {
+					t.Error("Offences counter = 0 after too many protocol violations, want at least 1")
+				}
+				s.callAndCheckStatus(first, "/any.Known/Call", true) // existing connections keep working
+				other, err := s.dialFrom("127.0.0.2")
+				s.must(err)
+				defer other.Close()
+				s.callAndCheckStatus(other, "/any.Known/Call", true)
+			})
 		})
 	}
 }

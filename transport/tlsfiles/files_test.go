@@ -307,17 +307,19 @@ func TestForClientValidatesPaths(t *testing.T) {
 }
 
 func TestHandshakeWarningsAreRateLimited(t *testing.T) {
-	d := newTestCertAuthority(t)
-	d.issueNode("n", 1, d.Until())
-	log := new(bytes.Buffer)
-	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "client-tls", Logger: slog.New(slog.NewTextHandler(log, nil))})
-	if len(faults) > 0 {
-		t.Fatalf("Load failed: %q", faults)
-	}
-	for _, who := range []string{"a", "a", "b", "c"} {
-		f.Complain(who, errors.New("no"))
-	}
-	if n := strings.Count(log.String(), "TLS handshake failed"); n != 1 {
-		t.Errorf("4 failed handshakes logged %d warnings, want 1:\n%s", n, log)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := newTestCertAuthority(t)
+		d.issueNode("n", 1, d.Until())
+		log := new(bytes.Buffer)
+		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "client-tls", Logger: slog.New(slog.NewTextHandler(log, nil))})
+		if len(faults) > 0 {
+			t.Fatalf("Load failed: %q", faults)
+		}
+		for _, who := range []string{"a", "a", "b", "c"} {
+			f.Complain(who, errors.New("no"))
+		}
+		if n := strings.Count(log.String(), "TLS handshake failed"); n != 1 {
+			t.Errorf("4 failed handshakes logged %d warnings, want 1:\n%s", n, log)
+		}
+	})
 }
