@@ -29,7 +29,9 @@ func fileSizesAndModTimes(t *testing.T, dir string) map[string]string {
 	return all
 }
 
+// This test runs on the real clock, because "config check" inspects real files and ports.
 func TestConfigCheckPredictsStartFailures(t *testing.T) {
+	testkit.Integration(t)
 	t.Chdir(t.TempDir())
 	peer, spare := testkit.ReserveAddr(t), testkit.ReserveAddr(t)
 	busy, err := net.Listen("tcp", "127.0.0.1:0")

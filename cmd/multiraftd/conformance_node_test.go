@@ -57,10 +57,11 @@ type nodeUnderTest struct {
 // minute, so it does not start an election during a test.
 func startNodeUnderTest(t *testing.T) *nodeUnderTest {
 	t.Helper()
+	requireBinaries(t)
+
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
 	config := filepath.Join(t.TempDir(), "config.yaml")
-	must(t, buildBinaries())
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Flags: []string{"--config", config}})
 	must(t, err)
 	set := fmt.Sprintf("1=%s,2=%s,3=%s", c.PeerAddr(1), c.PeerAddr(2), c.PeerAddr(3))

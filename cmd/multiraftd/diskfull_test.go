@@ -106,7 +106,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	// This test must not run in parallel, because fillDisk allows only 2 s per append.
 	testkit.SkipUnlessLong(t, "fills a file system")
 	const disk = 1024 // in MiB; a node treats its disk as full below 256 MiB free
-	must(t, buildBinaries())
+	requireBinaries(t)
 	dir := mountSmallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()

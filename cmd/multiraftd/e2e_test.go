@@ -18,21 +18,43 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// binDir holds the binaries for the end-to-end tests. buildBinaries builds them on first use.
-// Building them in TestMain would be slow, because fuzzing starts the test process many times.
+// binDir holds the binaries for the end-to-end tests, which are built on first use. Building them
+// in TestMain would be slow, because fuzzing starts the test process many times.
 var binDir string
 
-var buildBinaries = sync.OnceValue(func() (err error) {
-	if binDir, err = os.MkdirTemp("", "multiraftd-e2e-"); err != nil {
+// buildServer creates binDir and builds multiraftd, the only binary that "make test" needs.
+var buildServer = sync.OnceValue(func() (err error) {
+	binDir, err = os.MkdirTemp("", "multiraftd-e2e-")
+	if err != nil {
 		return err
 	}
-	build := exec.Command("go", "build", "-o", binDir+"/", "../multiraftd", "../mrctl", "../mrbench")
+	return buildIntoBinDir("../multiraftd")
+})
+
+// buildTools must be called after buildServer.
+var buildTools = sync.OnceValue(func() error { return buildIntoBinDir("../mrctl", "../mrbench") })
+
+// buildIntoBinDir builds without symbol tables, which makes linking faster.
+func buildIntoBinDir(packages ...string) error {
+	build := exec.Command("go", append([]string{"build", "-ldflags=-s", "-o", binDir + "/"}, packages...)...)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // build without cgo, like a release
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("building the binaries: %w\n%s", err, out)
+
+	out, err := build.CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("building %v: %w\n%s", packages, err, out)
 	}
 	return nil
-})
+}
+
+// requireBinaries marks t as an integration test, and builds multiraftd, mrctl and mrbench. Tests
+// of these processes run on the real clock.
+func requireBinaries(t *testing.T) {
+	t.Helper()
+	testkit.Integration(t)
+
+	must(t, buildServer())
+	must(t, buildTools())
+}
 
 func TestMain(m *testing.M) {
 	code := m.Run()
@@ -50,7 +72,18 @@ const e2eTimeout = 3 * time.Minute
 
 func startCluster(t *testing.T, flags ...string) (*localcluster.Cluster, context.Context) {
 	t.Helper()
-	must(t, buildBinaries())
+	requireBinaries(t)
+
+	c, ctx := startServers(t, flags...)
+	must(t, c.WaitHealthy(ctx))
+	return c, ctx
+}
+
+// startServers starts three multiraftd processes, and does not wait for them to form a cluster.
+func startServers(t *testing.T, flags ...string) (*localcluster.Cluster, context.Context) {
+	t.Helper()
+	must(t, buildServer())
+
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Flags: flags})
@@ -63,7 +96,6 @@ func startCluster(t *testing.T, flags ...string) (*localcluster.Cluster, context
 		}
 	})
 	must(t, c.StartAll())
-	must(t, c.WaitHealthy(ctx))
 	return c, ctx
 }
 
@@ -85,9 +117,34 @@ func openClusterClient(t *testing.T, c *localcluster.Cluster) *client.Client {
 func mustCreateTopic(t *testing.T, ctx context.Context, cl *client.Client, name string, partitions uint32) {
 	t.Helper()
 	_, ready, err := cl.CreateTopic(ctx, name, partitions, 3)
-	if err != nil || !ready {
-		t.Fatalf("CreateTopic(%s) = ready %v, %v, want true, nil", name, ready, err)
+	if err != nil {
+		t.Fatalf("CreateTopic(%s) = %v, want nil", name, err)
 	}
+
+	// On a busy machine, the first elections can take longer than CreateTopic waits.
+	if !ready {
+		for partition := range partitions {
+			awaitLeader(ctx, t, cl, name, partition)
+		}
+	}
+}
+
+// awaitLeader waits until a partition has a leader, and returns its node ID.
+func awaitLeader(ctx context.Context, t *testing.T, cl *client.Client, topic string, partition uint32) (leader int) {
+	t.Helper()
+	testkit.Eventually(t, fmt.Sprintf("%s/%d has a leader", topic, partition), func() error {
+		resp, err := cl.Describe(ctx, topic, false, partition)
+		if err != nil {
+			return err
+		}
+
+		leader = int(resp.GetPartitions()[0].GetLeader())
+		if leader == 0 {
+			return errors.New("no leader is known")
+		}
+		return nil
+	})
+	return leader
 }
 
 // backgroundProducer appends numbered records to partition 0 until stopped, and counts the
@@ -195,15 +252,26 @@ func TestKillAllNodesKeepsAckedRecords(t *testing.T) {
 	wantRecordsInPartitionZero(ctx, t, cl, "t", l.stopAndCountAcked(t))
 }
 
+// This is the only test of real processes in "make test". It avoids mrctl, to save linking it.
 func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 	t.Parallel()
-	c, ctx := startCluster(t)
+	c, ctx := startServers(t)
 	cl := openClusterClient(t, c)
+	testkit.Eventually(t, "the cluster is healthy", func() error {
+		must(t, c.UnexpectedExitError())
+
+		health, err := cl.ClusterHealth(ctx)
+		if err == nil && !health.GetHealthy() {
+			return fmt.Errorf("ClusterHealth() = %v, want healthy", health)
+		}
+		return err
+	})
+
 	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	for range 4 {
 		l.waitForMoreAcks(t, 500)
-		leader := awaitPartitionZeroLeader(ctx, t, c, "t")
+		leader := awaitLeader(ctx, t, cl, "t", 0)
 		_, err := c.Kill(leader)
 		must(t, err)
 		l.waitForMoreAcks(t, 500)

@@ -51,6 +51,10 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 	flags.Usage = func() {}
 	defineStartFlags(flags)
 	if err := flags.Parse(append([]string{"--config", name}, s.args...)); err != nil {
+		if errors.Is(err, pflag.ErrHelp) {
+			return node.Config{}, err
+		}
+
 		// Turn a flag parsing error into a usage error, as the multiraftd command does.
 		return node.Config{}, &node.UsageError{Faults: []string{err.Error()}}
 	}
@@ -75,8 +79,11 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 // isValidEnvText reports whether text can be the name or value of an environment variable.
 func isValidEnvText(text string) bool { return !strings.ContainsRune(text, 0) }
 
+// helpFlagPattern matches --help, and -h alone or in a group of short flags.
+var helpFlagPattern = regexp.MustCompile(`^(--help(=|$)|-[^-]*h)`)
+
 // FuzzConfig checks that no file, variable or flag makes loading panic. Loading must return a valid
-// configuration or a usage error.
+// configuration or a usage error, unless a flag requests help.
 func FuzzConfig(f *testing.F) {
 	f.Add([]byte(minimalConfig), "RACK", "b", "--rack=c\n--log-level\ndebug")
 	f.Add([]byte(minimalConfig+"insecure: true\nelection-timeout: 2s\nrecord-bytes-max: 1MiB\n"), "INSECURE", "maybe", "")
@@ -96,8 +103,14 @@ func FuzzConfig(f *testing.F) {
 				return
 			}
 		}
-		if _, err := s.load(t); err != nil && errors.Is(err, pflag.ErrHelp) {
-			t.Errorf("load() = %v, want no pflag.ErrHelp", err)
+
+		_, err := s.load(t)
+		showsHelp := errors.Is(err, pflag.ErrHelp)
+		if showsHelp && !slices.ContainsFunc(s.args, helpFlagPattern.MatchString) {
+			t.Errorf("load(%q) = %v, want pflag.ErrHelp only for a help flag", s.args, err)
+		}
+		if !showsHelp && (args == "-h" || args == "--help") {
+			t.Errorf("load(%q) = %v, want pflag.ErrHelp", s.args, err)
 		}
 	})
 }

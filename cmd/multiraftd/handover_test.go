@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"syscall"
@@ -124,8 +126,8 @@ func wantNumberedRecords(ctx context.Context, t *testing.T, cl *client.Client, p
 			t.Fatalf("Next() on partition %d = %q at offset %d, want %q at offset %d", partition, rec.Value, rec.Offset, want, i)
 		}
 	}
-	if rec, err := r.Next(ctx); err == nil {
-		t.Fatalf("Next() on partition %d after all %d records = %q, want no more records", partition, n, rec.Value)
+	if rec, err := r.Next(ctx); !errors.Is(err, io.EOF) {
+		t.Fatalf("Next() on partition %d after all %d records = %q, %v, want io.EOF", partition, n, rec.Value, err)
 	}
 }
 

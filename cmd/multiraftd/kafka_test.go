@@ -16,7 +16,7 @@ import (
 func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	t.Parallel()
 	const records = 3000
-	must(t, buildBinaries())
+	requireBinaries(t)
 	ctx := testkit.Context(t)
 	brokers, flags := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}, map[int][]string{}
 	for i, addr := range brokers {

@@ -25,7 +25,7 @@ import (
 // nodes.
 func startClusterAndJoinNodes(t *testing.T, joiningNodes int, flags ...string) (*localcluster.Cluster, context.Context) {
 	t.Helper()
-	must(t, buildBinaries())
+	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), JoiningNodes: joiningNodes, Flags: flags})

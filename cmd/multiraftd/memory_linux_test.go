@@ -44,7 +44,7 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root may change the root directory")
 	}
-	must(t, buildBinaries())
+	requireBinaries(t)
 	daemon, err := os.ReadFile(filepath.Join(binDir, "multiraftd"))
 	must(t, err)
 	for name, files := range cgroupFixtures {

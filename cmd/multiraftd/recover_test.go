@@ -96,7 +96,7 @@ func simulateDiskLoss(t *testing.T, c *localcluster.Cluster, ids ...int) {
 func TestRecoverFromSingleDisk(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	must(t, buildBinaries())
+	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), JoiningNodes: 2})

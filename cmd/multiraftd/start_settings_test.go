@@ -86,7 +86,7 @@ func startInShell(t *testing.T, dir, line, httpAddr string, env ...string) (proc
 // and the environment, and some settings are relative paths.
 func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	t.Parallel()
-	must(t, buildBinaries())
+	requireBinaries(t)
 	dir, addr := filepath.Join(t.TempDir(), "it's $HOME"), func() string { return testkit.ReserveAddr(t) }
 	ca, caPair, err := issue.NewAuthority(daysFromNow(1))
 	must(t, err)

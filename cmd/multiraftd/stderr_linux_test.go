@@ -37,10 +37,10 @@ func newFullPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// startSingleNode starts a single-node cluster with the given stderr.
+// startSingleNode starts a single-node cluster with the given stderr. The test must have called
+// requireBinaries.
 func startSingleNode(ctx context.Context, t *testing.T, stderr *os.File) (cmd *exec.Cmd, cl *client.Client, httpAddr string) {
 	t.Helper()
-	must(t, buildBinaries())
 	port, err := localcluster.FreePorts(3)
 	must(t, err)
 	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", port+i) }
@@ -61,6 +61,7 @@ var droppedLinesMetricPattern = regexp.MustCompile(`(?m)^multiraft_stderr_lines_
 func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
+	requireBinaries(t)
 	for name, gone := range map[string]bool{"nobody reads": false, "who read has gone": true} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
@@ -90,6 +91,7 @@ func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 func TestCrashExitsDespiteFullStderr(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
+	requireBinaries(t)
 	for _, signal := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {
 		t.Run(signal.String(), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
@@ -111,6 +113,7 @@ func TestCrashExitsDespiteFullStderr(t *testing.T) {
 
 func TestStderrIsFlushedOnShutdown(t *testing.T) {
 	t.Parallel()
+	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	defer cancel()
 	log, err := os.Create(t.TempDir() + "/log")

@@ -88,7 +88,7 @@ func (o *testCA) useClientCert(name string) {
 // fourth node is configured to join, but not started.
 func startTLSCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Context) {
 	t.Helper()
-	must(t, buildBinaries())
+	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
 	o := newTestCA(ctx, t)
