@@ -172,6 +172,7 @@ func exportWithEnv(t *testing.T, c *fakeCollectors, env map[string]string) (got 
 			t.Setenv(name, "")
 		}
 	}
+	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "3600000") // keeps the batch timer from splitting the spans
 	for name, v := range env {
 		t.Setenv(name, c.expandPlaceholders(v))
 	}

@@ -12,8 +12,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // openTestBucket returns a Bucket whose object store is a test server that runs handler.
@@ -25,6 +27,23 @@ func openTestBucket(t *testing.T, handler http.HandlerFunc) *Bucket {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return b
+}
+
+// openBucketOnTestNetwork is like openTestBucket, but also works on the fake clock.
+func openBucketOnTestNetwork(t *testing.T, handler http.HandlerFunc) *Bucket {
+	t.Helper()
+	network := testkit.NetworkOf(t)
+	listener, err := network.Listen("127.0.0.1:0")
+	must(t, err)
+
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler}}
+	server.Start()
+	t.Cleanup(server.Close)
+
+	config := Config{URL: "s3://logs/nightly/", Endpoint: server.URL, AccessKey: "id", SecretKey: "secret"}
+	b, err := open(config, &http.Transport{DialContext: network.DialContext}, time.Now)
+	must(t, err)
 	return b
 }
 
@@ -92,23 +111,25 @@ func FuzzParseCredentialsFile(f *testing.F) {
 }
 
 func TestS3ErrorsIncludeSuggestedFix(t *testing.T) {
-	for code, want := range map[string]string{
-		"NoSuchBucket": "bucket logs does not exist at http://127.0.0.1", "InvalidAccessKeyId": "check AWS_ACCESS_KEY_ID", "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
-		"BadDigest": "was corrupted", "RequestTimeTooSkewed": "this machine's clock", "AccessDenied": "s3:PutObject", "ExpiredToken": "obtain new credentials", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
-	} {
-		b := openTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "application/xml")
-			w.WriteHeader(http.StatusForbidden)
-			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message><Region>eu-central-1</Region></Error>", code)
-		})
-		_, err := b.List(t.Context())
-		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("List() with S3 error %s = %v, want an error containing %q, not fs.ErrNotExist", code, err, want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		for code, want := range map[string]string{
+			"NoSuchBucket": "bucket logs does not exist at http://127.0.0.1", "InvalidAccessKeyId": "check AWS_ACCESS_KEY_ID", "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
+			"BadDigest": "was corrupted", "RequestTimeTooSkewed": "this machine's clock", "AccessDenied": "s3:PutObject", "ExpiredToken": "obtain new credentials", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
+		} {
+			b := openBucketOnTestNetwork(t, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "application/xml")
+				w.WriteHeader(http.StatusForbidden)
+				fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message><Region>eu-central-1</Region></Error>", code)
+			})
+			_, err := b.List(t.Context())
+			if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("List() with S3 error %s = %v, want an error containing %q, not fs.ErrNotExist", code, err, want)
+			}
+			if err := b.Put(t.Context(), "x", strings.NewReader("y")); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("Put() with S3 error %s = %v, want an error containing %q", code, err, want)
+			}
 		}
-		if err := b.Put(t.Context(), "x", strings.NewReader("y")); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("Put() with S3 error %s = %v, want an error containing %q", code, err, want)
-		}
-	}
+	})
 }
 
 func TestGetResumesBrokenDownload(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -163,27 +164,29 @@ func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 }
 
 func TestMemberChurnReportedUntilGroupIsStable(t *testing.T) {
-	w := NewTracker(0)
-	measure := func(member string, ago time.Duration) *multiraftv1.ConsumerPosition {
-		w.createdAt = time.Now().Add(-time.Hour + ago)
-		end := int64(9)
-		st := &Measurement{key: groupPartitionKey{group: "g"}, Position: laggingPosition(0, 0, time.Hour, 0, 0), LeaderResponse: &multiraftv1.LagAnswer{End: &end}, SinceLastFetch: time.Second}
-		st.Position.MemberId = member
-		w.diagnoseLagCause(st)
-		w.storeMeasurements(nil, []*Measurement{st}, 0)
-		return st.Position
-	}
-	for i, member := range []string{"a", "a", "", "b", "c"} {
-		if p := measure(member, 200*time.Second-time.Duration(i)*20*time.Second); p.GetCause() != 0 {
-			t.Errorf("position at measurement %d = %v, want no lag cause yet", i, p)
+	synctest.Test(t, func(t *testing.T) {
+		w := NewTracker(0)
+		measure := func(member string, ago time.Duration) *multiraftv1.ConsumerPosition {
+			w.createdAt = time.Now().Add(-time.Hour + ago)
+			end := int64(9)
+			st := &Measurement{key: groupPartitionKey{group: "g"}, Position: laggingPosition(0, 0, time.Hour, 0, 0), LeaderResponse: &multiraftv1.LagAnswer{End: &end}, SinceLastFetch: time.Second}
+			st.Position.MemberId = member
+			w.diagnoseLagCause(st)
+			w.storeMeasurements(nil, []*Measurement{st}, 0)
+			return st.Position
 		}
-	}
-	if p := measure("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
-		t.Errorf("position after three members in two minutes = %v, want cause UNSETTLED", p)
-	}
-	if p := measure("c", 50*time.Second); p.GetCause() != causeNotCommitting {
-		t.Errorf("position after a minute with the same member = %v, want cause NOT_COMMITTING", p)
-	}
+		for i, member := range []string{"a", "a", "", "b", "c"} {
+			if p := measure(member, 200*time.Second-time.Duration(i)*20*time.Second); p.GetCause() != 0 {
+				t.Errorf("position at measurement %d = %v, want no lag cause yet", i, p)
+			}
+		}
+		if p := measure("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
+			t.Errorf("position after three members in two minutes = %v, want cause UNSETTLED", p)
+		}
+		if p := measure("c", 50*time.Second); p.GetCause() != causeNotCommitting {
+			t.Errorf("position after a minute with the same member = %v, want cause NOT_COMMITTING", p)
+		}
+	})
 }
 
 func TestHealthNotesQuoteGroupInCommand(t *testing.T) {
