@@ -108,57 +108,60 @@ func hasAuthorizationError(v reflect.Value) bool {
 // with a DENY on a required ACL. It must be allowed for a user with the required ACLs. Requests
 // that need no ACL must always be allowed.
 func TestRequestsRequireListedACLs(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	g.createUser("ada")
-	anonymous, ada, root := g.kafkaClient(fetchByTopicName()), g.kafkaClient(saslLoginAs("ada"), fetchByTopicName()), g.kafkaClient(saslPasswordOption("root", rootPassword))
-	for key, need := range kafka.RequiredOps() { // order does not matter
-		if key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
-			continue // the client library sends SASL requests itself
-		}
-		name := strings.ToLower(key.Name())
-		if key != kmsg.CreateTopics {
-			g.createTopicAsAdmin(name)
-		}
-		if key == kmsg.ListTransactions {
-			_, _, err := g.kafkaClient(saslPasswordOption("root", rootPassword), kgo.TransactionalID(name)).ProducerID(g.ctx)
-			must(t, err)
-		}
-		denied := func(cl *kgo.Client, req kmsg.Request) bool {
-			// ListGroups and OffsetDelete need a consumer group that has a committed offset.
-			if key == kmsg.ListGroups || key == kmsg.OffsetDelete {
-				testkit.Eventually(g.t, "an offset is committed", func() bool {
-					resp := sendRequestToNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, sampleRequestsByAPI(t, name)[kmsg.OffsetCommit])
-					return resp.Topics[0].Partitions[0].ErrorCode == 0
-				})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		g.createUser("ada")
+		anonymous, ada, root := g.kafkaClient(fetchByTopicName()), g.kafkaClient(saslLoginAs("ada"), fetchByTopicName()), g.kafkaClient(saslPasswordOption("root", rootPassword))
+		for key, need := range kafka.RequiredOps() { // order does not matter
+			if key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
+				continue // the client library sends SASL requests itself
 			}
-			return g.isDenied(cl, g.withProduceTopicID(req))
-		}
-		// Map order does not matter.
-		for who, cl := range map[string]*kgo.Client{"nobody": anonymous, "a user without rules": ada} {
-			if got := denied(cl, sampleRequestsByAPI(t, name)[key]); got != (len(need) > 0) {
-				t.Errorf("%s as %q: denied = %v, want %v", key.Name(), who, got, len(need) > 0)
+			name := strings.ToLower(key.Name())
+			if key != kmsg.CreateTopics {
+				g.createTopicAsAdmin(name)
+			}
+			if key == kmsg.ListTransactions {
+				_, _, err := g.kafkaClient(saslPasswordOption("root", rootPassword), kgo.TransactionalID(name)).ProducerID(g.ctx)
+				must(t, err)
+			}
+			denied := func(cl *kgo.Client, req kmsg.Request) bool {
+				// ListGroups and OffsetDelete need a consumer group that has a committed offset.
+				if key == kmsg.ListGroups || key == kmsg.OffsetDelete {
+					testkit.Eventually(g.t, "an offset is committed", func() bool {
+						resp := sendRequestToNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, sampleRequestsByAPI(t, name)[kmsg.OffsetCommit])
+						return resp.Topics[0].Partitions[0].ErrorCode == 0
+					})
+				}
+				return g.isDenied(cl, g.withProduceTopicID(req))
+			}
+			// Map order does not matter.
+			for who, cl := range map[string]*kgo.Client{"nobody": anonymous, "a user without rules": ada} {
+				if got := denied(cl, sampleRequestsByAPI(t, name)[key]); got != (len(need) > 0) {
+					t.Errorf("%s as %q: denied = %v, want %v", key.Name(), who, got, len(need) > 0)
+				}
+			}
+			for _, rules := range sufficientACLSets(need, name) {
+				req := sampleRequestsByAPI(t, name)[key]
+				if rules[0].GetKind() == "cluster" {
+					req = withBrokerAsConfigResource(req)
+				}
+				allowed := func() bool { return !denied(ada, req) }
+				g.changeACLs(rules, nil)
+				testkit.Eventually(g.t, fmt.Sprintf("%s is allowed by %v", key.Name(), rules), allowed)
+				for _, r := range rules {
+					deny := []*multiraftv1.AccessRule{{Principal: r.GetPrincipal(), Operation: r.GetOperation(), Kind: r.GetKind(), Name: r.GetName(), Deny: true}}
+					g.changeACLs(deny, nil)
+					testkit.Eventually(g.t, fmt.Sprintf("%s is refused where %v is denied", key.Name(), r), func() bool { return !allowed() })
+					g.changeACLs(nil, deny)
+					testkit.Eventually(g.t, key.Name()+" is allowed again", allowed)
+				}
+				g.changeACLs(nil, rules)
+				testkit.Eventually(g.t, key.Name()+" is refused again", func() bool { return !allowed() })
 			}
 		}
-		for _, rules := range sufficientACLSets(need, name) {
-			req := sampleRequestsByAPI(t, name)[key]
-			if rules[0].GetKind() == "cluster" {
-				req = withBrokerAsConfigResource(req)
-			}
-			allowed := func() bool { return !denied(ada, req) }
-			g.changeACLs(rules, nil)
-			testkit.Eventually(g.t, fmt.Sprintf("%s is allowed by %v", key.Name(), rules), allowed)
-			for _, r := range rules {
-				deny := []*multiraftv1.AccessRule{{Principal: r.GetPrincipal(), Operation: r.GetOperation(), Kind: r.GetKind(), Name: r.GetName(), Deny: true}}
-				g.changeACLs(deny, nil)
-				testkit.Eventually(g.t, fmt.Sprintf("%s is refused where %v is denied", key.Name(), r), func() bool { return !allowed() })
-				g.changeACLs(nil, deny)
-				testkit.Eventually(g.t, key.Name()+" is allowed again", allowed)
-			}
-			g.changeACLs(nil, rules)
-			testkit.Eventually(g.t, key.Name()+" is refused again", func() bool { return !allowed() })
-		}
-	}
+	})
 }
 
 // isDenied sends a request and reports whether authorization failed. A listing omits denied

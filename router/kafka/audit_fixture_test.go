@@ -59,7 +59,7 @@ func newAuditedCluster(g *authCluster, dir string) *auditedCluster {
 	c.receivingNode = raftcore.NodeID(status.GetMetadataLeader()%uint64(len(c.Nodes)) + 1)
 	c.createUser(auditUser)
 	var err error
-	c.conn, err = grpc.NewClient(c.Nodes[c.receivingNode].ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	c.conn, err = dialGRPC(c.t, c.Nodes[c.receivingNode].ClientAddr(), insecure.NewCredentials())
 	must(c.t, err)
 	c.t.Cleanup(func() { must(c.t, c.conn.Close()) })
 	c.kafka = c.kafkaClient(saslLoginAs(auditUser))
@@ -166,7 +166,7 @@ func (c *auditedCluster) postForm(f consoleForm, header, value string) {
 	must(c.t, err)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.Header.Set(header, value)
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	resp, err := newHTTPClient(c.t).Transport.RoundTrip(req)
 	must(c.t, err)
 	_, err = io.Copy(io.Discard, resp.Body)
 	must(c.t, err)

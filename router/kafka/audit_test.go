@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -134,92 +134,113 @@ func (c *auditedCluster) checkAuditedOutcomes(want []string, format func(auditLi
 // action. The line names the original caller, even though the receiving node has to forward the
 // request.
 func TestAuditLogHasEveryAdminRequest(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	dir := t.TempDir()
-	c := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
-	cases := auditCases(c)
-	checkCasesCoverAllRequests(t, cases)
-	c.postForm(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
-	c.checkAuditedOutcomes(c.sendAll(cases), auditLine.String)
-	if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
-		t.Error("the audit log has no line for a form posted from another host, want \"refused submit-form /create\"")
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
+		cases := auditCases(c)
+		checkCasesCoverAllRequests(t, cases)
+		c.postForm(consoleForm{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
+		c.checkAuditedOutcomes(c.sendAll(cases), auditLine.String)
+		if !slices.ContainsFunc(c.auditLines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
+			t.Error("the audit log has no line for a form posted from another host, want \"refused submit-form /create\"")
+		}
+	})
 }
 
 // A user without permissions sends every administrative request. The audit log must have one line
 // per action, which names the action and the missing permission.
 func TestAuditLogHasEveryRefusal(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startAuditedAuthCluster(t)
-	c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.Describe, acl.Topic, "*")}, nil)
-	var want []string
-	for _, line := range c.sendAll(auditCases(c)) {
-		want = append(want, "refused "+strings.Fields(line)[1])
-	}
-	c.checkAuditedOutcomes(want, func(l auditLine) string {
-		if permission, _, _ := strings.Cut(l.What, " "); !strings.Contains(l.Why, "is not authorized to "+permission) {
-			t.Errorf("audit line = %#v, want it to name the missing permission %q", l, permission)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startAuditedAuthCluster(t)
+		c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.Describe, acl.Topic, "*")}, nil)
+		var want []string
+		for _, line := range c.sendAll(auditCases(c)) {
+			want = append(want, "refused "+strings.Fields(line)[1])
 		}
-		return l.Decision + " " + l.Operation
+		c.checkAuditedOutcomes(want, func(l auditLine) string {
+			if permission, _, _ := strings.Cut(l.What, " "); !strings.Contains(l.Why, "is not authorized to "+permission) {
+				t.Errorf("audit line = %#v, want it to name the missing permission %q", l, permission)
+			}
+			return l.Decision + " " + l.Operation
+		})
 	})
 }
 
 // The web console rejects a form for a topic that the user may not describe, without calling any
 // service. The audit log must still record the attempt.
 func TestAuditLogRecordsDeniedConsoleForm(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startAuditedAuthCluster(t)
-	want := c.sendAll([]auditCase{{consoleForm{"/delete-topic", "name=t&confirm=t&topic_id=1"}, "refused submit-form /delete-topic"}})
-	c.checkAuditedOutcomes(want, auditLine.String)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startAuditedAuthCluster(t)
+		want := c.sendAll([]auditCase{{consoleForm{"/delete-topic", "name=t&confirm=t&topic_id=1"}, "refused submit-form /delete-topic"}})
+		c.checkAuditedOutcomes(want, auditLine.String)
+	})
 }
 
-// pausableStore is a store whose writes wait while paused is locked.
+// pausableStore is a store whose writes wait while it is paused.
 type pausableStore struct {
 	store.KV
-	paused sync.RWMutex
+	resumed atomic.Pointer[chan struct{}]
+}
+
+// pause blocks writes until the caller calls resume.
+func (s *pausableStore) pause() (resume func()) {
+	resumed := make(chan struct{})
+	s.resumed.Store(&resumed)
+	return func() { close(resumed) }
 }
 
 func (s *pausableStore) Commit(b *store.Batch, sync bool) error {
-	s.paused.RLock()
-	defer s.paused.RUnlock()
+	if resumed := s.resumed.Load(); resumed != nil {
+		<-*resumed
+	}
 	return s.KV.Commit(b, sync)
 }
 
 // If a client gives up while its change is waiting for the disk, the audit log records the outcome
 // as unknown.
 func TestAuditLogHasUnknownOutcomes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	kv := &pausableStore{KV: store.NewMem()}
-	c := startAuditedAuthCluster(t, func(cfg *node.Config) { cfg.KV = kv })
-	c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.All, acl.Topic, "*"), allowRule(auditUser, acl.All, acl.Group, "*")}, nil)
-	// The test blocks the disk, and a Raft group rejects further proposals once one has waited too
-	// long for the disk. Each request must therefore go to a different Raft group.
-	topic := c.addTopic("t", 1)
-	c.addConsumerGroup("g", topic)
-	c.addConsumerGroup("h", topic)
-	func() {
-		kv.paused.Lock()
-		defer kv.paused.Unlock()
-		for i, req := range []any{
-			&multiraftv1.DeleteConsumerGroupRequest{Group: "h"},
-			&kmsg.DeleteGroupsRequest{Groups: []string{"g"}},
-			&kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}}},
-		} {
-			ctx, cancel := context.WithCancel(c.ctx)
-			defer cancel()
-			c.kafka = c.kafkaClient(saslLoginAs(auditUser))
-			result := make(chan error, 1)
-			go func() { result <- c.send(ctx, req) }()
-			c.awaitAuditLines("allowed", i+1)
-			cancel()
-			c.kafka.Close() // a Kafka client gives up by disconnecting
-			if <-result == nil {
-				t.Errorf("%s succeeded while the disk was blocked, want an error", requestName(req))
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		kv := &pausableStore{KV: store.NewMem()}
+		c := startAuditedAuthCluster(t, func(cfg *node.Config) { cfg.KV = kv })
+		c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.All, acl.Topic, "*"), allowRule(auditUser, acl.All, acl.Group, "*")}, nil)
+		// The test blocks the disk, and a Raft group rejects further proposals once one has waited too
+		// long for the disk. Each request must therefore go to a different Raft group.
+		topic := c.addTopic("t", 1)
+		c.addConsumerGroup("g", topic)
+		c.addConsumerGroup("h", topic)
+		func() {
+			resume := kv.pause()
+			defer resume()
+
+			for i, req := range []any{
+				&multiraftv1.DeleteConsumerGroupRequest{Group: "h"},
+				&kmsg.DeleteGroupsRequest{Groups: []string{"g"}},
+				&kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}}},
+			} {
+				ctx, cancel := context.WithCancel(c.ctx)
+				defer cancel()
+				c.kafka = c.kafkaClient(saslLoginAs(auditUser))
+				result := make(chan error, 1)
+				go func() { result <- c.send(ctx, req) }()
+				c.awaitAuditLines("allowed", i+1)
+				cancel()
+				c.kafka.Close() // a Kafka client gives up by disconnecting
+				if <-result == nil {
+					t.Errorf("%s succeeded while the disk was blocked, want an error", requestName(req))
+				}
+				c.awaitAuditLines("unknown", i+1)
 			}
-			c.awaitAuditLines("unknown", i+1)
-		}
-	}()
-	c.checkAuditedOutcomes([]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"}, auditLine.String)
+		}()
+		c.checkAuditedOutcomes([]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"}, auditLine.String)
+	})
 }
 
 // awaitAuditLines waits until the audit logs have at least count lines for auditUser with the given

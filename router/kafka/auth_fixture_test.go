@@ -8,7 +8,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
@@ -45,7 +44,7 @@ func startAuthCluster(t testing.TB, change ...func(*node.Config)) *authCluster {
 
 func withAdminClients(c *cluster, creds credentials.TransportCredentials) *authCluster {
 	c.t.Helper()
-	conn, err := grpc.NewClient(c.Nodes[1].ClientAddr(), grpc.WithTransportCredentials(creds))
+	conn, err := dialGRPC(c.t, c.Nodes[1].ClientAddr(), creds)
 	must(c.t, err)
 	c.t.Cleanup(func() { must(c.t, conn.Close()) })
 	return &authCluster{c, multiraftv1.NewAccessServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}

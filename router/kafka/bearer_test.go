@@ -26,6 +26,7 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // tokenIssuer signs OAuth tokens and publishes its public key in a JWKS file.
@@ -65,31 +66,34 @@ func (i *tokenIssuer) oauthLoginAs(user string, until time.Time) kgo.Opt {
 }
 
 func TestOAuthAuthenticatesClients(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	i := newTokenIssuer(t)
-	g := startAuthCluster(t, i.configureNode)
-	g.createTopicAsAdmin("t")
-	g.createTopicAsAdmin("else")
-	const subject = "system:serviceaccount:shop:ada" // as in the tokens of Kubernetes
-	g.changeACLs([]*multiraftv1.AccessRule{allowRule(subject, acl.Write, acl.Topic, "t")}, nil)
-	quota := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(kmsg.StringPtr(subject), "producer_byte_rate", 1e9)}}
-	must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
-	cl := g.kafkaClient(i.oauthLoginAs(subject, time.Now().Add(time.Hour)))
-	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
-		t.Errorf("Produce with a token and a write ACL = %v, want success", err)
-	}
-	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "else"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
-		t.Errorf("Produce with a token but no ACL = %v, want TOPIC_AUTHORIZATION_FAILED", err)
-	}
-	for wantMessage, opt := range map[string]kgo.Opt{
-		"the token has expired":  i.oauthLoginAs("ada", time.Now().Add(-time.Second)),
-		"signature is invalid":   newTokenIssuer(t).oauthLoginAs("ada", time.Now().Add(time.Hour)),
-		"not a valid user name:": i.oauthLoginAs("a*b", time.Now().Add(time.Hour)),
-	} { // order does not matter
-		if err := g.kafkaClient(opt).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), wantMessage) {
-			t.Errorf("login with a bad token = %v, want SASL_AUTHENTICATION_FAILED with invalid_token and %q", err, wantMessage)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		i := newTokenIssuer(t)
+		g := startAuthCluster(t, i.configureNode)
+		g.createTopicAsAdmin("t")
+		g.createTopicAsAdmin("else")
+		const subject = "system:serviceaccount:shop:ada" // as in the tokens of Kubernetes
+		g.changeACLs([]*multiraftv1.AccessRule{allowRule(subject, acl.Write, acl.Topic, "t")}, nil)
+		quota := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(kmsg.StringPtr(subject), "producer_byte_rate", 1e9)}}
+		must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
+		cl := g.kafkaClient(i.oauthLoginAs(subject, time.Now().Add(time.Hour)))
+		if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+			t.Errorf("Produce with a token and a write ACL = %v, want success", err)
 		}
-	}
+		if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "else"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			t.Errorf("Produce with a token but no ACL = %v, want TOPIC_AUTHORIZATION_FAILED", err)
+		}
+		for wantMessage, opt := range map[string]kgo.Opt{
+			"the token has expired":  i.oauthLoginAs("ada", time.Now().Add(-time.Second)),
+			"signature is invalid":   newTokenIssuer(t).oauthLoginAs("ada", time.Now().Add(time.Hour)),
+			"not a valid user name:": i.oauthLoginAs("a*b", time.Now().Add(time.Hour)),
+		} { // order does not matter
+			if err := g.kafkaClient(opt).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), wantMessage) {
+				t.Errorf("login with a bad token = %v, want SASL_AUTHENTICATION_FAILED with invalid_token and %q", err, wantMessage)
+			}
+		}
+	})
 }
 
 // authenticateBearer authenticates with an OAuth token, and returns the session lifetime and the
@@ -108,34 +112,39 @@ func (w *rawConn) authenticateBearer(token string) (lifetime time.Duration, code
 
 // A connection closes when its token expires, unless it has reauthenticated as the same user.
 func TestOAuthExpiryClosesConnection(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	i := newTokenIssuer(t)
-	g := startAuthCluster(t, i.configureNode)
-	soon, later := time.Now().Add(3*time.Second), time.Now().Add(time.Hour)
-	ends, stays, switchesUser := g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0])
-	for _, w := range []*rawConn{ends, stays, switchesUser} {
-		if lifetime, code := w.authenticateBearer(i.signToken("ada", soon)); code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
-			t.Fatalf("login with a 3s token = session lifetime %v, code %d, want a lifetime in (0, 3s] and code 0", lifetime, code)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		i := newTokenIssuer(t)
+		g := startAuthCluster(t, i.configureNode)
+		soon, later := time.Now().Add(3*time.Second), time.Now().Add(time.Hour)
+		ends, stays, switchesUser := g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0])
+		for _, w := range []*rawConn{ends, stays, switchesUser} {
+			if lifetime, code := w.authenticateBearer(i.signToken("ada", soon)); code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
+				t.Fatalf("login with a 3s token = session lifetime %v, code %d, want a lifetime in (0, 3s] and code 0", lifetime, code)
+			}
 		}
-	}
-	if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 || lifetime < 50*time.Minute {
-		t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0", lifetime, code)
-	}
-	if _, code := switchesUser.authenticateBearer(i.signToken("eve", later)); code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
-		t.Errorf("reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a closed connection", code)
-	}
-	if !ends.isClosedByNode() || time.Now().Before(soon.Truncate(time.Second)) {
-		t.Error("the connection stayed open or closed early, want it closed when its token expires")
-	}
-	if got := stays.roundTrip(3, &kmsg.ApiVersionsRequest{}); len(got) == 0 {
-		t.Error("ApiVersions after reauthentication returned no bytes, want a response")
-	}
+		if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 || lifetime < 50*time.Minute {
+			t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0", lifetime, code)
+		}
+		if _, code := switchesUser.authenticateBearer(i.signToken("eve", later)); code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
+			t.Errorf("reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a closed connection", code)
+		}
+		if !ends.isClosedByNode() || time.Now().Before(soon.Truncate(time.Second)) {
+			t.Error("the connection stayed open or closed early, want it closed when its token expires")
+		}
+		if got := stays.roundTrip(3, &kmsg.ApiVersionsRequest{}); len(got) == 0 {
+			t.Error("ApiVersions after reauthentication returned no bytes, want a response")
+		}
+	})
 }
 
 // While a node cannot load the OAuth provider's public keys, it must report that it is not ready.
 // It must also disconnect OAuth clients instead of sending an authentication error, because clients
 // do not retry after such an error.
 func TestOAuthWithoutKeysDisconnects(t *testing.T) {
+	// This test runs on real time, because the node fetches the keys over a real socket.
+	testkit.Integration(t)
 	t.Parallel()
 	i, provider := newTokenIssuer(t), httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(provider.Close)
@@ -146,7 +155,7 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	if _, err := w.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("reading the SaslAuthenticate response of a node without OAuth keys = %v, want EOF", err)
 	}
-	resp, err := http.Get("http://" + c.Nodes[1].HTTPAddr() + "/readyz")
+	resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/readyz")
 	must(t, err)
 	body, err := io.ReadAll(resp.Body)
 	must(t, errors.Join(err, resp.Body.Close()))

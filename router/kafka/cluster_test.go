@@ -59,54 +59,57 @@ func (w *rawConn) listedBrokers() (ids []int32, resp *kmsg.MetadataResponse) {
 // Metadata must list the right brokers as nodes fail and return. The test stops the metadata leader
 // of an idle cluster, then stops a second node, and then restarts both.
 func TestMetadataListsAvailableBrokers(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3)
-	c.createTopic("t", 3)
-	first := c.dial(c.Configs[1].KafkaAddrs[0])
-	var down int32
-	testkit.Eventually(t, "the metadata Raft group has a leader", func() bool {
-		down = first.metadataQuorum().LeaderID
-		return down > 0
-	})
-	survivor := down%3 + 1
-	other := 6 - down - survivor
-	w := c.dial(c.Configs[raftcore.NodeID(survivor)].KafkaAddrs[0])
-
-	c.Stop(raftcore.NodeID(down))
-	testkit.Eventually(t, "the failed node is omitted and its leaderships have moved", func() bool {
-		ids, resp := w.listedBrokers()
-		return len(ids) == 2 && !slices.Contains(ids, down) && resp.ControllerID != -1 && len(resp.Topics) == 1 &&
-			!slices.ContainsFunc(resp.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == -1 })
-	})
-	checkFailedNodeIsFenced(t, w, down)
-	checkFailedNodeIsOfflineReplica(t, w, down)
-	brokers := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
-	if got := roundTripAtVersion[*kmsg.ListConfigResourcesResponse](w, 1, brokers).ConfigResources; len(got) != 3 {
-		t.Errorf("ListConfigResources with node %d down = %+v, want 3 brokers", down, got)
-	}
-	for _, id := range []int32{survivor, other} {
-		checkQuorumReportsFailedNode(t, c.dial(c.Configs[raftcore.NodeID(id)].KafkaAddrs[0]), down)
-	}
-
-	c.Stop(raftcore.NodeID(other))
-	testkit.Eventually(t, "the last node has lost its peers and the metadata leader", func() bool {
-		_, resp := w.listedBrokers()
-		return len(resp.Topics[0].Partitions[0].OfflineReplicas) == 2 && resp.ControllerID == -1
-	})
-	if ids, _ := w.listedBrokers(); len(ids) != 3 {
-		t.Errorf("a node without a majority lists the brokers %v, want all three", ids)
-	}
-	if q := w.metadataQuorum(); q.ErrorCode != kerr.NotLeaderForPartition.Code {
-		t.Errorf("DescribeQuorum without a leader = %+v, want NOT_LEADER_FOR_PARTITION", q)
-	}
-
-	c.Start(raftcore.NodeID(down), raftcore.NodeID(other))
-	for _, conn := range []*rawConn{w, c.dial(c.Configs[raftcore.NodeID(down)].KafkaAddrs[0])} {
-		testkit.Eventually(t, "all brokers and a controller are listed again", func() bool {
-			ids, resp := conn.listedBrokers()
-			return len(ids) == 3 && resp.ControllerID != -1
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.createTopic("t", 3)
+		first := c.dial(c.Configs[1].KafkaAddrs[0])
+		var down int32
+		testkit.Eventually(t, "the metadata Raft group has a leader", func() bool {
+			down = first.metadataQuorum().LeaderID
+			return down > 0
 		})
-	}
+		survivor := down%3 + 1
+		other := 6 - down - survivor
+		w := c.dial(c.Configs[raftcore.NodeID(survivor)].KafkaAddrs[0])
+
+		c.Stop(raftcore.NodeID(down))
+		testkit.Eventually(t, "the failed node is omitted and its leaderships have moved", func() bool {
+			ids, resp := w.listedBrokers()
+			return len(ids) == 2 && !slices.Contains(ids, down) && resp.ControllerID != -1 && len(resp.Topics) == 1 &&
+				!slices.ContainsFunc(resp.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == -1 })
+		})
+		checkFailedNodeIsFenced(t, w, down)
+		checkFailedNodeIsOfflineReplica(t, w, down)
+		brokers := &kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
+		if got := roundTripAtVersion[*kmsg.ListConfigResourcesResponse](w, 1, brokers).ConfigResources; len(got) != 3 {
+			t.Errorf("ListConfigResources with node %d down = %+v, want 3 brokers", down, got)
+		}
+		for _, id := range []int32{survivor, other} {
+			checkQuorumReportsFailedNode(t, c.dial(c.Configs[raftcore.NodeID(id)].KafkaAddrs[0]), down)
+		}
+
+		c.Stop(raftcore.NodeID(other))
+		testkit.Eventually(t, "the last node has lost its peers and the metadata leader", func() bool {
+			_, resp := w.listedBrokers()
+			return len(resp.Topics[0].Partitions[0].OfflineReplicas) == 2 && resp.ControllerID == -1
+		})
+		if ids, _ := w.listedBrokers(); len(ids) != 3 {
+			t.Errorf("a node without a majority lists the brokers %v, want all three", ids)
+		}
+		if q := w.metadataQuorum(); q.ErrorCode != kerr.NotLeaderForPartition.Code {
+			t.Errorf("DescribeQuorum without a leader = %+v, want NOT_LEADER_FOR_PARTITION", q)
+		}
+
+		c.Start(raftcore.NodeID(down), raftcore.NodeID(other))
+		for _, conn := range []*rawConn{w, c.dial(c.Configs[raftcore.NodeID(down)].KafkaAddrs[0])} {
+			testkit.Eventually(t, "all brokers and a controller are listed again", func() bool {
+				ids, resp := conn.listedBrokers()
+				return len(ids) == 3 && resp.ControllerID != -1
+			})
+		}
+	})
 }
 
 func checkFailedNodeIsFenced(t *testing.T, w *rawConn, down int32) {
@@ -154,40 +157,46 @@ func checkQuorumReportsFailedNode(t *testing.T, w *rawConn, down int32) {
 // Metadata must name a controller that admin clients can connect to, even if the metadata leader
 // has no Kafka listener.
 func TestMetadataControllerHasKafkaListener(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaAddrs = nil })
-	w := c.dial(c.AddNode().KafkaAddrs()[0])
-	if ids, resp := w.listedBrokers(); !slices.Equal(ids, []int32{2}) || resp.ControllerID != 2 {
-		t.Errorf("the brokers are %v and the controller is %d, want only node 2", ids, resp.ControllerID)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaAddrs = nil })
+		w := c.dial(c.AddNode().KafkaAddrs()[0])
+		if ids, resp := w.listedBrokers(); !slices.Equal(ids, []int32{2}) || resp.ControllerID != 2 {
+			t.Errorf("the brokers are %v and the controller is %d, want only node 2", ids, resp.ControllerID)
+		}
+	})
 }
 
 func TestClusterRequestsOnOneNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1)
-	c.createTopic("a", 3)
-	c.createTopic("b", 2)
-	c.createTopic("c", 1)
-	for _, sub := range []struct {
-		name string
-		run  func(*testing.T, *rawConn)
-	}{
-		{"MetadataByTopicID", testMetadataByTopicID},
-		{"MetadataOfMissingTopics", testMetadataOfMissingTopics},
-		{"TopicPartitionsPaging", testTopicPartitionsPaging},
-		{"APIVersionsFeatures", testAPIVersionsFeatures},
-		{"APIVersionsIntendedBroker", testAPIVersionsIntendedBroker},
-		{"FindCoordinatorKeyTypes", testFindCoordinatorKeyTypes},
-		{"DescribeClusterEndpointTypes", testDescribeClusterEndpointTypes},
-		{"DescribeQuorumPartitions", testDescribeQuorumPartitions},
-		{"DescribeLogDirsDuplicates", testDescribeLogDirsDuplicates},
-	} {
-		t.Run(sub.name, func(t *testing.T) {
-			w := c.dial(c.Configs[1].KafkaAddrs[0])
-			w.t = t
-			sub.run(t, w)
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.createTopic("a", 3)
+		c.createTopic("b", 2)
+		c.createTopic("c", 1)
+		for _, sub := range []struct {
+			name string
+			run  func(*testing.T, *rawConn)
+		}{
+			{"MetadataByTopicID", testMetadataByTopicID},
+			{"MetadataOfMissingTopics", testMetadataOfMissingTopics},
+			{"TopicPartitionsPaging", testTopicPartitionsPaging},
+			{"APIVersionsFeatures", testAPIVersionsFeatures},
+			{"APIVersionsIntendedBroker", testAPIVersionsIntendedBroker},
+			{"FindCoordinatorKeyTypes", testFindCoordinatorKeyTypes},
+			{"DescribeClusterEndpointTypes", testDescribeClusterEndpointTypes},
+			{"DescribeQuorumPartitions", testDescribeQuorumPartitions},
+			{"DescribeLogDirsDuplicates", testDescribeLogDirsDuplicates},
+		} {
+			testkit.Step(t, sub.name, func(t *testing.T) {
+				w := c.dial(c.Configs[1].KafkaAddrs[0])
+				w.t = t
+				sub.run(t, w)
+			})
+		}
+	})
 }
 
 func testMetadataByTopicID(t *testing.T, w *rawConn) {
@@ -359,17 +368,20 @@ func testDescribeLogDirsDuplicates(t *testing.T, w *rawConn) {
 }
 
 func TestDescribeOmitsUnauthorizedResources(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	g.createTopicAsAdmin("hidden")
-	g.createTopicAsAdmin("visible")
-	g.createUser("ada", allowRule("ada", acl.Describe, acl.Topic, "visible"), allowRule("ada", acl.Create, acl.Cluster, ""))
-	ada, all := g.kafkaClient(saslLoginAs("ada")), kmsg.NewPtrDescribeTopicPartitionsRequest()
-	if got := formatPartitionPage(t, sendRequestToNode[*kmsg.DescribeTopicPartitionsResponse](g.cluster, ada, 1, all)); got != "visible[0] " {
-		t.Errorf("DescribeTopicPartitions(all topics) = %q, want only the authorized visible[0]", got)
-	}
-	req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}
-	if got := sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, ada, 1, req).ClusterAuthorizedOperations; got != 0 {
-		t.Errorf("DescribeCluster without the Describe permission = authorized operations %b, want 0", got)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		g.createTopicAsAdmin("hidden")
+		g.createTopicAsAdmin("visible")
+		g.createUser("ada", allowRule("ada", acl.Describe, acl.Topic, "visible"), allowRule("ada", acl.Create, acl.Cluster, ""))
+		ada, all := g.kafkaClient(saslLoginAs("ada")), kmsg.NewPtrDescribeTopicPartitionsRequest()
+		if got := formatPartitionPage(t, sendRequestToNode[*kmsg.DescribeTopicPartitionsResponse](g.cluster, ada, 1, all)); got != "visible[0] " {
+			t.Errorf("DescribeTopicPartitions(all topics) = %q, want only the authorized visible[0]", got)
+		}
+		req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}
+		if got := sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, ada, 1, req).ClusterAuthorizedOperations; got != 0 {
+			t.Errorf("DescribeCluster without the Describe permission = authorized operations %b, want 0", got)
+		}
+	})
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -24,14 +23,17 @@ import (
 )
 
 func TestCompactedTopics(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	// Shorten the election timeout, because an idle leader checks whether to compact only once
-	// every ten election timeouts.
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ElectionTimeout = 100 * time.Millisecond })
-	t.Run("RequireKeys", func(t *testing.T) { testCompactedRequiresKeys(t, c) })
-	t.Run("OptIn", func(t *testing.T) { testCompactionNeedsOptIn(t, c) })
-	t.Run("IgnoredRetention", func(t *testing.T) { testCompactedIgnoresRetention(t, c) })
-	t.Run("Gaps", func(t *testing.T) { testRequestsInCompactionGaps(t, c) })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		// Shorten the election timeout, because an idle leader checks whether to compact only once
+		// every ten election timeouts.
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.ElectionTimeout = 100 * time.Millisecond })
+		testkit.Step(t, "RequireKeys", func(t *testing.T) { testCompactedRequiresKeys(t, c) })
+		testkit.Step(t, "OptIn", func(t *testing.T) { testCompactionNeedsOptIn(t, c) })
+		testkit.Step(t, "IgnoredRetention", func(t *testing.T) { testCompactedIgnoresRetention(t, c) })
+		testkit.Step(t, "Gaps", func(t *testing.T) { testRequestsInCompactionGaps(t, c) })
+	})
 }
 
 // batchWithKeys encodes a batch with one record per key. The key "-" stands for no key, and the
@@ -88,7 +90,7 @@ func testCompactedRequiresKeys(t *testing.T, c *cluster) {
 // policy changes.
 func testCompactionNeedsOptIn(t *testing.T, c *cluster) {
 	s := c.newConfigTestTopic(t, "old", "cleanup.policy=compact")
-	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(c.t, c.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(t, err)
 	defer conn.Close()
 	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: s.name}, Compacting: new(false)})

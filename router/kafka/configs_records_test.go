@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -92,14 +91,17 @@ func (s configTestTopic) consume(n int) (all []string) {
 }
 
 func TestTopicSettingsApplyToRecords(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1)
-	t.Run("LogAppendTime", func(t *testing.T) { testLogAppendTime(t, c) })
-	t.Run("RestoreKeepsCompression", func(t *testing.T) { testRestoreKeepsCompression(t, c) })
-	t.Run("timestamp bounds", func(t *testing.T) { testTimestampBounds(t, c) })
-	t.Run("compression.type", func(t *testing.T) { testCompressionType(t, c) })
-	t.Run("size limits", func(t *testing.T) { testSizeSettings(t, c) })
-	t.Run("restore", func(t *testing.T) { testRestoreKeepsTimestamps(t, c) })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		testkit.Step(t, "LogAppendTime", func(t *testing.T) { testLogAppendTime(t, c) })
+		testkit.Step(t, "RestoreKeepsCompression", func(t *testing.T) { testRestoreKeepsCompression(t, c) })
+		testkit.Step(t, "timestamp bounds", func(t *testing.T) { testTimestampBounds(t, c) })
+		testkit.Step(t, "compression.type", func(t *testing.T) { testCompressionType(t, c) })
+		testkit.Step(t, "size limits", func(t *testing.T) { testSizeSettings(t, c) })
+		testkit.Step(t, "restore", func(t *testing.T) { testRestoreKeepsTimestamps(t, c) })
+	})
 }
 
 func testLogAppendTime(t *testing.T, c *cluster) {
@@ -127,7 +129,7 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 	if must(t, errors.Join(err, r.Close())); record.TimestampMillis != at {
 		t.Errorf("the Go client read the time %d, want %d", record.TimestampMillis, at)
 	}
-	resp, err := http.Get("http://" + c.Configs[1].HTTPAddr + "/v1/topics/stamped/records")
+	resp, err := newHTTPClient(c.t).Get("http://" + c.Configs[1].HTTPAddr + "/v1/topics/stamped/records")
 	must(t, err)
 	body, err := io.ReadAll(resp.Body)
 	if must(t, errors.Join(err, resp.Body.Close())); strings.Count(string(body), fmt.Sprintf(`"timestamp_ms":%d,`, at)) != 2 {
@@ -268,28 +270,31 @@ func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 
 // A client needs the AlterConfigs permission on a topic to bypass the topic's timestamp settings.
 func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	g.createTopicAsAdmin("t")
-	g.createUser("writer", allowRule("writer", acl.Write, acl.Topic, "t"))
-	g.createUser("owner", allowRule("owner", acl.Write, acl.Topic, "t"), allowRule("owner", acl.AlterConfigs, acl.Topic, "t"))
-	appendAs := func(user string) error {
-		ctx := testkit.Context(t)
-		p, err := g.Client(client.Config{User: user, Password: user}).NewProducer(ctx, "t", client.ProducerConfig{KeepTimestamps: true})
-		must(t, err)
-		_, err = p.Append(ctx, 0, client.Record{TimestampMillis: 1})
-		return errors.Join(err, p.Close(ctx))
-	}
-	testkit.Eventually(t, "both users exist", func() bool {
-		all, err := g.accessClient.ListUsers(g.ctx, &multiraftv1.ListUsersRequest{})
-		return err == nil && len(all.GetUsers()) == 3
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		g.createTopicAsAdmin("t")
+		g.createUser("writer", allowRule("writer", acl.Write, acl.Topic, "t"))
+		g.createUser("owner", allowRule("owner", acl.Write, acl.Topic, "t"), allowRule("owner", acl.AlterConfigs, acl.Topic, "t"))
+		appendAs := func(user string) error {
+			ctx := testkit.Context(t)
+			p, err := g.Client(client.Config{User: user, Password: user}).NewProducer(ctx, "t", client.ProducerConfig{KeepTimestamps: true})
+			must(t, err)
+			_, err = p.Append(ctx, 0, client.Record{TimestampMillis: 1})
+			return errors.Join(err, p.Close(ctx))
+		}
+		testkit.Eventually(t, "both users exist", func() bool {
+			all, err := g.accessClient.ListUsers(g.ctx, &multiraftv1.ListUsersRequest{})
+			return err == nil && len(all.GetUsers()) == 3
+		})
+		must(t, appendAs("writer"))
+		if code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t", "message.timestamp.type=LogAppendTime", false); code != 0 {
+			t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
+		}
+		if err := appendAs("writer"); !errors.Is(err, client.NotAllowed) {
+			t.Errorf("Append() with KeepTimestamps but no AlterConfigs permission = %v, want NotAllowed", err)
+		}
+		must(t, appendAs("owner"))
 	})
-	must(t, appendAs("writer"))
-	if code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t", "message.timestamp.type=LogAppendTime", false); code != 0 {
-		t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
-	}
-	if err := appendAs("writer"); !errors.Is(err, client.NotAllowed) {
-		t.Errorf("Append() with KeepTimestamps but no AlterConfigs permission = %v, want NotAllowed", err)
-	}
-	must(t, appendAs("owner"))
 }

@@ -60,58 +60,62 @@ func (c *cluster) runConsumer(ctx context.Context, k *client.Consumer, r *consum
 }
 
 func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3, func(cfg *node.Config) { cfg.ConsumerSessionTimeout = 6 * time.Second })
-	c.createTopic("t", 8)
-	killed, conns := c.newConsumer(client.ConsumerConfig{ReleaseTimeout: time.Second})
-	stays, _ := c.newConsumer(client.ConsumerConfig{})
-	c.awaitAssignment(2, 4)
-	for p := range 8 {
-		var records []client.Record
-		for i := range 250 {
-			records = append(records, client.Record{Value: fmt.Appendf(nil, "%d/%d", p, i)})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3, func(cfg *node.Config) { cfg.ConsumerSessionTimeout = 6 * time.Second })
+		c.createTopic("t", 8)
+		killed, conns := c.newConsumer(client.ConsumerConfig{ReleaseTimeout: time.Second})
+		stays, _ := c.newConsumer(client.ConsumerConfig{})
+		c.awaitAssignment(2, 4)
+		for p := range 8 {
+			var records []client.Record
+			for i := range 250 {
+				records = append(records, client.Record{Value: fmt.Appendf(nil, "%d/%d", p, i)})
+			}
+			_, err := c.goClient.AppendOnce(c.ctx, "t", p, records...)
+			must(t, err)
 		}
-		_, err := c.goClient.AppendOnce(c.ctx, "t", p, records...)
+		committed := map[string]bool{}
+		for range 100 {
+			rec, err := killed.Next(c.ctx)
+			must(t, err)
+			committed[string(rec.Value)] = true
+		}
+		must(t, killed.Commit(c.ctx))
+		_, err := killed.Next(c.ctx)
 		must(t, err)
-	}
-	committed := map[string]bool{}
-	for range 100 {
-		rec, err := killed.Next(c.ctx)
-		must(t, err)
-		committed[string(rec.Value)] = true
-	}
-	must(t, killed.Commit(c.ctx))
-	_, err := killed.Next(c.ctx)
-	must(t, err)
-	must(t, conns.Close())
-	if err := killed.Close(); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("Consumer.Close() after Client.Close() = %v, want ErrClosed", err)
-	}
+		must(t, conns.Close())
+		if err := killed.Close(); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("Consumer.Close() after Client.Close() = %v, want ErrClosed", err)
+		}
 
-	rest := newConsumedValueCounter(2000 - len(committed))
-	ctx, cancel := context.WithCancel(c.ctx)
-	first := c.runConsumer(ctx, stays, rest)
-	// A new member triggers a rebalance. The rebalance must complete even though the crashed member
-	// never releases its partitions.
-	again, _ := c.newConsumer(client.ConsumerConfig{})
-	second := c.runConsumer(ctx, again, rest)
-	<-rest.allValuesRead
-	cancel()
-	<-first
-	<-second
-	for v, n := range rest.readCountByValue {
-		if committed[v] || n != 1 {
-			t.Errorf("record %s (committed: %v) was read %d times after the crash, want only uncommitted records, once each", v, committed[v], n)
+		rest := newConsumedValueCounter(2000 - len(committed))
+		ctx, cancel := context.WithCancel(c.ctx)
+		first := c.runConsumer(ctx, stays, rest)
+		// A new member triggers a rebalance. The rebalance must complete even though the crashed member
+		// never releases its partitions.
+		again, _ := c.newConsumer(client.ConsumerConfig{})
+		second := c.runConsumer(ctx, again, rest)
+		<-rest.allValuesRead
+		cancel()
+		<-first
+		<-second
+		for v, n := range rest.readCountByValue {
+			if committed[v] || n != 1 {
+				t.Errorf("record %s (committed: %v) was read %d times after the crash, want only uncommitted records, once each", v, committed[v], n)
+			}
 		}
-	}
+	})
 }
 
 func TestConsumerGroupMixesGoAndKafkaClients(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	for name, balancer := range map[string]kgo.GroupOpt{"classic": kgo.Balancers(kgo.CooperativeStickyBalancer()), "consumer": kgo.ServerSideBalancer()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testMixedGroup(t, balancer)
+			testkit.WithFakeClock(t, func(t *testing.T) { testMixedGroup(t, balancer) })
 		})
 	}
 }
@@ -139,33 +143,36 @@ func testMixedGroup(t *testing.T, balancer kgo.GroupOpt) {
 }
 
 func TestConsumerSurvivesCoordinatorFailover(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3)
-	c.createTopic("t", 6)
-	c.produceRecords("t", 1000)
-	k, _ := c.newConsumer(client.ConsumerConfig{})
-	r := newConsumedValueCounter(2000)
-	for range 500 {
-		rec, err := k.Next(c.ctx)
-		must(t, err)
-		r.add(&kgo.Record{Value: rec.Value})
-	}
-	coordinator := c.awaitAssignment(1, 6)
-	c.Stop(raftcore.NodeID(coordinator))
-	must(t, k.Commit(c.ctx))
-	for range 500 {
-		rec, err := k.Next(c.ctx)
-		must(t, err)
-		r.add(&kgo.Record{Value: rec.Value})
-	}
-	must(t, k.Commit(c.ctx))
-	must(t, k.Close())
-	if len(r.readCountByValue) != 1000 {
-		t.Errorf("read %d distinct records across the coordinator failover, want 1000", len(r.readCountByValue))
-	}
-	next, _ := c.newConsumer(client.ConsumerConfig{ToEnd: true})
-	for rec, err := range next.All(c.ctx) {
-		t.Errorf("a new consumer read %q, %v, want no records after the final commit", rec.Value, err)
-	}
-	must(t, next.Close())
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.createTopic("t", 6)
+		c.produceRecords("t", 1000)
+		k, _ := c.newConsumer(client.ConsumerConfig{})
+		r := newConsumedValueCounter(2000)
+		for range 500 {
+			rec, err := k.Next(c.ctx)
+			must(t, err)
+			r.add(&kgo.Record{Value: rec.Value})
+		}
+		coordinator := c.awaitAssignment(1, 6)
+		c.Stop(raftcore.NodeID(coordinator))
+		must(t, k.Commit(c.ctx))
+		for range 500 {
+			rec, err := k.Next(c.ctx)
+			must(t, err)
+			r.add(&kgo.Record{Value: rec.Value})
+		}
+		must(t, k.Commit(c.ctx))
+		must(t, k.Close())
+		if len(r.readCountByValue) != 1000 {
+			t.Errorf("read %d distinct records across the coordinator failover, want 1000", len(r.readCountByValue))
+		}
+		next, _ := c.newConsumer(client.ConsumerConfig{ToEnd: true})
+		for rec, err := range next.All(c.ctx) {
+			t.Errorf("a new consumer read %q, %v, want no records after the final commit", rec.Value, err)
+		}
+		must(t, next.Close())
+	})
 }

@@ -43,31 +43,34 @@ func awaitVoterCount(c *cluster, lastGroupID uint64, voters int) {
 }
 
 func TestOffsetsSurviveLossOfFirstNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1)
-	c.createTopic("t", 1)
-	c.produceRecords("t", 10)
-	member := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
-	if got := member.PollRecords(c.ctx, 7); got.NumRecords() == 0 {
-		t.Fatalf("PollRecords() returned no records and errors %v, want records", got.Errors())
-	}
-	must(t, member.CommitUncommittedOffsets(c.ctx))
-	want := member.CommittedOffsets()["t"][0].Offset
-	member.Close()
-	c.AddNode()
-	c.AddNode()
-	awaitVoterCount(c, 2+16, 3)
-	h, err := c.goClient.ClusterHealth(c.ctx)
-	must(t, err)
-	for _, r := range h.GetReasons() {
-		if strings.Contains(r.GetWhat(), "__consumer_offsets") {
-			t.Errorf("ClusterHealth() reports %v, want no problem with a fully replicated __consumer_offsets", r)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.createTopic("t", 1)
+		c.produceRecords("t", 10)
+		member := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
+		if got := member.PollRecords(c.ctx, 7); got.NumRecords() == 0 {
+			t.Fatalf("PollRecords() returned no records and errors %v, want records", got.Errors())
 		}
-	}
-	c.Stop(1)
-	if got := c.committedOffset("g", "t", c.Nodes[2].KafkaAddrs()); got != want {
-		t.Errorf("committed offset after stopping node 1 = %d, want %d", got, want)
-	}
+		must(t, member.CommitUncommittedOffsets(c.ctx))
+		want := member.CommittedOffsets()["t"][0].Offset
+		member.Close()
+		c.AddNode()
+		c.AddNode()
+		awaitVoterCount(c, 2+16, 3)
+		h, err := c.goClient.ClusterHealth(c.ctx)
+		must(t, err)
+		for _, r := range h.GetReasons() {
+			if strings.Contains(r.GetWhat(), "__consumer_offsets") {
+				t.Errorf("ClusterHealth() reports %v, want no problem with a fully replicated __consumer_offsets", r)
+			}
+		}
+		c.Stop(1)
+		if got := c.committedOffset("g", "t", c.Nodes[2].KafkaAddrs()); got != want {
+			t.Errorf("committed offset after stopping node 1 = %d, want %d", got, want)
+		}
+	})
 }
 
 // committedOffset returns a consumer group's committed offset for partition 0. It queries the nodes

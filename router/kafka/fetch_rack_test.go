@@ -72,95 +72,102 @@ func (f *fetchTestTopic) fetchTwiceInSession(node int32, req *kmsg.FetchRequest)
 }
 
 func TestFetchFromFollower(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startClusterWithRacks(t)
-	f := c.createFetchTestTopic(t, "t", 1)
-	must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
-	const records, refused = "0:[0,1)+", "0:NOT_LEADER_FOR_PARTITION"
-	fetch := func(node, rack int32, offset int64) string {
-		return summarizeFetchWithRedirect(f.fetchFrom(node, f.requestFromRack(rack, offset)))
-	}
-	for _, tc := range []struct {
-		name, want string
-		observe    func(leader, follower int32) string
-	}{
-		{"the leader redirects only once", "0:[0,1) to FOLLOWER, " + records, func(l, r int32) string { return f.fetchTwiceInSession(l, f.requestFromRack(r, 0)) }},
-		{"the leader serves its own rack", records, func(l, _ int32) string { return fetch(l, l, 0) }},
-		{"the leader serves a rack without replicas", records, func(l, _ int32) string { return fetch(l, 9, 0) }},
-		{"the leader validates the offset", "0:OFFSET_OUT_OF_RANGE", func(l, r int32) string { return fetch(l, r, 2) }},
-		{"the follower serves its rack", records, func(_, r int32) string { return fetch(r, r, 0) }},
-		{"an idle partition leaves the responses", "0:[0,1), ", func(_, r int32) string { return f.fetchTwiceInSession(r, f.requestFromRack(r, 1)) }},
-		{"the follower refuses another rack", refused + " to LEADER", func(l, r int32) string { return fetch(r, l, 0) }},
-		{"the follower refuses without a rack", refused, func(_, r int32) string {
-			return summarizeFetchWithRedirect(f.fetchFrom(r, f.request(partitionAtOffset(0, 0))))
-		}},
-		{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, -1) }},
-		{"an offset beyond the end", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, 2) }},
-		{"leader epochs", records + "0:FENCED_LEADER_EPOCH" + refused + " to LEADER", func(_, r int32) (got string) {
-			for _, epoch := range []int32{f.metadata().Partitions[0].LeaderEpoch, 1, 1000} {
-				req := f.requestFromRack(r, 0)
-				req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
-				got += summarizeFetchWithRedirect(f.fetchFrom(r, req))
-			}
-			return got
-		}},
-		{"a diverging epoch", records + refused + " to LEADER", func(_, r int32) string {
-			req := f.requestFromRack(r, 1)
-			req.Topics[0].Partitions[0].LastFetchedEpoch = 1000
-			return fetch(r, r, 0) + summarizeFetchWithRedirect(f.fetchFrom(r, req))
-		}},
-	} {
-		t.Run(tc.name, func(t *testing.T) { f.awaitResponses(t, tc.want, tc.observe) })
-	}
-	var bytes float64
-	for _, id := range c.IDs() {
-		bytes += c.metricSums(id)["kafka_rack_fetched_bytes_total"]
-	}
-	if bytes == 0 {
-		t.Error("kafka_rack_fetched_bytes_total = 0 after fetching from followers, want > 0")
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startClusterWithRacks(t)
+		f := c.createFetchTestTopic(t, "t", 1)
+		must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
+		const records, refused = "0:[0,1)+", "0:NOT_LEADER_FOR_PARTITION"
+		fetch := func(node, rack int32, offset int64) string {
+			return summarizeFetchWithRedirect(f.fetchFrom(node, f.requestFromRack(rack, offset)))
+		}
+		for _, tc := range []struct {
+			name, want string
+			observe    func(leader, follower int32) string
+		}{
+			{"the leader redirects only once", "0:[0,1) to FOLLOWER, " + records, func(l, r int32) string { return f.fetchTwiceInSession(l, f.requestFromRack(r, 0)) }},
+			{"the leader serves its own rack", records, func(l, _ int32) string { return fetch(l, l, 0) }},
+			{"the leader serves a rack without replicas", records, func(l, _ int32) string { return fetch(l, 9, 0) }},
+			{"the leader validates the offset", "0:OFFSET_OUT_OF_RANGE", func(l, r int32) string { return fetch(l, r, 2) }},
+			{"the follower serves its rack", records, func(_, r int32) string { return fetch(r, r, 0) }},
+			{"an idle partition leaves the responses", "0:[0,1), ", func(_, r int32) string { return f.fetchTwiceInSession(r, f.requestFromRack(r, 1)) }},
+			{"the follower refuses another rack", refused + " to LEADER", func(l, r int32) string { return fetch(r, l, 0) }},
+			{"the follower refuses without a rack", refused, func(_, r int32) string {
+				return summarizeFetchWithRedirect(f.fetchFrom(r, f.request(partitionAtOffset(0, 0))))
+			}},
+			{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, -1) }},
+			{"an offset beyond the end", records + refused + " to LEADER", func(_, r int32) string { return fetch(r, r, 0) + fetch(r, r, 2) }},
+			{"leader epochs", records + "0:FENCED_LEADER_EPOCH" + refused + " to LEADER", func(_, r int32) (got string) {
+				for _, epoch := range []int32{f.metadata().Partitions[0].LeaderEpoch, 1, 1000} {
+					req := f.requestFromRack(r, 0)
+					req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
+					got += summarizeFetchWithRedirect(f.fetchFrom(r, req))
+				}
+				return got
+			}},
+			{"a diverging epoch", records + refused + " to LEADER", func(_, r int32) string {
+				req := f.requestFromRack(r, 1)
+				req.Topics[0].Partitions[0].LastFetchedEpoch = 1000
+				return fetch(r, r, 0) + summarizeFetchWithRedirect(f.fetchFrom(r, req))
+			}},
+		} {
+			testkit.Step(t, tc.name, func(t *testing.T) { f.awaitResponses(t, tc.want, tc.observe) })
+		}
+		var bytes float64
+		for _, id := range c.IDs() {
+			bytes += c.metricSums(id)["kafka_rack_fetched_bytes_total"]
+		}
+		if bytes == 0 {
+			t.Error("kafka_rack_fetched_bytes_total = 0 after fetching from followers, want > 0")
+		}
+	})
 }
 
 func TestFetchFromFollowerReadCommitted(t *testing.T) {
 	testkit.SkipUnlessLong(t, "starts a cluster and its coordinators")
 	t.Parallel()
-	c := startClusterWithRacks(t)
-	f := c.createFetchTestTopic(t, "t", 1)
-	producer := c.kafkaClient(kgo.TransactionalID("p"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	for _, value := range []string{"aborted", "committed", "open"} {
-		must(t, producer.BeginTransaction())
-		must(t, producer.ProduceSync(c.ctx, kgo.StringRecord(value)).FirstErr())
-		if value != "open" {
-			must(t, producer.EndTransaction(c.ctx, value == "committed"))
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startClusterWithRacks(t)
+		f := c.createFetchTestTopic(t, "t", 1)
+		producer := c.kafkaClient(kgo.TransactionalID("p"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		for _, value := range []string{"aborted", "committed", "open"} {
+			must(t, producer.BeginTransaction())
+			must(t, producer.ProduceSync(c.ctx, kgo.StringRecord(value)).FirstErr())
+			if value != "open" {
+				must(t, producer.EndTransaction(c.ctx, value == "committed"))
+			}
 		}
-	}
-	f.awaitResponses(t, "4/5 1:ABORT 2:committed 3:COMMIT", func(_, follower int32) string {
-		resp := f.fetchFrom(follower, withReadCommitted(f.requestFromRack(follower, 0)))
-		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
-			return summarizeFetch(resp)
-		}
-		return describeBatches(t, resp)
+		f.awaitResponses(t, "4/5 1:ABORT 2:committed 3:COMMIT", func(_, follower int32) string {
+			resp := f.fetchFrom(follower, withReadCommitted(f.requestFromRack(follower, 0)))
+			if resp.Topics[0].Partitions[0].ErrorCode != 0 {
+				return summarizeFetch(resp)
+			}
+			return describeBatches(t, resp)
+		})
 	})
 }
 
 func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 	testkit.SkipUnlessLong(t, "waits for a compaction")
 	t.Parallel()
-	c := startClusterWithRacks(t)
-	_, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), client.NewTopic{Name: "t", Partitions: 1, Replicas: 3, Settings: map[string]string{"cleanup.policy": "compact", "segment.ms": "1"}})
-	must(t, err)
-	producer := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	for _, key := range []string{"a", "x", "x", "x", "b"} {
-		must(t, producer.ProduceSync(c.ctx, kgo.KeyStringRecord(key, key)).FirstErr())
-	}
-	f := &fetchTestTopic{cluster: c, name: "t"}
-	f.id = f.metadata().TopicID
-	f.awaitResponses(t, "5/5 3:x 4:b", func(_, follower int32) string {
-		resp := f.fetchFrom(follower, f.requestFromRack(follower, 1))
-		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
-			return summarizeFetch(resp)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startClusterWithRacks(t)
+		_, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), client.NewTopic{Name: "t", Partitions: 1, Replicas: 3, Settings: map[string]string{"cleanup.policy": "compact", "segment.ms": "1"}})
+		must(t, err)
+		producer := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		for _, key := range []string{"a", "x", "x", "x", "b"} {
+			must(t, producer.ProduceSync(c.ctx, kgo.KeyStringRecord(key, key)).FirstErr())
 		}
-		return describeBatches(t, resp)
+		f := &fetchTestTopic{cluster: c, name: "t"}
+		f.id = f.metadata().TopicID
+		f.awaitResponses(t, "5/5 3:x 4:b", func(_, follower int32) string {
+			resp := f.fetchFrom(follower, f.requestFromRack(follower, 1))
+			if resp.Topics[0].Partitions[0].ErrorCode != 0 {
+				return summarizeFetch(resp)
+			}
+			return describeBatches(t, resp)
+		})
 	})
 }
 
@@ -169,41 +176,43 @@ func TestFetchFromFollowerInCompactionGap(t *testing.T) {
 func TestFetchWaitingOnFollowerIsWoken(t *testing.T) {
 	testkit.SkipUnlessLong(t, "starts a cluster, and needs its leaders to stay")
 	t.Parallel()
-	c := startClusterWithRacks(t)
-	for _, tc := range []struct {
-		name  string
-		event func(f *fetchTestTopic, leader, follower uint64) error
-		want  string
-	}{
-		{"append", func(f *fetchTestTopic, _, _ uint64) error { f.appendBatch(0, 1); return nil }, "0:[0,1)+"},
-		{"move", func(f *fetchTestTopic, leader, follower uint64) error {
-			_, err := c.goClient.MovePartition(c.ctx, f.name, 0, []uint64{leader, 6 - leader - follower})
-			return err
-		}, "0:NOT_LEADER_FOR_PARTITION"},
-		{"election", func(f *fetchTestTopic, _, follower uint64) error {
-			_, err := c.goClient.TransferLeader(c.ctx, f.name, 0, follower)
-			return err
-		}, "0:FENCED_LEADER_EPOCH"},
-		{"deletion", func(f *fetchTestTopic, _, _ uint64) error {
-			_, err := c.goClient.DeleteTopic(c.ctx, f.name)
-			return err
-			// Any error is accepted: it depends on which the node removes first, the topic's metadata
-			// or its replica.
-		}, "0:"},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			f := c.createFetchTestTopic(t, tc.name, 1)
-			f.awaitResponses(t, "0:[0,0)", func(_, r int32) string { return summarizeFetchWithRedirect(f.fetchFrom(r, f.requestFromRack(r, 0))) })
-			p := f.metadata().Partitions[0]
-			follower := p.Leader%3 + 1
-			req := withLongWait(f.requestFromRack(follower, 0))
-			req.Topics[0].Partitions[0].CurrentLeaderEpoch = p.LeaderEpoch
-			response := f.startRequest(follower, req)
-			f.awaitWaitingReaders(follower, 0, 1)
-			must(t, tc.event(f, uint64(p.Leader), uint64(follower)))
-			if got := summarizeFetchWithRedirect(response()); !strings.HasPrefix(got, tc.want) {
-				t.Errorf("the Fetch waiting on the follower returned %q, want prefix %q", got, tc.want)
-			}
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startClusterWithRacks(t)
+		for _, tc := range []struct {
+			name  string
+			event func(f *fetchTestTopic, leader, follower uint64) error
+			want  string
+		}{
+			{"append", func(f *fetchTestTopic, _, _ uint64) error { f.appendBatch(0, 1); return nil }, "0:[0,1)+"},
+			{"move", func(f *fetchTestTopic, leader, follower uint64) error {
+				_, err := c.goClient.MovePartition(c.ctx, f.name, 0, []uint64{leader, 6 - leader - follower})
+				return err
+			}, "0:NOT_LEADER_FOR_PARTITION"},
+			{"election", func(f *fetchTestTopic, _, follower uint64) error {
+				_, err := c.goClient.TransferLeader(c.ctx, f.name, 0, follower)
+				return err
+			}, "0:FENCED_LEADER_EPOCH"},
+			{"deletion", func(f *fetchTestTopic, _, _ uint64) error {
+				_, err := c.goClient.DeleteTopic(c.ctx, f.name)
+				return err
+				// Any error is accepted: it depends on which the node removes first, the topic's metadata
+				// or its replica.
+			}, "0:"},
+		} {
+			testkit.Step(t, tc.name, func(t *testing.T) {
+				f := c.createFetchTestTopic(t, tc.name, 1)
+				f.awaitResponses(t, "0:[0,0)", func(_, r int32) string { return summarizeFetchWithRedirect(f.fetchFrom(r, f.requestFromRack(r, 0))) })
+				p := f.metadata().Partitions[0]
+				follower := p.Leader%3 + 1
+				req := withLongWait(f.requestFromRack(follower, 0))
+				req.Topics[0].Partitions[0].CurrentLeaderEpoch = p.LeaderEpoch
+				response := f.startRequest(follower, req)
+				f.awaitWaitingReaders(follower, 0, 1)
+				must(t, tc.event(f, uint64(p.Leader), uint64(follower)))
+				if got := summarizeFetchWithRedirect(response()); !strings.HasPrefix(got, tc.want) {
+					t.Errorf("the Fetch waiting on the follower returned %q, want prefix %q", got, tc.want)
+				}
+			})
+		}
+	})
 }

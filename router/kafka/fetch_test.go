@@ -33,48 +33,54 @@ func (k *viewCountingKV) View() (store.View, error) {
 }
 
 func TestFetchOnOneNode(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	kv := &viewCountingKV{KV: store.NewMem()}
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv })
-	for _, test := range []struct {
-		name       string
-		partitions int
-		run        func(*fetchTestTopic)
-	}{
-		{"Versions", 1, testFetchVersions},
-		{"InvalidPartitions", 2, testFetchInvalidPartitions},
-		{"ByteLimits", 3, testFetchByteLimits},
-		{"MinBytes", 2, testFetchMinBytes},
-		{"RecreatedTopic", 1, testFetchRecreatedTopic},
-		{"Session", 3, testFetchSession},
-		{"SessionRotates", 3, testFetchRotatesPartitions},
-		{"SessionWakes", 2, testFetchInSessionIsWoken},
-		{"IdlePartitions", 40, func(f *fetchTestTopic) { testFetchIdlePartitions(f, 40, kv) }},
-	} {
-		t.Run(test.name, func(t *testing.T) { test.run(c.createFetchTestTopic(t, test.name, test.partitions)) })
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		kv := &viewCountingKV{KV: store.NewMem()}
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv })
+		for _, test := range []struct {
+			name       string
+			partitions int
+			run        func(*fetchTestTopic)
+		}{
+			{"Versions", 1, testFetchVersions},
+			{"InvalidPartitions", 2, testFetchInvalidPartitions},
+			{"ByteLimits", 3, testFetchByteLimits},
+			{"MinBytes", 2, testFetchMinBytes},
+			{"RecreatedTopic", 1, testFetchRecreatedTopic},
+			{"Session", 3, testFetchSession},
+			{"SessionRotates", 3, testFetchRotatesPartitions},
+			{"SessionWakes", 2, testFetchInSessionIsWoken},
+			{"IdlePartitions", 40, func(f *fetchTestTopic) { testFetchIdlePartitions(f, 40, kv) }},
+		} {
+			testkit.Step(t, test.name, func(t *testing.T) { test.run(c.createFetchTestTopic(t, test.name, test.partitions)) })
+		}
+	})
 }
 
 func TestFetchResponseUsesSpareMemory(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	for _, test := range []struct {
-		memoryBytes int64
-		want        string
-	}{
-		{4 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1)+ 3:[0,1)+ 4:[0,1)+ 5:[0,1)"},
-		{1 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1) 3:[0,1) 4:[0,1) 5:[0,1)"},
-	} {
-		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV, cfg.MemoryBytes = store.NewMem(), test.memoryBytes })
-		f := c.createFetchTestTopic(t, "large", 6)
-		var positions []kmsg.FetchRequestTopicPartition
-		for partition := range 6 {
-			f.appendBatch(partition, 3<<20)
-			positions = append(positions, partitionAtOffset(int32(partition), 0))
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		for _, test := range []struct {
+			memoryBytes int64
+			want        string
+		}{
+			{4 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1)+ 3:[0,1)+ 4:[0,1)+ 5:[0,1)"},
+			{1 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1) 3:[0,1) 4:[0,1) 5:[0,1)"},
+		} {
+			c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV, cfg.MemoryBytes = store.NewMem(), test.memoryBytes })
+			f := c.createFetchTestTopic(t, "large", 6)
+			var positions []kmsg.FetchRequestTopicPartition
+			for partition := range 6 {
+				f.appendBatch(partition, 3<<20)
+				positions = append(positions, partitionAtOffset(int32(partition), 0))
+			}
+			req := f.request(positions...)
+			req.MaxBytes = 50 << 20
+			f.fetchAndCheck(req, test.want)
 		}
-		req := f.request(positions...)
-		req.MaxBytes = 50 << 20
-		f.fetchAndCheck(req, test.want)
-	}
+	})
 }
 
 // Every Fetch version returns a record that has just been acknowledged, even if the request's
@@ -266,81 +272,87 @@ func testFetchIdlePartitions(f *fetchTestTopic, partitions int, kv *viewCounting
 }
 
 func TestFetchAfterLeaderChange(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	f := startCluster(t, 3).createFetchTestTopic(t, "t", 1)
-	cl := f.kafkaClient()
-	f.appendBatch(0, 1)
-	before := f.metadata().Partitions[0]
-	f.awaitLeader(cl, before.Leader)
-	atEpochs := func(offset int64, current, lastFetched int32) *kmsg.FetchRequest {
-		p := partitionAtOffset(0, offset)
-		p.CurrentLeaderEpoch, p.LastFetchedEpoch = current, lastFetched
-		return f.request(p)
-	}
-	response := f.startRequest(before.Leader, withLongWait(atEpochs(1, before.LeaderEpoch, -1)))
-	f.awaitWaitingReaders(before.Leader, 0, 1)
-	leader := before.Leader%3 + 1
-	_, err := f.goClient.TransferLeader(f.ctx, "t", 0, uint64(leader))
-	must(t, err)
-	f.checkFetchResponse(response(), "0:FENCED_LEADER_EPOCH")
-	f.awaitLeader(cl, leader)
-	old, epoch := before.LeaderEpoch, f.metadata().Partitions[0].LeaderEpoch
-
-	for _, c := range []struct {
-		node, epoch int32
-		want        string
-	}{{before.Leader, epoch, "0:NOT_LEADER_FOR_PARTITION"}, {before.Leader, old, "0:FENCED_LEADER_EPOCH"}, {leader, old, "0:FENCED_LEADER_EPOCH"}} {
-		resp := f.checkFetchResponse(f.fetchFrom(c.node, atEpochs(1, c.epoch, -1)), c.want)
-		hint := resp.Topics[0].Partitions[0].CurrentLeader
-		if hint.LeaderID != leader || hint.LeaderEpoch != epoch || len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != leader ||
-			net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port))) != f.Nodes[raftcore.NodeID(leader)].KafkaAddrs()[0] {
-			t.Errorf("Fetch(node %d, epoch %d) = leader hint %+v and brokers %+v, want node %d in epoch %d with its address", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		f := startCluster(t, 3).createFetchTestTopic(t, "t", 1)
+		cl := f.kafkaClient()
+		f.appendBatch(0, 1)
+		before := f.metadata().Partitions[0]
+		f.awaitLeader(cl, before.Leader)
+		atEpochs := func(offset int64, current, lastFetched int32) *kmsg.FetchRequest {
+			p := partitionAtOffset(0, offset)
+			p.CurrentLeaderEpoch, p.LastFetchedEpoch = current, lastFetched
+			return f.request(p)
 		}
-	}
-	// The Fetch must succeed although no record has been written in the new leader epoch.
-	f.checkFetchResponse(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)")
-	f.appendBatch(0, 1)
-	for _, c := range []struct {
-		req  *kmsg.FetchRequest
-		want string
-	}{
-		{atEpochs(1, epoch+1, -1), "0:UNKNOWN_LEADER_EPOCH"},
-		{atEpochs(1, 0, 0), "0:[0,2)+"},
-		{atEpochs(1, epoch, old), "0:[0,2)+"},
-		{atEpochs(2, epoch, old), fmt.Sprintf("0:[0,2) epoch %d ends at 1", old)},
-		{atEpochs(3, epoch, epoch), fmt.Sprintf("0:[0,2) epoch %d ends at 2", epoch)},
-		{atEpochs(1, epoch, epoch+1), "0:OFFSET_OUT_OF_RANGE"},
-	} {
-		f.checkFetchResponse(f.fetchFrom(leader, c.req), c.want)
-	}
+		response := f.startRequest(before.Leader, withLongWait(atEpochs(1, before.LeaderEpoch, -1)))
+		f.awaitWaitingReaders(before.Leader, 0, 1)
+		leader := before.Leader%3 + 1
+		_, err := f.goClient.TransferLeader(f.ctx, "t", 0, uint64(leader))
+		must(t, err)
+		f.checkFetchResponse(response(), "0:FENCED_LEADER_EPOCH")
+		f.awaitLeader(cl, leader)
+		old, epoch := before.LeaderEpoch, f.metadata().Partitions[0].LeaderEpoch
+
+		for _, c := range []struct {
+			node, epoch int32
+			want        string
+		}{{before.Leader, epoch, "0:NOT_LEADER_FOR_PARTITION"}, {before.Leader, old, "0:FENCED_LEADER_EPOCH"}, {leader, old, "0:FENCED_LEADER_EPOCH"}} {
+			resp := f.checkFetchResponse(f.fetchFrom(c.node, atEpochs(1, c.epoch, -1)), c.want)
+			hint := resp.Topics[0].Partitions[0].CurrentLeader
+			if hint.LeaderID != leader || hint.LeaderEpoch != epoch || len(resp.Brokers) != 1 || resp.Brokers[0].NodeID != leader ||
+				net.JoinHostPort(resp.Brokers[0].Host, strconv.Itoa(int(resp.Brokers[0].Port))) != f.Nodes[raftcore.NodeID(leader)].KafkaAddrs()[0] {
+				t.Errorf("Fetch(node %d, epoch %d) = leader hint %+v and brokers %+v, want node %d in epoch %d with its address", c.node, c.epoch, hint, resp.Brokers, leader, epoch)
+			}
+		}
+		// The Fetch must succeed although no record has been written in the new leader epoch.
+		f.checkFetchResponse(f.fetchFrom(leader, atEpochs(1, epoch, epoch)), "0:[0,1)")
+		f.appendBatch(0, 1)
+		for _, c := range []struct {
+			req  *kmsg.FetchRequest
+			want string
+		}{
+			{atEpochs(1, epoch+1, -1), "0:UNKNOWN_LEADER_EPOCH"},
+			{atEpochs(1, 0, 0), "0:[0,2)+"},
+			{atEpochs(1, epoch, old), "0:[0,2)+"},
+			{atEpochs(2, epoch, old), fmt.Sprintf("0:[0,2) epoch %d ends at 1", old)},
+			{atEpochs(3, epoch, epoch), fmt.Sprintf("0:[0,2) epoch %d ends at 2", epoch)},
+			{atEpochs(1, epoch, epoch+1), "0:OFFSET_OUT_OF_RANGE"},
+		} {
+			f.checkFetchResponse(f.fetchFrom(leader, c.req), c.want)
+		}
+	})
 }
 
 // Only the user who created a fetch session can use it. ACL changes also take effect on the
 // session's idle partitions.
 func TestFetchSessionAuthorization(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	g.createTopicAsAdmin("t")
-	adaReads := []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")}
-	g.createUser("ada", adaReads...)
-	g.createUser("bob", allowRule("bob", acl.Read, acl.Topic, "t"))
-	ada, bob := g.kafkaClient(saslLoginAs("ada")), g.kafkaClient(saslLoginAs("bob"))
-	f := &fetchTestTopic{cluster: g.cluster, name: "t"}
-	f.id = mustSendRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}).Topics[0].TopicID
-	send := func(cl *kgo.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
-		return sendRequestToNode[*kmsg.FetchResponse](g.cluster, cl, 1, req)
-	}
-	req := f.request(partitionAtOffset(0, 0))
-	testkit.Eventually(t, "the partition has a leader", func() bool { return summarizeFetch(send(ada, req)) == "0:[0,0)" })
-	req.SessionEpoch = 0
-	s := &fetchSession{fetchTestTopic: f, sessionID: send(ada, req).SessionID}
-	req = s.nextRequest()
-	f.checkFetchResponse(send(bob, req), "FETCH_SESSION_ID_NOT_FOUND")
-	f.checkFetchResponse(send(ada, req), "")
-	g.changeACLs(nil, adaReads)
-	testkit.Eventually(t, "the session is denied", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:TOPIC_AUTHORIZATION_FAILED" })
-	g.changeACLs(adaReads, nil)
-	testkit.Eventually(t, "the session is allowed again", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:[0,0)" })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		g.createTopicAsAdmin("t")
+		adaReads := []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")}
+		g.createUser("ada", adaReads...)
+		g.createUser("bob", allowRule("bob", acl.Read, acl.Topic, "t"))
+		ada, bob := g.kafkaClient(saslLoginAs("ada")), g.kafkaClient(saslLoginAs("bob"))
+		f := &fetchTestTopic{cluster: g.cluster, name: "t"}
+		f.id = mustSendRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}).Topics[0].TopicID
+		send := func(cl *kgo.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
+			return sendRequestToNode[*kmsg.FetchResponse](g.cluster, cl, 1, req)
+		}
+		req := f.request(partitionAtOffset(0, 0))
+		testkit.Eventually(t, "the partition has a leader", func() bool { return summarizeFetch(send(ada, req)) == "0:[0,0)" })
+		req.SessionEpoch = 0
+		s := &fetchSession{fetchTestTopic: f, sessionID: send(ada, req).SessionID}
+		req = s.nextRequest()
+		f.checkFetchResponse(send(bob, req), "FETCH_SESSION_ID_NOT_FOUND")
+		f.checkFetchResponse(send(ada, req), "")
+		g.changeACLs(nil, adaReads)
+		testkit.Eventually(t, "the session is denied", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:TOPIC_AUTHORIZATION_FAILED" })
+		g.changeACLs(adaReads, nil)
+		testkit.Eventually(t, "the session is allowed again", func() bool { return summarizeFetch(send(ada, s.nextRequest())) == "0:[0,0)" })
+	})
 }
 
 // writeBlockingKV is a store that holds back the writes to keys with one prefix until
@@ -361,23 +373,26 @@ func (k *writeBlockingKV) Commit(b *store.Batch, sync bool) error {
 // A Fetch returns every acknowledged record. If the last record is still being written to the
 // key-value store, the Fetch waits for it, even if older records already satisfy MinBytes.
 func TestFetchAwaitsAcknowledgedRecords(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	kv := &writeBlockingKV{KV: store.NewMem(), writesUnblocked: make(chan struct{})}
-	f := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv }).createFetchTestTopic(t, "t", 1)
-	release := sync.OnceFunc(func() { close(kv.writesUnblocked) })
-	defer release()
-	f.appendBatch(0, 1)
-	f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:[0,1)+")
-	topic, err := f.goClient.Describe(f.ctx, f.name, false)
-	must(t, err)
-	const firstKeyGeneration = 1
-	kv.prefix.Store(new(store.StateMachineKeyPrefix(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()), firstKeyGeneration)))
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		kv := &writeBlockingKV{KV: store.NewMem(), writesUnblocked: make(chan struct{})}
+		f := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv }).createFetchTestTopic(t, "t", 1)
+		release := sync.OnceFunc(func() { close(kv.writesUnblocked) })
+		defer release()
+		f.appendBatch(0, 1)
+		f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:[0,1)+")
+		topic, err := f.goClient.Describe(f.ctx, f.name, false)
+		must(t, err)
+		const firstKeyGeneration = 1
+		kv.prefix.Store(new(store.StateMachineKeyPrefix(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()), firstKeyGeneration)))
 
-	f.appendBatch(0, 1)
-	response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 0))))
-	// The single Fetch is counted twice among the partition's waiting readers. It waits once for
-	// new records, and once for the blocked write to the key-value store.
-	f.awaitWaitingReaders(1, 0, 2)
-	release()
-	f.checkFetchResponse(response(), "0:[0,2)++")
+		f.appendBatch(0, 1)
+		response := f.startRequest(1, withLongWait(f.request(partitionAtOffset(0, 0))))
+		// The single Fetch is counted twice among the partition's waiting readers. It waits once for
+		// new records, and once for the blocked write to the key-value store.
+		f.awaitWaitingReaders(1, 0, 2)
+		release()
+		f.checkFetchResponse(response(), "0:[0,2)++")
+	})
 }

@@ -46,7 +46,7 @@ func (c *cluster) createTopic(name string, partitions int) {
 // kafkaClient returns a franz-go client whose only seed broker is node 1.
 func (c *cluster) kafkaClient(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.Configs[1].KafkaAddrs...)}, opts...)...)
+	cl, err := newKafkaClient(c.t, append([]kgo.Opt{kgo.SeedBrokers(c.Configs[1].KafkaAddrs...)}, opts...)...)
 	must(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
@@ -69,7 +69,7 @@ type rawConn struct {
 
 func (c *cluster) dial(addr string) *rawConn {
 	c.t.Helper()
-	conn, err := net.Dial("tcp", addr)
+	conn, err := testkit.NetworkOf(c.t).Dial(c.t.Context(), addr)
 	must(c.t, err)
 	c.t.Cleanup(func() { _ = conn.Close() })
 	must(c.t, conn.SetDeadline(time.Now().Add(testkit.Timeout)))

@@ -135,19 +135,22 @@ func wantErrorCode(t *testing.T, what string, code int16, want error) {
 // The node must respond to consumer group requests as Kafka does. The subtests share a cluster, and
 // each uses its own name as its consumer group ID and topic name.
 func TestGroupRequestsMatchKafka(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.MemoryBytes = 1 << 30 })
-	for name, test := range map[string]func(*testing.T, *cluster, groupConn, string){
-		"TopicIDs": testOffsetTopicIDs, "PartialCommit": testPartialCommit, "ForeignPartition": testCommitOfUnownedPartition,
-		"UnknownGroup": testUnknownGroup, "EmptyGroupID": testEmptyGroupID, "Rebalancing": testRebalancingGroup, "Repeats": testLimitOnRepeatedNames,
-		"OffsetDelete": testOffsetDeleteWithRegex, "LargeJoins": testLargeWaitingRequests, "InvalidHeartbeat": testInvalidConsumerHeartbeat,
-		"StaticRejoin": testStaticMemberRejoin, "ConsumerDescribe": testConsumerGroupDescribe,
-	} { // order does not matter
-		t.Run(name, func(t *testing.T) {
-			c.createTopic(name, 2)
-			test(t, c, c.dialGroupConn(t, name, ""), name)
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.MemoryBytes = 1 << 30 })
+		for name, test := range map[string]func(*testing.T, *cluster, groupConn, string){
+			"TopicIDs": testOffsetTopicIDs, "PartialCommit": testPartialCommit, "ForeignPartition": testCommitOfUnownedPartition,
+			"UnknownGroup": testUnknownGroup, "EmptyGroupID": testEmptyGroupID, "Rebalancing": testRebalancingGroup, "Repeats": testLimitOnRepeatedNames,
+			"OffsetDelete": testOffsetDeleteWithRegex, "LargeJoins": testLargeWaitingRequests, "InvalidHeartbeat": testInvalidConsumerHeartbeat,
+			"StaticRejoin": testStaticMemberRejoin, "ConsumerDescribe": testConsumerGroupDescribe,
+		} { // order does not matter
+			testkit.Step(t, name, func(t *testing.T) {
+				c.createTopic(name, 2)
+				test(t, c, c.dialGroupConn(t, name, ""), name)
+			})
+		}
+	})
 }
 
 // A request with the ID of a deleted topic must not act on a new topic with the same name.
@@ -374,65 +377,71 @@ func testInvalidConsumerHeartbeat(t *testing.T, _ *cluster, w groupConn, name st
 // A regular-expression subscription matches only the topics that the subscriber may describe. The
 // matched topics are updated when the ACLs change.
 func TestRegexSubscriptionObeysACLs(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	g.createTopicAsAdmin("open")
-	g.createTopicAsAdmin("secret")
-	allow := func(kind acl.Kind, name string) []*multiraftv1.AccessRule {
-		return []*multiraftv1.AccessRule{allowRule("ANONYMOUS", acl.Read, kind, name)}
-	}
-	g.changeACLs(slices.Concat(allow(acl.Group, "g"), allow(acl.Topic, "open")), nil)
-	w := g.dialGroupConn(t)
-	open := w.topicID("open")
-	testkit.Eventually(t, "the coordinator is elected", func() bool { return w.describeGroups(5, "g")[0].ErrorCode == 0 })
-	req := regexJoinRequest("g", "me", ".*")
-	assignedTopics := func() (ids [][16]byte) {
-		resp := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req)
-		must(t, kerr.ErrorForCode(resp.ErrorCode))
-		req.MemberEpoch = resp.MemberEpoch
-		for _, topic := range resp.Assignment.Topics {
-			ids = append(ids, topic.TopicID)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		g.createTopicAsAdmin("open")
+		g.createTopicAsAdmin("secret")
+		allow := func(kind acl.Kind, name string) []*multiraftv1.AccessRule {
+			return []*multiraftv1.AccessRule{allowRule("ANONYMOUS", acl.Read, kind, name)}
 		}
-		return ids
-	}
-	if got := assignedTopics(); !slices.Equal(got, [][16]byte{open}) {
-		t.Errorf("assigned topics: %x, want only %x", got, open)
-	}
-	g.changeACLs(allow(acl.Topic, "secret"), allow(acl.Topic, "open"))
-	secret := w.topicID("secret")
-	if got := assignedTopics(); !slices.Equal(got, [][16]byte{secret}) {
-		t.Errorf("assigned topics after the ACL change: %x, want only %x", got, secret)
-	}
-	byID := kmsg.OffsetCommitRequest{Version: 10, Group: "g", Generation: req.MemberEpoch, MemberID: "me"}
-	wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", open, 0), offsetsToCommit("", secret, 0)), kerr.TopicAuthorizationFailed, nil)
-	byID.Group = "forbidden"
-	wantErrors(t, "commit to another group", w.commitOffsets(byID, offsetsToCommit("", [16]byte{}, 0)), kerr.GroupAuthorizationFailed)
+		g.changeACLs(slices.Concat(allow(acl.Group, "g"), allow(acl.Topic, "open")), nil)
+		w := g.dialGroupConn(t)
+		open := w.topicID("open")
+		testkit.Eventually(t, "the coordinator is elected", func() bool { return w.describeGroups(5, "g")[0].ErrorCode == 0 })
+		req := regexJoinRequest("g", "me", ".*")
+		assignedTopics := func() (ids [][16]byte) {
+			resp := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, req)
+			must(t, kerr.ErrorForCode(resp.ErrorCode))
+			req.MemberEpoch = resp.MemberEpoch
+			for _, topic := range resp.Assignment.Topics {
+				ids = append(ids, topic.TopicID)
+			}
+			return ids
+		}
+		if got := assignedTopics(); !slices.Equal(got, [][16]byte{open}) {
+			t.Errorf("assigned topics: %x, want only %x", got, open)
+		}
+		g.changeACLs(allow(acl.Topic, "secret"), allow(acl.Topic, "open"))
+		secret := w.topicID("secret")
+		if got := assignedTopics(); !slices.Equal(got, [][16]byte{secret}) {
+			t.Errorf("assigned topics after the ACL change: %x, want only %x", got, secret)
+		}
+		byID := kmsg.OffsetCommitRequest{Version: 10, Group: "g", Generation: req.MemberEpoch, MemberID: "me"}
+		wantErrors(t, "commit", w.commitOffsets(byID, offsetsToCommit("", open, 0), offsetsToCommit("", secret, 0)), kerr.TopicAuthorizationFailed, nil)
+		byID.Group = "forbidden"
+		wantErrors(t, "commit to another group", w.commitOffsets(byID, offsetsToCommit("", [16]byte{}, 0)), kerr.GroupAuthorizationFailed)
+	})
 }
 
 func TestSecurityRequestsMatchKafka(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1)
-	w, ada := c.dialGroupConn(t), kmsg.StringPtr("ada")
-	altered := groupRoundTrip[*kmsg.AlterClientQuotasResponse](w, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
-		quotaChange(ada, "producer_byte_rate", 1), quotaChange(nil, "request_percentage", 0), quotaChange(ada, "consumer_byte_rate", 1)}}).Entries
-	if len(altered) != 2 || altered[0].ErrorCode != kerr.InvalidRequest.Code || altered[1].ErrorCode != 0 {
-		t.Errorf("AlterClientQuotas(repeated entity, removal of an unsupported quota) = %+v, want INVALID_REQUEST and success", altered)
-	}
-	for _, types := range [][]string{{""}, {"user", "ip"}} {
-		req := &kmsg.DescribeClientQuotasRequest{}
-		for _, entityType := range types {
-			req.Components = append(req.Components, kmsg.DescribeClientQuotasRequestComponent{EntityType: entityType, MatchType: kmsg.QuotasMatchTypeAny})
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		w, ada := c.dialGroupConn(t), kmsg.StringPtr("ada")
+		altered := groupRoundTrip[*kmsg.AlterClientQuotasResponse](w, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
+			quotaChange(ada, "producer_byte_rate", 1), quotaChange(nil, "request_percentage", 0), quotaChange(ada, "consumer_byte_rate", 1)}}).Entries
+		if len(altered) != 2 || altered[0].ErrorCode != kerr.InvalidRequest.Code || altered[1].ErrorCode != 0 {
+			t.Errorf("AlterClientQuotas(repeated entity, removal of an unsupported quota) = %+v, want INVALID_REQUEST and success", altered)
 		}
-		wantErrorCode(t, fmt.Sprintf("quota filter %q", types), groupRoundTrip[*kmsg.DescribeClientQuotasResponse](w, req).ErrorCode, kerr.InvalidRequest)
-	}
-	twoPhaseCommit := &kmsg.DescribeACLsRequest{Version: 3, ResourceType: 1, ResourcePatternType: 1, Operation: 15, PermissionType: 1}
-	wantErrorCode(t, "ACL filter for TWO_PHASE_COMMIT", groupRoundTrip[*kmsg.DescribeACLsResponse](w, twoPhaseCommit).ErrorCode, nil)
-	upsert := &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "ada", Mechanism: 3}}}
-	wantErrorCode(t, "unknown mechanism and no iterations", groupRoundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](w, upsert).Results[0].ErrorCode, kerr.UnsupportedSaslMechanism)
-	handshakes, handshake := c.dialGroupConn(t), &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
-	groupRoundTrip[kmsg.Response](handshakes, handshake)
-	if second := groupRoundTrip[*kmsg.SASLHandshakeResponse](handshakes, handshake); second.ErrorCode != kerr.IllegalSaslState.Code || len(second.SupportedMechanisms) > 0 {
-		t.Errorf("second SaslHandshake = %+v, want ILLEGAL_SASL_STATE and no mechanisms", second)
-	}
-	wantErrorCode(t, "SaslAuthenticate without a handshake", groupRoundTrip[*kmsg.SASLAuthenticateResponse](w, &kmsg.SASLAuthenticateRequest{}).ErrorCode, kerr.IllegalSaslState)
+		for _, types := range [][]string{{""}, {"user", "ip"}} {
+			req := &kmsg.DescribeClientQuotasRequest{}
+			for _, entityType := range types {
+				req.Components = append(req.Components, kmsg.DescribeClientQuotasRequestComponent{EntityType: entityType, MatchType: kmsg.QuotasMatchTypeAny})
+			}
+			wantErrorCode(t, fmt.Sprintf("quota filter %q", types), groupRoundTrip[*kmsg.DescribeClientQuotasResponse](w, req).ErrorCode, kerr.InvalidRequest)
+		}
+		twoPhaseCommit := &kmsg.DescribeACLsRequest{Version: 3, ResourceType: 1, ResourcePatternType: 1, Operation: 15, PermissionType: 1}
+		wantErrorCode(t, "ACL filter for TWO_PHASE_COMMIT", groupRoundTrip[*kmsg.DescribeACLsResponse](w, twoPhaseCommit).ErrorCode, nil)
+		upsert := &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "ada", Mechanism: 3}}}
+		wantErrorCode(t, "unknown mechanism and no iterations", groupRoundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](w, upsert).Results[0].ErrorCode, kerr.UnsupportedSaslMechanism)
+		handshakes, handshake := c.dialGroupConn(t), &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
+		groupRoundTrip[kmsg.Response](handshakes, handshake)
+		if second := groupRoundTrip[*kmsg.SASLHandshakeResponse](handshakes, handshake); second.ErrorCode != kerr.IllegalSaslState.Code || len(second.SupportedMechanisms) > 0 {
+			t.Errorf("second SaslHandshake = %+v, want ILLEGAL_SASL_STATE and no mechanisms", second)
+		}
+		wantErrorCode(t, "SaslAuthenticate without a handshake", groupRoundTrip[*kmsg.SASLAuthenticateResponse](w, &kmsg.SASLAuthenticateRequest{}).ErrorCode, kerr.IllegalSaslState)
+	})
 }

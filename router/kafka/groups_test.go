@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func (c *cluster) produceRecords(topic string, records int) {
@@ -54,35 +56,38 @@ func (c *cluster) startGroupConsumer(ctx context.Context, r *consumedValueCounte
 }
 
 func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3)
-	c.createTopic("t", 6)
-	c.produceRecords("t", 1000)
-	ctx, cancel := context.WithCancel(c.ctx)
-	first := newConsumedValueCounter(1000)
-	a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t")), c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"))
-	<-first.allValuesRead
-	must(t, a.CommitUncommittedOffsets(c.ctx))
-	must(t, b.CommitUncommittedOffsets(c.ctx))
-	cancel()
-	a.Close()
-	b.Close()
-	for v, n := range first.readCountByValue {
-		if n != 1 {
-			t.Errorf("record %s was read %d times, want once", v, n)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.createTopic("t", 6)
+		c.produceRecords("t", 1000)
+		ctx, cancel := context.WithCancel(c.ctx)
+		first := newConsumedValueCounter(1000)
+		a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t")), c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"))
+		<-first.allValuesRead
+		must(t, a.CommitUncommittedOffsets(c.ctx))
+		must(t, b.CommitUncommittedOffsets(c.ctx))
+		cancel()
+		a.Close()
+		b.Close()
+		for v, n := range first.readCountByValue {
+			if n != 1 {
+				t.Errorf("record %s was read %d times, want once", v, n)
+			}
 		}
-	}
-	c.produceRecords("t", 10)
-	ctx, cancel = context.WithCancel(c.ctx)
-	defer cancel()
-	second := newConsumedValueCounter(10)
-	c.startGroupConsumer(ctx, second, kgo.ConsumeTopics("t"))
-	<-second.allValuesRead
-	second.mu.Lock()
-	defer second.mu.Unlock()
-	if len(second.readCountByValue) != 10 {
-		t.Errorf("a new member read %v, want only the 10 records after the committed offsets", second.readCountByValue)
-	}
+		c.produceRecords("t", 10)
+		ctx, cancel = context.WithCancel(c.ctx)
+		defer cancel()
+		second := newConsumedValueCounter(10)
+		c.startGroupConsumer(ctx, second, kgo.ConsumeTopics("t"))
+		<-second.allValuesRead
+		second.mu.Lock()
+		defer second.mu.Unlock()
+		if len(second.readCountByValue) != 10 {
+			t.Errorf("a new member read %v, want only the 10 records after the committed offsets", second.readCountByValue)
+		}
+	})
 }
 
 func mustSendRequest[T kmsg.Response](c *cluster, cl *kgo.Client, req kmsg.Request) T {
@@ -93,45 +98,48 @@ func mustSendRequest[T kmsg.Response](c *cluster, cl *kgo.Client, req kmsg.Reque
 }
 
 func TestConsumerGroupsListDescribeDelete(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1)
-	c.createTopic("t", 2)
-	c.produceRecords("t", 10)
-	ctx, cancel := context.WithCancel(c.ctx)
-	r := newConsumedValueCounter(10)
-	member := c.startGroupConsumer(ctx, r, kgo.ConsumeTopics("t"), kgo.ClientID("me"))
-	<-r.allValuesRead
-	cl := c.kafkaClient()
-	list := mustSendRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())
-	if len(list.Groups) != 1 || list.Groups[0].Group != "readers" || list.Groups[0].ProtocolType != "consumer" || list.Groups[0].GroupState != "Stable" {
-		t.Errorf("ListGroups = %+v, want only the Stable consumer group readers", list.Groups)
-	}
-	describe := kmsg.NewPtrDescribeGroupsRequest()
-	describe.Groups = []string{"readers", "nobody"}
-	described := mustSendRequest[*kmsg.DescribeGroupsResponse](c, cl, describe)
-	if g := described.Groups[0]; g.State != "Stable" || len(g.Members) != 1 || g.Members[0].ClientID != "me" || g.Members[0].ClientHost != "/127.0.0.1" || len(g.Members[0].MemberAssignment) == 0 {
-		t.Errorf("DescribeGroups = %+v, want Stable with one assigned member, client ID \"me\" at /127.0.0.1", g)
-	}
-	if g := described.Groups[1]; g.State != "Dead" || g.ErrorCode != kerr.GroupIDNotFound.Code {
-		t.Errorf("DescribeGroups(unknown group) = %+v, want state Dead and GROUP_ID_NOT_FOUND", g)
-	}
-	drop := kmsg.NewPtrDeleteGroupsRequest()
-	drop.Groups = []string{"readers"}
-	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
-		t.Errorf("DeleteGroups(group with a member) = %v, want NON_EMPTY_GROUP", kerr.ErrorForCode(code))
-	}
-	must(t, member.CommitUncommittedOffsets(c.ctx))
-	cancel()
-	member.Close()
-	fetch := kmsg.NewPtrOffsetFetchRequest()
-	fetch.Group, fetch.Groups = "readers", []kmsg.OffsetFetchRequestGroup{{Group: "readers"}}
-	if got := mustSendRequest[*kmsg.OffsetFetchResponse](c, cl, fetch); len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
-		t.Errorf("OffsetFetch = %+v, want one group with offsets for topic t only", got)
-	}
-	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != 0 {
-		t.Errorf("DeleteGroups(empty group) = %v, want success", kerr.ErrorForCode(code))
-	}
-	if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.GroupIDNotFound.Code {
-		t.Errorf("DeleteGroups(deleted group) = %v, want GROUP_ID_NOT_FOUND", kerr.ErrorForCode(code))
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.createTopic("t", 2)
+		c.produceRecords("t", 10)
+		ctx, cancel := context.WithCancel(c.ctx)
+		r := newConsumedValueCounter(10)
+		member := c.startGroupConsumer(ctx, r, kgo.ConsumeTopics("t"), kgo.ClientID("me"))
+		<-r.allValuesRead
+		cl := c.kafkaClient()
+		list := mustSendRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())
+		if len(list.Groups) != 1 || list.Groups[0].Group != "readers" || list.Groups[0].ProtocolType != "consumer" || list.Groups[0].GroupState != "Stable" {
+			t.Errorf("ListGroups = %+v, want only the Stable consumer group readers", list.Groups)
+		}
+		describe := kmsg.NewPtrDescribeGroupsRequest()
+		describe.Groups = []string{"readers", "nobody"}
+		described := mustSendRequest[*kmsg.DescribeGroupsResponse](c, cl, describe)
+		if g := described.Groups[0]; g.State != "Stable" || len(g.Members) != 1 || g.Members[0].ClientID != "me" || g.Members[0].ClientHost != "/127.0.0.1" || len(g.Members[0].MemberAssignment) == 0 {
+			t.Errorf("DescribeGroups = %+v, want Stable with one assigned member, client ID \"me\" at /127.0.0.1", g)
+		}
+		if g := described.Groups[1]; g.State != "Dead" || g.ErrorCode != kerr.GroupIDNotFound.Code {
+			t.Errorf("DescribeGroups(unknown group) = %+v, want state Dead and GROUP_ID_NOT_FOUND", g)
+		}
+		drop := kmsg.NewPtrDeleteGroupsRequest()
+		drop.Groups = []string{"readers"}
+		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.NonEmptyGroup.Code {
+			t.Errorf("DeleteGroups(group with a member) = %v, want NON_EMPTY_GROUP", kerr.ErrorForCode(code))
+		}
+		must(t, member.CommitUncommittedOffsets(c.ctx))
+		cancel()
+		member.Close()
+		fetch := kmsg.NewPtrOffsetFetchRequest()
+		fetch.Group, fetch.Groups = "readers", []kmsg.OffsetFetchRequestGroup{{Group: "readers"}}
+		if got := mustSendRequest[*kmsg.OffsetFetchResponse](c, cl, fetch); len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
+			t.Errorf("OffsetFetch = %+v, want one group with offsets for topic t only", got)
+		}
+		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != 0 {
+			t.Errorf("DeleteGroups(empty group) = %v, want success", kerr.ErrorForCode(code))
+		}
+		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.GroupIDNotFound.Code {
+			t.Errorf("DeleteGroups(deleted group) = %v, want GROUP_ID_NOT_FOUND", kerr.ErrorForCode(code))
+		}
+	})
 }

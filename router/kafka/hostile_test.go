@@ -19,6 +19,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // malformedInputDocPath is the document that lists the expected response to each kind of malformed
@@ -128,44 +129,47 @@ var invalidGroupIDs = map[string]string{"a group without a name": "", "a group w
 // Each malformed input must have the result that is documented in the file at
 // malformedInputDocPath. It must not affect a well-behaved client on another connection.
 func TestMalformedInputHandledAsDocumented(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	disconnects := &disconnectReasonRecorder{Handler: slog.DiscardHandler, reasonLogged: make(chan struct{}, 1)}
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.Logger = slog.New(disconnects) })
-	c.createTopic("t", 1)
-	cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("before")).FirstErr())
-	rows := parseExpectedErrorTable(t)
-	check := func(what, got string) {
-		want, there := rows[what]
-		if !there || !strings.Contains(got, want) {
-			t.Errorf("input %q caused the error %q, want %q (documented: %v)", what, got, want, there)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		disconnects := &disconnectReasonRecorder{Handler: slog.DiscardHandler, reasonLogged: make(chan struct{}, 1)}
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.Logger = slog.New(disconnects) })
+		c.createTopic("t", 1)
+		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("before")).FirstErr())
+		rows := parseExpectedErrorTable(t)
+		check := func(what, got string) {
+			want, there := rows[what]
+			if !there || !strings.Contains(got, want) {
+				t.Errorf("input %q caused the error %q, want %q (documented: %v)", what, got, want, there)
+			}
+			delete(rows, what)
+			must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("after "+what)).FirstErr())
 		}
-		delete(rows, what)
-		must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("after "+what)).FirstErr())
-	}
-	addr := c.Nodes[1].KafkaAddrs()[0]
-	for what, b := range disconnectingInputs { // order does not matter, here or in the loops below
-		w := c.dial(addr)
-		w.send(b)
-		if !w.isClosedByNode() {
-			t.Errorf("the connection stayed open after input %q, want it closed", what)
+		addr := c.Nodes[1].KafkaAddrs()[0]
+		for what, b := range disconnectingInputs { // order does not matter, here or in the loops below
+			w := c.dial(addr)
+			w.send(b)
+			if !w.isClosedByNode() {
+				t.Errorf("the connection stayed open after input %q, want it closed", what)
+			}
+			check(what, disconnects.awaitNextReason(c.ctx))
 		}
-		check(what, disconnects.awaitNextReason(c.ctx))
-	}
-	for what, corrupt := range batchCorruptions {
-		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: bytes.Repeat([]byte("x"), 100)}})
-		must(t, err)
-		check(what, kerr.ErrorForCode(c.dial(addr).produce(corrupt(batch))).Error())
-	}
-	c.awaitCoordinators()
-	for what, group := range invalidGroupIDs {
-		resp := new(kmsg.JoinGroupResponse)
-		must(t, resp.ReadFrom(c.dial(addr).roundTrip(1, &kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 10_000, ProtocolType: "consumer"})[4:]))
-		check(what, kerr.ErrorForCode(resp.ErrorCode).Error())
-	}
-	if len(rows) > 0 {
-		t.Errorf("the documented malformed inputs %v have no test case, want one each", rows)
-	}
+		for what, corrupt := range batchCorruptions {
+			batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: bytes.Repeat([]byte("x"), 100)}})
+			must(t, err)
+			check(what, kerr.ErrorForCode(c.dial(addr).produce(corrupt(batch))).Error())
+		}
+		c.awaitCoordinators()
+		for what, group := range invalidGroupIDs {
+			resp := new(kmsg.JoinGroupResponse)
+			must(t, resp.ReadFrom(c.dial(addr).roundTrip(1, &kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 10_000, ProtocolType: "consumer"})[4:]))
+			check(what, kerr.ErrorForCode(resp.ErrorCode).Error())
+		}
+		if len(rows) > 0 {
+			t.Errorf("the documented malformed inputs %v have no test case, want one each", rows)
+		}
+	})
 }
 
 // produce sends a batch unmodified and returns the response's error code.

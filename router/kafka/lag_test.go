@@ -24,40 +24,43 @@ var wantLagCauses = map[string]multiraftv1.LagCause{
 }
 
 func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3, func(cfg *node.Config) { cfg.LagInterval = time.Second })
-	c.createTopic("t", 1)
-	c.awaitCoordinators()
-	fill := func(records int) [2]time.Time {
-		began := time.Now()
-		c.produceRecords("t", records)
-		return [2]time.Time{began, time.Now()}
-	}
-	early := fill(5)
-	pollAndCommit(c, "nobody")
-	late := fill(1000)
-	// stored maps each consumer group to the time range in which its oldest uncommitted record was
-	// appended. For a consumer group that keeps committing, that record can be among either the
-	// early or the late records.
-	either := [2]time.Time{early[0], late[1]}
-	stored := map[string][2]time.Time{"nobody": late, "idle": early, "careless": early, "slow": either, "well": either}
-	var work sync.WaitGroup
-	ctx, stop := context.WithCancel(c.ctx)
-	t.Cleanup(func() { stop(); work.Wait() })
-	for name := range wantLagCauses { // order does not matter
-		if name != "nobody" {
-			work.Go(func() { consumeWithFault(ctx, newManualCommitMember(c, name), name) })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3, func(cfg *node.Config) { cfg.LagInterval = time.Second })
+		c.createTopic("t", 1)
+		c.awaitCoordinators()
+		fill := func(records int) [2]time.Time {
+			began := time.Now()
+			c.produceRecords("t", records)
+			return [2]time.Time{began, time.Now()}
 		}
-	}
-	left := []string{"nobody", "idle", "careless", "slow"}
-	testkit.Eventually(t, "every fault is diagnosed", func() error {
-		left = slices.DeleteFunc(left, func(g string) bool { return hasLagCause(c, g, stored[g]) })
-		if hasLagCause(c, "well", stored["well"]); len(left) > 0 {
-			return fmt.Errorf("no cause for the groups %q", left)
+		early := fill(5)
+		pollAndCommit(c, "nobody")
+		late := fill(1000)
+		// stored maps each consumer group to the time range in which its oldest uncommitted record was
+		// appended. For a consumer group that keeps committing, that record can be among either the
+		// early or the late records.
+		either := [2]time.Time{early[0], late[1]}
+		stored := map[string][2]time.Time{"nobody": late, "idle": early, "careless": early, "slow": either, "well": either}
+		var work sync.WaitGroup
+		ctx, stop := context.WithCancel(c.ctx)
+		t.Cleanup(func() { stop(); work.Wait() })
+		for name := range wantLagCauses { // order does not matter
+			if name != "nobody" {
+				work.Go(func() { consumeWithFault(ctx, newManualCommitMember(c, name), name) })
+			}
 		}
-		return nil
+		left := []string{"nobody", "idle", "careless", "slow"}
+		testkit.Eventually(t, "every fault is diagnosed", func() error {
+			left = slices.DeleteFunc(left, func(g string) bool { return hasLagCause(c, g, stored[g]) })
+			if hasLagCause(c, "well", stored["well"]); len(left) > 0 {
+				return fmt.Errorf("no cause for the groups %q", left)
+			}
+			return nil
+		})
+		checkLagMetrics(c, stored)
 	})
-	checkLagMetrics(c, stored)
 }
 
 // pollAndCommit makes a consumer group read the available records and commit their offsets.

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,39 +27,51 @@ func (w *rawConn) partitionLeaders(topic string) (all []int32) {
 }
 
 func TestMetadataHasLeaderDuringTransfer(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	const handovers = 40
-	c := startCluster(t, 3)
-	c.createTopic("t", 1)
-	w, ended := c.dial(c.Nodes[1].KafkaAddrs()[0]), make(chan error, 1)
-	go func() {
-		for done := 0; done < handovers && c.ctx.Err() == nil; {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		const handovers = 40
+		c := startCluster(t, 3)
+		c.createTopic("t", 1)
+		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
+
+		asked, leaderless := 0, 0
+		for done := 0; done < handovers; {
+			must(t, c.ctx.Err())
+			ended := make(chan error, 1)
+			go func() {
+				_, err := c.goClient.TransferLeader(c.ctx, "t", 0, uint64(done%len(c.Configs)+1))
+				ended <- err
+			}()
+
+			// An election takes no fake time, so only requests without a pause can overlap it.
+			const requestsWithoutPause = 50
+			for sent := 0; len(ended) == 0; sent++ {
+				asked++
+				if w.partitionLeaders("t")[0] < 0 {
+					leaderless++
+				}
+				if sent >= requestsWithoutPause {
+					testkit.AdvanceClock(t, 10*time.Millisecond)
+				}
+			}
+
 			// Count only successful transfers. A transfer fails until the target replica has caught
 			// up.
-			if _, err := c.goClient.TransferLeader(c.ctx, "t", 0, uint64(done%len(c.Configs)+1)); err == nil {
+			err := <-ended
+			if err == nil {
 				done++
 			}
+			testkit.AdvanceClock(t, 10*time.Millisecond)
 		}
-		ended <- c.ctx.Err()
-	}()
-	asked, leaderless := 0, 0
-	for {
-		select {
-		case err := <-ended:
-			must(t, err)
-			// Tolerate a few responses without a leader, because the node waits only briefly for a
-			// new leader before it responds to Metadata.
-			if leaderless > handovers {
-				t.Errorf("%d of %d Metadata responses had no leader during %d leader transfers, want at most one per transfer", leaderless, asked, handovers)
-			}
-			return
-		default:
-			asked++
-			if w.partitionLeaders("t")[0] < 0 {
-				leaderless++
-			}
+
+		// Tolerate a few responses without a leader, because the node waits only briefly for a
+		// new leader before it responds to Metadata.
+		if leaderless > handovers {
+			t.Errorf("%d of %d Metadata responses had no leader during %d leader transfers, want at most one each",
+				leaderless, asked, handovers)
 		}
-	}
+	})
 }
 
 // stuckClientWarningCounter is a log destination that counts the warnings about clients that fetch
@@ -75,14 +88,16 @@ func (w *stuckClientWarningCounter) Write(line []byte) (int, error) {
 func TestStuckClientWarningIsLogged(t *testing.T) {
 	testkit.SkipUnlessLong(t, "the warning follows 10 s of retries")
 	t.Parallel()
-	var warnings stuckClientWarningCounter
-	c := startCluster(t, 1, func(cfg *node.Config) {
-		cfg.AdvertiseKafka, cfg.Logger = []string{"unreachable.invalid:9092"}, slog.New(slog.NewTextHandler(&warnings, nil))
-	})
-	c.createTopic("t", 1)
-	w := c.dial(c.Configs[1].KafkaAddrs[0])
-	testkit.Eventually(t, "the node warns about the client", func() bool {
-		w.partitionLeaders("t")
-		return warnings.Load() > 0
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		var warnings stuckClientWarningCounter
+		c := startCluster(t, 1, func(cfg *node.Config) {
+			cfg.AdvertiseKafka, cfg.Logger = []string{"unreachable.invalid:9092"}, slog.New(slog.NewTextHandler(&warnings, nil))
+		})
+		c.createTopic("t", 1)
+		w := c.dial(c.Configs[1].KafkaAddrs[0])
+		testkit.Eventually(t, "the node warns about the client", func() bool {
+			w.partitionLeaders("t")
+			return warnings.Load() > 0
+		})
 	})
 }

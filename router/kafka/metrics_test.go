@@ -3,7 +3,6 @@ package kafka_test
 import (
 	"errors"
 	"io"
-	"net/http"
 	"regexp"
 	"strconv"
 	"testing"
@@ -13,12 +12,13 @@ import (
 
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // metricSums scrapes a node's metrics and sums the series of each metric name.
 func (c *cluster) metricSums(id raftcore.NodeID) map[string]float64 {
 	c.t.Helper()
-	resp, err := http.Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
+	resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
 	must(c.t, err)
 	page, err := io.ReadAll(resp.Body)
 	must(c.t, errors.Join(err, resp.Body.Close()))
@@ -32,26 +32,29 @@ func (c *cluster) metricSums(id raftcore.NodeID) map[string]float64 {
 }
 
 func TestMetricsCountKafkaActivity(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true })
-	c.createTopic("t", 1)
-	names := []string{"kafka_requests_total", "kafka_errors_total", "kafka_rebalances_total", "kafka_connections", "kafka_groups", "kafka_group_members"}
-	before := c.metricSums(1)
-	for _, name := range names {
-		if v, there := before[name]; !there || v != 0 {
-			t.Errorf("metric %s before any client connects = %v (present: %v), want present and 0", name, v, there)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true })
+		c.createTopic("t", 1)
+		names := []string{"kafka_requests_total", "kafka_errors_total", "kafka_rebalances_total", "kafka_connections", "kafka_groups", "kafka_group_members"}
+		before := c.metricSums(1)
+		for _, name := range names {
+			if v, there := before[name]; !there || v != 0 {
+				t.Errorf("metric %s before any client connects = %v (present: %v), want present and 0", name, v, there)
+			}
 		}
-	}
-	cl := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.UnknownTopicRetries(1))
-	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
-	if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "other"}).FirstErr(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
-		t.Errorf("Produce to a missing topic = %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
-	}
-	must(t, cl.PollFetches(c.ctx).Err())
-	during := c.metricSums(1)
-	for _, name := range names {
-		if during[name] == 0 {
-			t.Errorf("metric %s = 0 after producing and consuming, want nonzero", name)
+		cl := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.UnknownTopicRetries(1))
+		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
+		if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "other"}).FirstErr(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			t.Errorf("Produce to a missing topic = %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 		}
-	}
+		must(t, cl.PollFetches(c.ctx).Err())
+		during := c.metricSums(1)
+		for _, name := range names {
+			if during[name] == 0 {
+				t.Errorf("metric %s = 0 after producing and consuming, want nonzero", name)
+			}
+		}
+	})
 }

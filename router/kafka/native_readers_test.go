@@ -37,25 +37,28 @@ type transactionalTopic struct {
 // TestNonKafkaClientsReadTransactions writes transactions with a Kafka client, and reads them
 // through gRPC, HTTP, the web console and backups.
 func TestNonKafkaClientsReadTransactions(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	shared := startCluster(t, 3)
-	for name, test := range map[string]func(*transactionalTopic){ // the order does not matter
-		"reader": testReadCommittedWithGoClient, "replicas": testReadCommittedOnReplicas, "http": testReadCommittedOverHTTP, "console": testReadCommittedInConsole,
-		"consumer": testConsumerReachesEnd, "unstable": testConsumerAwaitsStableOffsets, "lag": testLagOfTransactions,
-		"backup": testBackupOfTransactions, "wait": testBackupAwaitsTransaction, "expired": testBackupAfterMarkerExpired,
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := &cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}
-			c.createTopic(name, 1)
-			p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
-			// Every subtest starts with the same log: a plain record (offset 0), a committed record
-			// and its marker (1, 2), and an aborted record and its marker (3, 4).
-			p.appendWithoutTransaction("plain")
-			p.runTransaction(kgo.TryCommit, committedValue)
-			p.runTransaction(kgo.TryAbort, "aborted")
-			test(p)
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		shared := startCluster(t, 3)
+		for name, test := range map[string]func(*transactionalTopic){ // the order does not matter
+			"reader": testReadCommittedWithGoClient, "replicas": testReadCommittedOnReplicas, "http": testReadCommittedOverHTTP, "console": testReadCommittedInConsole,
+			"consumer": testConsumerReachesEnd, "unstable": testConsumerAwaitsStableOffsets, "lag": testLagOfTransactions,
+			"backup": testBackupOfTransactions, "wait": testBackupAwaitsTransaction, "expired": testBackupAfterMarkerExpired,
+		} {
+			testkit.Step(t, name, func(t *testing.T) {
+				c := &cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}
+				c.createTopic(name, 1)
+				p := &transactionalTopic{c, name, c.kafkaClient(kgo.TransactionalID(name), kgo.DefaultProduceTopic(name), kgo.ProducerLinger(0))}
+				// Every subtest starts with the same log: a plain record (offset 0), a committed record
+				// and its marker (1, 2), and an aborted record and its marker (3, 4).
+				p.appendWithoutTransaction("plain")
+				p.runTransaction(kgo.TryCommit, committedValue)
+				p.runTransaction(kgo.TryAbort, "aborted")
+				test(p)
+			})
+		}
+	})
 }
 
 // committedValue is long enough for franz-go to compress its batch.
@@ -138,7 +141,7 @@ func testReadCommittedWithGoClient(p *transactionalTopic) {
 type readStream = grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 
 func (p *transactionalTopic) openStream(addr string, req *multiraftv1.ReadRequest) (readStream, *multiraftv1.ReadResponse) {
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(p.t, addr, insecure.NewCredentials())
 	must(p.t, err)
 	p.t.Cleanup(func() { must(p.t, conn.Close()) })
 	req.TopicId = p.describe().GetTopicId()
@@ -195,7 +198,7 @@ func (p *transactionalTopic) httpGet(path string) string {
 	req, err := http.NewRequestWithContext(p.ctx, http.MethodGet, "http://"+p.Configs[1].HTTPAddr+path, nil)
 	must(p.t, err)
 	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := newHTTPClient(p.t).Do(req)
 	must(p.t, err)
 	body, err := io.ReadAll(resp.Body)
 	if must(p.t, errors.Join(err, resp.Body.Close())); resp.StatusCode != http.StatusOK {

@@ -106,20 +106,23 @@ func wantProduceResults(t *testing.T, resp *kmsg.ProduceResponse, want ...string
 }
 
 func TestProduce(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	shared := startCluster(t, 1)
-	for name, test := range map[string]func(*testing.T, *cluster, string){ // order does not matter
-		"TopicID": testProduceByTopicID, "Acks": testProduceAcks, "LogStart": testProduceLogStart, "InvalidBatches": testProduceInvalidBatches,
-		"Transactional": testProduceTransactional, "RepeatedPartition": testProduceRepeatedPartition,
-		"UnknownProducer": testProduceUnknownProducer, "LibrdkafkaResend": testProduceLibrdkafkaResend,
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := *shared
-			c.t = t
-			c.createTopicWithLeaders(name, 2)
-			test(t, &c, name)
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		shared := startCluster(t, 1)
+		for name, test := range map[string]func(*testing.T, *cluster, string){ // order does not matter
+			"TopicID": testProduceByTopicID, "Acks": testProduceAcks, "LogStart": testProduceLogStart, "InvalidBatches": testProduceInvalidBatches,
+			"Transactional": testProduceTransactional, "RepeatedPartition": testProduceRepeatedPartition,
+			"UnknownProducer": testProduceUnknownProducer, "LibrdkafkaResend": testProduceLibrdkafkaResend,
+		} {
+			testkit.Step(t, name, func(t *testing.T) {
+				c := *shared
+				c.t = t
+				c.createTopicWithLeaders(name, 2)
+				test(t, &c, name)
+			})
+		}
+	})
 }
 
 // A request for the ID of a deleted topic must not write to a new topic that has the same name.
@@ -254,68 +257,77 @@ func testProduceLibrdkafkaResend(t *testing.T, c *cluster, topic string) {
 // A node that does not lead a partition must name the leader in its Produce response, even if the
 // node has no replica of the partition.
 func TestProduceReturnsLeaderHint(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3)
-	_, _, err := c.goClient.CreateTopic(c.ctx, "t", 1, 2)
-	must(t, err)
-	cl, batch := c.kafkaClient(), encodeProducerBatch(t, recordbatch.None, "v")
-	for id, n := range c.Nodes { // order does not matter
-		w := c.dial(n.KafkaAddrs()[0])
-		// Leadership can move while the topic is new, and nodes learn of the leader asynchronously.
-		testkit.Eventually(t, fmt.Sprintf("node %d stores the batch or names the leader", id), func() bool {
-			resp := w.sendProduce(produceRequestFor("t", batch))
-			got, want := resp.Topics[0].Partitions[0], c.fetchTopicMetadata(cl, "t").Partitions
-			if got.ErrorCode == 0 {
-				return got.CurrentLeader.LeaderID == -1 && len(resp.Brokers) == 0
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		_, _, err := c.goClient.CreateTopic(c.ctx, "t", 1, 2)
+		must(t, err)
+		cl, batch := c.kafkaClient(), encodeProducerBatch(t, recordbatch.None, "v")
+		for id, n := range c.Nodes { // order does not matter
+			w := c.dial(n.KafkaAddrs()[0])
+			// Leadership can move while the topic is new, and nodes learn of the leader asynchronously.
+			testkit.Eventually(t, fmt.Sprintf("node %d stores the batch or names the leader", id), func() bool {
+				resp := w.sendProduce(produceRequestFor("t", batch))
+				got, want := resp.Topics[0].Partitions[0], c.fetchTopicMetadata(cl, "t").Partitions
+				if got.ErrorCode == 0 {
+					return got.CurrentLeader.LeaderID == -1 && len(resp.Brokers) == 0
+				}
+				if got.ErrorCode != kerr.NotLeaderForPartition.Code || len(want) != 1 || len(resp.Brokers) != 1 {
+					return false
+				}
+				b := resp.Brokers[0]
+				return got.CurrentLeader.LeaderID == want[0].Leader && got.CurrentLeader.LeaderEpoch == want[0].LeaderEpoch &&
+					b.NodeID == want[0].Leader && fmt.Sprintf("%s:%d", b.Host, b.Port) == c.Nodes[raftcore.NodeID(b.NodeID)].KafkaAddrs()[0]
+			})
+			old := produceRequestFor("t", batch)
+			old.Version = 9
+			if resp := w.sendProduce(old); len(resp.Brokers) > 0 || resp.Topics[0].Partitions[0].CurrentLeader.LeaderID != -1 {
+				t.Errorf("Produce v9 = %+v, want no leader hint", resp)
 			}
-			if got.ErrorCode != kerr.NotLeaderForPartition.Code || len(want) != 1 || len(resp.Brokers) != 1 {
-				return false
-			}
-			b := resp.Brokers[0]
-			return got.CurrentLeader.LeaderID == want[0].Leader && got.CurrentLeader.LeaderEpoch == want[0].LeaderEpoch &&
-				b.NodeID == want[0].Leader && fmt.Sprintf("%s:%d", b.Host, b.Port) == c.Nodes[raftcore.NodeID(b.NodeID)].KafkaAddrs()[0]
-		})
-		old := produceRequestFor("t", batch)
-		old.Version = 9
-		if resp := w.sendProduce(old); len(resp.Brokers) > 0 || resp.Topics[0].Partitions[0].CurrentLeader.LeaderID != -1 {
-			t.Errorf("Produce v9 = %+v, want no leader hint", resp)
 		}
-	}
+	})
 }
 
 func TestInitProducerID(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1)
-	seen := map[int64]bool{}
-	for version := range int16(6) {
-		got := requestAtVersion[*kmsg.InitProducerIDResponse](c, version, kmsg.NewPtrInitProducerIDRequest())
-		if got.ErrorCode != 0 || got.ProducerID < 0 || got.ProducerEpoch != 0 || seen[got.ProducerID] {
-			t.Errorf("InitProducerId v%d = %+v, want a new producer ID in epoch 0", version, got)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		seen := map[int64]bool{}
+		for version := range int16(6) {
+			got := requestAtVersion[*kmsg.InitProducerIDResponse](c, version, kmsg.NewPtrInitProducerIDRequest())
+			if got.ErrorCode != 0 || got.ProducerID < 0 || got.ProducerEpoch != 0 || seen[got.ProducerID] {
+				t.Errorf("InitProducerId v%d = %+v, want a new producer ID in epoch 0", version, got)
+			}
+			seen[got.ProducerID] = true
 		}
-		seen[got.ProducerID] = true
-	}
-	for _, x := range []struct {
-		req  kmsg.InitProducerIDRequest
-		want *kerr.Error
-	}{
-		{kmsg.InitProducerIDRequest{ProducerID: 5, ProducerEpoch: -1}, kerr.InvalidRequest},
-		{kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: 5}, kerr.InvalidRequest},
-		{kmsg.InitProducerIDRequest{TransactionalID: kmsg.StringPtr("")}, kerr.InvalidRequest},
-	} {
-		if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, &x.req); got.ErrorCode != x.want.Code || got.ProducerID != -1 || got.ProducerEpoch != -1 {
-			t.Errorf("InitProducerId(%+v) = %+v, want %s with ID and epoch -1", x.req, got, x.want.Message)
+		for _, x := range []struct {
+			req  kmsg.InitProducerIDRequest
+			want *kerr.Error
+		}{
+			{kmsg.InitProducerIDRequest{ProducerID: 5, ProducerEpoch: -1}, kerr.InvalidRequest},
+			{kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: 5}, kerr.InvalidRequest},
+			{kmsg.InitProducerIDRequest{TransactionalID: kmsg.StringPtr("")}, kerr.InvalidRequest},
+		} {
+			if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, &x.req); got.ErrorCode != x.want.Code || got.ProducerID != -1 || got.ProducerEpoch != -1 {
+				t.Errorf("InitProducerId(%+v) = %+v, want %s with ID and epoch -1", x.req, got, x.want.Message)
+			}
 		}
-	}
+	})
 }
 
 // Without a quorum, InitProducerId must return COORDINATOR_LOAD_IN_PROGRESS. It is the only code
 // that the Java client simply retries. After other retriable codes the client looks for a
 // transaction coordinator, which an idempotent producer does not have.
 func TestInitProducerIDWithoutQuorum(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 2)
-	c.Stop(2)
-	if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, kmsg.NewPtrInitProducerIDRequest()); got.ErrorCode != kerr.CoordinatorLoadInProgress.Code {
-		t.Errorf("InitProducerId without a quorum = %+v, want COORDINATOR_LOAD_IN_PROGRESS", got)
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 2)
+		c.Stop(2)
+		if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, kmsg.NewPtrInitProducerIDRequest()); got.ErrorCode != kerr.CoordinatorLoadInProgress.Code {
+			t.Errorf("InitProducerId without a quorum = %+v, want COORDINATOR_LOAD_IN_PROGRESS", got)
+		}
+	})
 }

@@ -147,46 +147,49 @@ func offsetForTimestamp(c *cluster, topic string, partition int32, millis int64)
 // A consumer group reads half of a topic, the oldest records are deleted, and a backup is restored
 // to another cluster. On that cluster, the consumer group must resume at its next unread record.
 func TestConsumersResumeAfterRestore(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	from := startCluster(t, 1)
-	from.createTopic("orders", ordersPartitionCount)
-	j := &consumedRecordHistory{valuesByPartitionOffset: map[string][]string{}, allRecordsRead: make(chan struct{})}
-	desc, err := from.goClient.Describe(from.ctx, "orders", false)
-	must(t, err)
-	for p := range uint32(ordersPartitionCount) {
-		must(t, from.goClient.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: p}))
-	}
-	values := produceTestRecords(from)
-	committed := j.consumeUntilOffsets(from.ctx, from, halfwayOffsets)
-	starts := map[int32]int64{}
-	for p, next := range committed {
-		// Delete the consumed records, except for the last p records of partition p. Partition 0
-		// becomes empty.
-		starts[p] = next - int64(p)
-		deleteTestRecordsBefore(from, p, starts[p])
-	}
-	dir := filepath.Join(t.TempDir(), "backup")
-	_, err = backup.Backup(from.ctx, from.goClient, backup.Options{Dir: dir})
-	must(t, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from := startCluster(t, 1)
+		from.createTopic("orders", ordersPartitionCount)
+		j := &consumedRecordHistory{valuesByPartitionOffset: map[string][]string{}, allRecordsRead: make(chan struct{})}
+		desc, err := from.goClient.Describe(from.ctx, "orders", false)
+		must(t, err)
+		for p := range uint32(ordersPartitionCount) {
+			must(t, from.goClient.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: p}))
+		}
+		values := produceTestRecords(from)
+		committed := j.consumeUntilOffsets(from.ctx, from, halfwayOffsets)
+		starts := map[int32]int64{}
+		for p, next := range committed {
+			// Delete the consumed records, except for the last p records of partition p. Partition 0
+			// becomes empty.
+			starts[p] = next - int64(p)
+			deleteTestRecordsBefore(from, p, starts[p])
+		}
+		dir := filepath.Join(t.TempDir(), "backup")
+		_, err = backup.Backup(from.ctx, from.goClient, backup.Options{Dir: dir})
+		must(t, err)
 
-	to := startCluster(t, 3)
-	restored, err := backup.Restore(to.ctx, to.goClient, backup.RestoreOptions{Dir: dir, Replicas: 3})
-	must(t, err)
-	if len(restored) != 1 || len(restored[0].Groups) != 1 || restored[0].Groups[0].Left != "" || len(restored[0].Renumbered) > 0 {
-		t.Fatalf("Restore() = %+v, want one topic with its original offsets and one restored consumer group", restored)
-	}
-	j.verifyRemainingRecords(to, values, committed)
-	// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
-	for _, millis := range []int64{-2, -1} {
-		if got := offsetForTimestamp(to, "orders", 0, millis); got != starts[0] {
-			t.Errorf("ListOffsets returned %d for timestamp %d, want %d", got, millis, starts[0])
+		to := startCluster(t, 3)
+		restored, err := backup.Restore(to.ctx, to.goClient, backup.RestoreOptions{Dir: dir, Replicas: 3})
+		must(t, err)
+		if len(restored) != 1 || len(restored[0].Groups) != 1 || restored[0].Groups[0].Left != "" || len(restored[0].Renumbered) > 0 {
+			t.Fatalf("Restore() = %+v, want one topic with its original offsets and one restored consumer group", restored)
 		}
-	}
-	desc, err = to.goClient.Describe(to.ctx, "orders", true)
-	must(t, err)
-	for _, p := range desc.GetPartitions() {
-		if want := starts[int32(p.GetPartition())]; p.GetLogStart() != want || p.GetHighWatermark() != ordersRecordCount/ordersPartitionCount {
-			t.Errorf("restored partition %d has offsets [%d, %d), want [%d, %d)", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want, ordersRecordCount/ordersPartitionCount)
+		j.verifyRemainingRecords(to, values, committed)
+		// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
+		for _, millis := range []int64{-2, -1} {
+			if got := offsetForTimestamp(to, "orders", 0, millis); got != starts[0] {
+				t.Errorf("ListOffsets returned %d for timestamp %d, want %d", got, millis, starts[0])
+			}
 		}
-	}
+		desc, err = to.goClient.Describe(to.ctx, "orders", true)
+		must(t, err)
+		for _, p := range desc.GetPartitions() {
+			if want := starts[int32(p.GetPartition())]; p.GetLogStart() != want || p.GetHighWatermark() != ordersRecordCount/ordersPartitionCount {
+				t.Errorf("restored partition %d has offsets [%d, %d), want [%d, %d)", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want, ordersRecordCount/ordersPartitionCount)
+			}
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
@@ -35,45 +36,51 @@ func writeCertificates(t *testing.T) (tlsfiles.Paths, *tls.Config) {
 }
 
 func TestTLSRequiresClientCertificate(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	paths, clientTLS := writeCertificates(t)
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS = paths })
-	clientTLS.MinVersion, clientTLS.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 // like Java 8
-	must(t, c.kafkaClient(kgo.DialTLSConfig(clientTLS)).Ping(c.ctx))
-	none := clientTLS.Clone()
-	none.GetClientCertificate = nil
-	// Map order does not matter.
-	for what, opts := range map[string][]kgo.Opt{"without a certificate": {kgo.DialTLSConfig(none)}, "in plaintext": nil} {
-		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
-		if c.kafkaClient(opts...).Ping(ctx) == nil {
-			t.Errorf("Ping() %s succeeded, want an error", what)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		paths, clientTLS := writeCertificates(t)
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS = paths })
+		clientTLS.MinVersion, clientTLS.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 // like Java 8
+		must(t, c.kafkaClient(tlsDialer(t, clientTLS)).Ping(c.ctx))
+		none := clientTLS.Clone()
+		none.GetClientCertificate = nil
+		// Map order does not matter.
+		for what, opts := range map[string][]kgo.Opt{"without a certificate": {tlsDialer(t, none)}, "in plaintext": nil} {
+			ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+			if c.kafkaClient(opts...).Ping(ctx) == nil {
+				t.Errorf("Ping() %s succeeded, want an error", what)
+			}
+			cancel()
 		}
-		cancel()
-	}
+	})
 }
 
 // While a cluster migrates to TLS, plaintext and TLS clients write and read the same topic through
 // one address.
 func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	paths, clientTLS := writeCertificates(t)
-	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS, cfg.TLSOptional = paths, true })
-	c.createTopic("t", 1)
-	// The value is large enough to span several TCP packets.
-	value := make([]byte, 100_000)
-	// Map order does not matter.
-	for name, opts := range map[string][]kgo.Opt{"TLS": {kgo.DialTLSConfig(clientTLS)}, "plaintext": nil} {
-		cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
-		if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}).FirstErr(); err != nil {
-			t.Fatalf("Produce over %s = %v, want success", name, err)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		paths, clientTLS := writeCertificates(t)
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS, cfg.TLSOptional = paths, true })
+		c.createTopic("t", 1)
+		// The value is large enough to span several TCP packets.
+		value := make([]byte, 100_000)
+		// Map order does not matter.
+		for name, opts := range map[string][]kgo.Opt{"TLS": {tlsDialer(t, clientTLS)}, "plaintext": nil} {
+			cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
+			if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}).FirstErr(); err != nil {
+				t.Fatalf("Produce over %s = %v, want success", name, err)
+			}
+			if got := cl.PollRecords(c.ctx, 1).Records(); len(got) != 1 || len(got[0].Value) != len(value) {
+				t.Errorf("Fetch over %s = %d records, want 1 of %d bytes", name, len(got), len(value))
+			}
 		}
-		if got := cl.PollRecords(c.ctx, 1).Records(); len(got) != 1 || len(got[0].Value) != len(value) {
-			t.Errorf("Fetch over %s = %d records, want 1 of %d bytes", name, len(got), len(value))
+		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
+		w.send([]byte("GET / HTTP/1.1\r\n\r\n"))
+		if !w.isClosedByNode() {
+			t.Error("the Kafka connection stayed open after an HTTP request, want it closed")
 		}
-	}
-	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
-	w.send([]byte("GET / HTTP/1.1\r\n\r\n"))
-	if !w.isClosedByNode() {
-		t.Error("the Kafka connection stayed open after an HTTP request, want it closed")
-	}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // sendRawRequestToNode sends a request to a node on a new connection and returns the response.
@@ -60,18 +61,21 @@ func (c *cluster) wantCreateTopicsResult(id raftcore.NodeID, req *kmsg.CreateTop
 // The topic administration APIs must return the same responses as Apache Kafka 4.4, except where
 // docs/kafka.md lists a difference.
 func TestTopicAdminResponses(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	shared := startCluster(t, 1)
-	for name, check := range map[string]func(*cluster){ // order does not matter
-		"CreateTopics": checkCreateTopicsResponses, "DeleteTopics": checkDeleteTopicsResponses, "CreatePartitions": checkCreatePartitionsResponses,
-		"ZeroTimeout": checkZeroTimeoutResponses, "ElectLeaders": checkElectLeadersResponses, "Reassignments": checkReassignmentResponses,
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := *shared
-			c.t = t
-			check(&c)
-		})
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		shared := startCluster(t, 1)
+		for name, check := range map[string]func(*cluster){ // order does not matter
+			"CreateTopics": checkCreateTopicsResponses, "DeleteTopics": checkDeleteTopicsResponses, "CreatePartitions": checkCreatePartitionsResponses,
+			"ZeroTimeout": checkZeroTimeoutResponses, "ElectLeaders": checkElectLeadersResponses, "Reassignments": checkReassignmentResponses,
+		} {
+			testkit.Step(t, name, func(t *testing.T) {
+				c := *shared
+				c.t = t
+				check(&c)
+			})
+		}
+	})
 }
 
 func checkCreateTopicsResponses(c *cluster) {

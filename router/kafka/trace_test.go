@@ -16,30 +16,36 @@ import (
 // passes the trace ID in a record header, and the test covers both uncompressed and compressed
 // batches.
 func TestTraceCoversProduceOnAllReplicas(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	// A tiny sampling ratio enables tracing, but in practice only records with a trace header are
-	// sampled.
-	c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio = 1e-9 })
-	c.createTopic("t", 1)
-	for i, how := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.SnappyCompression()} {
-		id := fmt.Sprintf("%032x", i+1)
-		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(how))
-		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: make([]byte, 1000), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
-		awaitSpans(c, id, "append receive", "commit", "apply", "log write", "log write", "log write")
-	}
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		// A tiny sampling ratio enables tracing, but in practice only records with a trace header are
+		// sampled.
+		c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio = 1e-9 })
+		c.createTopic("t", 1)
+		for i, how := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.SnappyCompression()} {
+			id := fmt.Sprintf("%032x", i+1)
+			cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(how))
+			must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: make([]byte, 1000), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
+			awaitSpans(c, id, "append receive", "commit", "apply", "log write", "log write", "log write")
+		}
+	})
 }
 
 func TestTraceCoversFetchAndCommit(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio, cfg.LagInterval = 1e-9, time.Second })
-	c.createTopic("t", 1)
-	id := fmt.Sprintf("%032x", 7)
-	cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
-	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
-	billing := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
-	must(t, billing.PollFetches(c.ctx).Err())
-	must(t, billing.CommitUncommittedOffsets(c.ctx))
-	awaitSpans(c, id, "append receive", "fetch", "consume")
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio, cfg.LagInterval = 1e-9, time.Second })
+		c.createTopic("t", 1)
+		id := fmt.Sprintf("%032x", 7)
+		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
+		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
+		billing := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
+		must(t, billing.PollFetches(c.ctx).Err())
+		must(t, billing.CommitUncommittedOffsets(c.ctx))
+		awaitSpans(c, id, "append receive", "fetch", "consume")
+	})
 }
 
 func awaitSpans(c *cluster, trace string, spans ...string) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -59,69 +58,72 @@ func abortMarkerRequest(topic string, producerID int64, epoch int16, partitions 
 // An operator can find an open transaction with each admin tool, and can abort it through both the
 // Kafka API and the gRPC API.
 func TestTransactionAdmin(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	dir := t.TempDir()
-	audited := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir), withStableLeaders), insecure.NewCredentials()), dir)
-	c := audited.cluster
-	c.awaitCoordinators()
-	c.createTopic("t", 2)
-	leader, admin := int(audited.awaitTopic("t")), c.kafkaClient()
-	// Find a transactional ID whose coordinator is not on the node that leads partition 0.
-	var id string
-	for i := 0; id == ""; i++ {
-		found, err := (&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{fmt.Sprint("<open>", i)}}).RequestWith(c.ctx, admin)
-		must(t, err)
-		if got := found.Coordinators[0]; got.ErrorCode == 0 && int(got.NodeID) != leader {
-			id = got.Key
-		}
-	}
-	newProducer := func(id string) *kgo.Client {
-		return c.kafkaClient(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	}
-	producer := newProducer(id)
-	_, _, err := newProducer("idle").ProducerID(c.ctx)
-	must(t, err)
-	c.writeTransaction(producer, "t", "aborted")
-	producerID, epoch, err := producer.ProducerID(c.ctx)
-	must(t, err)
-
-	checkTransactionFilters(c, admin, id, producerID)
-	checkOpenTransactionIsDescribed(c, admin, id, producerID)
-	checkOpenTransactionIsMonitored(c, id)
-
-	commit := abortMarkerRequest("t", producerID, epoch, 0)
-	commit.Markers[0].Committed = true
-	for _, tc := range []struct {
-		req  *kmsg.WriteTxnMarkersRequest
-		want error
-	}{{commit, kerr.InvalidRequest}, {abortMarkerRequest("t", producerID, epoch+1, 0), kerr.InvalidProducerEpoch}, {abortMarkerRequest("t", producerID, epoch, 0, 0), nil}} {
-		for _, p := range sendRequestToNode[*kmsg.WriteTxnMarkersResponse](c, admin, leader, tc.req).Markers[0].Topics[0].Partitions {
-			if got := kerr.ErrorForCode(p.ErrorCode); !errors.Is(got, tc.want) {
-				t.Errorf("WriteTxnMarkers(%+v) = %v, want %v", tc.req.Markers, got, tc.want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		dir := t.TempDir()
+		audited := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir), withStableLeaders), insecure.NewCredentials()), dir)
+		c := audited.cluster
+		c.awaitCoordinators()
+		c.createTopic("t", 2)
+		leader, admin := int(audited.awaitTopic("t")), c.kafkaClient()
+		// Find a transactional ID whose coordinator is not on the node that leads partition 0.
+		var id string
+		for i := 0; id == ""; i++ {
+			found, err := (&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{fmt.Sprint("<open>", i)}}).RequestWith(c.ctx, admin)
+			must(t, err)
+			if got := found.Coordinators[0]; got.ErrorCode == 0 && int(got.NodeID) != leader {
+				id = got.Key
 			}
 		}
-	}
-	if producer.EndTransaction(c.ctx, kgo.TryCommit) == nil {
-		t.Error("committing a transaction that an administrator aborted succeeded, want an error")
-	}
+		newProducer := func(id string) *kgo.Client {
+			return c.kafkaClient(kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		}
+		producer := newProducer(id)
+		_, _, err := newProducer("idle").ProducerID(c.ctx)
+		must(t, err)
+		c.writeTransaction(producer, "t", "aborted")
+		producerID, epoch, err := producer.ProducerID(c.ctx)
+		must(t, err)
 
-	c.writeTransaction(newProducer("second"), "t", "aborted")
-	_, err = multiraftv1.NewTransactionAdminServiceClient(audited.conn).AbortTransaction(c.ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: "second", Sequence: 2})
-	if err == nil {
-		t.Error("AbortTransaction() with a later transaction's sequence succeeded, want an error")
-	}
-	must(t, c.goClient.AbortTransaction(c.ctx, "second"))
-	if err := c.goClient.AbortTransaction(c.ctx, "second"); !errors.Is(err, client.InvalidTransactionState) {
-		t.Errorf("second AbortTransaction() = %v, want InvalidTransactionState", err)
-	}
-	last := newProducer("last")
-	c.writeTransaction(last, "t", "last")
-	must(t, last.EndTransaction(c.ctx, kgo.TryCommit))
-	if got := c.readUntilValue("t", 1, kgo.ReadCommitted(), "last"); strings.Contains(fmt.Sprint(got), "aborted") {
-		t.Errorf("read_committed of partition 1 = %q, want no aborted records, although the abort named only partition 0", got)
-	}
-	audited.awaitAbortAuditLines("transactional-id:"+id, "transactional-id:second")
-	c.awaitClusterMetric("transactions_ended_total", 3)
+		checkTransactionFilters(c, admin, id, producerID)
+		checkOpenTransactionIsDescribed(c, admin, id, producerID)
+		checkOpenTransactionIsMonitored(c, id)
+
+		commit := abortMarkerRequest("t", producerID, epoch, 0)
+		commit.Markers[0].Committed = true
+		for _, tc := range []struct {
+			req  *kmsg.WriteTxnMarkersRequest
+			want error
+		}{{commit, kerr.InvalidRequest}, {abortMarkerRequest("t", producerID, epoch+1, 0), kerr.InvalidProducerEpoch}, {abortMarkerRequest("t", producerID, epoch, 0, 0), nil}} {
+			for _, p := range sendRequestToNode[*kmsg.WriteTxnMarkersResponse](c, admin, leader, tc.req).Markers[0].Topics[0].Partitions {
+				if got := kerr.ErrorForCode(p.ErrorCode); !errors.Is(got, tc.want) {
+					t.Errorf("WriteTxnMarkers(%+v) = %v, want %v", tc.req.Markers, got, tc.want)
+				}
+			}
+		}
+		if producer.EndTransaction(c.ctx, kgo.TryCommit) == nil {
+			t.Error("committing a transaction that an administrator aborted succeeded, want an error")
+		}
+
+		c.writeTransaction(newProducer("second"), "t", "aborted")
+		_, err = multiraftv1.NewTransactionAdminServiceClient(audited.conn).AbortTransaction(c.ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: "second", Sequence: 2})
+		if err == nil {
+			t.Error("AbortTransaction() with a later transaction's sequence succeeded, want an error")
+		}
+		must(t, c.goClient.AbortTransaction(c.ctx, "second"))
+		if err := c.goClient.AbortTransaction(c.ctx, "second"); !errors.Is(err, client.InvalidTransactionState) {
+			t.Errorf("second AbortTransaction() = %v, want InvalidTransactionState", err)
+		}
+		last := newProducer("last")
+		c.writeTransaction(last, "t", "last")
+		must(t, last.EndTransaction(c.ctx, kgo.TryCommit))
+		if got := c.readUntilValue("t", 1, kgo.ReadCommitted(), "last"); strings.Contains(fmt.Sprint(got), "aborted") {
+			t.Errorf("read_committed of partition 1 = %q, want no aborted records, although the abort named only partition 0", got)
+		}
+		audited.awaitAbortAuditLines("transactional-id:"+id, "transactional-id:second")
+		c.awaitClusterMetric("transactions_ended_total", 3)
+	})
 }
 
 // awaitAbortAuditLines waits until the audit log has exactly one line about a successful
@@ -203,7 +205,7 @@ func checkOpenTransactionIsMonitored(c *cluster, id string) {
 	testkit.Eventually(c.t, "the transaction has an age", func() bool { return c.sumMetricOverNodes("transaction_oldest_open_seconds") > 0 })
 	want := `last stable 0, transaction <span class="name">` + strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)
 	testkit.Eventually(c.t, "the console names the transaction", func() bool {
-		resp, err := http.Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
+		resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
 		must(c.t, err)
 		page, err := io.ReadAll(resp.Body)
 		must(c.t, errors.Join(err, resp.Body.Close()))
@@ -227,31 +229,34 @@ func (c *cluster) awaitClusterMetric(name string, want float64) {
 // FindCoordinator, InitProducerId and Produce need a permission on a transactional ID only if they
 // contain such an ID. TestRequestsRequireListedACLs covers all other requests.
 func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	g.createTopicAsAdmin("app-1")
-	g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"), allowRule("ada", acl.All, acl.Cluster, ""))
-	ada := g.kafkaClient(saslLoginAs("ada"))
-	requests := sampleRequestsByAPI(t, "app-1")
-	find, initID, produce := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest), requests[kmsg.InitProducerID].(*kmsg.InitProducerIDRequest), requests[kmsg.Produce].(*kmsg.ProduceRequest)
-	find.CoordinatorType, initID.TransactionalID, initID.TransactionTimeoutMillis, produce.TransactionID = 1, new("app-1"), 60_000, new("app-1")
-	markTransactional(produce.Topics[0].Partitions[0].Records)
-	check := func(when string, want ...bool) {
-		t.Helper()
-		for i, req := range []kmsg.Request{find, initID, g.withProduceTopicID(produce)} {
-			if resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req); hasAuthorizationError(reflect.ValueOf(resp).Elem()) == want[i] {
-				t.Errorf("%s %s: got %+v, want allowed = %v", kmsg.NameForKey(req.Key()), when, resp, want[i])
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		g.createTopicAsAdmin("app-1")
+		g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"), allowRule("ada", acl.All, acl.Cluster, ""))
+		ada := g.kafkaClient(saslLoginAs("ada"))
+		requests := sampleRequestsByAPI(t, "app-1")
+		find, initID, produce := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest), requests[kmsg.InitProducerID].(*kmsg.InitProducerIDRequest), requests[kmsg.Produce].(*kmsg.ProduceRequest)
+		find.CoordinatorType, initID.TransactionalID, initID.TransactionTimeoutMillis, produce.TransactionID = 1, new("app-1"), 60_000, new("app-1")
+		markTransactional(produce.Topics[0].Partitions[0].Records)
+		check := func(when string, want ...bool) {
+			t.Helper()
+			for i, req := range []kmsg.Request{find, initID, g.withProduceTopicID(produce)} {
+				if resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req); hasAuthorizationError(reflect.ValueOf(resp).Elem()) == want[i] {
+					t.Errorf("%s %s: got %+v, want allowed = %v", kmsg.NameForKey(req.Key()), when, resp, want[i])
+				}
 			}
 		}
-	}
-	check("without an ACL", false, false, false)
-	g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.Describe, acl.TransactionalID, "app-1"), allowRule("ada", acl.Write, acl.TransactionalID, "app")}, nil)
-	check("with describe", true, false, false)
-	created := sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, ada, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
-		ResourceType: kmsg.ACLResourceTypeTransactionalId, ResourceName: "app-", ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
-		Principal: "User:ada", Host: "*", Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow}}})
-	must(t, kerr.ErrorForCode(created.Results[0].ErrorCode))
-	check("with write on a prefix", true, true, true)
+		check("without an ACL", false, false, false)
+		g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.Describe, acl.TransactionalID, "app-1"), allowRule("ada", acl.Write, acl.TransactionalID, "app")}, nil)
+		check("with describe", true, false, false)
+		created := sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, ada, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{
+			ResourceType: kmsg.ACLResourceTypeTransactionalId, ResourceName: "app-", ResourcePatternType: kmsg.ACLResourcePatternTypePrefixed,
+			Principal: "User:ada", Host: "*", Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow}}})
+		must(t, kerr.ErrorForCode(created.Results[0].ErrorCode))
+		check("with write on a prefix", true, true, true)
+	})
 }
 
 // markTransactional sets the transactional flag of an encoded batch, and gives it a producer.

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // transactionProtocols holds the client options that select each version of the transaction
@@ -38,42 +40,47 @@ func (c *cluster) readUntilValue(topic string, partition int32, level kgo.Isolat
 }
 
 func TestTransactionsWithFranzGo(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3)
-	for name, versions := range transactionProtocols {
-		t.Run(name, func(t *testing.T) {
-			c := &cluster{Cluster: c.Cluster, t: t, ctx: c.ctx, goClient: c.goClient}
-			c.createTopic(name, 2)
-			opts := append(slices.Clone(versions), kgo.TransactionalID(name), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-			first, second := c.kafkaClient(opts...), c.kafkaClient(opts...)
-			c.writeTransaction(first, name, "committed")
-			must(t, first.EndTransaction(c.ctx, kgo.TryCommit))
-			c.writeTransaction(first, name, "aborted")
-			must(t, first.EndTransaction(c.ctx, kgo.TryAbort))
-			c.writeTransaction(first, name, "fenced")
-			c.writeTransaction(second, name, "last")
-			if err := first.EndTransaction(c.ctx, kgo.TryCommit); err == nil {
-				t.Error("the commit of a fenced producer succeeded, want an error")
-			}
-			must(t, second.EndTransaction(c.ctx, kgo.TryCommit))
-			for partition := range int32(2) {
-				if got, want := c.readUntilValue(name, partition, kgo.ReadCommitted(), "last"), []string{"0:committed", "6:last"}; !slices.Equal(got, want) {
-					t.Errorf("read_committed: got %q, want %q", got, want)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		for name, versions := range transactionProtocols {
+			testkit.Step(t, name, func(t *testing.T) {
+				c := &cluster{Cluster: c.Cluster, t: t, ctx: c.ctx, goClient: c.goClient}
+				c.createTopic(name, 2)
+				opts := append(slices.Clone(versions), kgo.TransactionalID(name), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+				first, second := c.kafkaClient(opts...), c.kafkaClient(opts...)
+				c.writeTransaction(first, name, "committed")
+				must(t, first.EndTransaction(c.ctx, kgo.TryCommit))
+				c.writeTransaction(first, name, "aborted")
+				must(t, first.EndTransaction(c.ctx, kgo.TryAbort))
+				c.writeTransaction(first, name, "fenced")
+				c.writeTransaction(second, name, "last")
+				if err := first.EndTransaction(c.ctx, kgo.TryCommit); err == nil {
+					t.Error("the commit of a fenced producer succeeded, want an error")
 				}
-				if got, want := c.readUntilValue(name, partition, kgo.ReadUncommitted(), "last"), []string{"0:committed", "2:aborted", "4:fenced", "6:last"}; !slices.Equal(got, want) {
-					t.Errorf("read_uncommitted: got %q, want %q", got, want)
+				must(t, second.EndTransaction(c.ctx, kgo.TryCommit))
+				for partition := range int32(2) {
+					if got, want := c.readUntilValue(name, partition, kgo.ReadCommitted(), "last"), []string{"0:committed", "6:last"}; !slices.Equal(got, want) {
+						t.Errorf("read_committed: got %q, want %q", got, want)
+					}
+					if got, want := c.readUntilValue(name, partition, kgo.ReadUncommitted(), "last"), []string{"0:committed", "2:aborted", "4:fenced", "6:last"}; !slices.Equal(got, want) {
+						t.Errorf("read_uncommitted: got %q, want %q", got, want)
+					}
 				}
-			}
-			checkTransactionalOffsetCommit(c, name, versions)
-		})
-	}
+				checkTransactionalOffsetCommit(c, name, versions)
+			})
+		}
+	})
 }
 
 // checkTransactionalOffsetCommit consumes the four committed records of a topic in a
 // transaction. It checks that committing the transaction also commits the consumer's offsets.
 func checkTransactionalOffsetCommit(c *cluster, topic string, versions []kgo.Opt) {
-	s, err := kgo.NewGroupTransactSession(append(slices.Clone(versions), kgo.SeedBrokers(c.Configs[1].KafkaAddrs...), kgo.TransactionalID(topic+"-copy"),
-		kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
+	opts := append(slices.Clone(versions),
+		kgo.SeedBrokers(c.Configs[1].KafkaAddrs...), kgo.TransactionalID(topic+"-copy"),
+		kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	s, err := kgo.NewGroupTransactSession(onTestNetwork(c.t, opts)...)
 	must(c.t, err)
 	defer s.Close()
 	must(c.t, s.Begin())

@@ -20,19 +20,22 @@ import (
 // Each case runs in both versions of the transaction protocol, with a new producer and a topic of
 // two partitions.
 func TestTransactionRequests(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 1)
-	c.awaitCoordinators()
-	for name, test := range map[string]func(*txnProducer){ // order does not matter
-		"Init": testTxnInit, "AddPartitions": testTxnAddPartitions, "Produce": testTxnProduce, "End": testTxnEnd, "Fencing": testTxnFencing,
-		"Offsets": testTxnOffsets, "OffsetErrors": testTxnOffsetErrors, "DelayedRequests": testTxnDelayedRequests,
-		"Reads": testTxnReads, "OnlyAborted": testTxnFetchOnlyAborted, "LongPoll": testTxnLongPoll, "Session": testTxnFetchSession,
-	} {
-		for protocol := 1; protocol <= 2; protocol++ {
-			name := fmt.Sprint(name, "V", protocol)
-			t.Run(name, func(t *testing.T) { test(c.createFetchTestTopic(t, name, 2).startTxnProducer(1, protocol == 2)) })
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.awaitCoordinators()
+		for name, test := range map[string]func(*txnProducer){ // order does not matter
+			"Init": testTxnInit, "AddPartitions": testTxnAddPartitions, "Produce": testTxnProduce, "End": testTxnEnd, "Fencing": testTxnFencing,
+			"Offsets": testTxnOffsets, "OffsetErrors": testTxnOffsetErrors, "DelayedRequests": testTxnDelayedRequests,
+			"Reads": testTxnReads, "OnlyAborted": testTxnFetchOnlyAborted, "LongPoll": testTxnLongPoll, "Session": testTxnFetchSession,
+		} {
+			for protocol := 1; protocol <= 2; protocol++ {
+				name := fmt.Sprint(name, "V", protocol)
+				testkit.Step(t, name, func(t *testing.T) { test(c.createFetchTestTopic(t, name, 2).startTxnProducer(1, protocol == 2)) })
+			}
 		}
-	}
+	})
 }
 
 func testTxnInit(p *txnProducer) {
@@ -278,56 +281,62 @@ func testTxnFetchSession(p *txnProducer) {
 // transaction protocol. There the new coordinator rejects the first EndTxn as possibly delayed,
 // because it has not seen the producer's connection before. The retry must succeed.
 func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	c := startCluster(t, 3, withStableLeaders)
-	f := c.createFetchTestTopic(t, "t", 1)
-	c.awaitCoordinators()
-	awaitVoterCount(c, 2+16, 3)
-	awaitCoordinator := func(stopped int32) (node int32) {
-		testkit.Eventually(t, "a coordinator serves requests", func() bool {
-			found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: f.name})().(*kmsg.FindCoordinatorResponse)
-			if node = found.NodeID; found.ErrorCode != 0 || node == stopped {
-				return false
-			}
-			return (&txnProducer{fetchTestTopic: f}).withNewConnection(node).fetchOffset(false) == "none"
-		})
-		return node
-	}
-	first := awaitCoordinator(0)
-	p := f.startTxnProducer(first, false)
-	p.commitOffset(7)
-	p.withNewConnection(first%3+1).sendAndWantErrors(p.endTxnRequest(true), kerr.NotCoordinator)
-	invalid := p.endTxnRequest(true)
-	invalid.TransactionalID = ""
-	for node := range int32(3) {
-		p.withNewConnection(node+1).sendAndWantErrors(invalid, kerr.InvalidRequest)
-	}
-	c.Stop(raftcore.NodeID(first))
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3, withStableLeaders)
+		f := c.createFetchTestTopic(t, "t", 1)
+		c.awaitCoordinators()
+		awaitVoterCount(c, 2+16, 3)
+		awaitCoordinator := func(stopped int32) (node int32) {
+			testkit.Eventually(t, "a coordinator serves requests", func() bool {
+				found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: f.name})().(*kmsg.FindCoordinatorResponse)
+				if node = found.NodeID; found.ErrorCode != 0 || node == stopped {
+					return false
+				}
+				return (&txnProducer{fetchTestTopic: f}).withNewConnection(node).fetchOffset(false) == "none"
+			})
+			return node
+		}
+		first := awaitCoordinator(0)
+		p := f.startTxnProducer(first, false)
+		p.commitOffset(7)
+		p.withNewConnection(first%3+1).sendAndWantErrors(p.endTxnRequest(true), kerr.NotCoordinator)
+		invalid := p.endTxnRequest(true)
+		invalid.TransactionalID = ""
+		for node := range int32(3) {
+			p.withNewConnection(node+1).sendAndWantErrors(invalid, kerr.InvalidRequest)
+		}
+		c.Stop(raftcore.NodeID(first))
 
-	p = p.withNewConnection(awaitCoordinator(first))
-	wantText(t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
-	p.sendAndWantErrors(p.endTxnRequest(true), kerr.CoordinatorLoadInProgress)
-	p.endTransaction(true)
-	p.awaitStableOffset("7")
+		p = p.withNewConnection(awaitCoordinator(first))
+		wantText(t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
+		p.sendAndWantErrors(p.endTxnRequest(true), kerr.CoordinatorLoadInProgress)
+		p.endTransaction(true)
+		p.awaitStableOffset("7")
+	})
 }
 
 // Every transactional request must be denied if the user has ACLs for the topic and the consumer
 // group, but not for the transactional ID.
 func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	g := startAuthCluster(t)
-	g.createUser("ada")
-	g.createTopicAsAdmin("t")
-	g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.All, acl.Topic, "t"), allowRule("ada", acl.All, acl.Group, "t")}, nil)
-	ada, p := g.kafkaClient(saslLoginAs("ada")), &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
-	for _, req := range []kmsg.Request{p.initProducerIDRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endTxnRequest(true)} {
-		resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
-		if got := responseErrors(reflect.ValueOf(resp).Elem()); len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
-			t.Errorf("%s without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", kmsg.NameForKey(req.Key()), got)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		g.createUser("ada")
+		g.createTopicAsAdmin("t")
+		g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.All, acl.Topic, "t"), allowRule("ada", acl.All, acl.Group, "t")}, nil)
+		ada, p := g.kafkaClient(saslLoginAs("ada")), &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
+		for _, req := range []kmsg.Request{p.initProducerIDRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endTxnRequest(true)} {
+			resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
+			if got := responseErrors(reflect.ValueOf(resp).Elem()); len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
+				t.Errorf("%s without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", kmsg.NameForKey(req.Key()), got)
+			}
 		}
-	}
-	found := sendRequestToNode[*kmsg.FindCoordinatorResponse](g.cluster, ada, 1, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{"t"}})
-	if got := kerr.ErrorForCode(found.Coordinators[0].ErrorCode); got != kerr.TransactionalIDAuthorizationFailed {
-		t.Errorf("FindCoordinator without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", got)
-	}
+		found := sendRequestToNode[*kmsg.FindCoordinatorResponse](g.cluster, ada, 1, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{"t"}})
+		if got := kerr.ErrorForCode(found.Coordinators[0].ErrorCode); got != kerr.TransactionalIDAuthorizationFailed {
+			t.Errorf("FindCoordinator without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", got)
+		}
+	})
 }

@@ -149,24 +149,37 @@ func (f *transactorFixture) clientWithHook(method string, hook func() error) *cl
 }
 
 func TestTransactor(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
-	shared := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Headers = true })
-	run := func(t *testing.T, name string, test func(*transactorFixture)) {
+	withTraceHeaders := func(cfg *node.Config) { cfg.Tracing.Headers = true }
+	run := func(t *testing.T, shared *cluster, name string, test func(*transactorFixture)) {
 		f := &transactorFixture{&cluster{Cluster: shared.Cluster, t: t, ctx: testkit.Context(t), goClient: shared.goClient}, name}
 		f.createTopic(name, 2)
 		test(f)
 	}
+
 	t.Run("healthy", func(t *testing.T) {
-		for name, test := range map[string]func(*transactorFixture){ // order does not matter
-			"abort": testTransactorAborts, "fencing": testTransactorFencing, "timeout": testTransactorTimeout, "recreated": testTransactorRecreatedTopic,
-			"callers": testTransactorConcurrentUse, "rewind": testTransactorRewindsConsumer, "from-end": testAbortRewindsNewConsumer,
-			"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "rebalance": testTransactorDelaysRebalance,
-			"trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
-		} {
-			t.Run(name, func(t *testing.T) { run(t, name, test) })
-		}
+		testkit.WithFakeClock(t, func(t *testing.T) {
+			shared := startCluster(t, 3, withTraceHeaders)
+			for name, test := range map[string]func(*transactorFixture){ // order does not matter
+				"abort": testTransactorAborts, "fencing": testTransactorFencing, "timeout": testTransactorTimeout, "recreated": testTransactorRecreatedTopic,
+				"callers": testTransactorConcurrentUse, "rewind": testTransactorRewindsConsumer, "from-end": testAbortRewindsNewConsumer,
+				"unknown": testTransactorOutcomeUnknown, "membership": testTransactorChecksMembership, "rebalance": testTransactorDelaysRebalance,
+				"trace": testTransactorTrace, "kafka-trace": testKafkaTransactionTrace,
+			} {
+				testkit.Step(t, name, func(t *testing.T) { run(t, shared, name, test) })
+			}
+		})
 	})
-	t.Run("failover", func(t *testing.T) { run(t, "failover", testTransactorFailover) })
+
+	// This case stops a node, so it has its own cluster.
+	t.Run("failover", func(t *testing.T) {
+		testkit.WithFakeClock(t, func(t *testing.T) {
+			c := startCluster(t, 3, withTraceHeaders)
+			c.awaitCoordinators()
+			run(t, c, "failover", testTransactorFailover)
+		})
+	})
 }
 
 func testTransactorAborts(f *transactorFixture) {
@@ -244,7 +257,7 @@ func testTransactorTimeout(f *transactorFixture) {
 func (f *transactorFixture) awaitTopicReplaced(deletedID uint64) {
 	f.t.Helper()
 	for _, id := range f.IDs() {
-		conn, err := grpc.NewClient(f.Configs[id].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := dialGRPC(f.t, f.Configs[id].ClientAddr, insecure.NewCredentials())
 		must(f.t, err)
 		f.t.Cleanup(func() { must(f.t, conn.Close()) })
 		testkit.Eventually(f.t, "the node describes the new topic", func() bool {
@@ -390,7 +403,7 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	f.wantNextValue(k, "a")
 	g, err := f.goClient.DescribeConsumerGroup(f.ctx, f.name)
 	must(f.t, err)
-	conn, err := grpc.NewClient(f.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(f.t, f.Configs[1].ClientAddr, insecure.NewCredentials())
 	must(f.t, err)
 	defer func() { must(f.t, conn.Close()) }()
 	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: g.GetMembers()[0].GetMemberId(), MemberEpoch: -1})
