@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -125,6 +126,12 @@ type interceptingCore struct {
 	interceptFunc func(dispatch.Routed) bool // returns true to withhold the message
 	// If set, reads use this view instead of the current store.
 	frozenView store.View
+	// If set, the services see this routing table instead of the current one.
+	frozenTable atomic.Pointer[dispatch.Table]
+}
+
+func (h *interceptingCore) Table() *dispatch.Table {
+	return cmp.Or(h.frozenTable.Load(), h.Core.Table())
 }
 
 func (h *interceptingCore) View() (store.View, error) {

@@ -67,17 +67,23 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 	}
 }
 
-// changeAccessAndWait calls change, which modifies users or ACLs, and waits until this node has
-// applied the result. Otherwise a login right after the change could be rejected.
-func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() error) error {
+// changeAccessAndWait calls change, which modifies users or ACLs and returns their new revision. It
+// waits until this node has applied that revision. Otherwise a login right after the change could
+// be rejected.
+func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() (revision uint64, err error)) error {
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
 	before := s.backend.Table().Meta.Access().Revision()
-	err := change()
-	if err == nil {
-		s.callTracker.PollUntil(ctx, func() bool { return s.backend.Table().Meta.Access().Revision() > before })
+	revision, err := change()
+	if err != nil {
+		return err
 	}
-	return err
+
+	// A leader on an older build returns no revision. Then wait for the next one.
+	revision = max(revision, before+1)
+	s.callTracker.PollUntil(ctx, func() bool { return s.backend.Table().Meta.Access().Revision() >= revision })
+	return nil
 }
 
 func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(acl.TransactionalID) }
@@ -141,6 +147,7 @@ func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRu
 			return nil, err
 		}
 		resp := &multiraftv1.ChangeRulesResponse{Added: uint32(len(change.GetRules()) - countExistingACLs(before, change.GetRules())), Removed: uint32(len(remove))}
+		resp.Revision = before.Revision() + 1
 		for _, r := range remove {
 			resp.RemovedRules = append(resp.RemovedRules, toAPIAccessRule(metadata.RuleFromProto(r)))
 		}

@@ -49,8 +49,14 @@ func (s *AccessAdmin) AlterUser(ctx context.Context, req *multiraftv1.AlterUserR
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
 			return nil, reason.InvalidField("keys", "the AlterUser request changes nothing; set new SCRAM credentials (field keys) or a quota (field quota)")
 		}
-		_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return buildAlterUserChange(a, req) })
-		return &multiraftv1.AlterUserResponse{}, err
+
+		before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+			return buildAlterUserChange(a, req)
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &multiraftv1.AlterUserResponse{Revision: before.Revision() + 1}, nil
 	})
 }
 

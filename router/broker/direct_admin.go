@@ -250,17 +250,17 @@ func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
 
 // ChangeRules adds and removes ACLs in one atomic change.
 func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
-	return d.broker.AccessAdmin.changeAccessAndWait(ctx, func() error {
-		_, err := d.broker.AccessAdmin.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: toAPIAccessRules(add), Remove: toAPIAccessRules(remove)})
-		return err
+	return d.broker.AccessAdmin.changeAccessAndWait(ctx, func() (uint64, error) {
+		resp, err := d.broker.AccessAdmin.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: toAPIAccessRules(add), Remove: toAPIAccessRules(remove)})
+		return resp.GetRevision(), err
 	})
 }
 
 // AlterUser changes a user's credentials and quotas.
 func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
-	return d.broker.AccessAdmin.changeAccessAndWait(ctx, func() error {
-		_, err := d.broker.AccessAdmin.AlterUser(ctx, req)
-		return err
+	return d.broker.AccessAdmin.changeAccessAndWait(ctx, func() (uint64, error) {
+		resp, err := d.broker.AccessAdmin.AlterUser(ctx, req)
+		return resp.GetRevision(), err
 	})
 }
 

@@ -501,9 +501,12 @@ func (x *AlterUserRequest) GetPartly() bool {
 	return false
 }
 
-// AlterUserResponse has no fields.
+// AlterUserResponse identifies the change.
 type AlterUserResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision of the cluster's users and ACLs after this change. Each change increases it by one.
+	// Older builds leave it 0.
+	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,6 +539,13 @@ func (x *AlterUserResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use AlterUserResponse.ProtoReflect.Descriptor instead.
 func (*AlterUserResponse) Descriptor() ([]byte, []int) {
 	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AlterUserResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // DeleteUserRequest selects the user to delete.
@@ -915,7 +925,10 @@ type ChangeRulesResponse struct {
 	// Number of ACLs removed, not counting ACLs that did not exist.
 	Removed uint32 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
 	// The ACLs that were removed. Builds that do not support cluster version 8 leave it empty.
-	RemovedRules  []*AccessRule `protobuf:"bytes,3,rep,name=removed_rules,json=removedRules,proto3" json:"removed_rules,omitempty"`
+	RemovedRules []*AccessRule `protobuf:"bytes,3,rep,name=removed_rules,json=removedRules,proto3" json:"removed_rules,omitempty"`
+	// Revision of the cluster's users and ACLs after this change. Each change increases it by one.
+	// Older builds leave it 0.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -969,6 +982,13 @@ func (x *ChangeRulesResponse) GetRemovedRules() []*AccessRule {
 		return x.RemovedRules
 	}
 	return nil
+}
+
+func (x *ChangeRulesResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // ListRulesRequest selects the ACLs to list.
@@ -1377,8 +1397,9 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04keys\x18\x02 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\x12-\n" +
 	"\x05quota\x18\x03 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\x12\x16\n" +
-	"\x06partly\x18\x04 \x01(\bR\x06partly\"\x13\n" +
-	"\x11AlterUserResponse\"'\n" +
+	"\x06partly\x18\x04 \x01(\bR\x06partly\"/\n" +
+	"\x11AlterUserResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"'\n" +
 	"\x11DeleteUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"*\n" +
 	"\x12DeleteUserResponse\x12\x14\n" +
@@ -1404,11 +1425,12 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\rR\aversion\"r\n" +
 	"\x12ChangeRulesRequest\x12*\n" +
 	"\x03add\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x03add\x120\n" +
-	"\x06remove\x18\x02 \x03(\v2\x18.multiraft.v1.AccessRuleR\x06remove\"\x84\x01\n" +
+	"\x06remove\x18\x02 \x03(\v2\x18.multiraft.v1.AccessRuleR\x06remove\"\xa0\x01\n" +
 	"\x13ChangeRulesResponse\x12\x14\n" +
 	"\x05added\x18\x01 \x01(\rR\x05added\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\rR\aremoved\x12=\n" +
-	"\rremoved_rules\x18\x03 \x03(\v2\x18.multiraft.v1.AccessRuleR\fremovedRules\"0\n" +
+	"\rremoved_rules\x18\x03 \x03(\v2\x18.multiraft.v1.AccessRuleR\fremovedRules\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"0\n" +
 	"\x10ListRulesRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\"C\n" +
 	"\x11ListRulesResponse\x12.\n" +
