@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -49,9 +49,11 @@ run: build ## run three nodes in one process (BASE_PORT=7170 for other ports; AR
 TEST := go test -vet=off -count=1
 SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/api
 PRODUCT := $(addsuffix /...,./actors ./client ./cmd ./internal ./node ./proto ./raftcore ./router ./transport)
+# These examples start a node, and an example cannot call testkit.Integration.
+NODE_EXAMPLES := ^Example(Start|Consumer|Transactor|Client_CreateUser)$$
 
 test: ## run the unit tests and a few cluster tests with fixed seeds; needs only Go (under 90 seconds; ARGS='-run X -v')
-	$(TEST) -short -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim $(PRODUCT)
+	$(TEST) -short -skip '$(NODE_EXAMPLES)' -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim $(PRODUCT)
 
 test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (3 minutes)
 	$(TEST) -p 3 -parallel 4 -timeout 30m $(ARGS) $(SLOWEST) ./test/sim/... ./...
@@ -158,6 +160,10 @@ test-long: deps cc ## run all tests on the real clock with the race detector and
 # at a time, a brief slowdown of a two-CPU machine makes tests time out.
 test-race: cc ## run the unit and cluster tests of the concurrent packages with the race detector; needs a C compiler
 	$(RACE) -parallel 2 $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
+
+# Pebble cannot run on the fake clock, so the snapshot and compaction tests use it only on the real one.
+test-real-time: ## run the cluster tests of package node on the real clock, with TCP and Pebble
+	TEST_REAL_TIME=1 $(TEST) -parallel 4 $(ARGS) ./node
 
 test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (14 minutes; SHORT=1 for half; ARGS='-h')
 	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat javac=default-jdk-headless $(PYTHON)/kafka=python3-kafka \
