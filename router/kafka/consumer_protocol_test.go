@@ -2,6 +2,8 @@ package kafka_test
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"strconv"
 	"testing"
 	"time"
@@ -81,45 +83,98 @@ func (c *cluster) startGreedyCommitConsumer(r *consumedValueCounter, opts ...kgo
 	}
 }
 
+// The members of a consumer group are replaced one by one, from the classic protocol to KIP-848 and
+// back. Every record must be read exactly once.
 func TestConsumerGroupMigratesBetweenProtocols(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
-		c := startCluster(t, 3)
-		c.createTopic("t", 6)
-		const each, steps = 300, 7
-		r := newConsumedValueCounter(each * steps)
-		classic, balanced := []kgo.Opt{kgo.Balancers(kgo.CooperativeStickyBalancer())}, []kgo.Opt{kgo.ServerSideBalancer()}
-		members := []func(){c.startGreedyCommitConsumer(r, classic...), c.startGreedyCommitConsumer(r, classic...), c.startGreedyCommitConsumer(r, kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()))}
-		produced := 0
-		produce := func() {
-			cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
-			for range each {
-				cl.Produce(c.ctx, kgo.StringRecord(strconv.Itoa(produced)), nil)
-				produced++
-			}
-			must(t, cl.Flush(c.ctx))
+	for name, settle := range map[string]bool{"overlapping rebalances": false, "one rebalance at a time": true} {
+		t.Run(name, func(t *testing.T) {
+			testkit.WithFakeClock(t, func(t *testing.T) { testProtocolMigration(t, settle) })
+		})
+	}
+}
+
+// testProtocolMigration replaces six members. With settle, each new member joins before an old one
+// leaves, and takes a partition with uncommitted records from every other member.
+func testProtocolMigration(t *testing.T, settle bool) {
+	const partitions, recordsPerStep, steps = 12, 300, 7
+	c := startCluster(t, 3)
+	c.createTopic("t", partitions)
+	r := newConsumedValueCounter(recordsPerStep * steps)
+
+	var stops []func()
+	join := func(opts ...kgo.Opt) {
+		if settle {
+			opts = append(opts, commitOnlyWhenLosingPartitions(t))
+		}
+		stops = append(stops, c.startGreedyCommitConsumer(r, opts...))
+	}
+	stopOldest := func() {
+		stops[0]()
+		stops = stops[1:]
+	}
+
+	producer := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	produced := 0
+	produce := func() {
+		for range recordsPerStep {
+			producer.Produce(c.ctx, kgo.StringRecord(strconv.Itoa(produced)), nil)
+			produced++
+		}
+		must(t, producer.Flush(c.ctx))
+	}
+	awaitRead := func() {
+		testkit.Eventually(t, fmt.Sprintf("the consumer group has read %d records", produced), func() bool {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return len(r.readCountByValue) == produced
+		})
+	}
+
+	classic := kgo.Balancers(kgo.CooperativeStickyBalancer())
+	serverSide := kgo.ServerSideBalancer()
+	join(classic)
+	join(classic)
+	// This member lists the partitions that it owns only under its second protocol.
+	join(kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()))
+	produce()
+
+	for _, protocol := range []kgo.Opt{serverSide, serverSide, serverSide, classic, classic, classic} {
+		if settle {
+			awaitRead()
+			c.awaitAssignment(3, partitions/3)
+			join(protocol)
+			c.awaitAssignment(4, partitions/4)
+			stopOldest()
+		} else {
+			stopOldest()
+			join(protocol)
 		}
 		produce()
-		for _, protocol := range [][]kgo.Opt{balanced, balanced, balanced, classic, classic, classic} {
-			members[0]()
-			members = append(members[1:], c.startGreedyCommitConsumer(r, protocol...))
-			produce()
+	}
+
+	awaitRead()
+	for range len(stops) {
+		stopOldest()
+	}
+
+	maps.DeleteFunc(r.readCountByValue, func(_ string, reads int) bool { return reads == 1 })
+	if len(r.readCountByValue) > 0 {
+		t.Errorf("reads by record = %v, want each record read once", r.readCountByValue)
+	}
+}
+
+// commitOnlyWhenLosingPartitions replaces franz-go's default, which also commits before every
+// JoinGroup and so rarely leaves anything to commit when a partition is revoked.
+func commitOnlyWhenLosingPartitions(t *testing.T) kgo.Opt {
+	return kgo.OnPartitionsRevoked(func(ctx context.Context, cl *kgo.Client, lost map[string][]int32) {
+		if len(lost) == 0 {
+			return
 		}
-		select {
-		case <-r.allValuesRead:
-		case <-c.ctx.Done():
-			t.Errorf("the group read %d records before the timeout, want %d", len(r.readCountByValue), produced)
-		}
-		for _, stop := range members {
-			stop()
-		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		for v, n := range r.readCountByValue { // order does not matter
-			if n != 1 {
-				t.Errorf("record %s was read %d times, want once", v, n)
-			}
+
+		if err := cl.CommitUncommittedOffsets(ctx); err != nil {
+			t.Errorf("CommitUncommittedOffsets() before releasing %v = %v, want nil", lost, err)
 		}
 	})
 }
