@@ -52,11 +52,14 @@ PRODUCT := $(addsuffix /...,./actors ./client ./cmd ./internal ./node ./proto ./
 # These examples start a node, and an example cannot call testkit.Integration.
 NODE_EXAMPLES := ^Example(Start|Consumer|Transactor|Client_CreateUser)$$
 
+# Rarer garbage collection saves CPU time in the linker and in the tests.
+test test-integration: export GOGC ?= 400
+
 test: ## run the unit tests and a few cluster tests with fixed seeds; needs only Go (under 90 seconds; ARGS='-run X -v')
 	$(TEST) -short -skip '$(NODE_EXAMPLES)' -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim $(PRODUCT)
 
 test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (3 minutes)
-	$(TEST) -p 3 -parallel 4 -timeout 30m $(ARGS) $(SLOWEST) ./test/sim/... ./...
+	$(TEST) -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim/... ./...
 
 lint: lint-format lint-code lint-api lint-proto lint-cross ## check formatting, vet, staticcheck, import rules, API and protobuf compatibility, cross-compilation
 	@echo "lint: clean"

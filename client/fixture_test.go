@@ -10,33 +10,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client/clienttest"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
 )
 
 func TestMain(m *testing.M) {
-	if err := initZstd(); err != nil {
-		panic(err)
-	}
-
 	goleak.VerifyTestMain(m)
-}
-
-// initZstd creates the process-wide zstd encoder and decoder. If a test on the fake clock created
-// them, their channels would belong to its synctest bubble and crash the next test that uses them.
-func initZstd() error {
-	plain, err := recordbatch.Encode(nil, recordbatch.None, []Record{{Value: make([]byte, 4096)}})
-	if err != nil {
-		return err
-	}
-
-	compressed, err := recordbatch.Compress(plain, Zstd)
-	if err != nil {
-		return err
-	}
-
-	_, err = recordbatch.Inflate(compressed)
-	return err
 }
 
 // onTestNetwork returns cfg with a dialer for the test's network. A dialer in cfg takes precedence.

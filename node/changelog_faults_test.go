@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 
 	"google.golang.org/grpc/credentials/insecure"
@@ -95,12 +96,20 @@ func TestCompactedTopicEndToEnd(t *testing.T) {
 				cfg.KV = rot.Wrap(cfg.KV)
 			}
 		})
+
+		var concurrent sync.WaitGroup
+		defer concurrent.Wait()
 		for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
 			"new replica": testAddReplicaToCompactedTopic, "corrupt pack": testRepairOfCompactedRecords, "undelete and recreate": testUndeleteCompactedTopic,
 			"largest batch": testCompactionOfLargestBatch, "idle": testIdleTopicIsNotRecompacted, "policy delete": testDeletePolicyStopsCompaction,
 			"reader": testReaderOnCompactedTopic, "consumer": testConsumerOnCompactedTopic,
 		} {
-			testkit.Step(t, name, func(t *testing.T) { test(t, c) })
+			step := func() { testkit.Step(t, name, func(t *testing.T) { test(t, c) }) }
+			if isOnRealTime(t) { // only there is each step a subtest that can fail on its own goroutine
+				concurrent.Go(step)
+			} else {
+				step()
+			}
 		}
 	})
 }

@@ -203,7 +203,8 @@ type Config struct {
 	// Listen opens the node's listeners, and Dial opens its connections to other nodes. Both take an
 	// address as host:port and default to TCP. Set them to run a cluster on an in-memory network,
 	// such as in testing/synctest. Listeners and connections must have addresses of type
-	// [*net.TCPAddr]. Trace export and OAuth key downloads do not use Dial.
+	// [*net.TCPAddr]. With TLSOptional, Dial also receives the RemoteAddr of its own connections.
+	// Trace export and OAuth key downloads do not use Dial.
 	Listen func(addr string) (net.Listener, error)
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -284,6 +285,8 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 				})
 			}
 			all.Wait()
+			testkit.AdvanceClock(t, 100*time.Millisecond)
+
 			for _, id := range c.awaitTraceIDs(trace.SpanClientAppend, sent) {
 				tree := c.awaitTrace(id, once)
 				tree.checkAppendTraceStructure(t)

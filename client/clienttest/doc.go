@@ -1,6 +1,6 @@
 // Package clienttest provides an in-memory multiraftd cluster for testing client code. Its nodes
 // run in the test process and serve LogService, AdminService and ConsumerService on loopback ports.
-// [StartOn] runs them on another network.
+// [StartOn] runs them on a network that the caller supplies.
 //
 // Partitions deduplicate batches as multiraftd does: by producer ID, epoch and sequence number,
 // with a window of five batches. A test can therefore check that a client stores each record once

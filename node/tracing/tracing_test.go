@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	oteltrace "go.opentelemetry.io/otel/trace"
 
 	"github.com/multiraftd/multiraftd/proto/trace"
-	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func newTracer(t *testing.T, c Config) *Tracer {
@@ -190,17 +188,13 @@ func TestHungCollectorDoesNotBlockTracer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-
-	// A tracer that blocked would wait for exportTimeout once per batch, which adds up to minutes.
-	var ended atomic.Bool
-	go func() {
-		for range 10_000 { // far more spans than the exporter's queue can hold
-			tr.Start(trace.SpanAppend, trace.Context{}).End()
-		}
-		ended.Store(true)
-	}()
-	testkit.Eventually(t, "10000 spans have ended although the collector hangs", ended.Load)
-
+	begun := time.Now()
+	for range 10_000 { // far more spans than the exporter's queue can hold
+		tr.Start(trace.SpanAppend, trace.Context{}).End()
+	}
+	if took := time.Since(begun); took > 5*time.Second {
+		t.Errorf("10000 spans took %v with a hung collector, want at most 5s", took)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := tr.Close(ctx); err == nil {

@@ -21,44 +21,18 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
 	"github.com/multiraftd/multiraftd/transport"
 )
 
 func TestMain(m *testing.M) {
-	if err := initZstd(); err != nil {
-		panic(err)
-	}
-
 	goleak.VerifyTestMain(m)
-}
-
-// initZstd creates the process-wide zstd encoders and decoder. They hold channels, and a channel
-// that is created on one test's fake clock crashes the process when another test uses it.
-func initZstd() error {
-	plain, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v")}})
-	if err != nil {
-		return err
-	}
-
-	for _, level := range []int{1, 3} { // the tests use the fastest and the default encoder
-		compressed, err := recordbatch.CompressAtLevel(plain, recordbatch.Zstd, level)
-		if err != nil {
-			return err
-		}
-
-		_, err = recordbatch.Inflate(compressed)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 const (

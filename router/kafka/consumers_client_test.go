@@ -52,7 +52,10 @@ func (c *cluster) runConsumer(ctx context.Context, k *client.Consumer, r *consum
 			}
 			r.add(&kgo.Record{Value: rec.Value})
 		}
-		if err := errors.Join(context.Cause(ctx), k.Close()); !errors.Is(err, context.Canceled) {
+		if err := k.Close(); err != nil {
+			c.t.Errorf("Consumer.Close() = %v, want nil", err)
+		}
+		if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
 			c.t.Errorf("the consumer stopped with %v, want context.Canceled", err)
 		}
 	}()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 // requestAtVersion sends a request of the given version to node 1 on a new connection, and returns
@@ -232,24 +233,24 @@ func TestOffsetForLeaderEpochReturnsEnd(t *testing.T) {
 func TestOffsetForLeaderEpochOfNewLeader(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
-		c := startCluster(t, 1)
-		c.createTopic("t", 1)
-		c.produceWithTimestamps(c.kafkaClient(), "t", 1, 2, 3)
-		oldTerm := c.listOffset(7, "t", -1).LeaderEpoch
-		c.Stop(1)
-		c.Start(1)
-		var term int32
-		testkit.Eventually(t, "the partition has a new leader", func() bool {
-			term = c.listOffset(7, "t", -1).LeaderEpoch
-			return term > oldTerm
-		})
-		for _, epoch := range []int32{oldTerm, term} {
-			if got := c.offsetForLeaderEpoch(4, "t", term, epoch); got.ErrorCode != 0 || got.LeaderEpoch != epoch || got.EndOffset != 3 {
-				t.Errorf("OffsetForLeaderEpoch(epoch %d, current %d) = %+v, want that epoch with end offset 3", epoch, term, got)
-			}
-		}
+
+	// This test runs on real time, because the node reopens its data directory.
+	c := startCluster(t, 1, nodes.WithDiskStore(t))
+	c.createTopic("t", 1)
+	c.produceWithTimestamps(c.kafkaClient(), "t", 1, 2, 3)
+	oldTerm := c.listOffset(7, "t", -1).LeaderEpoch
+	c.Stop(1)
+	c.Start(1)
+	var term int32
+	testkit.Eventually(t, "the partition has a new leader", func() bool {
+		term = c.listOffset(7, "t", -1).LeaderEpoch
+		return term > oldTerm
 	})
+	for _, epoch := range []int32{oldTerm, term} {
+		if got := c.offsetForLeaderEpoch(4, "t", term, epoch); got.ErrorCode != 0 || got.LeaderEpoch != epoch || got.EndOffset != 3 {
+			t.Errorf("OffsetForLeaderEpoch(epoch %d, current %d) = %+v, want that epoch with end offset 3", epoch, term, got)
+		}
+	}
 }
 
 // epochRequestCounter counts a client's OffsetForLeaderEpoch requests, which check for log

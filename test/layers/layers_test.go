@@ -39,7 +39,7 @@ type importRule struct {
 var importsAllowedEverywhere = splitWords("internal/quote")
 
 // importsAllowedInAllTests lists the packages that all test files may import.
-var importsAllowedInAllTests = splitWords("test/testkit test/ports")
+var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/ports")
 
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
@@ -130,6 +130,7 @@ var importRules = []importRule{
 	{packagePattern: "test/ports", allowedImports: ""},
 	// Testkit imports no product code, so that every package's tests can import it.
 	{packagePattern: "test/testkit", allowedImports: "test/ports test/testkit/memnet"},
+	{packagePattern: "test/testkit/zstdinit", allowedImports: "proto/recordbatch"},
 	{packagePattern: "test/testkit/memnet", allowedImports: ""},
 	{packagePattern: "test/testkit/nodes", allowedImports: "client node raftcore raftcore/store test/testkit"},
 	{packagePattern: "test/rot", allowedImports: "raftcore raftcore/store"}, // a store that simulates corruption

@@ -65,7 +65,8 @@ func AdvanceClock(t testing.TB, d time.Duration) {
 }
 
 // Step runs one of several cases that share a cluster. It replaces t.Run, which synctest forbids.
-// On the fake clock, a fatal failure skips the remaining steps, and cleanups run when t ends.
+// On the fake clock, a step is part of t: t.Fatal and t.Skip also end the remaining steps, cleanups
+// run when t ends, and -run cannot select a step.
 func Step(t *testing.T, name string, step func(t *testing.T)) {
 	t.Helper()
 	if !hasFakeClock(t) {

@@ -58,7 +58,7 @@ func TestNodeConnResolvesNameOnReconnect(t *testing.T) {
 	_, port, err := net.SplitHostPort(addr)
 	must(t, err)
 	conn, err := NewNodeConn(net.JoinHostPort("node-1.test", port), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond}, MinConnectTimeout: testkit.Timeout}))
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond}, MinConnectTimeout: time.Second}))
 	must(t, err)
 	defer func() { must(t, conn.Close()) }()
 	// gRPC's own resolver repeats a DNS lookup only after 30 s. This timeout is shorter, so that
