@@ -81,7 +81,12 @@ func TestAuditLogRecordsUnknownOutcomeOfFirstUser(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		n, file, _ := startNodeBlockedOnFirstUser(t)
+
+		// The next attempt becomes due meanwhile. A node that is stopping must not make it.
+		testkit.AdvanceClock(t, registrationCheckInterval)
 		n.stopBackgroundLoops() // the first step of Close
+		testkit.AdvanceClock(t, time.Second)
+
 		want := []string{"node 1 set-authorization cluster unknown"}
 		if got := auditSummaries(awaitAuditLines(t, file, len(want))); !slices.Equal(got, want) {
 			t.Errorf("audit log = %q, want %q", got, want)

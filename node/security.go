@@ -86,7 +86,9 @@ func (s *securitySetup) initAccessControl() {
 func (s *securitySetup) bootstrapAuthorization(ctx context.Context) {
 	t := time.NewTicker(registrationCheckInterval)
 	defer t.Stop()
-	for {
+
+	// If a tick is due when ctx ends, the select below may choose either.
+	for ctx.Err() == nil {
 		a := s.core.Table().Meta.Access()
 		if a.Revision() > 0 {
 			if !a.Authorization() {
