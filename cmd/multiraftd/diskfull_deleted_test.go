@@ -4,15 +4,16 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestDiskFullPurgesDeletedTopic(t *testing.T) {
-	// This test must not run in parallel, because fillDisk allows only 2 s per append.
 	testkit.SkipUnlessLong(t, "fills a file system")
 	const disk = 1024 // in MiB; a node treats its disk as full below 256 MiB free
 	requireBinaries(t)
@@ -46,11 +47,17 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	if output := ctl("topic", "list", "--deleted"); !strings.Contains(output, "\na ") {
 		t.Fatalf("topic list --deleted before the disk was full printed:\n%s\nwant topic a", output)
 	}
-	n, full := fillDisk(ctx, t, cl, "b", disk)
-	if !full {
-		t.Fatalf("appending %d more MiB succeeded, want DiskFull", n)
+
+	// These records fit only once topic a is purged. The client retries while the disk is full.
+	const n = disk * 7 / 16
+	value := make([]byte, 1<<20)
+	rand.Read(value) // random data is incompressible; Read never fails
+	for i := range n {
+		if _, err := cl.AppendOnce(ctx, "b", 0, client.Record{Value: value}); err != nil {
+			t.Fatalf("AppendOnce(record %d of %d) = %v, want the purge to make space for it", i, n, err)
+		}
 	}
-	awaitDiskSpace(ctx, t, cl, dir, "b")
+
 	if output := ctl("topic", "list", "--deleted"); strings.Contains(output, "\na ") {
 		t.Fatalf("topic list --deleted after the disk was full printed:\n%s\nwant topic a purged", output)
 	}
