@@ -143,7 +143,7 @@ cc:
 # These packages start no goroutines (test/layers enforces that for raftcore), or only wait for
 # other programs. The race detector would find nothing there and triple the time.
 SEQUENTIAL := ./proto/... ./test/sim/history \
-	$(addprefix ./raftcore,/ /coordinator /measure /metadata /partition /recovery /acl) \
+	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /transaction /acl) \
 	$(addprefix ./test/,bench kafkadiff layers manifests peers ports programs prometheus protocol systemd trial)
 CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages

@@ -37,6 +37,13 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
+// The numbers of seeds that TestSeedsViolateNoInvariant and TestSeedTraceIsDeterministic run.
+// race_test.go lowers them.
+var (
+	sweepSeedCount       = testkit.QuickOrLong[uint64](12, 200)
+	determinismSeedCount = testkit.QuickOrLong[uint64](2, 5)
+)
+
 // mutatedBuildDir holds the output of buildWithMutations. It is empty until that has run.
 var mutatedBuildDir string
 
@@ -54,7 +61,7 @@ var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 })
 
 func TestSeedsViolateNoInvariant(t *testing.T) {
-	seedCount := testkit.QuickOrLong(testkit.ShortOrFull[uint64](4, 12), 200)
+	seedCount := testkit.ShortOrFull(4, sweepSeedCount)
 	o := sweep.Options{FirstSeed: testkit.Seed(), SeedCount: seedCount, WorkerCount: runtime.NumCPU(), FaultNames: faultNames[:]}
 	t.Logf("seeds %d to %d", o.FirstSeed, o.FirstSeed+o.SeedCount-1)
 	var out bytes.Buffer
@@ -284,7 +291,7 @@ func TestRegressionSeedsPass(t *testing.T) {
 
 func TestSeedTraceIsDeterministic(t *testing.T) {
 	testkit.Integration(t)
-	for seed := uint64(1); seed <= testkit.QuickOrLong[uint64](2, 5); seed++ {
+	for seed := uint64(1); seed <= determinismSeedCount; seed++ {
 		first, second := runSeed(seed, nil), runSeed(seed, nil)
 		before := runtime.GOMAXPROCS(1)
 		third := runSeed(seed, nil)
