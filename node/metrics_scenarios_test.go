@@ -203,7 +203,8 @@ func (m *metricsFixture) stallFollowerDisk() {
 	}
 	cancel()
 	testkit.Eventually(m.t, "the apply lag metrics change", func() bool {
-		m.appendRecords("slowly", 0, 1, 100)
+		// Only the first Raft groups have their own series, so append to the first topic.
+		m.appendRecords("orders", 0, 1, 100)
 		return m.metricsChangedCondition("apply_lag_entries", "group_apply_lag_entries")()
 	})
 	release()
@@ -212,7 +213,7 @@ func (m *metricsFixture) stallFollowerDisk() {
 
 // stallLeaderDisk stalls a leader's disk during an append.
 func (m *metricsFixture) stallLeaderDisk() {
-	m.createTopic("stuck", 1, client.Retention{})
+	g := m.createTopic("stuck", 1, client.Retention{})
 	m.moveLeader("stuck", 2)
 	release := m.faultInjectingStores[2].blockCommits()
 	defer release()
@@ -229,7 +230,14 @@ func (m *metricsFixture) stallLeaderDisk() {
 			m.t.Error(err)
 		}
 	})
-	testkit.Eventually(m.t, "the stalled leader transfers its leadership", m.metricsChangedCondition("replica_leader_messages_held_total", "replica_stall_handovers_total"))
+	testkit.Eventually(m.t, "the stalled leader transfers its leadership", func() error {
+		for _, name := range []string{"replica_leader_messages_held_total", "replica_stall_handovers_total"} {
+			if !m.metricsChangedCondition(name)() {
+				return fmt.Errorf("%s is unchanged; the replica on node 2 is %+v", name, *m.replicaStatus(2, g))
+			}
+		}
+		return nil
+	})
 	release()
 	appending.Wait()
 }
