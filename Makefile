@@ -58,7 +58,7 @@ test test-integration: export GOGC ?= 400
 test: ## run the unit tests and a few cluster tests with fixed seeds; needs only Go (under 90 seconds; ARGS='-run X -v')
 	$(TEST) -short -skip '$(NODE_EXAMPLES)' -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim $(PRODUCT)
 
-test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (3 minutes)
+test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (2 minutes)
 	$(TEST) -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim/... ./...
 
 lint: lint-format lint-code lint-api lint-proto lint-cross ## check formatting, vet, staticcheck, import rules, API and protobuf compatibility, cross-compilation
@@ -152,7 +152,7 @@ CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))"
 RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 30m
 
 test-long: SEED := $(shell date +%s)
-test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (17 minutes; SEED=N repeats a run)
+test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (20 minutes; SEED=N repeats a run)
 	@echo "seed $(SEED): repeat this run with make test-long SEED=$(SEED)"
 	@test/tools/fuzz 2s fresh
 	@$(MAKE) --no-print-directory sim SEED= ARGS= SEEDS=200 FROM=$(SEED)
@@ -286,7 +286,7 @@ sim: ## simulate clusters with faults (SEEDS=1000 FROM=1), or trace one seed (SE
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
 	@exec bin/mrsim $(if $(SEED),-seed $(SEED) $(if $(V),-v),-seeds $(SEEDS) -from $(FROM)) $(ARGS)
 
-sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (SEEDS=2000)
+sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (25 minutes; SEEDS=2000)
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
 	@exec bin/mrsim -selftest -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
 
