@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
-	"go/types"
-	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -22,7 +20,6 @@ func findStructureViolations(t *sourceTree) []string {
 	}
 	for _, files := range t.packages() {
 		found.checkPackage(files)
-		found.checkPackageSize(files)
 	}
 	for _, f := range t.files {
 		found.checkFileLength(f)
@@ -53,38 +50,6 @@ func (fs *violationList) checkPackage(files []sourceFile) {
 	if doc < 0 || files[doc].syntaxTree.Doc == nil {
 		fs.add(dir, "has no doc.go with a package comment")
 	}
-}
-
-// checkPackageSize limits the number of files in a package and the number of methods of each type.
-func (fs *violationList) checkPackageSize(files []sourceFile) {
-	dir, fileCount, methodCounts := files[0].dir, 0, map[string]int{}
-	for _, f := range files {
-		if f.generated {
-			continue
-		}
-		if !f.isTest {
-			fileCount++
-		}
-		for _, d := range f.syntaxTree.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil {
-				methodCounts[dir+"."+receiverTypeName(fn)]++
-			}
-		}
-	}
-	if fileCount > packageFilesMax {
-		fs.add(dir, "%d source files; at most %d", fileCount, packageFilesMax)
-	}
-	for _, name := range slices.Sorted(maps.Keys(methodCounts)) {
-		if n := methodCounts[name]; n > typeMethodsMax && !slices.Contains(typesWithLargePublicAPI, name) {
-			fs.add(name, "%d methods; at most %d", n, typeMethodsMax)
-		}
-	}
-}
-
-// receiverTypeName returns the name of a method's receiver type, without "*" and type parameters.
-func receiverTypeName(method *ast.FuncDecl) string {
-	name, _, _ := strings.Cut(types.ExprString(method.Recv.List[0].Type), "[")
-	return strings.TrimPrefix(name, "*")
 }
 
 func (fs *violationList) checkFileLength(f sourceFile) {

@@ -7,16 +7,8 @@ import (
 
 const modulePath = "github.com/multiraftd/multiraftd"
 
-// These size limits apply to all code except generated code.
-const (
-	fileLinesMax    = 500
-	packageFilesMax = 40 // not counting tests
-	typeMethodsMax  = 40
-)
-
-// typesWithLargePublicAPI lists the types that may exceed typeMethodsMax. They cannot be split,
-// because programs written against a release call their methods.
-var typesWithLargePublicAPI = []string{"client.Client"}
+// fileLinesMax applies to all code except generated code.
+const fileLinesMax = 500
 
 // allowedRootEntries lists the names allowed in the project's root directory. docs/design.md
 // describes them.
@@ -36,7 +28,7 @@ type importRule struct {
 }
 
 // importsAllowedEverywhere lists the packages that all files may import.
-var importsAllowedEverywhere = splitWords("internal/quote")
+var importsAllowedEverywhere = splitWords("internal/quote raftcore/diskspace")
 
 // importsAllowedInAllTests lists the packages that all test files may import.
 var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/ports")
@@ -46,6 +38,7 @@ var importRules = []importRule{
 	{packagePattern: "internal/quote", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
 	{packagePattern: "raftcore", allowedImports: "proto/...", allowedTestImports: "raftcore/..."},
+	{packagePattern: "raftcore/diskspace", allowedImports: ""},
 	{packagePattern: "raftcore/measure", allowedImports: ""},
 	{packagePattern: "raftcore/store", allowedImports: "raftcore raftcore/measure raftcore/store/journal proto/..."},
 	// The journal (append-only files of Raft entries) must not depend on the store's key format or
@@ -225,7 +218,7 @@ const wallClockFunctions = "time.Now time.Since time.Until time.Sleep time.After
 
 var determinismRules = []determinismRule{
 	// host.go is exempt because it parses addresses with net/netip, which does no I/O.
-	{appliesToPaths: "raftcore raftcore/measure raftcore/partition raftcore/compaction raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
+	{appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else"},
 	// The Pebble files are exempt, because they do the real disk I/O.

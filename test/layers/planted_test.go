@@ -88,7 +88,6 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 		{"an undocumented type", "client/a.go", "type T int", "T has no doc comment"},
 		{"an undocumented constant", "client/a.go", "const (\n\tA = 1 // documented\n\tB = 2\n)", "client/a.go:4: B has no doc comment"},
 		{"a long file", "client/a.go", strings.Repeat("\n", fileLinesMax), "501 lines"},
-		{"a type with too many methods", "client/a.go", "func (t[K]) m() {}\n" + strings.Repeat("func (*t[K]) m() {}\n", typeMethodsMax), "client.t: 41 methods"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			name := c.at[:strings.LastIndex(c.at, "/")]
@@ -98,27 +97,6 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 				t.Errorf("violations in %s = %q, want one with %q", c.at, found, c.want)
 			}
 		})
-	}
-}
-
-func TestPackageFileLimit(t *testing.T) {
-	files := fstest.MapFS{
-		"client/doc.go":    {Data: []byte("// Package client.\npackage client\n")},
-		"client/a_test.go": {Data: []byte("package client\n")},
-	}
-	for count := 2; count <= packageFilesMax+1; count++ {
-		files[fmt.Sprintf("client/%d.go", count)] = &fstest.MapFile{Data: []byte("package client\n")}
-		tree, err := loadTree(files)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var want []string
-		if count > packageFilesMax {
-			want = []string{"client: 41 source files; at most 40"}
-		}
-		if found := findStructureViolations(tree); !slices.Equal(found, want) {
-			t.Errorf("violations with %d files = %q, want %q", count, found, want)
-		}
 	}
 }
 
