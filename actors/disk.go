@@ -2,7 +2,6 @@ package actors
 
 import (
 	"sync"
-	"sync/atomic"
 
 	"github.com/asynkron/protoactor-go/actor"
 	"go.etcd.io/raft/v3/raftpb"
@@ -273,56 +272,4 @@ func (o *heldResponseSender) sendResponses(ctx actor.SenderContext, w *WriteRequ
 	if w.CompletionMessage != nil {
 		ctx.Send(w.Requester, w.CompletionMessage)
 	}
-}
-
-// SpaceLevel classifies the free space on a node's disk.
-type SpaceLevel int32
-
-// Levels of free disk space, from most to least.
-const (
-	DiskSpaceEnough SpaceLevel = iota
-	// DiskSpaceLow means that client appends are rejected. The remaining space is reserved for
-	// operations that free space: truncations, deletions and the store's background work.
-	DiskSpaceLow
-	// DiskSpaceCritical means that the disk is nearly full, and the next large write may fail.
-	// Followers accept only small appends. Leaders truncate their logs even while they are sending
-	// snapshots.
-	DiskSpaceCritical
-)
-
-var spaceLevelNames = [...]string{"enough", "low", "short"}
-
-func (l SpaceLevel) String() string { return spaceLevelNames[l] }
-
-// Space holds the free space of the node's disk. The disk monitor writes it, and actors and
-// services read it.
-type Space struct {
-	level                 atomic.Int32
-	freeBytes, totalBytes atomic.Uint64
-}
-
-// Set publishes the disk's current free space level.
-func (s *Space) Set(l SpaceLevel) { s.level.Store(int32(l)) }
-
-// SetBytes publishes the free and total bytes. They are for display only.
-func (s *Space) SetBytes(free, total uint64) {
-	s.freeBytes.Store(free)
-	s.totalBytes.Store(total)
-}
-
-// Bytes returns the disk's free and total bytes, as last passed to SetBytes. It returns 0, 0 for a
-// nil Space.
-func (s *Space) Bytes() (free, total uint64) {
-	if s == nil {
-		return 0, 0
-	}
-	return s.freeBytes.Load(), s.totalBytes.Load()
-}
-
-// Level returns the latest level, or DiskSpaceEnough for a nil Space.
-func (s *Space) Level() SpaceLevel {
-	if s == nil {
-		return DiskSpaceEnough
-	}
-	return SpaceLevel(s.level.Load())
 }

@@ -13,27 +13,16 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
 
-// Free space thresholds for the data disk. diskThresholdsFor scales them down for small disks.
-//
-// With less free space than lowSpaceThresholdBytesMax, the node rejects appends from clients. The
-// threshold leaves space for the appends that are already in progress (at most
-// router.ServicesConfig.AdmittedBytesMax), and for the store's memtable flushes and compactions.
-//
-// With less than criticalSpaceThresholdBytesMax, the node also rejects entries replicated by
-// leaders.
-//
 // reserveFileBytesMax is the size of the reserve file, a placeholder that is deleted when the disk
 // is nearly full. The freed space lets the store truncate and delete data. Above all, it lets the
 // store flush its memtable when a node restarts on a full disk.
 const (
-	lowSpaceThresholdBytesMax      = 512 << 20
-	criticalSpaceThresholdBytesMax = 128 << 20
-	reserveFileBytesMax            = 128 << 20
-	diskSizeToLowSpaceRatio        = 4 // the low threshold is at most a quarter of the disk
-	diskPollInterval               = 100 * time.Millisecond
-	reserveFileName                = "reserve"
+	reserveFileBytesMax = 128 << 20
+	diskPollInterval    = 100 * time.Millisecond
+	reserveFileName     = "reserve"
 	// reserveFileChunkBytes applies if the file system has no fallocate. The node then writes
 	// its reserve file in chunks of this size, one chunk per disk space poll.
 	reserveFileChunkBytes = 4 << 20
@@ -42,33 +31,8 @@ const (
 	reserveFileRetryPollCount = 600
 )
 
-// diskThresholds holds the free space thresholds of one disk, and the size of its reserve file (a
-// placeholder that is deleted to free space in an emergency). All are in bytes.
-type diskThresholds struct{ lowFreeBytes, criticalFreeBytes, reserveFileBytes uint64 }
-
-func diskThresholdsFor(total uint64) diskThresholds {
-	return diskThresholds{
-		lowFreeBytes: min(lowSpaceThresholdBytesMax, total/diskSizeToLowSpaceRatio), criticalFreeBytes: min(criticalSpaceThresholdBytesMax, total/(4*diskSizeToLowSpaceRatio)),
-		reserveFileBytes: min(reserveFileBytesMax, total/(4*diskSizeToLowSpaceRatio)),
-	}
-}
-
-// nextSpaceLevel returns the disk's new space level (enough, low or critical). Returning to a
-// better level requires more free space than the threshold, so that the level does not flap.
-func (m diskThresholds) nextSpaceLevel(level actors.SpaceLevel, free uint64) actors.SpaceLevel {
-	switch {
-	case free < m.criticalFreeBytes, level == actors.DiskSpaceCritical && free < 2*m.criticalFreeBytes:
-		return actors.DiskSpaceCritical
-	case free < m.lowFreeBytes, level != actors.DiskSpaceEnough && free < m.freeBytesToResumeAppends():
-		return actors.DiskSpaceLow
-	default:
-		return actors.DiskSpaceEnough
-	}
-}
-
-// freeBytesToResumeAppends returns the free bytes that a disk needs before it no longer counts as
-// low on space.
-func (m diskThresholds) freeBytesToResumeAppends() uint64 { return m.lowFreeBytes + m.lowFreeBytes/4 }
+// reserveFileBytes returns the size of the reserve file on a disk of the given size.
+func reserveFileBytes(totalBytes uint64) uint64 { return min(reserveFileBytesMax, totalBytes/16) }
 
 // diskMonitor polls the free disk space and publishes it to the actors. It also manages the reserve
 // file, which holds disk space for emergencies. The monitor deletes that file when the disk is
@@ -102,12 +66,10 @@ func (w *diskMonitor) updateSpaceLevel() error {
 	if err != nil {
 		return err
 	}
-	thresholds, was := diskThresholdsFor(total), w.sharedDiskStatus.Level()
-	level := thresholds.nextSpaceLevel(was, free)
-	w.sharedDiskStatus.SetBytes(free, total)
-	w.sharedDiskStatus.Set(level)
+	thresholds, was := diskspace.ThresholdsFor(total), w.sharedDiskStatus.Level()
+	level := w.sharedDiskStatus.Update(free, total)
 	if level != was {
-		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.lowFreeBytes, "short_mark", thresholds.criticalFreeBytes)
+		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.Low, "short_mark", thresholds.Critical)
 	}
 	switch {
 	case level == actors.DiskSpaceCritical:
@@ -115,11 +77,11 @@ func (w *diskMonitor) updateSpaceLevel() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", thresholds.reserveFileBytes)
+		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", reserveFileBytes(total))
 	case w.pollsUntilReserveFileRetry > 0:
 		w.pollsUntilReserveFileRetry--
-	case level == actors.DiskSpaceEnough && free >= thresholds.freeBytesToResumeAppends()+thresholds.reserveFileBytes:
-		if err = w.createReserveFile(int64(thresholds.reserveFileBytes)); err != nil {
+	case level == actors.DiskSpaceEnough && free >= thresholds.Resume+reserveFileBytes(total):
+		if err = w.createReserveFile(int64(reserveFileBytes(total))); err != nil {
 			w.pollsUntilReserveFileRetry = reserveFileRetryPollCount
 			if left := os.Remove(w.reserveFilePath()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)

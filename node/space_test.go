@@ -17,14 +17,7 @@ import (
 const mib = 1 << 20
 
 func TestDiskSpaceLevelHasHysteresis(t *testing.T) {
-	m := diskThresholdsFor(100 << 30)
-	if m != (diskThresholds{512 * mib, 128 * mib, 128 * mib}) {
-		t.Fatalf("diskThresholdsFor(100 GiB) = %+v, want 512, 128 and 128 MiB", m)
-	}
-	if small := diskThresholdsFor(1 << 30); small != (diskThresholds{256 * mib, 64 * mib, 64 * mib}) {
-		t.Fatalf("diskThresholdsFor(1 GiB) = %+v, want 256, 64 and 64 MiB", small)
-	}
-	level := actors.DiskSpaceEnough
+	var space actors.Space
 	for _, step := range []struct {
 		free uint64
 		want actors.SpaceLevel
@@ -33,8 +26,8 @@ func TestDiskSpaceLevelHasHysteresis(t *testing.T) {
 		{128, actors.DiskSpaceLow}, {127, actors.DiskSpaceCritical}, {255, actors.DiskSpaceCritical}, {256, actors.DiskSpaceLow}, {0, actors.DiskSpaceCritical},
 		{640, actors.DiskSpaceEnough}, {127, actors.DiskSpaceCritical}, {639, actors.DiskSpaceLow},
 	} {
-		if level = m.nextSpaceLevel(level, step.free*mib); level != step.want {
-			t.Fatalf("nextSpaceLevel(%d MiB free) = %v, want %v", step.free, level, step.want)
+		if level := space.Update(step.free*mib, 100<<30); level != step.want {
+			t.Fatalf("Update(%d MiB free) = %v, want %v", step.free, level, step.want)
 		}
 	}
 }
@@ -101,7 +94,7 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 	w := &diskMonitor{dir: t.TempDir(), sharedDiskStatus: &actors.Space{}, log: slog.New(slog.DiscardHandler),
 		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
 		preallocate:    func(*os.File, int64) error { asked++; return refusal }}
-	want := int64(diskThresholdsFor(total).reserveFileBytes)
+	want := int64(reserveFileBytes(total))
 	for range want / reserveFileChunkBytes {
 		w.pollFreeSpace()
 	}
@@ -139,7 +132,7 @@ func TestReserveFileIsNotSparse(t *testing.T) {
 	w := &diskMonitor{dir: t.TempDir(), sharedDiskStatus: &actors.Space{}, log: slog.New(slog.DiscardHandler),
 		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
 		preallocate:    func(f *os.File, bytes int64) error { return f.Truncate(bytes) }}
-	want := int64(diskThresholdsFor(total).reserveFileBytes)
+	want := int64(reserveFileBytes(total))
 	for range want / reserveFileChunkBytes {
 		w.pollFreeSpace()
 	}

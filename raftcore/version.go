@@ -21,8 +21,9 @@ const (
 	Version6 Version = 6
 	Version7 Version = 7
 	Version8 Version = 8
+	Version9 Version = 9
 	// LatestSupportedVersion is the latest version that this build supports.
-	LatestSupportedVersion = Version8
+	LatestSupportedVersion = Version9
 )
 
 // Feature is a change to a log, a state machine, a stored value or a message that an earlier build
@@ -124,6 +125,14 @@ const (
 	// FeatureFollowerFetch lets a leader redirect a Kafka consumer to a follower in the consumer's
 	// rack. An earlier build would reject the consumer's Fetch requests.
 	FeatureFollowerFetch = Feature(Version8)
+
+	// FeatureEarlyTruncation lets a replica truncate its Raft log past entries with uncompacted
+	// records, which stay in the store. An earlier build reads those entries, but never deletes
+	// them.
+	FeatureEarlyTruncation = Feature(Version9)
+	// FeatureReplaceWithoutCopy lets the controller replace a replica whose disk has no room for a
+	// snapshot. The node deletes the old replica's data before it receives the new data.
+	FeatureReplaceWithoutCopy = Feature(Version9)
 )
 
 // Version returns the cluster version that introduced f.

@@ -2955,8 +2955,13 @@ type ReplicaStatus struct {
 	// The open transaction that holds back the partition's last stable offset. Absent if there is
 	// none.
 	OldestTransaction *OldestTransaction `protobuf:"bytes,100,opt,name=oldest_transaction,json=oldestTransaction,proto3" json:"oldest_transaction,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Size of the record batches that compaction has replaced or retention has deleted, and that are
+	// still in the replica's Raft log, in bytes. Counted for compacted partitions only.
+	DeadBytes int64 `protobuf:"varint,110,opt,name=dead_bytes,json=deadBytes,proto3" json:"dead_bytes,omitempty"`
+	// The partition's log time in Unix milliseconds: the latest leader clock in any applied entry.
+	LogTimeMs     int64 `protobuf:"varint,111,opt,name=log_time_ms,json=logTimeMs,proto3" json:"log_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaStatus) Reset() {
@@ -3183,6 +3188,20 @@ func (x *ReplicaStatus) GetOldestTransaction() *OldestTransaction {
 		return x.OldestTransaction
 	}
 	return nil
+}
+
+func (x *ReplicaStatus) GetDeadBytes() int64 {
+	if x != nil {
+		return x.DeadBytes
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetLogTimeMs() int64 {
+	if x != nil {
+		return x.LogTimeMs
+	}
+	return 0
 }
 
 // OldestTransaction is the open transaction that has the lowest first offset in a partition.
@@ -3867,8 +3886,10 @@ type NodeStatusResponse struct {
 	Proven bool `protobuf:"varint,62,opt,name=proven,proto3" json:"proven,omitempty"`
 	// True if the node accepts plaintext connections in addition to TLS.
 	TakesPlaintext bool `protobuf:"varint,63,opt,name=takes_plaintext,json=takesPlaintext,proto3" json:"takes_plaintext,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Size of the deleted data that is still in the node's journal files, in bytes.
+	DiskGarbageBytes uint64 `protobuf:"varint,64,opt,name=disk_garbage_bytes,json=diskGarbageBytes,proto3" json:"disk_garbage_bytes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -4011,6 +4032,13 @@ func (x *NodeStatusResponse) GetTakesPlaintext() bool {
 		return x.TakesPlaintext
 	}
 	return false
+}
+
+func (x *NodeStatusResponse) GetDiskGarbageBytes() uint64 {
+	if x != nil {
+		return x.DiskGarbageBytes
+	}
+	return 0
 }
 
 // RegisterNodeRequest describes a node that has started.
@@ -5834,7 +5862,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\areasons\x18\x02 \x03(\v2\x1a.multiraft.v1.HealthReasonR\areasons\x120\n" +
 	"\x05notes\x18\x03 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\"1\n" +
 	"\x14DescribeGroupRequest\x12\x19\n" +
-	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\"\xf3\x06\n" +
+	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\"\xb2\a\n" +
 	"\rReplicaStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1d\n" +
@@ -5867,7 +5895,10 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\fmachine_hash\x18S \x01(\x06R\vmachineHash\x12\x18\n" +
 	"\aversion\x18T \x01(\rR\aversion\x12\x16\n" +
 	"\x06damage\x18Z \x01(\tR\x06damage\x12N\n" +
-	"\x12oldest_transaction\x18d \x01(\v2\x1f.multiraft.v1.OldestTransactionR\x11oldestTransaction\"\xa6\x01\n" +
+	"\x12oldest_transaction\x18d \x01(\v2\x1f.multiraft.v1.OldestTransactionR\x11oldestTransaction\x12\x1d\n" +
+	"\n" +
+	"dead_bytes\x18n \x01(\x03R\tdeadBytes\x12\x1e\n" +
+	"\vlog_time_ms\x18o \x01(\x03R\tlogTimeMs\"\xa6\x01\n" +
 	"\x11OldestTransaction\x12)\n" +
 	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\x12,\n" +
 	"\x12last_stable_offset\x18\x02 \x01(\x03R\x10lastStableOffset\x12\x19\n" +
@@ -5924,7 +5955,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x11NodeStatusRequest\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x16\n" +
-	"\x06detail\x18P \x01(\bR\x06detail\"\x91\x05\n" +
+	"\x06detail\x18P \x01(\bR\x06detail\"\xbf\x05\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +
@@ -5944,7 +5975,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0econsumer_notes\x18< \x03(\v2\x1a.multiraft.v1.HealthReasonR\rconsumerNotes\x12.\n" +
 	"\x13consumer_notes_more\x18= \x01(\rR\x11consumerNotesMore\x12\x16\n" +
 	"\x06proven\x18> \x01(\bR\x06proven\x12'\n" +
-	"\x0ftakes_plaintext\x18? \x01(\bR\x0etakesPlaintext\"\xb8\x02\n" +
+	"\x0ftakes_plaintext\x18? \x01(\bR\x0etakesPlaintext\x12,\n" +
+	"\x12disk_garbage_bytes\x18@ \x01(\x04R\x10diskGarbageBytes\"\xb8\x02\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +

@@ -2430,9 +2430,12 @@ type Control struct {
 	Question uint64 `protobuf:"varint,60,opt,name=question,proto3" json:"question,omitempty"`
 	// True if the sender supports KIND_ASK_METADATA, which older builds do not. Set in KIND_ALIVE and
 	// KIND_STOPPING.
-	Answers       bool `protobuf:"varint,61,opt,name=answers,proto3" json:"answers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Answers bool `protobuf:"varint,61,opt,name=answers,proto3" json:"answers,omitempty"`
+	// Disk space on the sender that compaction may use, in bytes. Set in KIND_ALIVE and
+	// KIND_STOPPING. Absent if the sender runs an older build or has not measured its disk.
+	CompactionRoomBytes *uint64 `protobuf:"varint,62,opt,name=compaction_room_bytes,json=compactionRoomBytes,proto3,oneof" json:"compaction_room_bytes,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Control) Reset() {
@@ -2519,6 +2522,13 @@ func (x *Control) GetAnswers() bool {
 		return x.Answers
 	}
 	return false
+}
+
+func (x *Control) GetCompactionRoomBytes() uint64 {
+	if x != nil && x.CompactionRoomBytes != nil {
+		return *x.CompactionRoomBytes
+	}
+	return 0
 }
 
 // TraceContext links one entry of one envelope to a sampled trace.
@@ -2914,7 +2924,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
 	"\n" +
-	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xf9\x03\n" +
+	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xcc\x04\n" +
 	"\aControl\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.multiraft.raft.v1.Control.KindR\x04kind\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
@@ -2924,7 +2934,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x06commit\x18\x05 \x01(\x04R\x06commit\x12\x17\n" +
 	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\x12\x1a\n" +
 	"\bquestion\x18< \x01(\x04R\bquestion\x12\x18\n" +
-	"\aanswers\x18= \x01(\bR\aanswers\"\x83\x02\n" +
+	"\aanswers\x18= \x01(\bR\aanswers\x127\n" +
+	"\x15compaction_room_bytes\x18> \x01(\x04H\x00R\x13compactionRoomBytes\x88\x01\x01\"\x83\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KIND_GROUP_UNKNOWN\x10\x01\x12\x17\n" +
@@ -2940,7 +2951,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\rKIND_METADATA\x10=\x12\x0e\n" +
 	"\n" +
 	"KIND_LEADS\x10>\x12\x0f\n" +
-	"\vKIND_BEHIND\x10?\"a\n" +
+	"\vKIND_BEHIND\x10?B\x18\n" +
+	"\x16_compaction_room_bytes\"a\n" +
 	"\fTraceContext\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12 \n" +
@@ -3097,6 +3109,7 @@ func file_multiraft_raft_v1_raft_proto_init() {
 		(*ExchangeResponse_Handshake)(nil),
 		(*ExchangeResponse_Frame)(nil),
 	}
+	file_multiraft_raft_v1_raft_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

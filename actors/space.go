@@ -1,0 +1,77 @@
+package actors
+
+import (
+	"sync/atomic"
+
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+)
+
+// SpaceLevel classifies the free space on a node's disk.
+type SpaceLevel int32
+
+// Levels of free disk space, from most to least.
+const (
+	DiskSpaceEnough SpaceLevel = iota
+	// DiskSpaceLow means that client appends are rejected. The remaining space is reserved for
+	// operations that free space: truncations, deletions and the store's background work.
+	DiskSpaceLow
+	// DiskSpaceCritical means that the disk is nearly full, and the next large write may fail.
+	// Followers accept only small appends. Leaders truncate their logs even while they are sending
+	// snapshots.
+	DiskSpaceCritical
+)
+
+var spaceLevelNames = [...]string{"enough", "low", "short"}
+
+func (l SpaceLevel) String() string { return spaceLevelNames[l] }
+
+// Space holds the free space of the node's disk. The disk monitor writes it, and actors and
+// services read it.
+type Space struct {
+	level                 atomic.Int32
+	freeBytes, totalBytes atomic.Uint64
+}
+
+// Update publishes a measurement of the disk, and returns the resulting level. Returning to a
+// better level requires more free space than the threshold, so that the level does not flap.
+func (s *Space) Update(free, total uint64) SpaceLevel {
+	thresholds, was := diskspace.ThresholdsFor(total), s.Level()
+
+	level := DiskSpaceEnough
+	switch {
+	case free < thresholds.Critical, was == DiskSpaceCritical && free < 2*thresholds.Critical:
+		level = DiskSpaceCritical
+	case free < thresholds.Low, was != DiskSpaceEnough && free < thresholds.Resume:
+		level = DiskSpaceLow
+	}
+
+	s.SetBytes(free, total)
+	s.Set(level)
+	return level
+}
+
+// Set publishes the disk's current free space level.
+func (s *Space) Set(l SpaceLevel) { s.level.Store(int32(l)) }
+
+// SetBytes publishes the free and total bytes. It does not change the level.
+func (s *Space) SetBytes(free, total uint64) {
+	s.freeBytes.Store(free)
+	s.totalBytes.Store(total)
+}
+
+// Bytes returns the disk's free and total bytes, as last passed to SetBytes. It returns 0, 0 for a
+// nil Space.
+func (s *Space) Bytes() (free, total uint64) {
+	if s == nil {
+		return 0, 0
+	}
+	return s.freeBytes.Load(), s.totalBytes.Load()
+}
+
+// Level returns the latest level, or DiskSpaceEnough for a nil Space.
+func (s *Space) Level() SpaceLevel {
+	if s == nil {
+		return DiskSpaceEnough
+	}
+	return SpaceLevel(s.level.Load())
+}
