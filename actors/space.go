@@ -30,6 +30,7 @@ func (l SpaceLevel) String() string { return spaceLevelNames[l] }
 type Space struct {
 	level                 atomic.Int32
 	freeBytes, totalBytes atomic.Uint64
+	snapshotsBeingSent    atomic.Int32
 }
 
 // Update publishes a measurement of the disk, and returns the resulting level. Returning to a
@@ -74,4 +75,25 @@ func (s *Space) Level() SpaceLevel {
 		return DiskSpaceEnough
 	}
 	return SpaceLevel(s.level.Load())
+}
+
+// IsScarce reports whether the disk is so full that the node must free space eagerly.
+func (s *Space) IsScarce() bool {
+	free, total := s.Bytes()
+	return s.Level() != DiskSpaceEnough || free < diskspace.ThresholdsFor(total).Background
+}
+
+// BeginSnapshotSend records that an outgoing snapshot has opened a view of the store. Deleted data
+// stays on the disk until the matching call of EndSnapshotSend.
+func (s *Space) BeginSnapshotSend() {
+	if s != nil {
+		s.snapshotsBeingSent.Add(1)
+	}
+}
+
+// EndSnapshotSend records that an outgoing snapshot has closed its view of the store.
+func (s *Space) EndSnapshotSend() {
+	if s != nil {
+		s.snapshotsBeingSent.Add(-1)
+	}
 }
