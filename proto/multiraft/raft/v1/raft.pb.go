@@ -1914,7 +1914,9 @@ type LedGroup struct {
 	// Human-readable description of what the membership change is waiting for, or empty.
 	Waits string `protobuf:"bytes,7,opt,name=waits,proto3" json:"waits,omitempty"`
 	// Size of the leader's stored records in bytes. Older builds report 0.
-	Bytes         uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Estimated disk space that a new replica needs, in bytes. Older builds report 0.
+	ReplicaBytes  uint64 `protobuf:"varint,20,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2001,6 +2003,13 @@ func (x *LedGroup) GetWaits() string {
 func (x *LedGroup) GetBytes() uint64 {
 	if x != nil {
 		return x.Bytes
+	}
+	return 0
+}
+
+func (x *LedGroup) GetReplicaBytes() uint64 {
+	if x != nil {
+		return x.ReplicaBytes
 	}
 	return 0
 }
@@ -2875,7 +2884,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xf6\x01\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\x9b\x02\n" +
 	"\bLedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
@@ -2885,7 +2894,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\alagging\x18\x05 \x03(\x04R\alagging\x12\x1b\n" +
 	"\ttarget_id\x18\x06 \x01(\x04R\btargetId\x12\x14\n" +
 	"\x05waits\x18\a \x01(\tR\x05waits\x12\x14\n" +
-	"\x05bytes\x18\b \x01(\x04R\x05bytes\"y\n" +
+	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12#\n" +
+	"\rreplica_bytes\x18\x14 \x01(\x04R\freplicaBytes\"y\n" +
 	"\rFailedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
