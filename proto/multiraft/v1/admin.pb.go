@@ -5668,6 +5668,371 @@ func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
 	return 0
 }
 
+// FindCorruptPackRequest selects the packs to check.
+type FindCorruptPackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Offset at which the search starts.
+	FromOffset int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
+	// If true, the receiving node checks its own replica instead of the leader's, and only one pack.
+	Local         bool `protobuf:"varint,4,opt,name=local,proto3" json:"local,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindCorruptPackRequest) Reset() {
+	*x = FindCorruptPackRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindCorruptPackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindCorruptPackRequest) ProtoMessage() {}
+
+func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
+func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *FindCorruptPackRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *FindCorruptPackRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *FindCorruptPackRequest) GetFromOffset() int64 {
+	if x != nil {
+		return x.FromOffset
+	}
+	return 0
+}
+
+func (x *FindCorruptPackRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
+// FindCorruptPackResponse is the result of one step of the search.
+type FindCorruptPackResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first corrupt pack, if the call found one.
+	Pack *CorruptPack `protobuf:"bytes,1,opt,name=pack,proto3" json:"pack,omitempty"`
+	// The from_offset with which to continue, or 0 if the search has ended.
+	NextOffset int64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// High watermark of the replica that was checked.
+	HighWatermark int64 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindCorruptPackResponse) Reset() {
+	*x = FindCorruptPackResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindCorruptPackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindCorruptPackResponse) ProtoMessage() {}
+
+func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
+func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
+	if x != nil {
+		return x.Pack
+	}
+	return nil
+}
+
+func (x *FindCorruptPackResponse) GetNextOffset() int64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *FindCorruptPackResponse) GetHighWatermark() int64 {
+	if x != nil {
+		return x.HighWatermark
+	}
+	return 0
+}
+
+// CorruptPack describes a Raft entry of compacted records that a replica cannot read.
+type CorruptPack struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// First offset of the pack. Not every offset in the pack has a record.
+	FirstOffset int64 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// Offset of the last record.
+	LastOffset int64 `protobuf:"varint,2,opt,name=last_offset,json=lastOffset,proto3" json:"last_offset,omitempty"`
+	// Size of the record batches.
+	Bytes int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// When the cluster stored the first record, in Unix milliseconds.
+	FirstAppendTimeMs int64 `protobuf:"varint,4,opt,name=first_append_time_ms,json=firstAppendTimeMs,proto3" json:"first_append_time_ms,omitempty"`
+	// When the cluster stored the last record, in Unix milliseconds.
+	LastAppendTimeMs int64 `protobuf:"varint,5,opt,name=last_append_time_ms,json=lastAppendTimeMs,proto3" json:"last_append_time_ms,omitempty"`
+	// True if at least one record is a tombstone.
+	HasTombstones bool `protobuf:"varint,6,opt,name=has_tombstones,json=hasTombstones,proto3" json:"has_tombstones,omitempty"`
+	// Index of the Raft entry.
+	RaftIndex     uint64 `protobuf:"varint,7,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CorruptPack) Reset() {
+	*x = CorruptPack{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CorruptPack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CorruptPack) ProtoMessage() {}
+
+func (x *CorruptPack) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
+func (*CorruptPack) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *CorruptPack) GetFirstOffset() int64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *CorruptPack) GetLastOffset() int64 {
+	if x != nil {
+		return x.LastOffset
+	}
+	return 0
+}
+
+func (x *CorruptPack) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *CorruptPack) GetFirstAppendTimeMs() int64 {
+	if x != nil {
+		return x.FirstAppendTimeMs
+	}
+	return 0
+}
+
+func (x *CorruptPack) GetLastAppendTimeMs() int64 {
+	if x != nil {
+		return x.LastAppendTimeMs
+	}
+	return 0
+}
+
+func (x *CorruptPack) GetHasTombstones() bool {
+	if x != nil {
+		return x.HasTombstones
+	}
+	return false
+}
+
+func (x *CorruptPack) GetRaftIndex() uint64 {
+	if x != nil {
+		return x.RaftIndex
+	}
+	return 0
+}
+
+// DropCorruptPackRequest selects a pack by the offsets that FindCorruptPack returned.
+type DropCorruptPackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// First offset of the pack.
+	FirstOffset int64 `protobuf:"varint,3,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// Last offset of the pack.
+	LastOffset int64 `protobuf:"varint,4,opt,name=last_offset,json=lastOffset,proto3" json:"last_offset,omitempty"`
+	// If true, the call makes all its checks but drops nothing.
+	DryRun        bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropCorruptPackRequest) Reset() {
+	*x = DropCorruptPackRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropCorruptPackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropCorruptPackRequest) ProtoMessage() {}
+
+func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
+func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *DropCorruptPackRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DropCorruptPackRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *DropCorruptPackRequest) GetFirstOffset() int64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *DropCorruptPackRequest) GetLastOffset() int64 {
+	if x != nil {
+		return x.LastOffset
+	}
+	return 0
+}
+
+func (x *DropCorruptPackRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+// DropCorruptPackResponse describes the lost records.
+type DropCorruptPackResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The dropped pack. Unset if the offsets held no records, as after an earlier attempt.
+	Pack          *CorruptPack `protobuf:"bytes,1,opt,name=pack,proto3" json:"pack,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropCorruptPackResponse) Reset() {
+	*x = DropCorruptPackResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropCorruptPackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropCorruptPackResponse) ProtoMessage() {}
+
+func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
+func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
+	if x != nil {
+		return x.Pack
+	}
+	return nil
+}
+
 var File_multiraft_v1_admin_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_admin_proto_rawDesc = "" +
@@ -6093,7 +6458,37 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"_partition\"5\n" +
 	"\x17UnpinPartitionsResponse\x12\x1a\n" +
-	"\bunpinned\x18\x01 \x01(\rR\bunpinned*\xce\x01\n" +
+	"\bunpinned\x18\x01 \x01(\rR\bunpinned\"\x83\x01\n" +
+	"\x16FindCorruptPackRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1f\n" +
+	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
+	"fromOffset\x12\x14\n" +
+	"\x05local\x18\x04 \x01(\bR\x05local\"\x90\x01\n" +
+	"\x17FindCorruptPackResponse\x12-\n" +
+	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x03R\n" +
+	"nextOffset\x12%\n" +
+	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\"\x8d\x02\n" +
+	"\vCorruptPack\x12!\n" +
+	"\ffirst_offset\x18\x01 \x01(\x03R\vfirstOffset\x12\x1f\n" +
+	"\vlast_offset\x18\x02 \x01(\x03R\n" +
+	"lastOffset\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12/\n" +
+	"\x14first_append_time_ms\x18\x04 \x01(\x03R\x11firstAppendTimeMs\x12-\n" +
+	"\x13last_append_time_ms\x18\x05 \x01(\x03R\x10lastAppendTimeMs\x12%\n" +
+	"\x0ehas_tombstones\x18\x06 \x01(\bR\rhasTombstones\x12\x1d\n" +
+	"\n" +
+	"raft_index\x18\a \x01(\x04R\traftIndex\"\xa9\x01\n" +
+	"\x16DropCorruptPackRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12!\n" +
+	"\ffirst_offset\x18\x03 \x01(\x03R\vfirstOffset\x12\x1f\n" +
+	"\vlast_offset\x18\x04 \x01(\x03R\n" +
+	"lastOffset\x12\x17\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"H\n" +
+	"\x17DropCorruptPackResponse\x12-\n" +
+	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack*\xce\x01\n" +
 	"\vReplicaRole\x12\x1c\n" +
 	"\x18REPLICA_ROLE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REPLICA_ROLE_FOLLOWER\x10\x01\x12\x1e\n" +
@@ -6116,7 +6511,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"!AUTOMATIC_MOVE_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_RACK\x10\x01\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
-	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\x80\x13\n" +
+	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\xc0\x14\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -6147,7 +6542,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0eTransferLeader\x12#.multiraft.v1.TransferLeaderRequest\x1a$.multiraft.v1.TransferLeaderResponse\x12j\n" +
 	"\x13DescribeRebalancing\x12(.multiraft.v1.DescribeRebalancingRequest\x1a).multiraft.v1.DescribeRebalancingResponse\x12[\n" +
 	"\x0eSetRebalancing\x12#.multiraft.v1.SetRebalancingRequest\x1a$.multiraft.v1.SetRebalancingResponse\x12^\n" +
-	"\x0fUnpinPartitions\x12$.multiraft.v1.UnpinPartitionsRequest\x1a%.multiraft.v1.UnpinPartitionsResponse\x12I\n" +
+	"\x0fUnpinPartitions\x12$.multiraft.v1.UnpinPartitionsRequest\x1a%.multiraft.v1.UnpinPartitionsResponse\x12^\n" +
+	"\x0fFindCorruptPack\x12$.multiraft.v1.FindCorruptPackRequest\x1a%.multiraft.v1.FindCorruptPackResponse\x12^\n" +
+	"\x0fDropCorruptPack\x12$.multiraft.v1.DropCorruptPackRequest\x1a%.multiraft.v1.DropCorruptPackResponse\x12I\n" +
 	"\bGetTrace\x12\x1d.multiraft.v1.GetTraceRequest\x1a\x1e.multiraft.v1.GetTraceResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
@@ -6163,7 +6560,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                     // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                     // 1: multiraft.v1.MemberState
@@ -6241,6 +6638,11 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*SetRebalancingResponse)(nil),       // 73: multiraft.v1.SetRebalancingResponse
 	(*UnpinPartitionsRequest)(nil),       // 74: multiraft.v1.UnpinPartitionsRequest
 	(*UnpinPartitionsResponse)(nil),      // 75: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),       // 76: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),      // 77: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                  // 78: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),       // 79: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),      // 80: multiraft.v1.DropCorruptPackResponse
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	6,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -6280,65 +6682,71 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	69, // 34: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
 	69, // 35: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
 	70, // 36: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	8,  // 37: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	11, // 38: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	13, // 39: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	15, // 40: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	17, // 41: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	19, // 42: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	22, // 43: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	25, // 44: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	27, // 45: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	29, // 46: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	32, // 47: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	35, // 48: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	38, // 49: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	41, // 50: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	49, // 51: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	51, // 52: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	53, // 53: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	55, // 54: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	57, // 55: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	59, // 56: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	61, // 57: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	63, // 58: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	65, // 59: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	67, // 60: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	72, // 61: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	74, // 62: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	4,  // 63: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	31, // 64: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	12, // 65: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	14, // 66: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	16, // 67: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	18, // 68: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	21, // 69: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	23, // 70: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	26, // 71: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	28, // 72: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	30, // 73: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	34, // 74: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	37, // 75: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	40, // 76: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	47, // 77: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	50, // 78: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	52, // 79: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	54, // 80: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	56, // 81: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	58, // 82: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	60, // 83: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	62, // 84: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	64, // 85: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	66, // 86: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	71, // 87: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	73, // 88: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	75, // 89: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	7,  // 90: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	64, // [64:91] is the sub-list for method output_type
-	37, // [37:64] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	78, // 37: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	78, // 38: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	8,  // 39: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	11, // 40: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	13, // 41: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	15, // 42: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	17, // 43: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	19, // 44: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	22, // 45: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	25, // 46: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	27, // 47: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	29, // 48: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	32, // 49: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	35, // 50: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	38, // 51: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	41, // 52: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	49, // 53: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	51, // 54: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	53, // 55: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	55, // 56: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	57, // 57: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	59, // 58: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	61, // 59: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	63, // 60: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	65, // 61: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	67, // 62: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	72, // 63: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	74, // 64: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	76, // 65: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	79, // 66: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,  // 67: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	31, // 68: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	12, // 69: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	14, // 70: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	16, // 71: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	18, // 72: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	21, // 73: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	23, // 74: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	26, // 75: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	28, // 76: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	30, // 77: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	34, // 78: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	37, // 79: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	40, // 80: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	47, // 81: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	50, // 82: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	52, // 83: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	54, // 84: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	56, // 85: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	58, // 86: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	60, // 87: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	62, // 88: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	64, // 89: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	66, // 90: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	71, // 91: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	73, // 92: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	75, // 93: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	77, // 94: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	80, // 95: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	7,  // 96: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	68, // [68:97] is the sub-list for method output_type
+	39, // [39:68] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -6375,7 +6783,7 @@ func file_multiraft_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   72,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -47,6 +47,8 @@ const (
 	AdminService_DescribeRebalancing_FullMethodName  = "/multiraft.v1.AdminService/DescribeRebalancing"
 	AdminService_SetRebalancing_FullMethodName       = "/multiraft.v1.AdminService/SetRebalancing"
 	AdminService_UnpinPartitions_FullMethodName      = "/multiraft.v1.AdminService/UnpinPartitions"
+	AdminService_FindCorruptPack_FullMethodName      = "/multiraft.v1.AdminService/FindCorruptPack"
+	AdminService_DropCorruptPack_FullMethodName      = "/multiraft.v1.AdminService/DropCorruptPack"
 	AdminService_GetTrace_FullMethodName             = "/multiraft.v1.AdminService/GetTrace"
 )
 
@@ -176,6 +178,13 @@ type AdminServiceClient interface {
 	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
 	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	UnpinPartitions(ctx context.Context, in *UnpinPartitionsRequest, opts ...grpc.CallOption) (*UnpinPartitionsResponse, error)
+	// FindCorruptPack searches a compacted partition for a pack (a Raft entry of compacted records)
+	// that the leader cannot read. One call checks a limited number of packs.
+	FindCorruptPack(ctx context.Context, in *FindCorruptPackRequest, opts ...grpc.CallOption) (*FindCorruptPackResponse, error)
+	// DropCorruptPack permanently deletes the records of one corrupt pack. The call fails with
+	// FAILED_PRECONDITION (PACK_NOT_LOST) if any replica may still have the records. It is safe to
+	// retry.
+	DropCorruptPack(ctx context.Context, in *DropCorruptPackRequest, opts ...grpc.CallOption) (*DropCorruptPackResponse, error)
 	// GetTrace returns the spans of a sampled trace that the receiving node still holds, which may be
 	// none. The node does not query other nodes. The call fails with INVALID_ARGUMENT if the trace ID
 	// is malformed.
@@ -450,6 +459,26 @@ func (c *adminServiceClient) UnpinPartitions(ctx context.Context, in *UnpinParti
 	return out, nil
 }
 
+func (c *adminServiceClient) FindCorruptPack(ctx context.Context, in *FindCorruptPackRequest, opts ...grpc.CallOption) (*FindCorruptPackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindCorruptPackResponse)
+	err := c.cc.Invoke(ctx, AdminService_FindCorruptPack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) DropCorruptPack(ctx context.Context, in *DropCorruptPackRequest, opts ...grpc.CallOption) (*DropCorruptPackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DropCorruptPackResponse)
+	err := c.cc.Invoke(ctx, AdminService_DropCorruptPack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) GetTrace(ctx context.Context, in *GetTraceRequest, opts ...grpc.CallOption) (*GetTraceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetTraceResponse)
@@ -586,6 +615,13 @@ type AdminServiceServer interface {
 	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
 	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	UnpinPartitions(context.Context, *UnpinPartitionsRequest) (*UnpinPartitionsResponse, error)
+	// FindCorruptPack searches a compacted partition for a pack (a Raft entry of compacted records)
+	// that the leader cannot read. One call checks a limited number of packs.
+	FindCorruptPack(context.Context, *FindCorruptPackRequest) (*FindCorruptPackResponse, error)
+	// DropCorruptPack permanently deletes the records of one corrupt pack. The call fails with
+	// FAILED_PRECONDITION (PACK_NOT_LOST) if any replica may still have the records. It is safe to
+	// retry.
+	DropCorruptPack(context.Context, *DropCorruptPackRequest) (*DropCorruptPackResponse, error)
 	// GetTrace returns the spans of a sampled trace that the receiving node still holds, which may be
 	// none. The node does not query other nodes. The call fails with INVALID_ARGUMENT if the trace ID
 	// is malformed.
@@ -677,6 +713,12 @@ func (UnimplementedAdminServiceServer) SetRebalancing(context.Context, *SetRebal
 }
 func (UnimplementedAdminServiceServer) UnpinPartitions(context.Context, *UnpinPartitionsRequest) (*UnpinPartitionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnpinPartitions not implemented")
+}
+func (UnimplementedAdminServiceServer) FindCorruptPack(context.Context, *FindCorruptPackRequest) (*FindCorruptPackResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FindCorruptPack not implemented")
+}
+func (UnimplementedAdminServiceServer) DropCorruptPack(context.Context, *DropCorruptPackRequest) (*DropCorruptPackResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DropCorruptPack not implemented")
 }
 func (UnimplementedAdminServiceServer) GetTrace(context.Context, *GetTraceRequest) (*GetTraceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTrace not implemented")
@@ -1170,6 +1212,42 @@ func _AdminService_UnpinPartitions_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_FindCorruptPack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindCorruptPackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).FindCorruptPack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_FindCorruptPack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).FindCorruptPack(ctx, req.(*FindCorruptPackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_DropCorruptPack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DropCorruptPackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DropCorruptPack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DropCorruptPack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DropCorruptPack(ctx, req.(*DropCorruptPackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_GetTrace_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetTraceRequest)
 	if err := dec(in); err != nil {
@@ -1298,6 +1376,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UnpinPartitions",
 			Handler:    _AdminService_UnpinPartitions_Handler,
+		},
+		{
+			MethodName: "FindCorruptPack",
+			Handler:    _AdminService_FindCorruptPack_Handler,
+		},
+		{
+			MethodName: "DropCorruptPack",
+			Handler:    _AdminService_DropCorruptPack_Handler,
 		},
 		{
 			MethodName: "GetTrace",
