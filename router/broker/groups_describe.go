@@ -200,7 +200,7 @@ func (lagClusterAdapter) RaftGroupOf(t *dispatch.Table, topic uint64, partition 
 }
 
 func (s lagClusterAdapter) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
-	return s.routeFinder.replicaNodes(t, g)
+	return replicaNodes(t, g)
 }
 
 func (s lagClusterAdapter) MeasureLagOnNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {

@@ -24,7 +24,7 @@ func (s *statusCollector) nodeStatus(ctx context.Context, req *multiraftv1.NodeS
 	t := s.backend.Table()
 	free, total := s.cfg.DiskSpace.Bytes()
 	resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(s.backend.Node()), StartNumber: s.cfg.NodeStartNumber,
-		DiskSpace: diskSpaceLevelToAPI[s.cfg.DiskSpace.Level()], DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
+		DiskSpace: DiskSpaceToAPI(s.cfg.DiskSpace.Level()), DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
 		KafkaClosed: s.cfg.KafkaListenerOpen != nil && !s.cfg.KafkaListenerOpen()}
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
@@ -67,6 +67,9 @@ var diskSpaceLevelToAPI = map[actors.SpaceLevel]multiraftv1.DiskSpace{
 	actors.DiskSpaceCritical: multiraftv1.DiskSpace_DISK_SPACE_SHORT,
 }
 
+// DiskSpaceToAPI converts a level of free disk space to its API form.
+func DiskSpaceToAPI(l actors.SpaceLevel) multiraftv1.DiskSpace { return diskSpaceLevelToAPI[l] }
+
 // localReplicaStatus returns the status of the local replica of g, or nil if there is none or it is
 // still opening.
 func (s *statusCollector) localReplicaStatus(t *dispatch.Table, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
@@ -78,10 +81,11 @@ func (s *statusCollector) localReplicaStatus(t *dispatch.Table, g raftcore.Group
 	if st == nil {
 		return nil
 	}
-	return replicaStatusToAPI(st, h.Board.Waiting())
+	return ReplicaStatusToAPI(st, h.Board.Waiting())
 }
 
-func replicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.ReplicaStatus {
+// ReplicaStatusToAPI converts the status that a replica publishes to its API form.
+func ReplicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.ReplicaStatus {
 	return &multiraftv1.ReplicaStatus{
 		GroupId: uint64(st.Group), NodeId: uint64(st.Node), ReplicaId: uint64(st.Replica), Role: apiRoleOfReplica(st), Term: st.Term,
 		Leader: uint64(st.Leader), LastIndex: uint64(st.Last), Commit: uint64(st.Commit), Applied: uint64(st.Applied),
@@ -134,7 +138,7 @@ func (s *statusCollector) addReplicaDetail(ctx context.Context, st *multiraftv1.
 		if in == nil {
 			return st
 		}
-		st = replicaStatusToAPI(&in.Status, in.MailboxLength)
+		st = ReplicaStatusToAPI(&in.Status, in.MailboxLength)
 		st.Detail = replicaDetailToAPI(in)
 	case <-ctx.Done():
 	}

@@ -114,28 +114,20 @@ func (s *statusCollector) retryStatusQueriesViaRelay(ctx context.Context, respon
 // collectClusterView asks every node for its status, directly or through another node. It asks
 // again about Raft groups that may be in the middle of a leadership transfer.
 func (s *statusCollector) collectClusterView(ctx context.Context) *health.ClusterView {
-	t, self, version := s.backend.Table(), s.backend.Node(), s.backend.Version()
-	all, alive := []raftcore.NodeID{self}, []raftcore.NodeID{self}
-	for _, n := range t.Meta.Nodes() {
-		id := raftcore.NodeID(n.GetNodeId())
-		if id == self {
-			continue
-		}
-		all = append(all, id)
-		if s.backend.Liveness().Alive(id) {
-			alive = append(alive, id)
-		}
-	}
+	in := NewClusterViewInput(s.backend)
+	all := in.Nodes
+	alive := slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool {
+		return n != in.LocalNode && !s.backend.Liveness().Alive(n)
+	})
+
 	everything := new(multiraftv1.NodeStatusRequest)
 	responses := s.queryNodesConcurrently(ctx, alive, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 		return s.queryNodeStatus(ctx, n, everything)
 	})
 	s.retryStatusQueriesViaRelay(ctx, responses, all, everything)
-	in := health.ClusterViewInput{
-		LocalNode: self, Meta: t.Meta, ClusterVersion: version, Nodes: all, StatusByNode: responses, NowMillis: time.Now().UnixMilli(),
-		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routeFinder.replicaNodes(t, g) },
-	}
-	view := health.NewClusterView(in)
+	in.StatusByNode, in.NowMillis = responses, time.Now().UnixMilli()
+
+	view := NewClusterView(in)
 	groups := view.LeaderlessGroupsToRecheck()
 	if len(groups) == 0 {
 		return view
@@ -147,7 +139,7 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 	}
 	responded := slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool { return responses[n] == nil })
 	in.UpdateReplicaStatuses(groups, s.queryRaftGroupStatus(ctx, responded, groups))
-	return health.NewClusterView(in)
+	return NewClusterView(in)
 }
 
 // Quorum describes a Raft group as its leader sees it.

@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -175,36 +174,11 @@ func (s *NodeAdmin) drainNodeAsLeader(ctx context.Context, h *dispatch.Hosted, r
 }
 
 func (s *NodeAdmin) drainProgress(ctx context.Context, n raftcore.NodeID) *multiraftv1.DrainNodeResponse {
-	meta := s.backend.Table().Meta
-	resp := &multiraftv1.DrainNodeResponse{}
-	meta.Groups(func(g metadata.Group) bool {
-		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool { return m.Node == n }) {
-			resp.ReplicasLeft++
-		}
-		return true
-	})
-	t, _ := meta.Target(raftcore.MetadataGroup)
-	h, hosted := s.backend.Table().Hosted(raftcore.MetadataGroup)
-	resp.Votes = slices.Contains(t.Nodes(), n)
-	// The node may still be a voter of the metadata Raft group although the desired membership
-	// excludes it, so also check the actual membership.
-	if hosted && h.Board.Load() != nil {
-		resp.Votes = resp.Votes || slices.Contains(h.Board.Load().Voters, n) || h.Board.Load().Joint
-	}
+	var status *multiraftv1.NodeStatusResponse
 	if s.backend.Liveness().Alive(n) {
-		for _, st := range s.statusCollector.queryRaftGroupStatus(ctx, []raftcore.NodeID{n}, nil)[n].GetReplicas() {
-			if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
-				resp.LeadersLeft++
-			}
-		}
+		status = s.statusCollector.queryRaftGroupStatus(ctx, []raftcore.NodeID{n}, nil)[n]
 	}
-	resp.Done = resp.ReplicasLeft == 0 && resp.LeadersLeft == 0 && !resp.Votes
-	for _, f := range s.backend.Findings() {
-		if f.Node == n && !resp.Done {
-			resp.Stuck, resp.Try = f.What+": "+f.Why, f.Try
-		}
-	}
-	return resp
+	return DrainProgress(s.backend, n, status)
 }
 
 // RemoveNode permanently removes a node from the cluster.

@@ -87,7 +87,7 @@ func (s *routeFinder) routeToOtherReplica(t *dispatch.Table, g raftcore.GroupID,
 	if !o.mayForward() {
 		return Route{}, noRouteErr
 	}
-	nodes := s.replicaNodes(t, g)
+	nodes := replicaNodes(t, g)
 	for _, n := range nodes {
 		if n != s.backend.Node() && !s.remoteCaller.LastConnectFailed(n) {
 			return Route{RemoteNode: n}, nil
@@ -103,7 +103,7 @@ func (s *routeFinder) routeToOtherReplica(t *dispatch.Table, g raftcore.GroupID,
 
 // replicaNodes returns the nodes that have a replica of g. It uses the Raft membership if the local
 // replica knows it, and the placement in the metadata otherwise.
-func (s *routeFinder) replicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
+func replicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 	if h, ok := t.Hosted(g); ok {
 		if st := h.Board.Load(); st != nil && len(st.Voters) > 0 {
 			return append(append([]raftcore.NodeID{}, st.Voters...), st.Learners...)

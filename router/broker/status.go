@@ -66,7 +66,7 @@ func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.Des
 			resp.Lost = append(resp.Lost, &multiraftv1.LostRange{Recovery: c.GetRecovery(), SureOffset: c.GetSure(), EndOffset: c.GetEnd(), ProvenOffset: c.GetProven()})
 		}
 	}
-	nodes := s.routeFinder.replicaNodes(t, g)
+	nodes := replicaNodes(t, g)
 	responses := s.statusCollector.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true})
 	for _, n := range nodes {
 		resp.Replicas = append(resp.Replicas, responses[n].GetReplicas()...)
