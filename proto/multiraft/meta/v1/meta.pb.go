@@ -1898,7 +1898,8 @@ type ReplaceReplica struct {
 	GroupId uint64 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// ID of the corrupt replica. The command has no effect if the replica is already being removed.
 	ReplicaId uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	// Human-readable description of the corruption.
+	// Human-readable description of the corruption. Empty if the replica is intact, but its disk has
+	// no room for a snapshot beside its data (since version 9).
 	Damage        string `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -343,7 +343,7 @@ func (x Control_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Control_Kind.Descriptor instead.
 func (Control_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21, 0}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22, 0}
 }
 
 // Header identifies the sender and recipient of a message. Without TLS, the header is
@@ -1061,7 +1061,14 @@ type InstallSnapshotRequest struct {
 	ConfState *ConfState `protobuf:"bytes,10,opt,name=conf_state,json=confState,proto3" json:"conf_state,omitempty"`
 	// ID that distinguishes the snapshots that a node has sent since it last started. 0 means that
 	// the snapshot cannot be resumed.
-	SnapshotId    uint64 `protobuf:"varint,11,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
+	SnapshotId uint64 `protobuf:"varint,11,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
+	// Size of the whole snapshot in the sender's store, in bytes. Older builds send 0.
+	StoredBytes uint64 `protobuf:"varint,12,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	// True if the Raft group cannot commit entries until the recipient has the snapshot.
+	NeededForQuorum bool `protobuf:"varint,13,opt,name=needed_for_quorum,json=neededForQuorum,proto3" json:"needed_for_quorum,omitempty"`
+	// True if the leader knows of no corruption in its data, and replicates its log to a majority of
+	// the voters without the recipient's node.
+	OthersHealthy bool `protobuf:"varint,14,opt,name=others_healthy,json=othersHealthy,proto3" json:"others_healthy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1173,6 +1180,27 @@ func (x *InstallSnapshotRequest) GetSnapshotId() uint64 {
 	return 0
 }
 
+func (x *InstallSnapshotRequest) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
+func (x *InstallSnapshotRequest) GetNeededForQuorum() bool {
+	if x != nil {
+		return x.NeededForQuorum
+	}
+	return false
+}
+
+func (x *InstallSnapshotRequest) GetOthersHealthy() bool {
+	if x != nil {
+		return x.OthersHealthy
+	}
+	return false
+}
+
 // InstallSnapshotResponse follows figure 13 of the Raft paper. The replica responds before the last
 // chunk if the outcome is already known.
 type InstallSnapshotResponse struct {
@@ -1189,7 +1217,10 @@ type InstallSnapshotResponse struct {
 	// start of the snapshot.
 	NextOffset uint64 `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	// On success, the index up to which the replica's log matches the leader's log.
-	MatchIndex    uint64 `protobuf:"varint,5,opt,name=match_index,json=matchIndex,proto3" json:"match_index,omitempty"`
+	MatchIndex uint64 `protobuf:"varint,5,opt,name=match_index,json=matchIndex,proto3" json:"match_index,omitempty"`
+	// Set if the snapshot does not fit on the replica's disk. The sender must end the transfer. Never
+	// set for a request without stored_bytes.
+	Refusal       *SnapshotRefusal `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1259,6 +1290,86 @@ func (x *InstallSnapshotResponse) GetMatchIndex() uint64 {
 	return 0
 }
 
+func (x *InstallSnapshotResponse) GetRefusal() *SnapshotRefusal {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+// SnapshotRefusal describes a snapshot that a replica has refused for lack of disk space.
+type SnapshotRefusal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the replica.
+	ReplicaId uint64 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// Size of the snapshot in bytes.
+	SnapshotBytes uint64 `protobuf:"varint,2,opt,name=snapshot_bytes,json=snapshotBytes,proto3" json:"snapshot_bytes,omitempty"`
+	// Additional free space that the replica needs to accept the snapshot, in bytes.
+	MissingBytes uint64 `protobuf:"varint,3,opt,name=missing_bytes,json=missingBytes,proto3" json:"missing_bytes,omitempty"`
+	// True if a new replica on the same node could make room by deleting the old data first.
+	Replaceable   bool `protobuf:"varint,4,opt,name=replaceable,proto3" json:"replaceable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotRefusal) Reset() {
+	*x = SnapshotRefusal{}
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotRefusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotRefusal) ProtoMessage() {}
+
+func (x *SnapshotRefusal) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotRefusal.ProtoReflect.Descriptor instead.
+func (*SnapshotRefusal) Descriptor() ([]byte, []int) {
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SnapshotRefusal) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *SnapshotRefusal) GetSnapshotBytes() uint64 {
+	if x != nil {
+		return x.SnapshotBytes
+	}
+	return 0
+}
+
+func (x *SnapshotRefusal) GetMissingBytes() uint64 {
+	if x != nil {
+		return x.MissingBytes
+	}
+	return 0
+}
+
+func (x *SnapshotRefusal) GetReplaceable() bool {
+	if x != nil {
+		return x.Replaceable
+	}
+	return false
+}
+
 // Handshake is the first message in each direction of an Exchange.
 type Handshake struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1283,7 +1394,7 @@ type Handshake struct {
 
 func (x *Handshake) Reset() {
 	*x = Handshake{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[9]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1406,7 @@ func (x *Handshake) String() string {
 func (*Handshake) ProtoMessage() {}
 
 func (x *Handshake) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[9]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1419,7 @@ func (x *Handshake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handshake.ProtoReflect.Descriptor instead.
 func (*Handshake) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Handshake) GetHeader() *Header {
@@ -1362,7 +1473,7 @@ type ExchangeRequest struct {
 
 func (x *ExchangeRequest) Reset() {
 	*x = ExchangeRequest{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[10]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1485,7 @@ func (x *ExchangeRequest) String() string {
 func (*ExchangeRequest) ProtoMessage() {}
 
 func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[10]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1498,7 @@ func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExchangeRequest) GetMessage() isExchangeRequest_Message {
@@ -1449,7 +1560,7 @@ type ExchangeResponse struct {
 
 func (x *ExchangeResponse) Reset() {
 	*x = ExchangeResponse{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1572,7 @@ func (x *ExchangeResponse) String() string {
 func (*ExchangeResponse) ProtoMessage() {}
 
 func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1585,7 @@ func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeResponse.ProtoReflect.Descriptor instead.
 func (*ExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExchangeResponse) GetMessage() isExchangeResponse_Message {
@@ -1543,7 +1654,7 @@ type Frame struct {
 
 func (x *Frame) Reset() {
 	*x = Frame{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1666,7 @@ func (x *Frame) String() string {
 func (*Frame) ProtoMessage() {}
 
 func (x *Frame) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1679,7 @@ func (x *Frame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Frame.ProtoReflect.Descriptor instead.
 func (*Frame) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Frame) GetHeader() *Header {
@@ -1654,7 +1765,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1777,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1790,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeReport) GetLed() []*LedGroup {
@@ -1783,7 +1894,7 @@ type CorruptReplica struct {
 
 func (x *CorruptReplica) Reset() {
 	*x = CorruptReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1906,7 @@ func (x *CorruptReplica) String() string {
 func (*CorruptReplica) ProtoMessage() {}
 
 func (x *CorruptReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1919,7 @@ func (x *CorruptReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptReplica.ProtoReflect.Descriptor instead.
 func (*CorruptReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CorruptReplica) GetGroupId() uint64 {
@@ -1852,7 +1963,7 @@ type DeletedReplica struct {
 
 func (x *DeletedReplica) Reset() {
 	*x = DeletedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +1975,7 @@ func (x *DeletedReplica) String() string {
 func (*DeletedReplica) ProtoMessage() {}
 
 func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +1988,7 @@ func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedReplica.ProtoReflect.Descriptor instead.
 func (*DeletedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeletedReplica) GetGroupId() uint64 {
@@ -1916,14 +2027,16 @@ type LedGroup struct {
 	// Size of the leader's stored records in bytes. Older builds report 0.
 	Bytes uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Estimated disk space that a new replica needs, in bytes. Older builds report 0.
-	ReplicaBytes  uint64 `protobuf:"varint,20,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReplicaBytes uint64 `protobuf:"varint,20,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
+	// Members that have refused their snapshots for lack of disk space.
+	SnapshotRefusals []*SnapshotRefusal `protobuf:"bytes,30,rep,name=snapshot_refusals,json=snapshotRefusals,proto3" json:"snapshot_refusals,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *LedGroup) Reset() {
 	*x = LedGroup{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2048,7 @@ func (x *LedGroup) String() string {
 func (*LedGroup) ProtoMessage() {}
 
 func (x *LedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2061,7 @@ func (x *LedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedGroup.ProtoReflect.Descriptor instead.
 func (*LedGroup) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LedGroup) GetGroupId() uint64 {
@@ -2014,6 +2127,13 @@ func (x *LedGroup) GetReplicaBytes() uint64 {
 	return 0
 }
 
+func (x *LedGroup) GetSnapshotRefusals() []*SnapshotRefusal {
+	if x != nil {
+		return x.SnapshotRefusals
+	}
+	return nil
+}
+
 // FailedReplica is a replica that has stopped after an error.
 type FailedReplica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2032,7 +2152,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2164,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2177,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FailedReplica) GetGroupId() uint64 {
@@ -2112,7 +2232,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2244,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2257,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GroupHeartbeat) GetGroupId() uint64 {
@@ -2230,7 +2350,7 @@ type Envelope struct {
 
 func (x *Envelope) Reset() {
 	*x = Envelope{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2362,7 @@ func (x *Envelope) String() string {
 func (*Envelope) ProtoMessage() {}
 
 func (x *Envelope) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2375,7 @@ func (x *Envelope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Envelope.ProtoReflect.Descriptor instead.
 func (*Envelope) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Envelope) GetGroupId() uint64 {
@@ -2371,7 +2491,7 @@ type SnapshotMetadata struct {
 
 func (x *SnapshotMetadata) Reset() {
 	*x = SnapshotMetadata{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2503,7 @@ func (x *SnapshotMetadata) String() string {
 func (*SnapshotMetadata) ProtoMessage() {}
 
 func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2516,7 @@ func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotMetadata.ProtoReflect.Descriptor instead.
 func (*SnapshotMetadata) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SnapshotMetadata) GetIndex() uint64 {
@@ -2449,7 +2569,7 @@ type Control struct {
 
 func (x *Control) Reset() {
 	*x = Control{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2461,7 +2581,7 @@ func (x *Control) String() string {
 func (*Control) ProtoMessage() {}
 
 func (x *Control) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2474,7 +2594,7 @@ func (x *Control) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Control.ProtoReflect.Descriptor instead.
 func (*Control) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Control) GetKind() Control_Kind {
@@ -2555,7 +2675,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2687,7 @@ func (x *TraceContext) String() string {
 func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2700,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TraceContext) GetGroupId() uint64 {
@@ -2613,7 +2733,7 @@ type ProbeRequest struct {
 
 func (x *ProbeRequest) Reset() {
 	*x = ProbeRequest{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2745,7 @@ func (x *ProbeRequest) String() string {
 func (*ProbeRequest) ProtoMessage() {}
 
 func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2758,7 @@ func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
 func (*ProbeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
 }
 
 // ProbeResponse contains local state from the node's store (its data directory). No field requires
@@ -2669,7 +2789,7 @@ type ProbeResponse struct {
 
 func (x *ProbeResponse) Reset() {
 	*x = ProbeResponse{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2681,7 +2801,7 @@ func (x *ProbeResponse) String() string {
 func (*ProbeResponse) ProtoMessage() {}
 
 func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2694,7 +2814,7 @@ func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
 func (*ProbeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ProbeResponse) GetState() StoreState {
@@ -2812,7 +2932,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0fvoters_outgoing\x18\x03 \x03(\x04R\x0evotersOutgoing\x12#\n" +
 	"\rlearners_next\x18\x04 \x03(\x04R\flearnersNext\x12\x1d\n" +
 	"\n" +
-	"auto_leave\x18\x05 \x01(\bR\tautoLeave\"\x94\x03\n" +
+	"auto_leave\x18\x05 \x01(\bR\tautoLeave\"\x8a\x04\n" +
 	"\x16InstallSnapshotRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
@@ -2827,7 +2947,10 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"conf_state\x18\n" +
 	" \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\x12\x1f\n" +
 	"\vsnapshot_id\x18\v \x01(\x04R\n" +
-	"snapshotId\"\xbc\x01\n" +
+	"snapshotId\x12!\n" +
+	"\fstored_bytes\x18\f \x01(\x04R\vstoredBytes\x12*\n" +
+	"\x11needed_for_quorum\x18\r \x01(\bR\x0fneededForQuorum\x12%\n" +
+	"\x0eothers_healthy\x18\x0e \x01(\bR\rothersHealthy\"\xfa\x01\n" +
 	"\x17InstallSnapshotResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
@@ -2835,7 +2958,14 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12\x1f\n" +
 	"\vmatch_index\x18\x05 \x01(\x04R\n" +
-	"matchIndex\"\xb6\x01\n" +
+	"matchIndex\x12<\n" +
+	"\arefusal\x18\x06 \x01(\v2\".multiraft.raft.v1.SnapshotRefusalR\arefusal\"\x9e\x01\n" +
+	"\x0fSnapshotRefusal\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12%\n" +
+	"\x0esnapshot_bytes\x18\x02 \x01(\x04R\rsnapshotBytes\x12#\n" +
+	"\rmissing_bytes\x18\x03 \x01(\x04R\fmissingBytes\x12 \n" +
+	"\vreplaceable\x18\x04 \x01(\bR\vreplaceable\"\xb6\x01\n" +
 	"\tHandshake\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12\x17\n" +
@@ -2884,7 +3014,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\x9b\x02\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xec\x02\n" +
 	"\bLedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
@@ -2895,7 +3025,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\ttarget_id\x18\x06 \x01(\x04R\btargetId\x12\x14\n" +
 	"\x05waits\x18\a \x01(\tR\x05waits\x12\x14\n" +
 	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12#\n" +
-	"\rreplica_bytes\x18\x14 \x01(\x04R\freplicaBytes\"y\n" +
+	"\rreplica_bytes\x18\x14 \x01(\x04R\freplicaBytes\x12O\n" +
+	"\x11snapshot_refusals\x18\x1e \x03(\v2\".multiraft.raft.v1.SnapshotRefusalR\x10snapshotRefusals\"y\n" +
 	"\rFailedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
@@ -3025,7 +3156,7 @@ func file_multiraft_raft_v1_raft_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_raft_v1_raft_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(EntryType)(0),                  // 0: multiraft.raft.v1.EntryType
 	(MessageType)(0),                // 1: multiraft.raft.v1.MessageType
@@ -3040,22 +3171,23 @@ var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(*ConfState)(nil),               // 10: multiraft.raft.v1.ConfState
 	(*InstallSnapshotRequest)(nil),  // 11: multiraft.raft.v1.InstallSnapshotRequest
 	(*InstallSnapshotResponse)(nil), // 12: multiraft.raft.v1.InstallSnapshotResponse
-	(*Handshake)(nil),               // 13: multiraft.raft.v1.Handshake
-	(*ExchangeRequest)(nil),         // 14: multiraft.raft.v1.ExchangeRequest
-	(*ExchangeResponse)(nil),        // 15: multiraft.raft.v1.ExchangeResponse
-	(*Frame)(nil),                   // 16: multiraft.raft.v1.Frame
-	(*NodeReport)(nil),              // 17: multiraft.raft.v1.NodeReport
-	(*CorruptReplica)(nil),          // 18: multiraft.raft.v1.CorruptReplica
-	(*DeletedReplica)(nil),          // 19: multiraft.raft.v1.DeletedReplica
-	(*LedGroup)(nil),                // 20: multiraft.raft.v1.LedGroup
-	(*FailedReplica)(nil),           // 21: multiraft.raft.v1.FailedReplica
-	(*GroupHeartbeat)(nil),          // 22: multiraft.raft.v1.GroupHeartbeat
-	(*Envelope)(nil),                // 23: multiraft.raft.v1.Envelope
-	(*SnapshotMetadata)(nil),        // 24: multiraft.raft.v1.SnapshotMetadata
-	(*Control)(nil),                 // 25: multiraft.raft.v1.Control
-	(*TraceContext)(nil),            // 26: multiraft.raft.v1.TraceContext
-	(*ProbeRequest)(nil),            // 27: multiraft.raft.v1.ProbeRequest
-	(*ProbeResponse)(nil),           // 28: multiraft.raft.v1.ProbeResponse
+	(*SnapshotRefusal)(nil),         // 13: multiraft.raft.v1.SnapshotRefusal
+	(*Handshake)(nil),               // 14: multiraft.raft.v1.Handshake
+	(*ExchangeRequest)(nil),         // 15: multiraft.raft.v1.ExchangeRequest
+	(*ExchangeResponse)(nil),        // 16: multiraft.raft.v1.ExchangeResponse
+	(*Frame)(nil),                   // 17: multiraft.raft.v1.Frame
+	(*NodeReport)(nil),              // 18: multiraft.raft.v1.NodeReport
+	(*CorruptReplica)(nil),          // 19: multiraft.raft.v1.CorruptReplica
+	(*DeletedReplica)(nil),          // 20: multiraft.raft.v1.DeletedReplica
+	(*LedGroup)(nil),                // 21: multiraft.raft.v1.LedGroup
+	(*FailedReplica)(nil),           // 22: multiraft.raft.v1.FailedReplica
+	(*GroupHeartbeat)(nil),          // 23: multiraft.raft.v1.GroupHeartbeat
+	(*Envelope)(nil),                // 24: multiraft.raft.v1.Envelope
+	(*SnapshotMetadata)(nil),        // 25: multiraft.raft.v1.SnapshotMetadata
+	(*Control)(nil),                 // 26: multiraft.raft.v1.Control
+	(*TraceContext)(nil),            // 27: multiraft.raft.v1.TraceContext
+	(*ProbeRequest)(nil),            // 28: multiraft.raft.v1.ProbeRequest
+	(*ProbeResponse)(nil),           // 29: multiraft.raft.v1.ProbeResponse
 }
 var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	0,  // 0: multiraft.raft.v1.LogEntry.type:type_name -> multiraft.raft.v1.EntryType
@@ -3067,43 +3199,45 @@ var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	4,  // 6: multiraft.raft.v1.InstallSnapshotRequest.header:type_name -> multiraft.raft.v1.Header
 	10, // 7: multiraft.raft.v1.InstallSnapshotRequest.conf_state:type_name -> multiraft.raft.v1.ConfState
 	4,  // 8: multiraft.raft.v1.InstallSnapshotResponse.header:type_name -> multiraft.raft.v1.Header
-	4,  // 9: multiraft.raft.v1.Handshake.header:type_name -> multiraft.raft.v1.Header
-	13, // 10: multiraft.raft.v1.ExchangeRequest.handshake:type_name -> multiraft.raft.v1.Handshake
-	16, // 11: multiraft.raft.v1.ExchangeRequest.frame:type_name -> multiraft.raft.v1.Frame
-	13, // 12: multiraft.raft.v1.ExchangeResponse.handshake:type_name -> multiraft.raft.v1.Handshake
-	16, // 13: multiraft.raft.v1.ExchangeResponse.frame:type_name -> multiraft.raft.v1.Frame
-	4,  // 14: multiraft.raft.v1.Frame.header:type_name -> multiraft.raft.v1.Header
-	22, // 15: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
-	23, // 16: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
-	25, // 17: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
-	26, // 18: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
-	17, // 19: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
-	20, // 20: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
-	21, // 21: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
-	19, // 22: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
-	18, // 23: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
-	10, // 24: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
-	1,  // 25: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
-	5,  // 26: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
-	24, // 27: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
-	10, // 28: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
-	3,  // 29: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
-	2,  // 30: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
-	6,  // 31: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
-	8,  // 32: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
-	11, // 33: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
-	14, // 34: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
-	27, // 35: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
-	7,  // 36: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
-	9,  // 37: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
-	12, // 38: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
-	15, // 39: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
-	28, // 40: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
-	36, // [36:41] is the sub-list for method output_type
-	31, // [31:36] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	13, // 9: multiraft.raft.v1.InstallSnapshotResponse.refusal:type_name -> multiraft.raft.v1.SnapshotRefusal
+	4,  // 10: multiraft.raft.v1.Handshake.header:type_name -> multiraft.raft.v1.Header
+	14, // 11: multiraft.raft.v1.ExchangeRequest.handshake:type_name -> multiraft.raft.v1.Handshake
+	17, // 12: multiraft.raft.v1.ExchangeRequest.frame:type_name -> multiraft.raft.v1.Frame
+	14, // 13: multiraft.raft.v1.ExchangeResponse.handshake:type_name -> multiraft.raft.v1.Handshake
+	17, // 14: multiraft.raft.v1.ExchangeResponse.frame:type_name -> multiraft.raft.v1.Frame
+	4,  // 15: multiraft.raft.v1.Frame.header:type_name -> multiraft.raft.v1.Header
+	23, // 16: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
+	24, // 17: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
+	26, // 18: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
+	27, // 19: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
+	18, // 20: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
+	21, // 21: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
+	22, // 22: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
+	20, // 23: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
+	19, // 24: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
+	10, // 25: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
+	13, // 26: multiraft.raft.v1.LedGroup.snapshot_refusals:type_name -> multiraft.raft.v1.SnapshotRefusal
+	1,  // 27: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
+	5,  // 28: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
+	25, // 29: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
+	10, // 30: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
+	3,  // 31: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
+	2,  // 32: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
+	6,  // 33: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
+	8,  // 34: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
+	11, // 35: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
+	15, // 36: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
+	28, // 37: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
+	7,  // 38: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
+	9,  // 39: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
+	12, // 40: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
+	16, // 41: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
+	29, // 42: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
+	38, // [38:43] is the sub-list for method output_type
+	33, // [33:38] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_raft_v1_raft_proto_init() }
@@ -3111,22 +3245,22 @@ func file_multiraft_raft_v1_raft_proto_init() {
 	if File_multiraft_raft_v1_raft_proto != nil {
 		return
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[10].OneofWrappers = []any{
+	file_multiraft_raft_v1_raft_proto_msgTypes[11].OneofWrappers = []any{
 		(*ExchangeRequest_Handshake)(nil),
 		(*ExchangeRequest_Frame)(nil),
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[11].OneofWrappers = []any{
+	file_multiraft_raft_v1_raft_proto_msgTypes[12].OneofWrappers = []any{
 		(*ExchangeResponse_Handshake)(nil),
 		(*ExchangeResponse_Frame)(nil),
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[21].OneofWrappers = []any{}
+	file_multiraft_raft_v1_raft_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_raft_v1_raft_proto_rawDesc), len(file_multiraft_raft_v1_raft_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
