@@ -8,8 +8,10 @@ import (
 const (
 	// entryOverheadBytes allows for the header, the key and the index records of one Raft entry.
 	entryOverheadBytes = 128
-	// A replica is small if it takes at most this fraction of the Low threshold.
-	smallReplicaDivisor = 64
+	// A replica is small if its size is at most the Low threshold divided by one of these values.
+	// The limit for partitions is lower, because a node may receive thousands of them.
+	smallCoordinatorDivisor = 16
+	smallPartitionDivisor   = 1024
 )
 
 // ReplicaBytes estimates the disk space that a new copy of a replica needs. deadBytes is the size
@@ -20,14 +22,16 @@ func ReplicaBytes(recordBytes, deadBytes int64, firstIndex, lastIndex uint64) ui
 	return add(uint64(max(0, recordBytes))+uint64(max(0, deadBytes)), entries*entryOverheadBytes)
 }
 
-// Shortfall is the placement rule. It returns how many more bytes must be free before a replica of
-// neededBytes can be added to a disk. It returns 0 if the replica fits, or if totalBytes is 0, which
-// means that the size of the disk is unknown.
-//
-// A replica must leave the Background threshold free. A small replica, such as a coordinator's,
-// only has to stay clear of Low: it restores fault tolerance at almost no cost.
+// Shortfall applies [Disk.Shortfall] to the data of any kind of Raft group. It uses the limits of a
+// coordinator, so that a node accepts every replica that the controller may place on it.
 func Shortfall(freeBytes, totalBytes, neededBytes uint64) uint64 {
-	return Disk{FreeBytes: freeBytes, TotalBytes: totalBytes}.Shortfall(neededBytes)
+	return Disk{FreeBytes: freeBytes, TotalBytes: totalBytes}.Shortfall(Replica{Bytes: neededBytes, IsCoordinator: true})
+}
+
+// Replica describes a replica for placement.
+type Replica struct {
+	Bytes         uint64 // see ReplicaBytes
+	IsCoordinator bool
 }
 
 // Disk describes a node's disk for placement. The zero value is a disk of unknown size.
@@ -37,21 +41,31 @@ type Disk struct {
 	ReservedBytes uint64
 }
 
-// Shortfall is like the function [Shortfall], but also leaves the reserved bytes free.
-func (d Disk) Shortfall(neededBytes uint64) uint64 {
+// Shortfall is the placement rule. It returns how many more bytes must be free before r can be
+// added to the disk. It returns 0 if r fits, or if the size of the disk is unknown.
+//
+// A replica must leave the reserved bytes and the Background threshold free. A small replica only
+// has to stay clear of Low, because it restores fault tolerance at almost no cost.
+func (d Disk) Shortfall(r Replica) uint64 {
 	if d.TotalBytes == 0 {
 		return 0
 	}
 
 	thresholds := ThresholdsFor(d.TotalBytes)
 	remaining := thresholds.Background
-	if neededBytes <= thresholds.Low/smallReplicaDivisor {
+	if r.Bytes <= thresholds.Low/smallPartitionDivisor ||
+		r.IsCoordinator && r.Bytes <= thresholds.Low/smallCoordinatorDivisor {
 		remaining = (thresholds.Low + thresholds.Resume) / 2
 	}
 
-	required := add(add(neededBytes, d.ReservedBytes), remaining)
+	required := add(add(r.Bytes, d.ReservedBytes), remaining)
 
 	return required - min(required, d.FreeBytes)
+}
+
+// IsScarce reports whether the disk is below Background once the reserved bytes have arrived.
+func (d Disk) IsScarce() bool {
+	return d.TotalBytes > 0 && d.FreeBytes < add(d.ReservedBytes, ThresholdsFor(d.TotalBytes).Background)
 }
 
 // add returns a+b, or the largest value if the sum overflows. Sizes come from other nodes.
