@@ -130,6 +130,10 @@ const (
 	// records, which stay in the store. An earlier build reads those entries, but never deletes
 	// them.
 	FeatureEarlyTruncation = Feature(Version9)
+	// FeatureFullRemovalCheck makes the metadata state machine reject the removal of a node that a
+	// coordinator, or the unfinished move of a deleted topic, still needs. An earlier build would
+	// remove the node.
+	FeatureFullRemovalCheck = Feature(Version9)
 	// FeatureReplaceWithoutCopy lets the controller replace a replica whose disk has no room for a
 	// snapshot. The node deletes the old replica's data before it receives the new data.
 	FeatureReplaceWithoutCopy = Feature(Version9)

@@ -2563,8 +2563,11 @@ type Control struct {
 	// Disk space on the sender that compaction may use, in bytes. Set in KIND_ALIVE and
 	// KIND_STOPPING. Absent if the sender runs an older build or has not measured its disk.
 	CompactionRoomBytes *uint64 `protobuf:"varint,62,opt,name=compaction_room_bytes,json=compactionRoomBytes,proto3,oneof" json:"compaction_room_bytes,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Nodes whose voting replicas are not in sync with the leader, for KIND_LEADS. Older builds
+	// neither set nor read it.
+	OutOfSyncNodes []uint64 `protobuf:"varint,70,rep,packed,name=out_of_sync_nodes,json=outOfSyncNodes,proto3" json:"out_of_sync_nodes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Control) Reset() {
@@ -2658,6 +2661,13 @@ func (x *Control) GetCompactionRoomBytes() uint64 {
 		return *x.CompactionRoomBytes
 	}
 	return 0
+}
+
+func (x *Control) GetOutOfSyncNodes() []uint64 {
+	if x != nil {
+		return x.OutOfSyncNodes
+	}
+	return nil
 }
 
 // TraceContext links one entry of one envelope to a sampled trace.
@@ -3065,7 +3075,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
 	"\n" +
-	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xcc\x04\n" +
+	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xf7\x04\n" +
 	"\aControl\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.multiraft.raft.v1.Control.KindR\x04kind\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
@@ -3076,7 +3086,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\x12\x1a\n" +
 	"\bquestion\x18< \x01(\x04R\bquestion\x12\x18\n" +
 	"\aanswers\x18= \x01(\bR\aanswers\x127\n" +
-	"\x15compaction_room_bytes\x18> \x01(\x04H\x00R\x13compactionRoomBytes\x88\x01\x01\"\x83\x02\n" +
+	"\x15compaction_room_bytes\x18> \x01(\x04H\x00R\x13compactionRoomBytes\x88\x01\x01\x12)\n" +
+	"\x11out_of_sync_nodes\x18F \x03(\x04R\x0eoutOfSyncNodes\"\x83\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KIND_GROUP_UNKNOWN\x10\x01\x12\x17\n" +
