@@ -42,6 +42,9 @@ func (a *applier) openStateMachine() error {
 	if records, ok := a.stateMachine.(RecordStateMachine); ok && err == nil && records.Discarded() > a.appliedState.AppliedIndex {
 		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it only through index %d", store.ErrDamaged, records.Discarded(), a.appliedState.AppliedIndex)
 	}
+	if err == nil {
+		a.findDeadEntries(v)
+	}
 	if _, ok := a.stateMachine.(*coordinator.StateMachine); ok {
 		a.cfg.Keep = coordinatorLogLimits
 	}

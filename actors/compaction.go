@@ -17,10 +17,11 @@ type CompactedStateMachine interface {
 	Machine
 	Summary() partition.Summary
 	HasTombstonesToExpire() bool
-	// TakeEntriesToRetain returns the Raft entries that hold compacted records. Log truncation must
+	// TakeEntriesToRetain returns the Raft entries that hold records. Log truncation must
 	// not delete those entries. The result also lists the entries that the state machine has
 	// released since the previous call.
 	TakeEntriesToRetain() store.RetainedEntries
+	RangesWithoutUncompactedRecords(store.View, store.IndexRange) ([]store.IndexRange, error)
 }
 
 // CompactionJob asks the cleaner (the node's compaction actor, in internal/cleaner) to compact a
@@ -31,7 +32,7 @@ type CompactedStateMachine interface {
 type CompactionJob struct {
 	Group     raftcore.GroupID
 	Replica   *actor.PID
-	Voters    []raftcore.NodeID
+	Board     *Board            // the leader's status, which lists the current members
 	Policy    compaction.Policy // the replica cancels the job if the policy changes
 	NowMillis int64             // the time from the voters' clocks when the job was created
 
@@ -160,7 +161,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 	if isClean || !now.Agreed || !c.needsNewJob(s.RowBytes, now.Millis) {
 		return
 	}
-	c.job = &CompactionJob{Group: c.cfg.Group, Replica: c.selfPID, Voters: c.cfg.Board.Load().Voters, Policy: c.cfg.Compaction, NowMillis: now.Millis}
+	c.job = &CompactionJob{Group: c.cfg.Group, Replica: c.selfPID, Board: c.cfg.Board, Policy: c.cfg.Compaction, NowMillis: now.Millis}
 	c.uncompactedBytesAtJobStart = s.RowBytes
 	c.cfg.Compact(c.job)
 }

@@ -74,8 +74,9 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 // moved. The next batch that stores the applied state deletes the truncated entries. Truncation
 // keeps:
 //
-//   - Entries whose records retention has not deleted. If ReplicaConfig.Keep is set, it limits how
-//     many of these entries stay.
+//   - Entries whose records retention has not deleted, unless a replaced pack follows them. They
+//     then leave the Raft log but stay in the store. If ReplicaConfig.Keep is set, it limits how
+//     many entries stay in the log.
 //   - Entries after Raft's own applied index. Raft scans them before it campaigns, and panics if
 //     they are missing.
 //   - Entries after a snapshot that is being sent, because the follower needs them next. On a
@@ -89,6 +90,9 @@ func (a *applier) truncateLog() bool {
 	to := a.appliedEntrySizes.highestTruncatableIndex(a.cfg.Keep, a.appliedState.LastTruncated.Index)
 	if records, ok := a.stateMachine.(RecordStateMachine); ok {
 		to = max(to, records.Discarded())
+	}
+	if a.log.LastDeadIndex() > to && a.mayTruncateEarly() {
+		to = a.log.LastDeadIndex()
 	}
 	if to <= a.appliedState.LastTruncated.Index {
 		return false
@@ -114,14 +118,46 @@ func (a *applier) truncateLog() bool {
 	return true
 }
 
+// mayTruncateEarly reports whether the Raft log may be truncated past uncompacted records. After a
+// rollback, an earlier build reads those records but never frees their space. Before an upgrade is
+// finalized, only a disk that is filling up justifies that cost.
+func (a *applier) mayTruncateEarly() bool {
+	return a.cfg.Gate.Version().Has(raftcore.FeatureEarlyTruncation) || a.cfg.Space.IsScarce()
+}
+
+// findDeadEntries finds the replaced packs that are in the Raft log when the state machine opens.
+// A failure only wastes disk space, so the replica keeps running.
+func (a *applier) findDeadEntries(v store.View) {
+	records, ok := a.stateMachine.(CompactedStateMachine)
+	if !ok || records.Summary().Revision == 0 {
+		return
+	}
+
+	applied := store.IndexRange{First: a.appliedState.LastTruncated.Index + 1, End: a.appliedState.AppliedIndex + 1}
+	retained := records.TakeEntriesToRetain()
+	applied.First = max(applied.First, retained.AllFrom)
+
+	ranges, err := records.RangesWithoutUncompactedRecords(v, applied)
+	err = errors.Join(err, a.log.FindDeadEntries(v, retained, ranges))
+	if err != nil {
+		a.cfg.Logger.Warn("cannot find the Raft entries that compaction has replaced", "group", a.cfg.Group, "err", err)
+		a.recordCorruption(err)
+	}
+}
+
 // The leader of a compacted partition postpones Raft log truncation for a lagging member. It stops
 // waiting in either of two cases:
 //
 //   - It has waited for truncationDelayMinutesMax.
 //   - The entries applied during the wait are larger than both the partition and catchUpBytesMin.
+//
+// If disk space is scarce, it waits only for members that respond, and only for
+// scarceSpaceDelayElectionTimeouts. Without any wait, a follower that is a moment behind would need
+// a snapshot when it has the least room for one.
 const (
-	truncationDelayMinutesMax = 10
-	catchUpBytesMin           = 1 << 20
+	scarceSpaceDelayElectionTimeouts = 10
+	truncationDelayMinutesMax        = 10
+	catchUpBytesMin                  = 1 << 20
 )
 
 // truncationDelay tracks how long a leader has postponed Raft log truncation so that a lagging
@@ -151,8 +187,11 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 		return to
 	}
 	s, w, slowest := records.Summary(), &a.truncationDelay, to
+	isScarce := a.cfg.Space.IsScarce()
 	for _, p := range a.membershipChanger.memberProgress {
-		slowest = min(slowest, p.Match)
+		if p.Active || !isScarce {
+			slowest = min(slowest, p.Match)
+		}
 	}
 	if s.Revision == 0 || slowest == to || a.repairStatus().State != NoRepair {
 		w.catchUpTargetIndex = 0
@@ -161,7 +200,13 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 	if slowest >= w.catchUpTargetIndex {
 		w.catchUpTargetIndex, w.waitStartTick, w.appliedBytesAtWaitStart = to, w.nowTicks, w.appliedBytes
 	}
-	if w.nowTicks-w.waitStartTick >= truncationDelayMinutesMax*int64(a.cfg.MinuteTicks) || w.appliedBytes-w.appliedBytesAtWaitStart > max(s.RowBytes+s.PackBytes, catchUpBytesMin) || a.cfg.Space.Level() != DiskSpaceEnough {
+
+	waitTicksMax := truncationDelayMinutesMax * a.cfg.MinuteTicks
+	if isScarce {
+		waitTicksMax = min(waitTicksMax, scarceSpaceDelayElectionTimeouts*a.cfg.ElectionTicks)
+	}
+	snapshotIsCheaper := w.appliedBytes-w.appliedBytesAtWaitStart > max(s.RowBytes+s.PackBytes, catchUpBytesMin)
+	if w.nowTicks-w.waitStartTick >= int64(waitTicksMax) || snapshotIsCheaper || a.cfg.Space.Level() == DiskSpaceCritical {
 		return to
 	}
 	return slowest
@@ -178,6 +223,11 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 //   - No follower's entry i has that term, because the term is too high. The log match then fails,
 //     and the leader sends a snapshot.
 func (a *applier) termOfLastTruncated(i raftcore.Index) (uint64, error) {
+	// If all applied entries in the log have one term, avoid reading an entry that may be large.
+	if a.appliedState.LastTruncated.Term == a.appliedState.AppliedTerm {
+		return a.appliedState.AppliedTerm, nil
+	}
+
 	term, err := a.log.Term(uint64(i))
 	if errors.Is(err, store.ErrDamaged) && i < a.appliedState.AppliedIndex {
 		a.recordCorruption(err)

@@ -32,3 +32,22 @@ func TestTruncationNotDelayedIfLogIsCorrupt(t *testing.T) {
 		t.Errorf("a leader with a corrupt entry truncates its log up to entry %d, want %d", got, discarded)
 	}
 }
+
+func TestScarceSpaceDelaysTruncationOnlyBrieflyAndForActiveMembers(t *testing.T) {
+	t.Parallel()
+	const down, slow, discarded = 10, 40, 50
+	cfg := ReplicaConfig{MinuteTicks: 600, ElectionTicks: 10, Space: new(Space)}
+	cfg.Space.Update(5<<30, 100<<30)
+	a := &applier{
+		sharedState:       &sharedState{cfg: cfg, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
+		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: down}, {Match: slow, Active: true}}},
+	}
+	if got := a.keepEntriesForLaggingMember(discarded); got != slow {
+		t.Errorf("the leader truncates its log up to entry %d, want %d", got, slow)
+	}
+
+	a.truncationDelay.nowTicks += scarceSpaceDelayElectionTimeouts * int64(cfg.ElectionTicks)
+	if got := a.keepEntriesForLaggingMember(discarded); got != discarded {
+		t.Errorf("after the delay, the leader truncates its log up to entry %d, want %d", got, discarded)
+	}
+}

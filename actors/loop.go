@@ -72,7 +72,7 @@ func (r *Replica) processPendingTicks() {
 // tickWhileQuiesced handles the ticks that a quiesced (idle) leader receives every RetentionTicks.
 // It runs the retention and expiry checks, and wakes the Raft group if a check proposes a command.
 func (r *Replica) tickWhileQuiesced(ticks int) {
-	if ticks >= r.cfg.RetentionTicks {
+	if ticks >= r.cfg.RetentionTicks && r.leaderTerm != 0 {
 		// Warn the lagging voters again. A follower that was unreachable when the Raft group
 		// quiesced gets no heartbeats, so it may not know that it lags.
 		r.followerLag.notifyLaggingVoters(r.appliedState.AppliedIndex)

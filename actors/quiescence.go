@@ -107,6 +107,11 @@ func (q *quiescence) tryQuiesceFollower(hasPendingWork func() bool) {
 }
 
 func (q *quiescence) quiesce(notifyAfterTicks int32) {
+	// Keep retrying a truncation that waits for the cluster version or for scarce disk space.
+	if q.log.DeadBytes() > 0 {
+		notifyAfterTicks = min(notifyAfterTicks, int32(q.cfg.RetentionTicks))
+	}
+
 	q.quiesced = true
 	q.cfg.Ticks.setNotifyThreshold(notifyAfterTicks)
 	q.log.DropCache()

@@ -18,6 +18,10 @@ func (m fullyCompactedMachine) Summary() (s partition.Summary) {
 }
 
 func (fullyCompactedMachine) HasTombstonesToExpire() bool { return false }
+func (fullyCompactedMachine) RangesWithoutUncompactedRecords(store.View, store.IndexRange) ([]store.IndexRange, error) {
+	return nil, nil
+}
+
 func (fullyCompactedMachine) TakeEntriesToRetain() store.RetainedEntries {
 	return store.RetainedEntries{}
 }

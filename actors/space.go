@@ -30,6 +30,7 @@ func (l SpaceLevel) String() string { return spaceLevelNames[l] }
 type Space struct {
 	level                 atomic.Int32
 	freeBytes, totalBytes atomic.Uint64
+	garbageBytes          atomic.Uint64
 	snapshotsBeingSent    atomic.Int32
 }
 
@@ -96,4 +97,48 @@ func (s *Space) EndSnapshotSend() {
 	if s != nil {
 		s.snapshotsBeingSent.Add(-1)
 	}
+}
+
+// SetGarbageBytes implements store.DiskSpace.
+func (s *Space) SetGarbageBytes(bytes uint64) { s.garbageBytes.Store(bytes) }
+
+// GarbageBytes returns the size of the deleted data that the journal has yet to free.
+func (s *Space) GarbageBytes() uint64 {
+	if s == nil {
+		return 0
+	}
+	return s.garbageBytes.Load()
+}
+
+// BytesUntilNextLevel returns how many bytes can be written before the level gets worse, or before
+// a critically full disk has no space left.
+func (s *Space) BytesUntilNextLevel() uint64 {
+	free, total := s.Bytes()
+	thresholds := diskspace.ThresholdsFor(total)
+
+	switch s.Level() {
+	case DiskSpaceEnough:
+		return free - min(free, thresholds.Low)
+	case DiskSpaceLow:
+		return free - min(free, thresholds.Critical)
+	default:
+		return free
+	}
+}
+
+// CompactionRoom returns how much disk space compaction may use temporarily: all space above the
+// background threshold, and a quarter of the rest that remains until the next level. ok is false if
+// the disk has not been measured or is critically full.
+func (s *Space) CompactionRoom() (bytes uint64, ok bool) {
+	free, total := s.Bytes()
+	if total == 0 || s.Level() == DiskSpaceCritical {
+		return 0, false
+	}
+
+	untilNextLevel := s.BytesUntilNextLevel()
+	spare := min(untilNextLevel, free-min(free, diskspace.ThresholdsFor(total).Background))
+	if s.snapshotsBeingSent.Load() > 0 {
+		return spare, true // the space would not come back until the snapshots end
+	}
+	return spare + (untilNextLevel-spare)/4, true
 }

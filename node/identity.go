@@ -42,14 +42,23 @@ func isCreatedByFileSystem(name string) bool {
 
 // openStore opens the store in a data directory that has passed checkDataDir. It returns a
 // *DataError or *StorageError on failure.
-func openStore(cfg Config, b memoryBudget, onFatal func(error), counters *store.Counters) (store.KV, error) {
+func openStore(cfg Config, b memoryBudget, onFatal func(error), counters *store.Counters, space store.DiskSpace) (store.KV, error) {
 	if cfg.KV != nil {
 		return cfg.KV, nil
 	}
 	if err := makeDurableDir(cfg.DataDir); err != nil {
 		return nil, &DataError{fmt.Sprintf("cannot create the data directory: %v", err)}
 	}
+
+	// If the disk cannot be measured, the segments get their default size. The disk monitor logs
+	// the error.
+	var segmentBytes int64
+	if _, total, err := freeSpace(cfg.DataDir); err == nil {
+		segmentBytes = store.SegmentBytesForDisk(total)
+	}
+
 	kv, err := store.Open(store.PebbleOptions{
+		SegmentBytes: segmentBytes, DiskSpace: space,
 		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtableBytes, CacheBytes: int64(b.blockCacheBytes),
 		Logf: func(format string, args ...any) {
 			cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))

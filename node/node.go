@@ -230,7 +230,7 @@ func (n *Node) openStore(context.Context) (err error) {
 		defer n.logWhileStoreOpens()()
 	}
 	n.startDiskMonitor()
-	if n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store); err != nil {
+	if n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store, &n.diskSpace); err != nil {
 		return err
 	}
 	if n.advertisedIdentity, err = loadIdentity(n.kv, n.cfg); err != nil {

@@ -32,7 +32,7 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	}
 	if change {
 		cfg := Config{DataDir: dir}
-		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil)
+		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil, nil)
 	}
 	kv, err := store.OpenReadOnly(store.PebbleOptions{Dir: filepath.Join(dir, storeDir), JournalDir: filepath.Join(dir, journalDir)})
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -30,7 +29,7 @@ const (
 )
 
 var (
-	errNoSpace = errors.New("compaction needs free disk space on the leader and on a majority of the replicas")
+	errNoSpace = errors.New("a replica's disk has no room for the compacted records")
 	errStalled = errors.New("no compaction command has been committed for a minute, and other partitions are waiting")
 )
 
@@ -43,9 +42,8 @@ type Limits struct {
 // Config holds the dependencies of a cleaner.
 type Config struct {
 	Log actors.Log
-	// HasDiskSpace reports whether this node and a majority of the given voters have free disk
-	// space.
-	HasDiskSpace   func(voters []raftcore.NodeID) bool
+	// DiskRoom returns how many bytes compaction may temporarily add to each replica of a partition.
+	DiskRoom       func(leader *actors.Board) int64
 	Limits         Limits
 	TicksPerMinute int
 	Counters       *actors.CompactionCounters
@@ -61,6 +59,7 @@ type cleaner struct {
 	// rateLimitBytesAvailable is the token bucket that limits the write rate. Compaction pauses
 	// while the value is negative.
 	rateLimitBytesAvailable int64
+	lastProposalBytes       int64
 	// extraCommandsPerProposal sets how many compaction commands the cleaner proposes at once: up
 	// to 1 + extraCommandsPerProposal.
 	//
@@ -88,6 +87,9 @@ type runningCompaction struct {
 	// commands without getting any accepted. It is -1 if the cleaner is not waiting for an
 	// acceptance.
 	ticksWaitingForCommit int
+	// roomNeeded is the size of the next command while the pass waits for disk space, or else 0.
+	roomNeeded          int64
+	ticksWaitingForRoom int
 }
 
 // continueCompactionMessage is the message that the cleaner sends to itself to do the next small
@@ -110,6 +112,7 @@ func (c *cleaner) Receive(ctx actor.Context) {
 	case *actors.ClockTick:
 		c.tick()
 		c.abandonCompactionIfStalled(ctx)
+		c.checkWaitForRoom(ctx)
 	case continueCompactionMessage:
 		c.stepScheduled = false
 		c.runCompactionStep(ctx)
@@ -129,12 +132,12 @@ func (c *cleaner) canRunCompactionStep() bool {
 	if c.currentCompaction == nil {
 		return len(c.queuedJobs) > 0
 	}
-	return c.currentCompaction.stepAwaitingCommit == nil && c.rateLimitBytesAvailable >= 0
+	return c.currentCompaction.stepAwaitingCommit == nil && c.currentCompaction.roomNeeded == 0 && c.rateLimitBytesAvailable >= 0
 }
 
 func (c *cleaner) tick() {
 	c.nowTicks++
-	perTick := max(1, int64(float64(c.cfg.Limits.BytesPerSecond)*60/float64(c.cfg.TicksPerMinute)))
+	perTick := c.bytesPerTick()
 	if c.currentCompaction != nil && c.currentCompaction.stepAwaitingCommit != nil && c.rateLimitBytesAvailable > 0 {
 		c.extraCommandsPerProposal = min(c.extraCommandsPerProposal+1, commandsInFlightMax-1)
 	} else if c.currentCompaction == nil || c.rateLimitBytesAvailable < 0 {
@@ -235,23 +238,35 @@ func (c *cleaner) runCompactionStep(ctx actor.Context) {
 		return err
 	})
 	c.cfg.Counters.BytesRead.Add(uint64(step.BytesRead))
-	if err == nil && slices.ContainsFunc(step.Commands, func(m compaction.Command) bool { return m.HasRecords }) && !c.cfg.HasDiskSpace(r.Voters) {
-		err = errNoSpace
-	}
 	if err != nil {
 		c.currentCompaction = nil
 		c.failJob(ctx, r.queuedJob, err)
-	} else if len(step.Commands) > 0 {
-		c.proposeCompactionCommands(ctx, &step)
+		return
 	}
+	if len(step.Commands) == 0 {
+		return
+	}
+
+	commands := commandsThatFit(step.Commands, c.cfg.DiskRoom(r.Board))
+	if len(commands) == 0 {
+		r.pass.Advance(0)
+		r.roomNeeded = int64(len(step.Commands[0].Payload))
+		return
+	}
+
+	step.Commands, r.ticksWaitingForRoom = commands, 0
+	c.proposeCompactionCommands(ctx, &step)
 }
 
 func (c *cleaner) proposeCompactionCommands(ctx actor.Context, step *compaction.StepResult) {
 	m := &actors.ProposeCompaction{Job: c.currentCompaction.CompactionJob, Cleaner: ctx.Self()}
+	c.lastProposalBytes = 0
 	for _, command := range step.Commands {
 		m.Payloads = append(m.Payloads, command.Payload)
-		c.rateLimitBytesAvailable -= int64(len(command.Payload))
+		c.lastProposalBytes += int64(len(command.Payload))
 	}
+	c.rateLimitBytesAvailable = min(c.rateLimitBytesAvailable, c.bytesPerTick()) - c.lastProposalBytes
+
 	c.currentCompaction.stepAwaitingCommit, c.currentCompaction.ticksWaitingForCommit = step, max(c.currentCompaction.ticksWaitingForCommit, 0)
 	ctx.Send(m.Job.Replica, m)
 }

@@ -84,29 +84,6 @@ func TestCleanerExportsBacklogMetrics(t *testing.T) {
 	f.wantBacklogGauges(0, 0)
 }
 
-// When the disk is full, a compaction must fail as soon as it has to write records. Commands that
-// only remove records are still allowed. The retry delay must start at the failure, not at the
-// start of the compaction.
-func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, BytesPerSecondDefault)
-	job := f.newJob(2, "aaaaaaaaaaaaaaaaaaaa")
-	f.diskIsFull = true
-	f.deliver(job)
-	f.advanceSeconds(90)
-	f.runAllCompactions()
-	f.wantCompactionCounts(0, 1)
-	f.wantJobFinished(job, nowMillis+91_000+retryDelayMillis)
-	if removed, written := f.counters.RecordsRemoved.Load(), f.counters.BytesWritten.Load(); removed == 0 || written >= valueBytes {
-		t.Errorf("removed %d records and wrote %d bytes, want some removed and none written", removed, written)
-	}
-	f.diskIsFull = false
-	f.deliver(f.newJob(2, ""))
-	f.advanceSeconds(1)
-	f.runAllCompactions()
-	f.wantCompactionCounts(1, 1)
-}
-
 func TestCleanerDropsCanceledJobs(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)

@@ -34,8 +34,8 @@ type fixture struct {
 	counters actors.CompactionCounters
 	replicas map[raftcore.GroupID]*testReplica
 
-	diskIsFull bool
-	viewErr    error // if set, View fails
+	diskRoom int64
+	viewErr  error // if set, View fails
 
 	mailbox     []any
 	proposals   []*actors.ProposeCompaction // sent to a leader and not applied yet
@@ -50,9 +50,9 @@ type testReplica struct {
 // newFixture returns a fixture with a new cleaner. The cleaner writes only one record batch into
 // each pack (a Raft entry of compacted records).
 func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
-	f := &fixture{t: t, KV: store.NewMem(), replicas: map[raftcore.GroupID]*testReplica{}}
+	f := &fixture{t: t, diskRoom: math.MaxInt64, KV: store.NewMem(), replicas: map[raftcore.GroupID]*testReplica{}}
 	f.cleaner = &cleaner{cfg: Config{
-		Log: f, HasDiskSpace: func([]raftcore.NodeID) bool { return !f.diskIsFull }, Limits: Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
+		Log: f, DiskRoom: func(*actors.Board) int64 { return f.diskRoom }, Limits: Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
 		TicksPerMinute: ticksPerMinute, Counters: &f.counters, Logger: slog.New(slog.DiscardHandler),
 	}}
 	return f

@@ -74,7 +74,8 @@
 //
 // The leader compacts a partition (package compaction) and replicates the result, so all replicas
 // hold the same records. Each Replacement carries the surviving batches of an offset range. Its
-// Raft entry is called a pack, and stays in the store after the Raft log is truncated past it.
+// Raft entry is called a pack, and stays in the store after the Raft log is truncated past it. So do
+// the entries with uncompacted records, which lets a replica truncate past a replaced pack at once.
 //
 // Offsets in [log start, PackedEnd) are read from packs, and later offsets through the offset
 // index. Compaction never moves the log start, so an offset in a gap is not out of range. It also

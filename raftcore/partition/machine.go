@@ -231,6 +231,9 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	if m.state.firstIndexedOffset() != before.firstIndexedOffset() {
 		m.deleteTruncatedIndexRows(b)
 	}
+	if m.state.compaction.Revision > 0 && m.state.lastDeletableRaftIndex > before.lastDeletableRaftIndex {
+		m.packs.retainedRaftEntries.PassedBytes += int64(m.state.bytesBeforeLogStart - before.bytesBeforeLogStart)
+	}
 	first := before.highWatermark
 	changed := m.producerSessions.dirtySessions
 	key := len(m.keyPrefix) + keySuffixBytes

@@ -67,12 +67,18 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 }
 
 // TakeEntriesToRetain returns the Raft entries that log truncation must keep, because they hold
-// compacted records. The result's NoLongerNeeded field lists the entries that truncation may now
-// delete, and reports each of them only once. The result is valid until the next Apply.
+// records. It reports what has been released since the previous call. The result is valid until
+// the next Apply.
 func (m *StateMachine) TakeEntriesToRetain() store.RetainedEntries {
 	entries := m.packs.retainedRaftEntries
-	m.packs.retainedRaftEntries.NoLongerNeeded = nil
+	entries.AllFrom = m.state.lastDeletableRaftIndex + 1
+	m.packs.retainedRaftEntries = store.RetainedEntries{StillNeeded: entries.StillNeeded}
 	return entries
+}
+
+func (d *packDirectory) releaseEntry(i raftcore.Index, bytes int64) {
+	entries := &d.retainedRaftEntries
+	entries.NoLongerNeeded = append(entries.NoLongerNeeded, store.DeadEntry{Index: i, Bytes: bytes})
 }
 
 // addPack stores a pack (a Raft entry that holds compacted records) when that entry is applied.
@@ -95,13 +101,13 @@ func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch
 	var released []raftcore.Index
 	for _, p := range d.byOffset[lo:hi] {
 		released = append(released, p.raftIndex)
+		d.releaseEntry(p.raftIndex, p.bytes)
 		m.state.compaction.PackBytes -= p.bytes
 		writes.Delete(packKey(m.keyPrefix, p.endOffset))
 	}
 	slices.Sort(released)
 	d.byOffset = slices.Delete(d.byOffset, lo, hi)
 	d.retainedRaftEntries.StillNeeded = removeSortedSubset(d.retainedRaftEntries.StillNeeded, released)
-	d.retainedRaftEntries.NoLongerNeeded = append(d.retainedRaftEntries.NoLongerNeeded, released...)
 }
 
 // removeSortedSubset removes the elements of subset from the first list, in place, and returns the

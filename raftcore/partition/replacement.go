@@ -116,6 +116,9 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 	r, ok := decodeReplacement(payload)
 	b, c := &m.state, &m.state.compaction
 	if ok && (r.CompactionRevision != c.Revision || r.LogStart != b.logStart) {
+		if c.Revision > 0 && !r.Batches.IsEmpty() {
+			m.packs.releaseEntry(at, r.Batches.pack.Bytes)
+		}
 		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrStaleCompactionStep}
 	}
 	if !ok || !r.hasValidOffsetIndexStart(b, at) || !m.isValidReplacementRange(&r) {

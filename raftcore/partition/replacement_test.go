@@ -116,7 +116,7 @@ func TestReplacementReleasesOldCompactedEntry(t *testing.T) {
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
 	old := w.lastRaftIndex
 	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 8}, 7)), "accepted 8")
-	if held := w.machine.TakeEntriesToRetain(); !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) || !slices.Equal(held.NoLongerNeeded, []raftcore.Index{old}) {
+	if held := w.machine.TakeEntriesToRetain(); !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) || len(held.NoLongerNeeded) != 1 || held.NoLongerNeeded[0].Index != old {
 		t.Errorf("TakeEntriesToRetain() = %+v, want entry %d still needed and %d no longer needed", held, w.lastRaftIndex, old)
 	}
 	if held := w.machine.TakeEntriesToRetain(); held.NoLongerNeeded != nil {

@@ -34,11 +34,12 @@ type JournalIndex interface {
 // JournaledKV starts no goroutine. Its owner must call WriteSyncMarker when it is idle, and Flush,
 // CollectGarbage, DeleteDroppedSegments and Scrub periodically.
 type JournaledKV struct {
-	index    indexBuffer
-	journal  *journal.Journal
-	counters *Counters
-	onFatal  func(error)
-	failure  atomic.Pointer[error]
+	index     indexBuffer
+	journal   *journal.Journal
+	counters  *Counters
+	diskSpace DiskSpace // may be nil
+	onFatal   func(error)
+	failure   atomic.Pointer[error]
 
 	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool
@@ -69,6 +70,8 @@ type JournalOptions struct {
 	// metrics. Both may be nil.
 	OnFatal  func(error)
 	Counters *Counters
+	// DiskSpace, if not nil, makes garbage collection adapt to the free disk space.
+	DiskSpace DiskSpace
 	// OnTornTail, if not nil, is called on opening if the journal was not closed cleanly. end is
 	// the position at which its valid frames end.
 	OnTornTail func(end journal.Position)
@@ -76,7 +79,7 @@ type JournalOptions struct {
 
 // OpenJournaled opens the journal and replays it into index. It does not close index on failure.
 func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
-	k := &JournaledKV{index: indexBuffer{index: index}, counters: o.Counters, onFatal: o.OnFatal}
+	k := &JournaledKV{index: indexBuffer{index: index}, counters: o.Counters, onFatal: o.OnFatal, diskSpace: o.DiskSpace}
 	if k.counters == nil {
 		k.counters = new(Counters)
 	}

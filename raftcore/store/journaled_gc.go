@@ -9,10 +9,8 @@ import (
 )
 
 const (
-	// A journal segment is sparse if at most 1/sparseSegmentDivisor of its bytes are still in use.
-	// Copying those bytes elsewhere and deleting the segment frees at least three times as many
-	// bytes as it writes.
-	sparseSegmentDivisor = 4
+	// valueOverheadBytes approximates what the journal stores with a value, besides its key.
+	valueOverheadBytes = 16
 	// relocateBatchBytesMax limits the bytes that garbage collection copies in one commit, because
 	// other commits wait meanwhile.
 	relocateBatchBytesMax = 1 << 20
@@ -26,6 +24,9 @@ type gcScanResult struct {
 	// hasSparseSegment is true if some segment holds little live data. Freeing that segment takes
 	// two more scans: one to copy its live values out, and one to drop it.
 	hasSparseSegment bool
+	// garbageBytes is the deleted data in the segments that are worth copying on a full disk.
+	garbageBytes int64
+	journalBytes int64 // size of the journal after the collection
 }
 
 // UnflushedBytes estimates how many bytes of the journal a crash recovery would read now. It covers
@@ -84,7 +85,7 @@ func (k *JournaledKV) hasNewDeletes() bool {
 
 // CollectGarbage garbage collects the journal. It scans the whole index and drops the segments that
 // hold no live values. It also copies the live values of mostly empty segments to the end of the
-// journal. It skips segments that are still losing values, for example to retention.
+// journal. The fuller the disk is, the more segments it copies (journaled_gc_policy.go).
 //
 // CollectGarbage calls throttle after each commit of copied values, with the number of bytes
 // copied. If throttle returns false, copying stops. Only one goroutine at a time may call
@@ -123,6 +124,9 @@ func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
 	dead, sparse := k.findReclaimableSegments(&seen)
 	k.lastGCScan = seen
 	k.journal.Drop(dead...)
+	if k.diskSpace != nil {
+		k.diskSpace.SetGarbageBytes(uint64(seen.garbageBytes))
+	}
 	return sparse, nil
 }
 
@@ -149,33 +153,16 @@ func (k *JournaledKV) reclaimSegmentSpace(sparse []uint32, throttle func(bytes i
 	if err := k.DeleteDroppedSegments(); err != nil {
 		return err
 	}
+	k.lastGCScan.journalBytes = k.journal.Bytes()
 	return k.relocateLiveValues(sparse, throttle)
-}
-
-// findReclaimableSegments finds the journal segments that garbage collection can free:
-//
-//   - dead segments hold no live values.
-//   - sparse segments hold few live values, and have lost none since the previous scan.
-func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, sparse []uint32) {
-	for _, s := range k.journal.Segments() {
-		switch live := scan.liveBytesBySegment[s.ID]; {
-		case s.ID >= scan.activeSegment:
-		case live == 0:
-			dead = append(dead, s.ID)
-		case live <= s.SizeBytes/sparseSegmentDivisor:
-			scan.hasSparseSegment = true
-			if live == k.lastGCScan.liveBytesBySegment[s.ID] {
-				sparse = append(sparse, s.ID)
-			}
-		}
-	}
-	return dead, sparse
 }
 
 // liveBytesBySegment returns the number of bytes in each segment that the index still references.
 func (k *JournaledKV) liveBytesBySegment() (map[uint32]int64, error) {
 	live := map[uint32]int64{}
-	return live, k.eachJournalPointer(func(_ []byte, s journal.ValueSpan) { live[s.Position.Segment()] += int64(max(s.Length, 1)) })
+	return live, k.eachJournalPointer(func(key []byte, s journal.ValueSpan) {
+		live[s.Position.Segment()] += int64(s.Length) + int64(len(key)) + valueOverheadBytes
+	})
 }
 
 // eachJournalPointer calls f for each key whose value is stored in the journal.

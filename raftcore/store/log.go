@@ -48,6 +48,7 @@ type Log struct {
 	// hasReplacedReplicaData is true if this replica replaces a corrupt one whose data is still in
 	// the store.
 	hasReplacedReplicaData bool
+	pendingDeletions       pendingDeletions
 
 	hardStateKey, appliedStateKey, entryKeyPrefix []byte
 }
@@ -94,6 +95,7 @@ func (l *Log) loadFromView(v View) error {
 }
 
 func (l *Log) setKeyGeneration(gen uint64) {
+	l.pendingDeletions = pendingDeletions{}
 	l.keyGeneration, l.appliedStateKey, l.entryKeyPrefix = gen, generationDataKey(l.group, gen, keyKindAppliedState), generationDataKey(l.group, gen, keyKindEntry)
 }
 

@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -85,23 +84,9 @@ func (l *Log) PutAppliedState(b *Batch, s State) {
 	l.PutAppliedStateKeepingEntries(b, s, RetainedEntries{})
 }
 
-// RetainedEntries lists Raft entries that must not be deleted when the Raft log is truncated,
-// because the state machine still needs them. For example, compacted records are stored in such
-// entries.
-//
-// Raft no longer sees a held entry. The entry keeps its key in the store, so reads, repair and
-// snapshots treat it like any other entry.
-type RetainedEntries struct {
-	StillNeeded []raftcore.Index // entries that must be kept, in ascending order
-	// NoLongerNeeded lists the entries that the state machine no longer needs. It covers only those
-	// released since the applied state was last stored.
-	NoLongerNeeded []raftcore.Index
-}
-
 // PutAppliedStateKeepingEntries is like PutAppliedState, but does not delete the Raft entries that
-// the state machine still needs (entries.StillNeeded). It also deletes the entries that were kept
-// earlier and are no longer needed (entries.NoLongerNeeded), if the log is already truncated past
-// them.
+// the state machine still needs. It deletes a retained entry once the state machine has released
+// it and the log is truncated past it.
 //
 // Replicas truncate their logs at different times, so these deletions must not be included in
 // State.StateMachineHash.
@@ -111,30 +96,12 @@ func (l *Log) PutAppliedStateKeepingEntries(b *Batch, s State, entries RetainedE
 		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: out of range (currently applied %d, truncated %d, last log index %d)",
 			l.group, s.AppliedIndex, s.LastTruncated.Index, old.AppliedIndex, old.LastTruncated.Index, l.lastIndex))
 	}
-	for _, i := range entries.NoLongerNeeded {
-		if i <= old.LastTruncated.Index {
-			b.Delete(l.entryKeyAt(i))
-		}
-	}
+	l.deleteUnneededEntries(b, s.LastTruncated.Index, entries)
 	if s.LastTruncated.Index > old.LastTruncated.Index {
-		l.deleteEntriesExcept(b, old.LastTruncated.Index+1, s.LastTruncated.Index+1, entries.StillNeeded)
 		l.cache.dropUpTo(s.LastTruncated.Index, l.lastIndex+1)
 	}
 	b.Require(s.ClusterVersion)
 	b.Set(l.appliedStateKey, s.encode())
 	l.appliedState = s
 	l.dropReplacedReplicaData(b)
-}
-
-// deleteEntriesExcept deletes the entries [lo, hi) that are not in the sorted list held.
-func (l *Log) deleteEntriesExcept(b *Batch, lo, hi raftcore.Index, held []raftcore.Index) {
-	for n, _ := slices.BinarySearch(held, lo); n < len(held) && held[n] < hi; n++ {
-		if lo < held[n] {
-			b.DeleteRange(l.entryKeyAt(lo), l.entryKeyAt(held[n]))
-		}
-		lo = held[n] + 1
-	}
-	if lo < hi {
-		b.DeleteRange(l.entryKeyAt(lo), l.entryKeyAt(hi))
-	}
 }

@@ -83,7 +83,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 				o.Logf("the Raft log files were not closed cleanly: segment %s is valid up to byte %d, and any later data is discarded", journal.SegmentFileName(end.Segment()), end.Offset())
 			}
 		}
-		if k, err = OpenJournaled(index, JournalOptions{SegmentDir: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnTornTail: onCut}); err == nil {
+		if k, err = OpenJournaled(index, JournalOptions{SegmentDir: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnTornTail: onCut, DiskSpace: o.DiskSpace}); err == nil {
 			opened.Store(k)
 			return k, index, nil
 		}
@@ -123,7 +123,9 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 		if err == nil && p.UnflushedBytes() > unflushedBytesMax {
 			err = p.Flush()
 		}
-		if err == nil && schedule.isDue(time.Now(), p.journal.Bytes(), p.hasNewDeletes()) && p.MayHaveGarbage() {
+		isDue := schedule.isDue(time.Now(), p.journal.Bytes(), p.hasNewDeletes()) && p.MayHaveGarbage()
+		isUrgent := time.Now().After(schedule.earliestStart) && p.NeedsGarbageCollection()
+		if err == nil && (isDue || isUrgent) {
 			schedule, err = p.collectGarbage(ctx)
 		}
 		if err != nil {

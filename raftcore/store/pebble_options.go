@@ -42,6 +42,8 @@ type PebbleOptions struct {
 	// SegmentBytes is the size at which a new journal segment is started; 0 means 64 MiB. Disk
 	// space is reclaimed one segment at a time.
 	SegmentBytes int64
+	// DiskSpace, if not nil, makes the journal's garbage collection adapt to the free disk space.
+	DiskSpace DiskSpace
 
 	reclaimDelay time.Duration // delay before a deleted range is compacted; 0 means 20 s
 	// syncJournal, if set, makes this Pebble store the index of a journal. Pebble's own WAL is then

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -16,7 +17,7 @@ import (
 func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.CompactionJob) {
 	if r.logCleaner == nil {
 		cfg := cleaner.Config{
-			Log: r.cfg.Replica.Log, HasDiskSpace: r.hasDiskSpaceForCompaction, Limits: r.cfg.Cleaner, TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
+			Log: r.cfg.Replica.Log, DiskRoom: r.compactionRoom, Limits: r.cfg.Cleaner, TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
 			Counters: &r.cfg.Replica.Counters.Compaction, Logger: r.cfg.Replica.Logger,
 		}
 		r.logCleaner = ctx.SpawnPrefix(cleaner.Props(cfg, r.cfg.Props...), "cleaner")
@@ -24,20 +25,45 @@ func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.Compaction
 	ctx.Send(r.logCleaner, job)
 }
 
-// hasDiskSpaceForCompaction reports whether this node and a majority of the voters have free disk
-// space. While some node's disk is full, a voter that is down does not count toward that majority.
+// compactionRoom returns the least room for compaction on any running member of a partition (see
+// actors.Space.CompactionRoom). A member that is full and reports no room is ignored: its disk is
+// critically full and it rejects packs, or it runs an older build. The result is 0 if that applies
+// to this node, or leaves no majority.
 //
 // The function runs in the log cleaner's goroutine, so it reads only the immutable state that the
 // Router publishes.
-func (r *routerState) hasDiskSpaceForCompaction(voters []raftcore.NodeID) bool {
-	unusable := slices.Clone(r.cfg.Tables.Load().Full)
-	for _, n := range voters {
-		// Treat a voter that is down as having no space, but only if some disk is full. If no disk
-		// is full, only down voters could cost the majority, and Raft then makes the leader step
-		// down anyway.
-		if len(unusable) > 0 && n != r.cfg.Replica.Node && r.isPresumedDown(n) {
-			unusable = append(unusable, n)
+func (r *routerState) compactionRoom(leader *actors.Board) int64 {
+	room, measured := r.cfg.Replica.Space.CompactionRoom()
+	if !measured && r.cfg.Replica.Space.Level() == actors.DiskSpaceEnough {
+		room = math.MaxInt64
+	}
+
+	status := leader.Load()
+	var full, down []raftcore.NodeID
+	for _, n := range slices.Concat(status.Voters, status.Learners) {
+		peerRoom, reported := r.cfg.Tables.Liveness().compactionRoomOf(n)
+		switch {
+		case n == r.cfg.Replica.Node:
+		case r.isPresumedDown(n):
+			down = append(down, n)
+		case reported:
+			room = min(room, peerRoom)
+		case slices.Contains(r.cfg.Tables.Load().Full, n):
+			full = append(full, n)
 		}
 	}
-	return r.cfg.Replica.Space.Level() == actors.DiskSpaceEnough && quorumHasSpace(unusable, voters)
+
+	// If the voters that are down cost the majority by themselves, the leader steps down anyway.
+	if len(full) > 0 && !quorumHasSpace(slices.Concat(full, down), status.Voters) {
+		return 0
+	}
+	return int64(room)
+}
+
+// compactionRoomOf returns the room for compaction in the latest heartbeat of node n.
+func (l *Liveness) compactionRoomOf(n raftcore.NodeID) (bytes uint64, reported bool) {
+	if l != nil {
+		bytes, reported = l.compactionRoomByNode[n]
+	}
+	return bytes, reported
 }

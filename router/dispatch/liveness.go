@@ -40,6 +40,7 @@ type Liveness struct {
 	// recentlyRecoveredNodes lists those that came back less than an election timeout ago.
 	unresponsiveNodes, recentlyRecoveredNodes []raftcore.NodeID // both in ascending order
 	clockOffsets                              wallClockOffsets
+	compactionRoomByNode                      map[raftcore.NodeID]uint64
 }
 
 // Tick returns the number of ticks that the Router had handled when it published l.
@@ -116,6 +117,7 @@ type livenessTracker struct {
 	// peerTooOldForMetadataQuery is true for each peer whose build is too old to respond to a query
 	// for its applied metadata index.
 	peerTooOldForMetadataQuery map[raftcore.NodeID]bool
+	compactionRoomByNode       map[raftcore.NodeID]uint64
 
 	peerClocks             map[raftcore.NodeID]peerClockReading
 	localClockOffsetMillis int64 // local wall clock minus monotonic clock at the last tick, in milliseconds
@@ -124,7 +126,7 @@ type livenessTracker struct {
 }
 
 func newLivenessTracker(r *routerState, p *replicaThrottler) livenessTracker {
-	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peerTooOldForMetadataQuery: map[raftcore.NodeID]bool{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
+	return livenessTracker{routerState: r, replicaThrottler: p, lastSeenTick: map[raftcore.NodeID]int{}, peerRestartCounts: map[raftcore.NodeID]uint64{}, lastShutdownNoticeTick: map[raftcore.NodeID]int{}, recoveredAtTick: map[raftcore.NodeID]int{}, peerTooOldForMetadataQuery: map[raftcore.NodeID]bool{}, compactionRoomByNode: map[raftcore.NodeID]uint64{}, peerClocks: map[raftcore.NodeID]peerClockReading{}}
 }
 
 // recordPeerActivity records that a frame (a batch of messages) arrived from node n. It returns
@@ -190,6 +192,7 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	}
 	live.stoppingNodes, live.clockOffsets = r.liveness.stoppingNodes(), r.liveness.currentClockOffsets()
 	live.unresponsiveNodes, live.recentlyRecoveredNodes = r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTimeoutTicks())
+	live.compactionRoomByNode = maps.Clone(r.liveness.compactionRoomByNode)
 	r.cfg.Tables.liveness.Store(live)
 	ctx.Send(r.clockActor, m)
 	if r.logCleaner != nil {
@@ -216,13 +219,25 @@ func (h *livenessTracker) sendHeartbeat(n raftcore.NodeID) {
 	if _, leaving := h.lastShutdownNoticeTick[h.cfg.Replica.Node]; leaving {
 		kind = raftv1.Control_KIND_STOPPING
 	}
-	h.cfg.Sender.SendControl(n, &raftv1.Control{Kind: kind, TimeMs: h.cfg.Replica.Clock.NowMillis(), Answers: true})
+
+	heartbeat := &raftv1.Control{Kind: kind, TimeMs: h.cfg.Replica.Clock.NowMillis(), Answers: true}
+	if room, ok := h.cfg.Replica.Space.CompactionRoom(); ok {
+		heartbeat.CompactionRoomBytes = &room
+	}
+	h.cfg.Sender.SendControl(n, heartbeat)
 }
 
-// handleHeartbeat records node n's clock reading, and whether n's build supports metadata queries.
+// handleHeartbeat records node n's clock reading and room for compaction, and whether n's build
+// supports metadata queries.
 func (h *livenessTracker) handleHeartbeat(n raftcore.NodeID, c *raftv1.Control) {
 	h.peerTooOldForMetadataQuery[n] = !c.GetAnswers()
 	h.recordPeerClock(n, c.GetTimeMs())
+
+	if c.CompactionRoomBytes == nil {
+		delete(h.compactionRoomByNode, n)
+	} else {
+		h.compactionRoomByNode[n] = c.GetCompactionRoomBytes()
+	}
 }
 
 // markStopping records that node n, which may be this node, is about to stop. It publishes that

@@ -258,7 +258,11 @@ func (mc *stateMachineChecker) checkAppliedLogEntries(n *node, v store.View, g r
 			return
 		}
 	}
-	if records, ok := m.stateMachine.(actors.RecordStateMachine); ok && state.AppliedIndex == m.appliedIndex && state.LastTruncated.Index > max(records.Discarded(), initialAppliedIndex) {
+
+	// A compacted partition may keep records outside its Raft log. checkReplica reads them all.
+	compactable, ok := m.stateMachine.(actors.CompactedStateMachine)
+	isCompacted := ok && compactable.Summary().Revision > 0
+	if records, ok := m.stateMachine.(actors.RecordStateMachine); ok && !isCompacted && state.AppliedIndex == m.appliedIndex && state.LastTruncated.Index > max(records.Discarded(), initialAppliedIndex) {
 		mc.sim.failf("a copy lacks records", "node %d, group %d: its log is truncated to %d, which records stand in from %d on", n.id, g, state.LastTruncated.Index, records.Discarded()+1)
 	}
 }

@@ -102,8 +102,8 @@ func (p *Partition) CheckRecords(s ReplicaView) error {
 }
 
 // CheckRetainedRaftEntries checks which Raft entries a replica has kept in the truncated part of
-// its log. The replica must keep exactly its packs (entries that hold compacted records). stored
-// lists the indexes up to lastTruncated that are still on disk.
+// its log. Up to the first uncompacted record, it must keep exactly its packs. After that record,
+// it must keep no replaced pack. stored lists the indexes up to lastTruncated that are on disk.
 func CheckRetainedRaftEntries(s ReplicaView, stored []raftcore.Index, lastTruncated raftcore.Index) error {
 	var held []raftcore.Index
 	_, _, err := partition.FindPack(s.View, s.keyPrefix, 0, func(p *partition.Pack) bool {
@@ -112,10 +112,51 @@ func CheckRetainedRaftEntries(s ReplicaView, stored []raftcore.Index, lastTrunca
 		}
 		return false
 	})
-	if slices.Sort(held); err == nil && !slices.Equal(held, stored) {
+	slices.Sort(held)
+	if err == nil && !slices.Equal(held, stored) {
+		stored, err = s.withoutUncompactedEntries(stored, held)
+	}
+	if err == nil && !slices.Equal(held, stored) {
 		return violationf("the truncated log holds the wrong entries", "up to index %d, the store has the entries %v, but the packs are in %v", lastTruncated, stored, held)
 	}
 	return err
+}
+
+// withoutUncompactedEntries returns the given entries, except those after the last discarded entry
+// that are not packs.
+func (s ReplicaView) withoutUncompactedEntries(indexes, livePacks []raftcore.Index) (rest []raftcore.Index, err error) {
+	machine, err := partition.Open(s.View, s.keyPrefix, partition.Limits{})
+	if err != nil {
+		return nil, err
+	}
+
+	for _, i := range indexes {
+		_, data, err := s.entries(i)
+		if err != nil {
+			return nil, err
+		}
+		if i <= machine.Discarded() || slices.Contains(livePacks, i) || isPackOfLaterRevision(data) {
+			rest = append(rest, i)
+		}
+	}
+	return rest, nil
+}
+
+// isPackOfLaterRevision reports whether the data of a Raft entry is a compaction command with
+// records, for a revision other than 0. A partition that was never compacted treats a refused
+// command like a rejected batch, and deletes it together with the surrounding records.
+func isPackOfLaterRevision(data []byte) bool {
+	const (
+		packBytesMin     = 100 // the command's fields and one batch
+		revisionPosition = len("mrreplace-records") + 1
+	)
+
+	e, err := raftcore.DecodeEntry(data)
+	if err != nil || len(e.Payloads) != 1 {
+		return false
+	}
+	command := e.Payloads[0]
+	return partition.IsReplacement(command) && len(command) >= packBytesMin && command[revisionPosition] != 0
 }
 
 // CompactedEntryIndexes returns the Raft indexes of the partition's packs (entries that hold

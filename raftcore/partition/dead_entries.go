@@ -1,0 +1,48 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// RangesWithoutUncompactedRecords returns the parts of r to which the offset index does not refer,
+// last part first. The partition needs no entry in them except its packs. v must hold the state
+// from which m was opened, and r must not extend past the applied index.
+func (m *StateMachine) RangesWithoutUncompactedRecords(v store.View, r store.IndexRange) ([]store.IndexRange, error) {
+	var ranges []store.IndexRange
+	addFrom := func(first raftcore.Index) {
+		if first < r.End {
+			ranges = append(ranges, store.IndexRange{First: first, End: r.End})
+		}
+	}
+
+	// The entries will be deleted, so make sure that no row is missing from the index.
+	nextOffset, reachedStart := m.state.highWatermark, false
+	var rowErr error
+	err := v.Scan(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, -1), true, func(key, value []byte) bool {
+		var row offsetIndexRow
+		row, rowErr = decodeIndexRow(m.keyPrefix, key, value)
+		if rowErr != nil || row.endOffset() != nextOffset {
+			return false
+		}
+
+		nextOffset, reachedStart = row.firstOffset, row.raftIndex < r.First
+		if !reachedStart {
+			addFrom(row.raftIndex + 1)
+			r.End = min(r.End, row.raftIndex)
+		}
+		return !reachedStart
+	})
+	if err := errors.Join(err, rowErr); err != nil {
+		return nil, fmt.Errorf("partition: read the offset index: %w", err)
+	}
+	if !reachedStart && nextOffset > m.state.firstIndexedOffset() {
+		return nil, corruptErrorf("the offset index has no entry that ends at offset %d", nextOffset)
+	}
+
+	addFrom(r.First)
+	return ranges, nil
+}

@@ -1,0 +1,120 @@
+package store
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+const (
+	// A journal segment is sparse if at most 1/sparseSegmentDivisor of its bytes are still in use.
+	// Copying those bytes elsewhere and deleting the segment frees at least three times as many
+	// bytes as it writes.
+	sparseSegmentDivisor = 4
+	// The journal tolerates garbage of up to 1/toleratedGarbageDivisor of the disk's spare space.
+	// Beyond that, it also frees segments that are not sparse.
+	toleratedGarbageDivisor = 8
+	// A segment is never copied unless at least 1/segmentGarbageDivisor of it is garbage.
+	segmentGarbageDivisor = 8
+	// segmentsPerDiskMin keeps segments small on a small disk, so that copying one needs little
+	// space.
+	segmentsPerDiskMin = 64
+)
+
+// DiskSpace connects a store to the monitor of its disk. It must be safe for concurrent use.
+type DiskSpace interface {
+	// Bytes returns the disk's free and total bytes, or 0, 0 if they are unknown.
+	Bytes() (free, total uint64)
+	// BytesUntilNextLevel returns how much can be written before the node rejects more work.
+	BytesUntilNextLevel() uint64
+	// SetGarbageBytes publishes the size of the deleted data that is still in the journal.
+	SetGarbageBytes(uint64)
+}
+
+// SegmentBytesForDisk returns the size of the journal segments for a disk of the given size.
+func SegmentBytesForDisk(totalBytes uint64) int64 {
+	return int64(min(64<<20, totalBytes/segmentsPerDiskMin))
+}
+
+// gcLimits returns how much garbage the journal may hold, and how many bytes one collection may
+// copy.
+func (k *JournaledKV) gcLimits() (garbageBytesMax, copyBytesMax int64) {
+	if k.diskSpace == nil {
+		return math.MaxInt64, math.MaxInt64
+	}
+	free, total := k.diskSpace.Bytes()
+	if total == 0 {
+		return math.MaxInt64, math.MaxInt64
+	}
+
+	spare := free - min(free, diskspace.ThresholdsFor(total).Background)
+	return int64(spare / toleratedGarbageDivisor), int64(k.diskSpace.BytesUntilNextLevel() / 2)
+}
+
+// findReclaimableSegments finds the journal segments that garbage collection can free. The dead
+// segments hold no live values. Those in toCopy can be freed once their live values are copied.
+// Both lists are in ascending order.
+func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy []uint32) {
+	var candidates []journal.SegmentInfo
+	for _, s := range k.journal.Segments() {
+		switch live := scan.liveBytesBySegment[s.ID]; {
+		case s.ID >= scan.activeSegment:
+		case live == 0:
+			dead = append(dead, s.ID)
+		case s.SizeBytes-live >= s.SizeBytes/segmentGarbageDivisor:
+			candidates = append(candidates, s)
+			scan.garbageBytes += s.SizeBytes - live
+		}
+	}
+
+	return dead, k.chooseSegmentsToCopy(scan, candidates)
+}
+
+// chooseSegmentsToCopy chooses the sparse segments, and as many others as it takes to bring the
+// garbage within its limit. The emptiest go first.
+func (k *JournaledKV) chooseSegmentsToCopy(scan *gcScanResult, candidates []journal.SegmentInfo) (ids []uint32) {
+	liveShare := func(s journal.SegmentInfo) float64 {
+		return float64(scan.liveBytesBySegment[s.ID]) / float64(s.SizeBytes)
+	}
+	slices.SortFunc(candidates, func(a, b journal.SegmentInfo) int {
+		return cmp.Or(cmp.Compare(liveShare(a), liveShare(b)), cmp.Compare(a.ID, b.ID))
+	})
+
+	garbage := scan.garbageBytes
+	garbageMax, copyBytesLeft := k.gcLimits()
+	for _, s := range candidates {
+		live := scan.liveBytesBySegment[s.ID]
+		isSparse := live <= s.SizeBytes/sparseSegmentDivisor
+		scan.hasSparseSegment = scan.hasSparseSegment || isSparse
+
+		// A segment that is still losing values may soon be free without any copying. A disk
+		// without spare space cannot wait for that.
+		isShrinking := live != k.lastGCScan.liveBytesBySegment[s.ID]
+		if !isSparse && garbage <= garbageMax || isShrinking && garbageMax > 0 || live > copyBytesLeft {
+			continue
+		}
+
+		ids = append(ids, s.ID)
+		garbage -= s.SizeBytes - live
+		copyBytesLeft -= live
+	}
+
+	slices.Sort(ids)
+	return ids
+}
+
+// NeedsGarbageCollection reports whether the disk is too full to wait for the next regular
+// collection. Only the goroutine that calls CollectGarbage may call it.
+func (k *JournaledKV) NeedsGarbageCollection() bool {
+	garbageMax, _ := k.gcLimits()
+	if k.lastGCScan.garbageBytes > garbageMax {
+		return true
+	}
+
+	// Compaction and retention delete about as much as is written.
+	growth := max(0, k.journal.Bytes()-k.lastGCScan.journalBytes)
+	return k.hasNewDeletes() && growth >= garbageMax
+}
