@@ -73,6 +73,8 @@ type FindingBoard struct {
 	latestFindings atomic.Pointer[[]Finding]
 	// Rebalancing is nil unless this node's controller is active and has made a plan.
 	Rebalancing atomic.Pointer[rebalance.Status]
+	// NodesLowOnSpace lists the nodes that new partitions should avoid, with the fullest first.
+	NodesLowOnSpace atomic.Pointer[[]raftcore.NodeID]
 }
 
 // Load returns the latest problems that the controller cannot fix. The list is empty unless this

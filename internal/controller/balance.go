@@ -218,12 +218,13 @@ func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (f
 // collectHealthFindings adds warnings to the cluster health report for replicas that cannot be
 // moved and for lagging followers.
 func (l *leaderPlanner) collectHealthFindings() {
+	l.reportSpaceShortages()
 	for _, n := range slices.Sorted(maps.Keys(l.unmovableReplicasByNode)) {
 		s := l.unmovableReplicasByNode[n]
 		f := actors.Finding{
 			Node: n,
 			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicaCount, n, s.examplePartition),
-			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. Every other node is down, draining, low on disk space, or already in the same Raft group", n, s.evictionReason),
+			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. Every other node is down, draining, stalled, or already in the same Raft group", n, s.evictionReason),
 			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join " + quote.Word(l.otherLiveNodeAddr(n)),
 		}
 		if l.isDraining(n) {

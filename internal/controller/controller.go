@@ -80,6 +80,7 @@ type controller struct {
 	// space, or 0.
 	lastEmergencyPurgeTick int
 	rebalancing            rebalanceState
+	space                  spaceLedger
 }
 
 type replicaKey struct {
@@ -149,6 +150,8 @@ func (c *controller) Receive(ctx actor.Context) {
 		c.onTick(ctx, m)
 	case *NodeReportReceived:
 		c.onNodeReport(m.From, m.Report)
+	case *SpaceRequest:
+		m.Reply <- c.onSpaceRequest(m)
 	case *proposalResult:
 		c.onProposalResult(m)
 	}
@@ -162,6 +165,7 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 	}
 	if c.metadataLeaderTerm != 0 {
 		c.trackNodeChanges()
+		c.publishNodesLowOnSpace(c.nodesLowOnSpace())
 	}
 	if c.pendingProposalCount > 0 && c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
 		c.pendingProposalCount = 0
@@ -192,6 +196,8 @@ func (c *controller) resetForTerm(term uint64) {
 	c.failedReplicas, c.lastLeaderChangeTick, c.leaderDrainStartTick = map[replicaKey]replicaFailure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
 	c.rebalancing = rebalanceState{}
+	c.space = newSpaceLedger()
+	c.publishNodesLowOnSpace(nil)
 	c.publishHealthFindings(nil)
 	c.publishRebalanceStatus(nil)
 }

@@ -5,6 +5,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // coordinatorCountDefault is the default number of Raft groups that coordinate consumer groups. It
@@ -28,6 +29,7 @@ func (p *planningRound) planCoordinatorCreation() {
 			away = append(away, n.GetNodeId())
 		}
 	}
+	away = metadata.NodesToAvoid(p.clusterMetadata, metadata.CoordinatorReplicasMax, away, p.controller.nodesLowOnSpace())
 	p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_CreateCoordinators{
 		CreateCoordinators: &metav1.CreateCoordinators{Groups: uint32(cmp.Or(p.controller.cfg.Coordinators, coordinatorCountDefault)), Away: away}}})
 }

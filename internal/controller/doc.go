@@ -15,6 +15,9 @@
 // [LeaderTransferRequest] and [UpgradeClusterVersionRequest] to the Router. Problems that it cannot
 // fix become findings (warnings) in the cluster health report.
 //
+// A replica moves only to a node on which it fits (see package diskspace). The controller reserves
+// the space of every move (space.go), including an operator's move ([SpaceRequest]).
+//
 // The controller stores nothing on disk. After a failover, the new controller rebuilds its state
 // from the metadata and from new status reports. The controller also runs in the deterministic
 // simulator, so it reads no clock, starts no goroutine and does no I/O.

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -35,11 +34,14 @@ type sharedPlannerState struct {
 	// progress have completed.
 	replicasPerNode map[raftcore.NodeID]int
 	// movesInProgressCount counts the Raft groups whose replicas are moving. A Raft group without a
-	// leader is not counted, because it transfers no data.
+	// leader and a stalled move are not counted, because they transfer no data.
 	movesInProgressCount    int
 	unmovableReplicasByNode map[raftcore.NodeID]*unmovableReplicas
 	metadataCommands        []*metav1.Command
 	leaderTransfers         []LeaderTransferRequest
+	// spaceShortagesBySource holds the new replicas that fit nowhere, by the node whose replicas
+	// they would replace, or by 0.
+	spaceShortagesBySource map[raftcore.NodeID]spaceShortage
 }
 
 // initPlanners gives each planner that is embedded in p a pointer to
@@ -65,11 +67,12 @@ func newPlanningRound(c *controller) *planningRound {
 	p := new(planningRound)
 	p.initPlanners()
 	p.controller, p.clusterMetadata, p.replicasPerNode, p.unmovableReplicasByNode = c, c.latestClusterTick.ClusterMetadata, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*unmovableReplicas{}
+	p.spaceShortagesBySource = map[raftcore.NodeID]spaceShortage{}
 	p.racks = metadata.NewRackLayout(p.clusterMetadata.Nodes())
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
 		voters := g.Current
 		if g.Moving {
-			if c.leaderReport(g.ID) != nil {
+			if c.leaderReport(g.ID) != nil && !c.isMoveStalled(g) {
 				p.movesInProgressCount++
 			}
 			voters = g.Open.Voters
@@ -87,6 +90,7 @@ func newPlanningRound(c *controller) *planningRound {
 
 func (p *planningRound) runPlanners() {
 	p.controller.pruneDeletedGroups()
+	p.controller.refreshSpaceLedger()
 	p.planClusterVersionUpgrade()
 	p.planMetadataVoters()
 	p.planCoordinatorCreation()
@@ -125,8 +129,12 @@ func (p *planningRound) confirmReplicaDeletions() {
 }
 
 // setTargetReplicas adds a metadata command to the plan that moves a Raft group's replicas to the
-// given nodes. It returns the command.
+// given nodes, and reserves the disk space of the new replicas. It returns the command.
 func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) *metav1.SetTarget {
+	if group, ok := s.clusterMetadata.Group(g); ok {
+		s.controller.reserveSpace(group, nodes)
+	}
+
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: supersede}
 	for _, n := range nodes {
 		t.Voters = append(t.Voters, uint64(n))
@@ -145,7 +153,7 @@ func (p *planningRound) planOngoingReplicaMove(g metadata.Group) {
 			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
 		return
 	}
-	if p.replaceCorruptReplica(g, g.Open.Voters) || p.cancelStalledAutomaticMove(g) {
+	if p.replaceCorruptReplica(g, g.Open.Voters) || p.cancelStalledAutomaticMove(g) || p.abandonFullDestination(g) {
 		return
 	}
 	if next, changed := p.replaceEvictedReplicas(g, g.Open.Voters); changed {
@@ -177,6 +185,7 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 	}
 	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return p.controller.evictionReason(g.ID, m) != "" })
 	if !unwanted && g.Copies() == len(g.Current) {
+		p.recordZoneRepairShortage(g)
 		return
 	}
 	next, changed := p.replaceEvictedReplicas(g, g.Current)
@@ -246,13 +255,13 @@ func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metad
 			next = append(next, m.Node)
 			continue
 		}
-		n := p.pickNodeForReplica(g, taken, racks)
+		n, waitsForSpace := p.pickNodeForReplica(g, m.Node, taken, racks)
 		if n == 0 {
 			_, member := p.clusterMetadata.Node(m.Node)
 			impossible = impossible || !member
 			// No node can take the replica. That is a problem only if the Raft group needs the
 			// replica to reach its replication factor.
-			if len(members) <= g.Copies() {
+			if len(members) <= g.Copies() && !waitsForSpace {
 				p.recordUnmovableReplica(g, m.Node, reason)
 			}
 			next = append(next, m.Node)
@@ -270,31 +279,6 @@ func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metad
 func (s *sharedPlannerState) rackOf(n raftcore.NodeID) string {
 	node, _ := s.clusterMetadata.Node(n)
 	return node.GetRack()
-}
-
-// pickNodeForReplica returns the node for a new replica of g, or 0 if none is eligible. It prefers
-// the rack with the fewest of g's replicas, then the node with the fewest replicas, then the lowest
-// node ID.
-func (s *sharedPlannerState) pickNodeForReplica(g metadata.Group, taken map[raftcore.NodeID]bool, racks map[string]int) raftcore.NodeID {
-	var best raftcore.NodeID
-	for _, n := range s.clusterMetadata.Nodes() {
-		id := raftcore.NodeID(n.GetNodeId())
-		if taken[id] || !s.acceptsReplicas(n) || s.hasPendingReplicaDeletion(id, g.ID) {
-			continue
-		}
-		if best == 0 || cmp.Or(cmp.Compare(racks[n.GetRack()], racks[s.rackOf(best)]), cmp.Compare(s.replicasPerNode[id], s.replicasPerNode[best])) < 0 {
-			best = id
-		}
-	}
-	return best
-}
-
-// acceptsReplicas reports whether a node is alive, has a recent report, is not draining, and has a
-// disk that is neither stalled nor full.
-func (s *sharedPlannerState) acceptsReplicas(n *metav1.Node) bool {
-	id := raftcore.NodeID(n.GetNodeId())
-	rep := s.controller.recentNodeReport(id)
-	return rep != nil && s.controller.isAlive(id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && !rep.GetDiskStalled() && !rep.GetDiskFull()
 }
 
 // hasPendingReplicaDeletion reports whether node n has yet to delete a replica that was removed

@@ -86,6 +86,7 @@ func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 			rep := latest.report
 			node.DiskBytes, node.RefusesReplicas = rep.GetDiskBytes(), rep.GetDiskFull() || rep.GetDiskStalled()
 			node.UsedBytes = rep.GetDiskBytes() - min(rep.GetDiskBytes(), rep.GetDiskFreeBytes()) + arriving[n.id]
+			node.Space = c.diskFor(0, n.id)
 		}
 		nodes = append(nodes, node)
 	}
@@ -95,7 +96,10 @@ func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 func (r *rebalancePlanner) raftGroupsForRebalancing() (groups []rebalance.Group) {
 	r.clusterMetadata.Groups(func(g metadata.Group) bool {
 		fixed := g.Pinned || g.Moving && !g.Open.Automatic() || !g.Moving && !r.isReadyToMove(g)
-		groups = append(groups, rebalance.Group{ID: g.ID, Nodes: g.DesiredNodes(), ReplicaBytes: r.controller.replicaBytes(g.ID), Immovable: fixed})
+		groups = append(groups, rebalance.Group{
+			ID: g.ID, Nodes: g.DesiredNodes(), Immovable: fixed,
+			ReplicaBytes: r.controller.replicaBytes(g.ID), Space: r.controller.replicaSize(g),
+		})
 		return true
 	})
 	return groups
@@ -147,6 +151,7 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	at, gain := slices.Index(nodes, m.From), r.racks.RackSpreadGain(nodes, m.From, m.To)
 	switch {
 	case at < 0, slices.Contains(nodes, m.To), !r.acceptsReplicas(to), r.hasPendingReplicaDeletion(m.To, g.ID), gain < 0,
+		r.controller.shortfall(g, m.To) > 0,
 		m.Reason == metav1.MoveReason_MOVE_REASON_RACK && gain == 0,
 		m.Reason == metav1.MoveReason_MOVE_REASON_REPLICA_COUNT && r.replicasPerNode[m.From]-r.replicasPerNode[m.To] < 2:
 		return false
@@ -162,15 +167,10 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 }
 
 // cancelStalledAutomaticMove cancels a rebalancing move if its destination node is down or out of
-// disk space, and reports whether it did. Such a move would otherwise count toward the limit on
-// concurrent moves indefinitely. A move is not canceled once its new replica is a voter.
+// disk space, and reports whether it did. A move is not canceled once its new replica is a voter.
 func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
-	c, report := r.controller, r.controller.leaderReport(g.ID)
-	if !g.Open.Automatic() || report == nil {
-		return false
-	}
-	added := firstMemberNotIn(g.Current, g.Open.Voters)
-	if !c.isDown(added.Node) && !c.recentNodeReport(added.Node).GetDiskFull() || slices.Contains(report.GetConfState().GetVoters(), uint64(added.ID)) {
+	c := r.controller
+	if !g.Open.Automatic() || !c.isMoveStalled(g) {
 		return false
 	}
 	var original []raftcore.NodeID

@@ -32,7 +32,7 @@ func (c *replicaCountPlanner) resizeReplicaSet(g metadata.Group, nodes []raftcor
 	}
 	next = nodes
 	for len(next) < want {
-		n := c.pickNodeForReplica(g, taken, racks)
+		n, _ := c.pickNodeForReplica(g, 0, taken, racks)
 		if n == 0 {
 			break
 		}

@@ -13,9 +13,9 @@ const (
 	// group coordinators, as in Kafka. Clients cannot access this topic. If a client creates a
 	// topic with the same name, it gets a separate, ordinary topic.
 	CoordinatorTopicName = "__consumer_offsets"
-	// coordinatorReplicasMax is the replication factor of a coordinator if the cluster has enough
+	// CoordinatorReplicasMax is the replication factor of a coordinator if the cluster has enough
 	// nodes.
-	coordinatorReplicasMax = 3
+	CoordinatorReplicasMax = 3
 )
 
 // Coordinators returns the Raft groups that coordinate consumer groups, as the partitions of a
@@ -34,7 +34,7 @@ func (s *State) CoordinatorOf(consumerGroup string) (partition uint32, ok bool) 
 }
 
 // coordinatorReplicationFactor returns how many replicas each consumer group coordinator should
-// have: one per node that is not draining, up to coordinatorReplicasMax. Coordinators therefore
+// have: one per node that is not draining, up to CoordinatorReplicasMax. Coordinators therefore
 // gain replicas automatically as a small cluster grows.
 func (s *State) coordinatorReplicationFactor() (n int) {
 	for _, node := range s.nodes {
@@ -42,7 +42,7 @@ func (s *State) coordinatorReplicationFactor() (n int) {
 			n++
 		}
 	}
-	return max(1, min(coordinatorReplicasMax, n))
+	return max(1, min(CoordinatorReplicasMax, n))
 }
 
 // createCoordinatorTopic creates the internal topic whose partitions are the consumer group

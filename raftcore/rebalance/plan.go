@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -20,8 +21,6 @@ const (
 	// emptiest disk plus replicaCountMoveUsageGapMax.
 	replicaCountMoveUsageMax    = 0.60
 	replicaCountMoveUsageGapMax = 0.10
-	// No replica move may fill a disk beyond this fraction of its size.
-	diskUsageMax = 0.90
 )
 
 // Node is a running node that may gain and lose replicas.
@@ -36,6 +35,8 @@ type Node struct {
 	// RefusesReplicas is true if the node must not get replicas, for example because its disk has
 	// stalled.
 	RefusesReplicas bool
+	// Space decides whether a replica fits. The other sizes only decide which moves are worthwhile.
+	Space diskspace.Disk
 }
 
 // Group describes a Raft group to the planner. If a replica is being moved, Nodes lists the
@@ -43,7 +44,8 @@ type Node struct {
 type Group struct {
 	ID           raftcore.GroupID
 	Nodes        []raftcore.NodeID
-	ReplicaBytes uint64 // size of one replica
+	ReplicaBytes uint64            // size of one replica's records
+	Space        diskspace.Replica // disk space that a new replica needs
 	// Immovable is true if the Raft group's replicas must not move. They still count toward their
 	// nodes' load.
 	Immovable bool
@@ -139,13 +141,14 @@ func (p *planner) addGroup(g *Group) bool {
 // the conditions that every move must meet, whatever the reason for the move.
 func (p *planner) canMove(g *Group, from, to *plannedNode) bool {
 	return !to.RefusesReplicas && slices.Contains(g.Nodes, from.ID) && !slices.Contains(g.Nodes, to.ID) &&
-		to.diskUsageAfterAdding(g.ReplicaBytes) <= diskUsageMax && p.racks.RackSpreadGain(g.Nodes, from.ID, to.ID) >= 0
+		to.Space.Shortfall(g.Space) == 0 && p.racks.RackSpreadGain(g.Nodes, from.ID, to.ID) >= 0
 }
 
 func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveReason) {
 	g.Nodes[slices.Index(g.Nodes, from.ID)] = to.ID
 	from.replicaCount, from.BytesToBeFreed = from.replicaCount-1, from.BytesToBeFreed+g.ReplicaBytes
 	to.replicaCount, to.UsedBytes = to.replicaCount+1, to.UsedBytes+g.ReplicaBytes
+	to.Space.ReservedBytes += g.Space.Bytes
 	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.ReplicaBytes, reason})
 }
 

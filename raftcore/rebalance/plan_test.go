@@ -52,11 +52,16 @@ func (c *testCluster) plan() []Move {
 	}
 	for i, g := range groups {
 		groups[i].Nodes = slices.Clone(g.Nodes)
+		groups[i].Space.Bytes = g.ReplicaBytes
 		for _, n := range g.Nodes {
 			if int(n) <= len(c.nodes) {
 				c.nodes[n-1].UsedBytes += g.ReplicaBytes
 			}
 		}
+	}
+	for i, n := range c.nodes {
+		c.nodes[i].Space.TotalBytes = n.DiskBytes
+		c.nodes[i].Space.FreeBytes = n.DiskBytes - min(n.DiskBytes, n.UsedBytes)
 	}
 	return Plan(c.racks, c.nodes, groups)
 }
@@ -126,7 +131,7 @@ func TestPlanSkipsForbiddenMoves(t *testing.T) {
 		"fixed groups":           func(c *testCluster) { c.groups[0].Immovable, c.groups[1].Immovable = true, true },
 		"replica on a down node": func(c *testCluster) { c.groups[0].Nodes[1], c.groups[1].Nodes[1] = 9, 9 },
 		"refusing node":          func(c *testCluster) { c.nodes[2].RefusesReplicas = true },
-		"nearly full disk":       func(c *testCluster) { c.nonReplicaBytesByNode[3] = 90 },
+		"nearly full disk":       func(c *testCluster) { c.nonReplicaBytesByNode[3] = 69 },
 	} {
 		c := newTestCluster("aab", 100)
 		c.addGroups(2, 1, 1, 2)
@@ -157,9 +162,9 @@ func TestFullDiskShedsLargestReplica(t *testing.T) {
 // Replica counts must be balanced even if every disk is nearly full and all disks report the same
 // usage. That happens when the nodes share one file system.
 func TestReplicasBalanceOnEquallyFullDisks(t *testing.T) {
-	c := newTestCluster("--", 1e6)
+	c := newTestCluster("--", 1e12)
 	c.addGroups(10, 1, 1)
-	c.nonReplicaBytesByNode[1], c.nonReplicaBytesByNode[2] = 8e5, 8e5
+	c.nonReplicaBytesByNode[1], c.nonReplicaBytesByNode[2] = 8e11, 8e11
 	if moves := c.plan(); len(moves) != 5 {
 		t.Errorf("plan for equally full disks = %+v, want 5 moves", moves)
 	}

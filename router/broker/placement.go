@@ -59,6 +59,9 @@ func (s *PlacementAdmin) movePartitionAsLeader(ctx context.Context, h *dispatch.
 		if err := s.checkMoveReplicaCount(g, req.GetNodes()); err != nil {
 			return nil, err
 		}
+		if err := s.reserveSpaceForMove(ctx, g, req); err != nil {
+			return nil, err
+		}
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
 		if req.GetCancel() {
 			if target = s.buildCancelMoveCommand(g); target == nil {

@@ -56,7 +56,7 @@ func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	}
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
-		Config: config, Away: s.unavailableNodes(), FirstOffsets: req.GetFirstOffsets(), AutoCreate: req.GetAutoCreate()}}})
+		Config: config, Away: s.nodesToAvoid(req.GetReplicas()), FirstOffsets: req.GetFirstOffsets(), AutoCreate: req.GetAutoCreate()}}})
 	if err != nil {
 		return nil, err
 	}
@@ -209,8 +209,9 @@ func (s *TopicAdmin) addPartitionsAsLeader(ctx context.Context, h *dispatch.Host
 	if !s.backend.Version().Has(raftcore.FeatureAddPartitions) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
+	current, _ := s.backend.Table().Meta.Topic(id) // the state machine rejects an unknown topic
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
-		TopicId: id, Partitions: req.GetPartitions(), Away: s.unavailableNodes()}}})
+		TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas())}}})
 	if err != nil {
 		return nil, err
 	}

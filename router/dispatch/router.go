@@ -79,6 +79,8 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.tick(ctx, m)
 	case *controller.LeaderTransferRequest:
 		r.forwardLeaderTransfer(ctx, m)
+	case *controller.SpaceRequest:
+		r.statusReporter.forwardSpaceRequest(ctx, m)
 	case *controller.UpgradeClusterVersionRequest:
 		r.raiseClusterVersion(ctx, m)
 	case *AppendsDropped:

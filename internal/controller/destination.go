@@ -1,0 +1,75 @@
+package controller
+
+import (
+	"cmp"
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// pickNodeForReplica returns the node for a new replica of g, or 0 if there is none. from is the
+// node whose replica it replaces, or 0. racks counts the replicas that stay, by rack. If only disk
+// space is missing, waitsForSpace is true, and a lasting shortage is recorded for the health report.
+//
+// It prefers the rack with the fewest of g's replicas, then the node with the fewest replicas, then
+// the lowest node ID. If the best racks have no room, it uses a worse rack, except that:
+//
+//   - It waits if a better node may have room once the moves in progress have finished.
+//   - It does not make the spread over racks worse to move a replica that still works.
+func (s *sharedPlannerState) pickNodeForReplica(
+	g metadata.Group, from raftcore.NodeID, taken map[raftcore.NodeID]bool, racks map[string]int,
+) (node raftcore.NodeID, waitsForSpace bool) {
+	inRack := func(n raftcore.NodeID) int { return racks[s.rackOf(n)] }
+
+	candidates := s.candidateNodes(g, func(n raftcore.NodeID) bool { return !taken[n] })
+	if len(candidates) == 0 {
+		return 0, false
+	}
+	slices.SortStableFunc(candidates, func(a, b raftcore.NodeID) int {
+		return cmp.Or(cmp.Compare(inRack(a), inRack(b)), cmp.Compare(s.replicasPerNode[a], s.replicasPerNode[b]))
+	})
+
+	if s.isDraining(from) && !s.controller.isDown(from) {
+		limit := max(inRack(from), inRack(candidates[0]))
+		candidates = slices.DeleteFunc(candidates, func(n raftcore.NodeID) bool { return inRack(n) > limit })
+	}
+
+	best := slices.IndexFunc(candidates, func(n raftcore.NodeID) bool { return s.controller.lastingShortfall(g, n) == 0 })
+	if best < 0 {
+		// A Raft group with too many replicas drops the replica instead of waiting.
+		if len(g.DesiredNodes()) <= g.Copies() || g.Moving {
+			s.recordSpaceShortage(g, from, candidates)
+		}
+		return 0, true
+	}
+
+	for _, n := range candidates[best:] {
+		if inRack(n) == inRack(candidates[best]) && s.controller.shortfall(g, n) == 0 {
+			return n, false
+		}
+	}
+	return 0, true
+}
+
+// candidateNodes returns the wanted nodes that could take a replica of g if they had the space.
+func (s *sharedPlannerState) candidateNodes(g metadata.Group, wanted func(raftcore.NodeID) bool) []raftcore.NodeID {
+	var nodes []raftcore.NodeID
+	for _, n := range s.clusterMetadata.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		if wanted(id) && s.acceptsReplicas(n) && !s.hasPendingReplicaDeletion(id, g.ID) {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes
+}
+
+// acceptsReplicas reports whether a node is alive, has a recent report, is not draining, and has a
+// disk that is not stalled. The caller must also check the node's disk space.
+func (s *sharedPlannerState) acceptsReplicas(n *metav1.Node) bool {
+	id := raftcore.NodeID(n.GetNodeId())
+	rep := s.controller.recentNodeReport(id)
+
+	return rep != nil && s.controller.isAlive(id) && !s.isDraining(id) && !rep.GetDiskStalled()
+}
