@@ -32,6 +32,7 @@ type Space struct {
 	freeBytes, totalBytes atomic.Uint64
 	garbageBytes          atomic.Uint64
 	snapshotsBeingSent    atomic.Int32
+	incomingSnapshots     snapshotReservations
 }
 
 // Update publishes a measurement of the disk, and returns the resulting level. Returning to a
@@ -59,6 +60,7 @@ func (s *Space) Set(l SpaceLevel) { s.level.Store(int32(l)) }
 func (s *Space) SetBytes(free, total uint64) {
 	s.freeBytes.Store(free)
 	s.totalBytes.Store(total)
+	s.incomingSnapshots.unmeasuredBytes.Store(0)
 }
 
 // Bytes returns the disk's free and total bytes, as last passed to SetBytes. It returns 0, 0 for a

@@ -1,0 +1,51 @@
+package diskspace
+
+// Snapshot describes a snapshot that a replica is about to store beside its current data.
+type Snapshot struct {
+	Bytes uint64
+	// OldBytes is the size of the current data, which is deleted once the snapshot is installed.
+	OldBytes uint64
+	// AddsReplica is true if the node did not hold the Raft group's data before.
+	AddsReplica bool
+	// Urgent is true if waiting would do more harm than rejecting appends does.
+	Urgent bool
+	// DiskIsLow is true if the node already rejects appends.
+	DiskIsLow bool
+}
+
+// Floor returns the free space below which receiving the snapshot must not take a disk.
+func (s Snapshot) Floor(totalBytes uint64) uint64 {
+	thresholds := ThresholdsFor(totalBytes)
+
+	switch {
+	case s.DiskIsLow && s.Bytes <= s.OldBytes:
+		// The snapshot frees space, and may be the only way to do so on a critically full disk.
+		return thresholds.Critical / 2
+	case s.Urgent:
+		return thresholds.Critical
+	default:
+		return thresholds.Low
+	}
+}
+
+// Shortfall returns how many more bytes must be free before the snapshot can be received. A new
+// replica follows the placement rule. A replica that only catches up may use all space above Floor.
+func (s Snapshot) Shortfall(d Disk) uint64 {
+	if s.AddsReplica && !s.Urgent {
+		return Shortfall(d.FreeBytes-min(d.FreeBytes, d.ReservedBytes), d.TotalBytes, s.Bytes)
+	}
+
+	// The margin allows for the store's own overhead.
+	floor := s.Floor(d.TotalBytes)
+	margin := min(s.Bytes, floor) / 8
+	required := add(add(s.Bytes, d.ReservedBytes), floor+margin)
+
+	return required - min(required, d.FreeBytes)
+}
+
+// FitsInPlace reports whether the snapshot would fit if the current data were deleted first.
+func (s Snapshot) FitsInPlace(d Disk) bool {
+	d.FreeBytes = add(d.FreeBytes, s.OldBytes)
+
+	return Snapshot{Bytes: s.Bytes}.Shortfall(d) == 0
+}
