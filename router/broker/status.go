@@ -119,8 +119,9 @@ func (s *StatusReporter) CanStop(ctx context.Context, req *multiraftv1.CanStopRe
 		if !slices.ContainsFunc(meta.Nodes(), func(n *metav1.Node) bool { return n.GetRack() == rack }) {
 			return nil, reason.InvalidField("rack", "no node is in rack %.80q; to list the racks, run mrctl node list", rack)
 		}
-		reasons := s.statusCollector.collectClusterView(ctx).ReasonsNotToStopRack(rack)
-		return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
+		view := s.statusCollector.collectClusterView(ctx)
+		reasons, notes := view.ReasonsNotToStopRack(rack), view.RackSpaceNotes(rack)
+		return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons, Notes: notes}, nil
 	}
 	if _, known := meta.Node(n); !known {
 		if _, removed := meta.Removed(n); removed {

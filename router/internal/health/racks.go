@@ -53,7 +53,7 @@ func (r rackFailureCheck) findings() (problems, notes []*multiraftv1.HealthReaso
 			groups.explainLostMajority()+". An operator chose these nodes, so the replicas are not moved automatically",
 			"move the replicas yourself, or allow automatic moves: "+quote.Command("mrctl partition unpin %s %s", groups.exampleGroup.topic, groups.exampleGroup.partition))
 	}
-	notes = append(pinnedList.findingsWithOverflowSummary(), r.layoutNotes()...)
+	notes = slices.Concat(pinnedList.findingsWithOverflowSummary(), r.layoutNotes(), r.view.rackSpaceNotes())
 	if !r.rebalancingEverEnabled {
 		return nil, append(movableList.findingsWithOverflowSummary(), notes...)
 	}
@@ -113,7 +113,7 @@ func (r rackFailureCheck) rebalancingAdvice() string {
 			return fmt.Sprintf("start the nodes of rack %s. Replicas move there automatically once the nodes have been up for --rebalance-after", quote.Printable(rack))
 		}
 	}
-	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for --rebalance-after. To see the progress, run mrctl cluster rebalance. If no move is planned, check that the disks in the other racks stay below 90% with the replicas"
+	return "wait while the replicas are moved. The moves start once no node has joined, restarted or gone down for --rebalance-after. To see the progress, run mrctl cluster rebalance. If no move is planned, see the finding about replicas that are waiting for disk space"
 }
 
 // layoutNotes returns health notes if the racks prevent a safe or even placement of replicas: some

@@ -171,6 +171,7 @@ type nodeCanStopResult struct {
 	Rack            string                `json:"rack,omitempty"`
 	CanStop         bool                  `json:"can_stop"`
 	BlockingReasons []output.HealthReason `json:"reasons"`
+	Notes           []output.HealthReason `json:"notes,omitempty"`
 }
 
 func newNodeCanStopCommand(o *cli.Options) *cobra.Command {
@@ -224,10 +225,15 @@ func (v *nodeCanStopResult) queryCluster(ctx context.Context, c *client.Client) 
 		resp, err = c.CanStop(ctx, v.Node)
 	}
 	v.CanStop, v.BlockingReasons = resp.GetCanStop(), output.ConvertHealthReasons(resp.GetReasons())
+	v.Notes = output.ConvertHealthReasons(resp.GetNotes())
 	return err
 }
 
 func (v *nodeCanStopResult) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Can stop:\t%t\n", v.CanStop)
 	output.WriteHealthReasons(w, v.BlockingReasons)
+	if len(v.Notes) > 0 {
+		fmt.Fprintln(w, "\nNotes:")
+		output.WriteHealthReasons(w, v.Notes)
+	}
 }
