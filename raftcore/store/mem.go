@@ -28,6 +28,8 @@ type MemKV struct {
 	treeSharedByViews *memTree // clone of tree that new views share; each commit resets it to nil
 	syncedTree        *memTree // tree as of the last synced commit
 	unsyncedCommits   [][]Op   // commits since the last synced one
+	bytes             int64    // size of the keys and values in tree
+	syncedBytes       int64    // the same for syncedTree
 }
 
 var _ KV = (*MemKV)(nil)
@@ -40,6 +42,13 @@ func NewMem() *MemKV {
 
 // Counters returns the store's metrics.
 func (k *MemKV) Counters() *Counters { return k.counters }
+
+// Bytes returns the total size of the stored keys and values.
+func (k *MemKV) Bytes() int64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.bytes
+}
 
 // View implements KV.
 func (k *MemKV) View() (View, error) {
@@ -72,11 +81,12 @@ func (k *MemKV) Commit(b *Batch, sync bool) error {
 		return ErrClosed
 	}
 	ops := copyOps(b.Ops())
-	applyOps(k.tree, ops)
+	k.bytes += applyOps(k.tree, ops)
 	k.treeSharedByViews = nil
 	k.unsyncedCommits = append(k.unsyncedCommits, ops)
 	if sync {
 		k.syncedTree, k.unsyncedCommits = k.tree.Clone(), nil
+		k.syncedBytes = k.bytes
 	}
 	k.counters.recordCommit(b, sync, nil)
 	return nil
@@ -101,11 +111,11 @@ func (k *MemKV) Crash(keep func(n int) int) *MemKV {
 	if keep != nil {
 		n = min(max(keep(len(k.unsyncedCommits)), 0), len(k.unsyncedCommits))
 	}
-	tree := k.syncedTree.Clone()
+	tree, size := k.syncedTree.Clone(), k.syncedBytes
 	for _, ops := range k.unsyncedCommits[:n] {
-		applyOps(tree, ops)
+		size += applyOps(tree, ops)
 	}
-	return &MemKV{tree: tree, syncedTree: tree.Clone(), counters: new(Counters)}
+	return &MemKV{tree: tree, syncedTree: tree.Clone(), bytes: size, syncedBytes: size, counters: new(Counters)}
 }
 
 // copyOps makes a deep copy of ops, because the caller may reuse a Batch's slices after the commit.
@@ -120,27 +130,36 @@ func copyOps(ops []Op) []Op {
 	return copied
 }
 
-func applyOps(tree *memTree, ops []Op) {
+// applyOps applies ops to tree, and returns the change in the size of its keys and values.
+func applyOps(tree *memTree, ops []Op) (growth int64) {
 	for _, op := range ops {
 		switch op.Kind {
 		case Set:
-			tree.ReplaceOrInsert(op.Key, op.Value)
+			oldKey, oldValue, _ := tree.ReplaceOrInsert(op.Key, op.Value)
+			growth += int64(len(op.Key) + len(op.Value) - len(oldKey) - len(oldValue))
 		case Delete:
-			tree.Delete(op.Key)
+			growth -= deleteKey(tree, op.Key)
 		case DeleteRange:
-			deleteRange(tree, op.Key, op.Value)
+			growth -= deleteRange(tree, op.Key, op.Value)
 		}
 	}
+	return growth
 }
 
-func deleteRange(tree *memTree, lo, hi []byte) {
+func deleteKey(tree *memTree, key []byte) (freedBytes int64) {
+	oldKey, oldValue, _ := tree.Delete(key)
+	return int64(len(oldKey) + len(oldValue))
+}
+
+func deleteRange(tree *memTree, lo, hi []byte) (freedBytes int64) {
 	var keys [][]byte
 	for key := range tree.Ascend(btreemap.GE(lo), btreemap.LT(hi)) {
 		keys = append(keys, key)
 	}
 	for _, key := range keys {
-		tree.Delete(key)
+		freedBytes += deleteKey(tree, key)
 	}
+	return freedBytes
 }
 
 type memView struct{ tree *memTree }

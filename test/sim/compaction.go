@@ -21,7 +21,7 @@ import (
 // against a model. The topic is subject to the same faults as all other topics.
 type compactionDriver struct {
 	sim       *simulation
-	rnd       *rand.Rand // nil if disabled
+	rnd       *rand.Rand // nil if the driver starts no clients and injects no faults
 	generator compacted.Generator
 
 	// keyMapBytes limits the memory for compaction's map of record keys. compactedEntryBytesMax
@@ -308,7 +308,7 @@ func (d *compactionDriver) shouldPauseUpgrade(current raftcore.Version) bool {
 // function is called each time an actor on node n has run, and acts only if compaction has read
 // data since the last call.
 func (d *compactionDriver) maybeRaceWithCompaction(n *node) {
-	if d.topic == nil {
+	if d.topic == nil || d.rnd == nil {
 		return
 	}
 	before := d.compactionBytesRead

@@ -25,6 +25,7 @@ type simConfig struct {
 	// diskLatencyMaxByNode is the longest disk commit time of each node, without faults.
 	diskLatencyMaxByNode           []time.Duration
 	entryCacheBytes, entryBytesMax int // 0 means the production default
+	recordPaddingBytes             int // added to each record of the topics that are not compacted
 	snapshots                      snapshotConfig
 	// faultWeights is the relative frequency of each fault; 0 means never.
 	faultWeights [numFaultKinds]int

@@ -205,6 +205,7 @@ const (
 // key-value store that indexes the journal.
 type journaledDisk struct {
 	sim        *simulation
+	node       *node
 	rnd        *rand.Rand // a separate random stream for this disk
 	fileSystem *journal.MemFS
 	indexStore *store.MemKV
@@ -226,7 +227,7 @@ func (n *node) openJournal() {
 	}
 	j := n.journaledDisk
 	if j == nil {
-		j = &journaledDisk{sim: n.sim, rnd: rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)), fileSystem: journal.NewMemFS(), indexStore: store.NewMem()}
+		j = &journaledDisk{sim: n.sim, node: n, rnd: rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)), fileSystem: journal.NewMemFS(), indexStore: store.NewMem()}
 		j.open()
 		b := new(store.Batch)
 		forEachKV(n.sim, n.memStore.SyncedView(), func(key, value []byte) { b.Set(bytes.Clone(key), bytes.Clone(value)) })
@@ -249,6 +250,7 @@ func (n *node) openJournal() {
 func (j *journaledDisk) open() {
 	kv, err := store.OpenJournaled(store.MemIndex{MemKV: j.indexStore}, store.JournalOptions{
 		SegmentDir: j.fileSystem, SegmentBytes: journalSegmentBytes, LargeValueBytesMin: journaledValueBytesMin,
+		DiskSpace: j.node.diskSpace,
 	})
 	if err != nil {
 		j.sim.failf("journal", "a journal does not open: %v", err)
@@ -263,7 +265,7 @@ func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 	if sync {
 		j.fileWriteCountByCommit, j.journalEndByCommit, j.syncedFileWriteCount = nil, nil, j.fileSystem.WriteCount()
 	}
-	if err == nil && j.rnd.IntN(8) == 0 {
+	if err == nil && !j.sim.schedulesJournalGC && j.rnd.IntN(8) == 0 {
 		err = j.runRandomBackgroundTask()
 	}
 	if err != nil {
@@ -394,10 +396,10 @@ func (ds *diskFullInjector) fillDisks(n *node) {
 
 func (ds *diskFullInjector) fillOneDisk(n *node, level actors.SpaceLevel, length time.Duration) {
 	sim := ds.sim
-	if n.diskSpace.Level() == actors.DiskSpaceEnough {
+	if n.volume.injectedLevel == actors.DiskSpaceEnough {
 		n.diskFullSince = sim.eventLoop.now
 	}
-	n.diskSpace.Set(level)
+	n.volume.injectLevel(level)
 	sim.recordFault(fullDisk, "node %d's disk has little room, %v, for %v", n.id, level, length)
 	epoch := sim.network.healAllFaultsCount
 	sim.eventLoop.scheduleAfter(length, func() {
@@ -408,7 +410,7 @@ func (ds *diskFullInjector) fillOneDisk(n *node, level actors.SpaceLevel, length
 }
 
 // endDiskFullFault ends a full-disk fault.
-func (n *node) endDiskFullFault() { n.diskSpace.Set(actors.DiskSpaceEnough) }
+func (n *node) endDiskFullFault() { n.volume.injectLevel(actors.DiskSpaceEnough) }
 
 // rejectsAppend reports whether node n rejects an append to g for lack of disk space. As in the
 // real gRPC service, a leader does so if its own disk or a majority of the voters' disks is full.
@@ -453,7 +455,7 @@ func (ds *diskFullInjector) checkAppendAdmission(n *node, s *actors.Status) {
 	}
 	full := 0
 	for _, id := range s.Voters {
-		if m := sim.node(id); m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) && m.diskSpace.Level() != actors.DiskSpaceEnough && sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
+		if m := sim.node(id); m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) && m.volume.injectedLevel != actors.DiskSpaceEnough && sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
 			full++
 		}
 	}

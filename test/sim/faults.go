@@ -92,6 +92,8 @@ const (
 	compactPolicySetBeforeUpgrade
 	offsetGapBatchAppended
 	keyedPartitionFullyRead
+	recordsHeldBackByLag
+	diskSpaceReclaimed
 	transactionMessageDelayed
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
@@ -119,6 +121,7 @@ var faultNames = [numFaultKinds]string{
 	"entries repaired in place", "producers that restarted their sequence", "offsets beyond a leader's stored log",
 	"compaction passes", "superseded records removed", "tombstones expired", "stale compaction commands", "topics fully compacted",
 	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets", "compacted partitions read to the end",
+	"backlogs followed by records within the minimum lag", "clusters that reclaimed space on small disks",
 	"transaction messages delayed",
 	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator", "zombie producers fenced", "producer IDs that ran out of epochs",
 	"requests rejected on an old connection", "aborted records omitted from reads", "compacted records omitted from transactional reads",

@@ -54,7 +54,8 @@ type node struct {
 	corruptValues     corruptValueTracker
 	durabilityChecker durabilityChecker
 
-	diskSpace actors.Space // free disk space; survives restarts
+	volume    volume
+	diskSpace *actors.Space // the free space as the current incarnation knows it
 	// diskFullSince is when the disk became nearly full. It is valid only while the disk is full.
 	diskFullSince   time.Duration
 	paused          bool
@@ -72,7 +73,11 @@ type node struct {
 
 // newNodeWithEmptyDisk returns a stopped node with an empty disk.
 func newNodeWithEmptyDisk(sim *simulation, id uint64, drift float64, skew time.Duration) *node {
-	n := &node{sim: sim, id: id, memStore: store.NewMem()}
+	n := &node{sim: sim, id: id, memStore: store.NewMem(), diskSpace: new(actors.Space)}
+	n.volume = newVolume(n)
+	if sim.sizeNewDisk != nil {
+		sim.sizeNewDisk(&n.volume)
+	}
 	n.clock = nodeClock{node: n, drift: drift, skew: skew}
 	n.corruptValues = corruptValueTracker{node: n, byKey: map[string]corruptValue{}}
 	n.durabilityChecker = durabilityChecker{node: n, highestHostedReplicaID: map[raftcore.GroupID]raftcore.ReplicaID{}}
@@ -172,6 +177,7 @@ func (n *node) start() {
 	n.durabilityChecker.replicasOnDiskAtStart, n.healthySince = map[raftcore.GroupID]store.ReplicaSummary{}, n.sim.eventLoop.now
 	n.durabilityChecker.checkDiskAtStart()
 	n.openJournal()
+	n.volume.publish()
 	n.disk = &disk{node: n, incarnation: n.incarnation, healthySince: n.sim.eventLoop.now, dispatcher: n.newActorDispatcher()}
 	self, err := n.incrementStartNumber()
 	if err != nil {
@@ -187,7 +193,7 @@ func (n *node) start() {
 	n.runsOldBuild = n.sim.upgrade.shouldStartOldBuild()
 	n.sim.logf("node %d starts, for the %d. time; with old state machines: %v", n.id, self.Start, n.runsOldBuild)
 	n.routerCore = nodes.Assemble(self, nodes.Parts{
-		KV: n.disk, Sender: invariantCheckingSender{n, n.incarnation}, Snapshots: invariantCheckingSender{n, n.incarnation}, Clock: &n.clock, Space: &n.diskSpace, Logger: n.sim.rebalanceDriver.newLogger(n),
+		KV: n.disk, Sender: invariantCheckingSender{n, n.incarnation}, Snapshots: invariantCheckingSender{n, n.incarnation}, Clock: &n.clock, Space: n.diskSpace, Logger: n.sim.rebalanceDriver.newLogger(n),
 		Dispatcher: mailboxDispatcher{n, n.incarnation}, Partitions: n.disk.dispatcher, Disk: diskDispatcher{n, n.incarnation},
 		OnFailure:      n.fatalErrorHandler(n.incarnation),
 		Controller:     n.sim.joinAndDrainDriver.controllerConfig(),
@@ -201,6 +207,9 @@ func (n *node) start() {
 	n.transportLink = n.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: "sim", DataDirID: storeID(n.id), NodeID: n.id, BootHistory: self.LatestStart()}, traceHashingReceiver{n, n.incarnation})
 	n.transportLink.SetSnapshotReceiver(traceHashingReceiver{n, n.incarnation})
 	n.tickLoop(n.incarnation)
+	if n.sim.schedulesJournalGC {
+		n.maintainJournalLoop(n.incarnation, n.sim.eventLoop.now)
+	}
 	n.registerInMetadata(n.incarnation)
 }
 
@@ -227,6 +236,7 @@ func (n *node) tickLoop(incarnation int) {
 	interval := time.Duration(float64(tickInterval) / n.clock.drift)
 	n.sim.eventLoop.scheduleAfter(interval+n.sim.randomDuration(0, time.Millisecond), func() {
 		if n.stillRunning(incarnation) {
+			n.volume.publish()
 			n.routerCore.Tick()
 			n.tickLoop(incarnation)
 		}
@@ -263,6 +273,7 @@ func (n *node) crash() (kept, unsynced int) {
 	if n.transportLink != nil {
 		n.transportLink.Detach()
 	}
+	n.diskSpace = new(actors.Space)
 	n.memStore = n.memStore.Crash(func(count int) int {
 		kept, unsynced = n.sim.rnd.IntN(count+1), count
 		if n.journaledDisk != nil {

@@ -136,9 +136,14 @@ func (p *producer) encodeBatch(session recordbatch.Producer, values []uint64) ([
 	if p.partition.compactionModel != nil {
 		return p.sim.compaction.generator.Batch(session, values, p.sim.upgrade.rnd == nil)
 	}
+	var padding []byte
+	if n := p.sim.config.recordPaddingBytes; n > 0 {
+		padding = make([]byte, n)
+	}
+
 	var records []recordbatch.Record
 	for _, v := range values {
-		records = append(records, recordbatch.Record{Value: encodeRecordValue(v), TimestampMillis: 1})
+		records = append(records, recordbatch.Record{Key: padding, Value: encodeRecordValue(v), TimestampMillis: 1})
 	}
 	return recordbatch.Encode(nil, session, records)
 }

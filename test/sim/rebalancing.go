@@ -10,6 +10,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/test/sim/compacted"
 	"github.com/multiraftd/multiraftd/test/sim/rebalancing"
@@ -227,18 +228,19 @@ type rackScenario struct {
 	standardScenario
 	driver *rebalanceDriver
 	rnd    *rand.Rand
-	// nonReplicaBytes is the disk space that files other than replicas use on each node, indexed by
-	// node ID - 1. It is nil if the nodes report no disk sizes.
-	nonReplicaBytes []uint64
+	// hasSmallDisks is true if the disks are small, and other files fill some of them at times.
+	hasSmallDisks bool
 }
 
 // rackLayouts lists the possible assignments of nodes to racks. Each letter is the rack of one
 // node, in the order in which the nodes start.
 var rackLayouts = []string{"abcabc", "abcabc", "aabbcc", "abcaabc", "abcab", "aaabc", "abcaa", "aaaabc", "ababab", "abcdab"}
 
-// simulatedDiskBytes is the size of each node's disk. It is tiny, so that one replica fills a few
-// percent of a disk.
-const simulatedDiskBytes = 40_000
+// With these sizes, one replica fills a few percent of a small disk.
+const (
+	rackDiskBytesMin       = 400_000
+	rackRecordPaddingBytes = 400
+)
 
 // seedRunsRackScenario reports whether this seed runs the scenario that tests rack-aware replica
 // placement (rackScenario). One seed in twelve does.
@@ -269,16 +271,16 @@ func newRackScenario(seed uint64, logLine func(string)) *rackScenario {
 	if rnd.IntN(2) == 0 {
 		sim.joinAndDrainDriver.replaceDeadNodeAfterTicks = 20 + rnd.IntN(30)
 	}
-	hasDisks := rnd.IntN(3) == 0
+	sc.hasSmallDisks = rnd.IntN(3) == 0
+	if sc.hasSmallDisks {
+		sim.config.entryBytesMax, sim.config.recordPaddingBytes = 0, rackRecordPaddingBytes
+	}
 	for _, rack := range rackLayouts[rnd.IntN(len(rackLayouts))] {
 		sc.driver.racks = append(sc.driver.racks, string(rack))
-		if hasDisks {
-			sc.nonReplicaBytes = append(sc.nonReplicaBytes, []uint64{0, 10, 45, 65, 80}[rnd.IntN(5)]*simulatedDiskBytes/100)
-		}
 	}
 	sim.joinAndDrainDriver.remainingJoinCount = len(sc.driver.racks) - sim.config.nodes
 	sc.driver.enableAutomaticMoves(4 * electionTimeout)
-	sim.logf("racks %q; other files on the disks %v; automatic moves wait for %d ticks", sc.driver.racks, sc.nonReplicaBytes, sc.driver.ticksStableBeforeMove)
+	sim.logf("racks %q; automatic moves wait for %d ticks", sc.driver.racks, sc.driver.ticksStableBeforeMove)
 	sim.startNodes()
 	return sc
 }
@@ -307,41 +309,35 @@ func (sc *rackScenario) createTopics() {
 			sim.workload.producers = append(sim.workload.producers, &producer{sim: sim, clientID: id, producerID: int64(id), partition: l, stopped: true})
 		}
 	}
-	sc.publishDiskSpaceLoop()
 }
 
 // measureDisks returns the space that the nodes use now.
 func (sc *rackScenario) measureDisks() rebalancing.DiskUsage {
-	if sc.nonReplicaBytes == nil {
-		return unknownDiskUsage()
+	disks := rebalancing.DiskUsage{
+		SizeBytes:    map[raftcore.NodeID]uint64{},
+		UsedBytes:    map[raftcore.NodeID]uint64{},
+		ReplicaBytes: map[raftcore.GroupID]uint64{},
 	}
-	disks := rebalancing.DiskUsage{SizeBytes: simulatedDiskBytes, UsedBytes: map[raftcore.NodeID]uint64{}, ReplicaBytes: map[raftcore.GroupID]uint64{}}
 	for _, n := range sc.sim.nodes {
-		used := sc.nonReplicaBytes[n.id-1]
+		disks.SizeBytes[raftcore.NodeID(n.id)] = n.volume.capacityBytes
+		disks.UsedBytes[raftcore.NodeID(n.id)] = n.volume.capacityBytes - n.volume.freeBytes()
+
 		for _, g := range sc.sim.activeRaftGroups()[1:] {
-			if s := n.status(g); s != nil {
-				used, disks.ReplicaBytes[g] = used+uint64(s.Bytes), uint64(s.Bytes)
+			if s := n.status(g); s != nil && s.Bytes > 0 {
+				disks.ReplicaBytes[g] = diskspace.ReplicaBytes(s.Bytes, 0, uint64(s.FirstIndex), uint64(s.Last))
 			}
 		}
-		disks.UsedBytes[raftcore.NodeID(n.id)] = min(used, simulatedDiskBytes)
 	}
 	return disks
 }
 
-// publishDiskSpaceLoop periodically reports each node's simulated disk usage, in place of the
-// node's disk monitor. The reported usage only guides rebalancing. It never causes a write to be
-// rejected.
-func (sc *rackScenario) publishDiskSpaceLoop() {
-	if sc.nonReplicaBytes == nil {
-		return
+// maybeCrowdDisks fills small disks unevenly with other files, some so far that writes stop.
+func (sc *rackScenario) maybeCrowdDisks() {
+	if sc.hasSmallDisks {
+		sc.sim.resizeDisks(func(v *volume) {
+			v.resize(rackDiskBytesMin+sc.rnd.Uint64N(rackDiskBytesMin/2), []uint64{0, 20, 45, 73, 85}[sc.rnd.IntN(5)])
+		})
 	}
-	disks := sc.measureDisks()
-	for _, n := range sc.sim.nodes {
-		if n.up {
-			n.diskSpace.SetBytes(simulatedDiskBytes-disks.UsedBytes[raftcore.NodeID(n.id)], simulatedDiskBytes)
-		}
-	}
-	sc.sim.eventLoop.scheduleAfter(electionTimeout/2, sc.publishDiskSpaceLoop)
 }
 
 // produceLoop appends to random partitions during the fault phase. It favors the first partitions
@@ -359,6 +355,7 @@ func (sc *rackScenario) produceLoop() {
 
 func (sc *rackScenario) injectFaults() {
 	sim, length := sc.sim, sc.sim.config.faultPhaseDuration
+	sc.maybeCrowdDisks()
 	sc.driver.startOperator()
 	sim.faultInjector.start()
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
@@ -378,6 +375,9 @@ func (sc *rackScenario) injectFaults() {
 		}
 	}
 	sim.eventLoop.runUntil(end)
+	if sc.hasSmallDisks {
+		sim.resizeDisks((*volume).enlarge) // the pending appends need space
+	}
 	sc.stopFaultsAndAwaitProgress()
 }
 
@@ -461,6 +461,7 @@ func (sc *rackScenario) checkRackLossSurvived() {
 // longer than the controller needs to start one: ticksStableBeforeMove plus one planning interval.
 func (sc *rackScenario) checkRebalancingFinishes() {
 	const replanInterval = 6 * electionTimeout
+	sc.maybeCrowdDisks()
 	if sc.driver.awaitBalanced(time.Duration(sc.driver.ticksStableBeforeMove)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {
 		sc.sim.recordChecker.checkFinalLogs()
 	}

@@ -35,6 +35,11 @@ type simulation struct {
 	// useJournal is true if the nodes store Raft entries in the journal (append-only files shared
 	// by all of a node's replicas).
 	useJournal bool
+	// schedulesJournalGC is true if journal garbage is collected on the production schedule, instead
+	// of after random commits.
+	schedulesJournalGC bool
+	// sizeNewDisk, if not nil, sets the size of a joining node's disk.
+	sizeNewDisk func(*volume)
 	// processingCosts holds the simulated CPU and disk time of a node's work. It is nil except in
 	// the scenario that tests overload.
 	processingCosts *processingCosts
@@ -79,6 +84,7 @@ type simulation struct {
 	raftChecker         raftChecker
 	membershipChecker   membershipChecker
 	stateMachineChecker stateMachineChecker
+	diskSpaceChecker    diskSpaceChecker
 	recordChecker       recordChecker
 	livenessChecker     livenessChecker
 }
@@ -156,6 +162,7 @@ func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	sim.raftChecker, sim.membershipChecker = newRaftChecker(sim), newMembershipChecker(sim)
 	sim.stateMachineChecker = stateMachineChecker{sim: sim, referenceByGroup: map[raftcore.GroupID]*referenceStateMachine{}}
 	sim.recordChecker = recordChecker{sim: sim, partitionByGroup: map[raftcore.GroupID]*observedPartition{}}
+	sim.diskSpaceChecker = diskSpaceChecker{sim: sim}
 	sim.livenessChecker = livenessChecker{sim: sim}
 	return sim
 }

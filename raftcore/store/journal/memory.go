@@ -42,6 +42,16 @@ func (m *MemFS) WriteCount() uint64 {
 	return m.writeCount
 }
 
+// Bytes returns the total size of the files.
+func (m *MemFS) Bytes() (total int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, f := range m.files { // a sum, so the order does not matter
+		total += int64(len(f.data))
+	}
+	return total
+}
+
 // InjectWriteError makes all later writes and syncs return err. A nil err makes them succeed again.
 func (m *MemFS) InjectWriteError(err error) {
 	m.mu.Lock()

@@ -27,7 +27,12 @@ const (
 )
 
 // Generator creates random batches and settings.
-type Generator struct{ Rand *rand.Rand }
+type Generator struct {
+	Rand *rand.Rand
+	// If UniformKeys is not 0, each record has one of that many keys and a value of ValueBytes, and
+	// no batch is compressed. The size of a partition then follows from its number of records.
+	UniformKeys, ValueBytes int
+}
 
 func (g Generator) oneOf(values ...int64) int64 { return values[g.Rand.IntN(len(values))] }
 
@@ -67,7 +72,7 @@ func (g Generator) Batch(p recordbatch.Producer, ids []uint64, mayCompress bool)
 		records = append(records, g.record(id))
 	}
 	b, err := recordbatch.Encode(nil, p, records)
-	if err != nil || !mayCompress || g.Rand.IntN(2) == 0 {
+	if err != nil || !mayCompress || g.UniformKeys > 0 || g.Rand.IntN(2) == 0 {
 		return b, err
 	}
 	return recordbatch.Compress(b, recordbatch.Gzip+recordbatch.Codec(g.Rand.IntN(4)))
@@ -85,6 +90,12 @@ func (g Generator) SparseBatch(ids []uint64) ([]byte, error) {
 
 func (g Generator) record(id uint64) recordbatch.Record {
 	r := recordbatch.Record{Headers: []recordbatch.Header{{Key: recordIDHeaderKey, Value: binary.BigEndian.AppendUint64(nil, id)}}, TimestampMillis: g.Rand.Int64N(timestampMax)}
+	if g.UniformKeys > 0 {
+		r.Key = binary.AppendUvarint(nil, uint64(g.Rand.IntN(g.UniformKeys)))
+		r.Value = bytes.Repeat([]byte{byte(id)}, g.ValueBytes)
+		return r
+	}
+
 	switch n := g.Rand.IntN(100); {
 	case n < 2: // no key
 	case n < 6:

@@ -209,6 +209,9 @@ func (p *Partition) retainedRecords() (records []*modelRecord) {
 	return records
 }
 
+// RetainedRecordCount returns the number of records that a client can read.
+func (p *Partition) RetainedRecordCount() int { return len(p.retainedRecords()) }
+
 // Summary returns the partition's state as of the last Raft entry that the model has applied.
 func (p *Partition) Summary() partition.Summary { return p.state }
 

@@ -95,10 +95,9 @@ func (l rackLayout) candidateMoves(nodes []raftcore.NodeID) (moves []candidateMo
 	return moves
 }
 
-// DiskUsage describes disks of equal size. The zero value means that the nodes report no disk
-// sizes.
+// DiskUsage describes the nodes' disks. The zero value means that all disks are nearly empty.
 type DiskUsage struct {
-	SizeBytes    uint64
+	SizeBytes    map[raftcore.NodeID]uint64
 	UsedBytes    map[raftcore.NodeID]uint64
 	ReplicaBytes map[raftcore.GroupID]uint64 // size of one replica
 }
@@ -115,14 +114,17 @@ const (
 	sourceUsageForDiskMoveMin  = 0.72
 	usageGapForDiskMoveMin     = 0.22
 	targetUsageForCountMoveMax = 0.58
-	targetUsageForRackMoveMax  = 0.88
+	targetUsageForRackMoveMax  = 0.66
 )
 
 // usageFractions returns three fractions of the disk size: the space used on the move's source
-// node, the space used on its destination node, and the size of the moved replica.
+// node, the space used on its destination node, and the size of the moved replica on the smaller
+// of the two disks.
 func (d DiskUsage) usageFractions(g raftcore.GroupID, m candidateMove) (from, to, replica float64) {
-	size := float64(max(1, d.SizeBytes))
-	return float64(d.UsedBytes[m.from]) / size, float64(d.UsedBytes[m.to]) / size, float64(d.ReplicaBytes[g]) / size
+	fromSize, toSize := float64(max(1, d.SizeBytes[m.from])), float64(max(1, d.SizeBytes[m.to]))
+	replica = float64(d.ReplicaBytes[g]) / min(fromSize, toSize)
+
+	return float64(d.UsedBytes[m.from]) / fromSize, float64(d.UsedBytes[m.to]) / toSize, replica
 }
 
 // DescribeImbalance describes one replica move that would balance the cluster better, or returns ""
@@ -146,7 +148,8 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (desc
 				description = "it depends on one rack"
 			case replicaCounts[m.from]-replicaCounts[m.to] >= 2 && to+replica <= targetUsageForCountMoveMax:
 				description = fmt.Sprintf("the replica counts are %v", replicaCounts)
-			case replica > 0 && from >= sourceUsageForDiskMoveMin && from-to >= max(usageGapForDiskMoveMin, 3*replica):
+			case replica > 0 && from >= sourceUsageForDiskMoveMin && from-to >= max(usageGapForDiskMoveMin, 3*replica) &&
+				to+replica <= targetUsageForRackMoveMax:
 				description = fmt.Sprintf("the disks are %.2f and %.2f full", from, to)
 			default:
 				continue
