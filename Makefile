@@ -80,7 +80,7 @@ lint-api: deps
 # them with the files in proto/. This check needs no git and overwrites nothing.
 lint-proto: deps
 	cd proto && $(BUF) lint
-	cd proto && $(BUF) breaking --against image.binpb
+	cd proto && for image in image.binpb ../test/programs/testdata/api/*/image.binpb; do $(BUF) breaking --against $$image; done
 	@scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; cd proto; \
 	$(BUF) generate -o "$$scratch"; $(BUF) build --exclude-source-info -o "$$scratch/image.binpb"; \
 	for want in $$(cd "$$scratch" && find . -type f); do \
@@ -251,13 +251,14 @@ bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 	@rm -rf $@
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
 
-test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
-	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/upgrade $(ARGS)
+test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
+	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/upgrade $(ARGS)
 
 # The commit of each earlier release, named after its cluster version. The rule below builds these
 # releases from this repository's history.
 v2 := 7d1c418
 v7 := aa49b17
+v8 := 8f61bb0e
 bin/v%/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
 bin/v%/multiraftd: deps
 	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; mkdir -p $(@D); \

@@ -9,13 +9,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-const firstACLClusterVersion = 5
+const (
+	firstACLClusterVersion     = 5
+	firstIPRangeClusterVersion = 8
+)
+
+func (r release) hasACLsWithoutIPRanges() bool {
+	return r.clusterVersion >= firstACLClusterVersion && r.clusterVersion < firstIPRangeClusterVersion
+}
 
 // addIPRangeACLOnOldRelease stores an allow ACL whose host is a CIDR range. The earlier release
 // accepts such an ACL but never applies it to any client. The returned function checks that the ACL
 // still grants nothing after the upgrade.
 func (r *upgradeCluster) addIPRangeACLOnOldRelease() (verifyInactive func()) {
-	if r.oldRelease.clusterVersion < firstACLClusterVersion {
+	if !r.oldRelease.hasACLsWithoutIPRanges() {
 		return func() {}
 	}
 	rule := []string{"User:ada", "read", "topic:t", "--from", "10.0.0.0/8"}
@@ -39,7 +46,7 @@ func (r *upgradeCluster) addIPRangeACLOnOldRelease() (verifyInactive func()) {
 // finalized. It checks that the ACL whose host is a CIDR range is refused, and that the ACL with a
 // single IP address is created.
 func (r *upgradeCluster) verifyIPRangeACLIsRejected() {
-	if r.oldRelease.clusterVersion < firstACLClusterVersion {
+	if !r.oldRelease.hasACLsWithoutIPRanges() {
 		return
 	}
 	cl, err := kgo.NewClient(kgo.SeedBrokers(r.kafkaAddrs[1]))

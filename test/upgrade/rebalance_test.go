@@ -38,8 +38,11 @@ func (r *upgradeCluster) wantMrctlError(text string, args ...string) {
 	}
 }
 
-// An upgraded cluster must not move replicas automatically until an operator turns rebalancing on.
-func TestRebalancingRequiresOptIn(t *testing.T) { forEachOldRelease(t, testRebalancingRequiresOptIn) }
+// A cluster from a release without rebalancing must not move replicas automatically until an operator
+// turns rebalancing on.
+func TestRebalancingRequiresOptIn(t *testing.T) {
+	forEachRelease(t, []release{{clusterVersion: 2}, {clusterVersion: 7}}, testRebalancingRequiresOptIn)
+}
 
 func testRebalancingRequiresOptIn(t *testing.T, r *upgradeCluster) {
 	for range 3 {

@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// upgradeCluster is a five-node cluster that was bootstrapped with an earlier release.
+// upgradeCluster is a cluster that was bootstrapped with an earlier release.
 type upgradeCluster struct {
 	*localcluster.Cluster
 	t          *testing.T
@@ -38,25 +38,50 @@ type release struct {
 	dataDirTooNewError string
 }
 
+var oldReleases = []release{
+	{2, "A-NEWER-MULTIRAFTD-WROTE-THIS"},
+	{7, "a later build is needed"},
+	{8, "a later build is needed"},
+}
+
 // forEachOldRelease runs test once for each earlier multiraftd release, on a cluster bootstrapped
 // with that release.
 func forEachOldRelease(t *testing.T, test func(*testing.T, *upgradeCluster)) {
-	for _, from := range []release{{2, "A-NEWER-MULTIRAFTD-WROTE-THIS"}, {7, "a later build is needed"}} {
+	forEachRelease(t, oldReleases, test)
+}
+
+func forEachRelease(t *testing.T, releases []release, test func(*testing.T, *upgradeCluster)) {
+	for _, from := range releases {
 		t.Run(from.binDirName(), func(t *testing.T) { test(t, newUpgradeCluster(t, from)) })
 	}
 }
 
 func (r release) binDirName() string { return fmt.Sprint("v", r.clusterVersion) }
 
-func newUpgradeCluster(t *testing.T, from release) *upgradeCluster {
+func binDirOrSkip(t *testing.T) string {
 	t.Helper()
 	bin := os.Getenv("UPGRADE_TEST_BIN")
 	if bin == "" {
 		t.Skip("run make test-upgrade, which builds the earlier daemon and passes its path")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	return bin
+}
+
+// newUpgradeCluster starts five nodes of an earlier release.
+func newUpgradeCluster(t *testing.T, from release) *upgradeCluster {
+	t.Helper()
+	return startOldRelease(t, from, localcluster.Config{Dir: t.TempDir(), Nodes: 5, JoiningNodes: 1}, 2*time.Minute)
+}
+
+func startOldRelease(t *testing.T, from release, cfg localcluster.Config, testTimeout time.Duration) *upgradeCluster {
+	t.Helper()
+	bin := binDirOrSkip(t)
+	cfg.Bin = bin
+	cfg.NodeFlags = map[int][]string{}
+
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-	c, err := localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Nodes: 5, JoiningNodes: 1, NodeFlags: map[int][]string{}})
+	c, err := localcluster.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +91,7 @@ func newUpgradeCluster(t *testing.T, from release) *upgradeCluster {
 		}
 	})
 	r := &upgradeCluster{Cluster: c, t: t, ctx: ctx, oldRelease: from, oldBinary: filepath.Join(bin, from.binDirName(), "multiraftd"), kafkaAddrs: map[int]string{}}
-	for id := 1; id <= 5; id++ {
+	for id := 1; id <= cfg.Nodes; id++ {
 		r.kafkaAddrs[id] = testkit.ReserveAddr(t)
 		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
@@ -220,10 +245,13 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 	r.verifyIPRangeACLIsRejected()
 	r.runMrctl("", "cluster", "finalize")
 	r.createAndVerifyTopic()
-	if v := r.clusterVersion(); v < 8 {
-		t.Errorf("cluster version after finalizing = %d, want at least 8", v)
+	if v := r.clusterVersion(); v < 9 {
+		t.Errorf("cluster version after finalizing = %d, want at least 9", v)
 	}
 	verifyRangeACLInactive()
+	if got, want := r.rebalanceStatus().Enabled, r.oldRelease.clusterVersion >= 8; got != want {
+		t.Errorf("rebalancing enabled after finalizing = %v, want %v as before the upgrade", got, want)
+	}
 	for id := range r.kafkaAddrs { // The order does not matter.
 		testkit.Eventually(t, fmt.Sprintf("node %d serves Kafka clients", id), func() bool { return r.servesKafka(id) })
 	}

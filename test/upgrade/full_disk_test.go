@@ -1,0 +1,62 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// A node whose disk the earlier release has filled with replaced packs accepts writes again after an
+// upgrade that is not finalized, and can still be rolled back.
+func TestUpgradeFreesFullDisk(t *testing.T) {
+	binDirOrSkip(t)
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: it mounts a small tmpfs")
+	}
+	t.Parallel()
+
+	dir := t.TempDir()
+	testkit.Must(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=384m"))
+	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, 0)) })
+
+	b := newBacklog(t, 1, dir)
+	acknowledged := len(b.keyByOffset)
+	b.updateUntil(func(err error) bool {
+		if err != nil && strings.Contains(err.Error(), "DISK_FULL") {
+			return true
+		}
+		b.must(err)
+		acknowledged = len(b.keyByOffset)
+		return false
+	})
+
+	// The failed append may have stored its first batches.
+	frozen := b.freeze()
+	lastRecord := frozen[strings.LastIndex(strings.TrimSpace(frozen), "\n")+1:]
+	b.keyByOffset = b.keyByOffset[:max(acknowledged, b.offsetOf(lastRecord)+1)]
+	b.wantMrctlError("nearly full", "cluster", "health")
+
+	b.upgradeWithoutHealthCheck(1)
+	testkit.Eventually(t, "the disk is no longer full", func() error {
+		return b.MrctlCommand(b.ctx, "cluster", "health").Run()
+	}, backlogWait)
+	b.updateAndVerify(frozen)
+	if v := b.clusterVersion(); v != b.oldRelease.clusterVersion {
+		t.Fatalf("cluster version before finalizing = %d, want %d", v, b.oldRelease.clusterVersion)
+	}
+
+	// The earlier release must read and compact the records that are no longer in the Raft log.
+	b.rollingRestart(b.oldBinary, 1)
+	b.updateAndVerify(frozen)
+	b.compactFully()
+
+	b.rollingRestart("", 1)
+	b.runMrctl("", "cluster", "finalize")
+	b.must(b.update())
+	b.compactFully()
+}
