@@ -105,6 +105,20 @@ func checkSettings(r *consoleFixture) {
 	if d := r.describeTopic("tuned"); d.GetRetentionMs() != 60000 || len(d.GetPartitions()) != 2 {
 		r.Errorf("topic after the edits = %v, want a retention of 60 s and 2 partitions", d)
 	}
+
+	for _, setting := range []string{"retention.ms", "cleanup.policy"} {
+		if page := r.assertPageContains(200, "", edit+setting, nil); strings.Contains(page, "limits the retention") {
+			r.Errorf("the form for %s warns although it cannot lower a limit implicitly: %s", setting, page)
+		}
+	}
+
+	r.assertPageContains(200, "", edit+"retention.bytes", formValues("value", "2048", "confirm", "tuned"))
+	r.assertPageContains(200, "", edit+"retention.ms", formValues("value", "-1", "confirm", "tuned"))
+	r.assertPageContains(200, "resetting this setting limits the retention to 7 days.", edit+"retention.ms", nil)
+
+	r.assertPageContains(200, "", edit+"retention.ms", formValues("reset", "1", "confirm", "tuned"))
+	r.assertPageContains(200, "", edit+"cleanup.policy", formValues("value", "compact", "confirm", "tuned"))
+	r.assertPageContains(200, "delete limits the retention to 7 days and 2 KiB", edit+"cleanup.policy", nil)
 }
 
 func checkDeleteAndUndelete(r *consoleFixture) {

@@ -154,6 +154,7 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name), CancelURL: pageURL("/settings", "name", t.GetName())}
 	if settingCanDeleteRecords(s.Name) {
 		f.ConfirmName, f.Text = t.GetName(), append(f.Text, "Changing or resetting this setting can delete records permanently.")
+		f.Text = append(f.Text, implicitRetentionWarnings(t, s.Name, a.console.cfg.Meta().Version())...)
 	}
 	return f, nil
 }

@@ -54,6 +54,8 @@ type Options struct {
 	// PromptPassword reads a password from the terminal, or returns ErrNoTerminal. Tests replace
 	// it.
 	PromptPassword func(ctx context.Context, question string) (string, error)
+	// Interactive is true if stdin, stdout and stderr are all terminals.
+	Interactive bool
 	// DialOptions are added to the gRPC dial options for the nodes. Tests use them to connect over an
 	// in-memory network.
 	DialOptions []grpc.DialOption
@@ -65,6 +67,7 @@ type Options struct {
 func NewOptions(version string, stdout, stderr io.Writer) *Options {
 	o := &Options{Stdout: &output.Stdout{Writer: stdout}, Stderr: &lockedWriter{Writer: output.EscapingWriter{Writer: stderr}}, Version: version}
 	o.PromptPassword = o.promptTerminal
+	o.Interactive = isTerminal(os.Stdin) && isTerminal(stdout) && isTerminal(stderr)
 	return o
 }
 

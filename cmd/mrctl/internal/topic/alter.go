@@ -63,8 +63,12 @@ retention limit, the new limit is in effect when the command returns.
 Changing cleanup.policy to compact or compact,delete turns on compaction, which
 permanently removes records that have a later record with the same key. A topic that got
 the policy compact from an earlier release keeps all records until you run the command
-with --compaction on. Adding delete to the policy compact sets the retention to Kafka's
-default of 7 days, unless the topic has its own limit or you pass --retention.
+with --compaction on.
+
+Adding delete to cleanup.policy applies the topic's stored retention limits, or Kafka's
+default of 7 days. Resetting retention.ms also applies that default. mrctl warns about
+such a limit, and asks for confirmation on a terminal. To avoid the question, choose the
+limit with --retention or --retention-bytes.
 
 The partition count can only increase. Adding partitions changes which partition a key
 maps to, so per-key ordering is not preserved across the change. Producers start using
@@ -160,6 +164,11 @@ func (a *alterOptions) changesSettings() bool {
 // those two changes gets its own request. In a combined request, an older node would silently
 // ignore the field that it does not know.
 func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
+	implicitRetention := implicitRetentionCheck{topic: a.topic, change: a.change}
+	if err := implicitRetention.confirm(o, cmd); err != nil {
+		return err
+	}
+
 	v := alterResult{Name: a.topic, ReplicationFactor: a.replicationFactor, PartitionCount: a.partitionCount}
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 		if a.partitionCount > 0 || a.replicationFactor > 0 {
@@ -170,7 +179,13 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 		if !a.changesRetention() && !a.changesSettings() {
 			return nil
 		}
-		return a.alterRetentionAndSettings(ctx, c, &v, o.Stderr)
+		if err := a.alterRetentionAndSettings(ctx, c, &v, o.Stderr); err != nil {
+			return err
+		}
+
+		// The limits differ from the expected ones if the topic has changed since it was described.
+		implicitRetention.warn(o.Stderr, retentionLimits{v.RetentionMs, v.RetentionBytes})
+		return nil
 	})
 	if err == nil && a.replicationFactor > 0 && !a.noWait {
 		err = o.PollUntilDone(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {

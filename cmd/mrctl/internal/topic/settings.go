@@ -14,7 +14,10 @@ import (
 )
 
 // retentionFlagBySetting maps the Kafka settings for retention to the flags that set the same limits.
-var retentionFlagBySetting = map[string]string{"retention.ms": "retention", "retention.bytes": "retention-bytes"}
+var retentionFlagBySetting = map[string]string{
+	settingRetentionMs:    "retention",
+	settingRetentionBytes: "retention-bytes",
+}
 
 // topicSettingsFlags holds the values of --config and --reset-config.
 type topicSettingsFlags struct{ assignments, settingsToReset []string }
@@ -62,8 +65,17 @@ func settingsFromProto(all []*multiraftv1.TopicSetting) topicSettings {
 }
 
 // hasCompactPolicy reports whether cleanup.policy includes compact.
-func (s topicSettings) hasCompactPolicy() bool {
-	return slices.ContainsFunc(strings.Split(s["cleanup.policy"], ","), func(item string) bool { return strings.TrimSpace(item) == "compact" })
+func (s topicSettings) hasCompactPolicy() bool { return s.listsPolicy("compact") }
+
+// hasDeletePolicy reports whether cleanup.policy includes delete, as it does by default.
+func (s topicSettings) hasDeletePolicy() bool {
+	_, isSet := s[settingCleanupPolicy]
+	return !isSet || s.listsPolicy("delete")
+}
+
+func (s topicSettings) listsPolicy(policy string) bool {
+	items := strings.Split(s[settingCleanupPolicy], ",")
+	return slices.ContainsFunc(items, func(item string) bool { return strings.TrimSpace(item) == policy })
 }
 
 // writeText prints one line per topic setting. If the cleanup policy allows compaction, it first
