@@ -24,6 +24,9 @@ type rollingUpgrade struct {
 	initialVersion            raftcore.Version
 	oldBuildDisabled          bool // nodes may no longer start with the previous build
 	completesDuringFaultPhase bool
+	// stepsAtVersion8 is the number of remaining raiseClusterVersion calls that stop at cluster
+	// version 8. The next version then starts from partitions that version 8 has compacted.
+	stepsAtVersion8 int
 }
 
 // newRollingUpgrade enables a rolling upgrade for a quarter of the seeds. With all other seeds, the
@@ -33,7 +36,13 @@ func newRollingUpgrade(sim *simulation, seed uint64) rollingUpgrade {
 	if rnd.IntN(4) > 0 {
 		return rollingUpgrade{sim: sim, initialVersion: raftcore.LatestSupportedVersion}
 	}
-	return rollingUpgrade{sim: sim, rnd: rnd, initialVersion: raftcore.Version2, completesDuringFaultPhase: rnd.IntN(2) == 0}
+
+	u := rollingUpgrade{sim: sim, rnd: rnd, initialVersion: raftcore.Version2}
+	u.completesDuringFaultPhase = rnd.IntN(2) == 0
+	if u.completesDuringFaultPhase {
+		u.stepsAtVersion8 = int(seed%3) * 20
+	}
+	return u
 }
 
 // storeFormat returns the on-disk format version that the cluster's first nodes use.
@@ -93,6 +102,9 @@ func (u *rollingUpgrade) raiseClusterVersion() {
 		if known, _ := l.routerCore.Table().Meta.KnownByAll(); known == raftcore.LatestSupportedVersion {
 			if u.sim.compaction.shouldPauseUpgrade(l.routerCore.Version()) {
 				known = raftcore.Version7
+			} else if u.stepsAtVersion8 > 0 {
+				u.stepsAtVersion8--
+				known = raftcore.Version8
 			}
 			l.routerCore.Raise(known)
 		}
