@@ -193,10 +193,3 @@ func (t *followerLagTracker) sendLagNotice(to raftcore.ReplicaID, m FollowerLagN
 func (t *followerLagTracker) hasPendingWork() bool { return false }
 
 func (t *followerLagTracker) shutdown() {}
-
-// IsInSyncVoter reports whether the member with the progress p is an in-sync voter. s must be the
-// leader's Status. An in-sync voter responds to the leader, and has every entry that was committed
-// more than two election timeouts ago.
-func (s *Status) IsInSyncVoter(p raftcore.Progress) bool {
-	return p.Active && p.Match > 0 && p.Match >= s.matchIndexNeededForSync && slices.Contains(s.VoterIDs, p.Replica)
-}

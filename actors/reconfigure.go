@@ -20,6 +20,7 @@ type membershipChanger struct {
 	confChangePostponed bool
 	memberProgress      []raftcore.Progress // shared with the published Status; never modify it
 	progressScratch     []raftcore.Progress
+	ticksAsLeader       int // ticks since this replica became leader, not counting quiescence
 }
 
 // advanceTicks proposes the next membership change that is needed to reach the membership in the
@@ -31,6 +32,7 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 	if ticks == 0 {
 		return
 	}
+	s.ticksAsLeader += ticks
 	s.updateMemberProgress()
 	s.confChangePostponed = s.leaderTerm != 0 && s.leaderTransfer.hasPendingWork()
 	if s.leaderTerm == 0 || s.confChangePostponed {
@@ -86,6 +88,16 @@ func (s *membershipChanger) updateMemberProgress() {
 	s.progressScratch = now
 	if !slices.Equal(now, s.memberProgress) {
 		s.memberProgress = slices.Clone(now)
+	}
+}
+
+// updateProgressOfNewLeader keeps the progress current until a new leader's first tick. Without any
+// progress, its Status would show no member as lagging.
+func (s *membershipChanger) updateProgressOfNewLeader() {
+	if s.leaderTerm == 0 {
+		s.ticksAsLeader = 0
+	} else if s.ticksAsLeader == 0 {
+		s.updateMemberProgress()
 	}
 }
 

@@ -86,10 +86,8 @@ type Status struct {
 	// LastLeader is the latest value of Leader that was not 0.
 	LastLeader raftcore.NodeID
 
-	// matchIndexNeededForSync is the log index that a follower must have stored to count as in
-	// sync. It is the leader's commit index from 1 to 2 election timeouts ago, and is set only on a
-	// leader.
-	matchIndexNeededForSync raftcore.Index
+	// ledForElectionTimeout is set on a leader whose followers have had time to respond.
+	ledForElectionTimeout bool
 }
 
 // Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
@@ -161,6 +159,7 @@ func (r *Replica) publishStatus() {
 	s.FollowedTarget, s.Told, s.Quiet = r.appliedState.LastAssignmentID, r.raftCore.MajorityKnowsConfChangeCommitted(), r.quiescence.quiesced
 	r.fillMembership(&s, last)
 	s.Target = r.membershipChanger.targetMembership.ID
+	r.membershipChanger.updateProgressOfNewLeader()
 	s.Progress, s.Waits, s.WaitsFor = r.membershipChanger.memberProgress, r.membershipChanger.lastMembershipStep.WaitReason, r.membershipChanger.lastMembershipStep.LaggingLearner
 	if r.leaderTransfer.hasPendingWork() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.leaderTransferState.newLeader)
@@ -169,9 +168,7 @@ func (r *Replica) publishStatus() {
 	if s.LastLeader = s.Leader; s.Leader == 0 && last != nil {
 		s.LastLeader = last.LastLeader
 	}
-	if r.leaderTerm != 0 {
-		s.matchIndexNeededForSync = r.followerLag.commitAtPreviousCheck
-	}
+	s.ledForElectionTimeout = r.membershipChanger.ticksAsLeader >= r.cfg.ElectionTicks
 	r.groupCoordinator.fillStatus(&s)
 	r.transactions.fillStatus(&s)
 	r.metrics.recordLeaderChange(last, &s)
@@ -191,19 +188,13 @@ func (s *Status) Lag() (maxLag raftcore.Index) {
 	return maxLag
 }
 
-// UnderReplicated reports whether a leader has a member that is inactive, or that lags by more than
-// the entries in flight.
-func (s *Status) UnderReplicated() bool {
-	return slices.ContainsFunc(s.Progress, func(p raftcore.Progress) bool { return !p.CaughtUp(s.Commit) })
-}
-
 func (s *Status) equal(o *Status) bool {
 	return s.Role == o.Role && s.Term == o.Term && s.Leader == o.Leader && s.Last == o.Last && s.Commit == o.Commit &&
 		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash && s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
-		s.InSync == o.InSync && s.matchIndexNeededForSync == o.matchIndexNeededForSync &&
+		s.InSync == o.InSync && s.ledForElectionTimeout == o.ledForElectionTimeout &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)
 }
@@ -268,6 +259,8 @@ type Standing struct {
 	Failed  bool
 	Stalled bool
 	Corrupt bool // the replica has corrupt data, and still runs or may be repaired
+	// OutsideISR changes when a leader's NodesOutsideISR does.
+	OutsideISR uint64
 }
 
 // Standing returns a summary of s. It returns the zero value if s is nil, as it is before the
@@ -278,7 +271,7 @@ func (s *Status) Standing() Standing {
 	}
 	st := Standing{Failed: s.Failure != "", Stalled: s.Stalled, Corrupt: s.Damage != "" && !s.Retired()}
 	if s.Role == raftcore.Leader && !st.Failed {
-		st.Leads = s.Term
+		st.Leads, st.OutsideISR = s.Term, s.outsideISRMask()
 	}
 	return st
 }

@@ -115,11 +115,10 @@ func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 // soon as the metadata assigns it to the node, even if the node has not started it yet.
 func assignedRaftGroups(t *dispatch.Table, self raftcore.NodeID) []raftcore.GroupID {
 	groups := slices.Clone(t.Groups())
-	t.Meta.Groups(func(g metadata.Group) bool {
-		if _, started := t.Hosted(g.ID); !started && slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node == self }) {
+	for _, g := range t.Meta.GroupsOnNode(self) {
+		if _, started := t.Hosted(g.ID); !started && g.Kind != metadata.KindDeletedPartition {
 			groups = append(groups, g.ID)
 		}
-		return true
-	})
+	}
 	return groups
 }

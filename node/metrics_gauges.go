@@ -121,7 +121,7 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 // make the Raft group under-replicated.
 func isLagCausedByRebalancing(st *actors.Status, meta *metadata.State) bool {
 	g, _ := meta.Group(st.Group)
-	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.CaughtUp(st.Commit) })
+	return g.Open.Automatic() && !slices.ContainsFunc(st.Progress, func(p raftcore.Progress) bool { return p.Voter && !p.InSync })
 }
 
 // rebalanceGauge builds a gauge for the replica moves of automatic rebalancing. The gauge has one

@@ -270,6 +270,7 @@ func (c *Core) Tick() {
 	if !c.quarantinedForLogLoss {
 		c.tickCount++
 		c.rawNode.Tick()
+		c.countTickForLagCheck()
 	}
 }
 
@@ -351,6 +352,7 @@ func (c *Core) Effects() (Effects, bool) {
 	e.MustSync = c.mustSync(e.StorageAppend)
 	refused := c.piggybackCommitOnVotes(&e)
 	c.updateCachedLogPositions(&e)
+	c.countBytesForLagCheck(e.StorageApply.GetEntries())
 	// Raise each read index to at least termStartIndex, which covers the entries of all earlier
 	// terms. This matters for a Raft group with a single voter. There, etcd/raft confirms a read
 	// before the leader has committed an entry of its own term. After a crash, the commit index can

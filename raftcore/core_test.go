@@ -252,7 +252,7 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 			t.Errorf("TransferLeader(%d) = %v, want ErrInvalidTransferTarget", to, err)
 		}
 	}
-	if p := c.Progress(); len(p) != 3 || p[1] != (Progress{2, 2, 2, true, false}) || p[2] != (Progress{3, 3, 3, true, true}) {
+	if p := c.Progress(); len(p) != 3 || p[1] != (Progress{2, 2, 2, true, false, false}) || p[2] != (Progress{3, 3, 3, true, true, true}) {
 		t.Errorf("Progress() = %+v, want 3 members, with voter 2 inactive at index 2 and voter 3 active at index 3", p)
 	}
 }

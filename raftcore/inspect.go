@@ -38,6 +38,7 @@ type statusObserver struct {
 
 	// lastContactTick holds the tick at which this leader last received a message from each member.
 	lastContactTick map[ReplicaID]int
+	lag             lagTracker
 }
 
 // InspectMembers returns the members in ascending ID order. It allocates and is meant for
@@ -63,7 +64,7 @@ func (o *statusObserver) describeMember(id uint64, progress map[uint64]tracker.P
 	r := ReplicaID(id)
 	m := Member{Progress: Progress{Replica: r, Node: o.members[r], Voter: !slices.Contains(o.confState.GetLearners(), id)}}
 	if p, ok := progress[id]; ok {
-		m.Match, m.Active = Index(p.Match), p.RecentActive
+		m.Match, m.Active, m.InSync = Index(p.Match), p.RecentActive, o.isInSync(r, &p)
 		m.State, m.NextIndex, m.SendingPaused = memberStateByTrackerState[p.State], Index(p.Next), p.IsPaused()
 		m.InflightAppends, m.PendingSnapshotIndex = p.Inflights.Count(), Index(p.PendingSnapshot)
 	}

@@ -63,11 +63,8 @@ type Progress struct {
 	Match   Index // highest index known to be durable on the member
 	Voter   bool
 	Active  bool // the member responded within the last election timeout
+	InSync  bool // the leader can count on the member for its quorum (see in_sync.go)
 }
-
-// CaughtUp reports whether the member is active and at most caughtUpLagEntriesMax entries behind
-// commit.
-func (p *Progress) CaughtUp(commit Index) bool { return p.caughtUp(commit) }
 
 // Progress returns the progress of all members, including the leader, in ascending ID order. It
 // returns nil on a non-leader.
@@ -80,7 +77,14 @@ func (o *statusObserver) AppendProgress(all []Progress) []Progress {
 	}
 	o.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		r := ReplicaID(id)
-		all = append(all, Progress{r, o.members[r], Index(p.Match), kind == raft.ProgressTypePeer, p.RecentActive || o.recentlyActive(r)})
+		all = append(all, Progress{
+			Replica: r,
+			Node:    o.members[r],
+			Match:   Index(p.Match),
+			Voter:   kind == raft.ProgressTypePeer,
+			Active:  p.RecentActive || o.recentlyActive(r),
+			InSync:  o.isInSync(r, &p),
+		})
 	})
 	return all
 }
@@ -95,6 +99,10 @@ func (o *statusObserver) recordContact(from ReplicaID) {
 	}
 	if o.lastContactTick == nil {
 		o.lastContactTick = make(map[ReplicaID]int)
+	}
+	if !o.recentlyActive(from) {
+		// Lag checks may have missed the member's absence, because a quiesced leader runs none.
+		o.lag.requireIndex(from, o.cachedCommitIndex)
 	}
 	o.lastContactTick[from] = o.tickCount
 }

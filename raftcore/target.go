@@ -311,7 +311,7 @@ func (s *LeaderView) isRecentlyActive(r ReplicaID) bool {
 // isCaughtUp reports whether r is this leader or an active, caught-up member.
 func (s *LeaderView) isCaughtUp(r ReplicaID) bool {
 	p, ok := s.progressOf(r)
-	return ok && (r == s.SelfID || p.caughtUp(s.CommitIndex))
+	return ok && (r == s.SelfID || p.CaughtUp(s.CommitIndex))
 }
 
 // bestLeaderTransferTarget returns the caught-up replica in ids with the highest match index,
@@ -319,7 +319,7 @@ func (s *LeaderView) isCaughtUp(r ReplicaID) bool {
 func (s *LeaderView) bestLeaderTransferTarget(ids []uint64) ReplicaID {
 	var best Progress
 	for _, p := range s.Progress {
-		if p.Replica == s.SelfID || !slices.Contains(ids, uint64(p.Replica)) || !p.caughtUp(s.CommitIndex) {
+		if p.Replica == s.SelfID || !slices.Contains(ids, uint64(p.Replica)) || !p.CaughtUp(s.CommitIndex) {
 			continue
 		}
 		if best.Replica == noReplica || p.Match > best.Match {
@@ -329,10 +329,9 @@ func (s *LeaderView) bestLeaderTransferTarget(ids []uint64) ReplicaID {
 	return best.Replica
 }
 
-// caughtUp reports whether the member is active and at most caughtUpLagEntriesMax entries behind
-// commit. The member must also have acknowledged an entry (Match > 0), because etcd/raft marks a
-// new member as active before it has responded. With a short log, such a member would otherwise
-// count as caught up.
-func (p *Progress) caughtUp(commit Index) bool {
-	return p.Active && p.Match > 0 && p.Match+caughtUpLagEntriesMax >= commit
+// CaughtUp reports whether the member is ready for a promotion or a leadership transfer. It must be
+// in sync, and also at most caughtUpLagEntriesMax entries behind commit, because writes may have to
+// wait for it. Under load this holds only at times, so use InSync to judge a member's health.
+func (p *Progress) CaughtUp(commit Index) bool {
+	return p.InSync && p.Match+caughtUpLagEntriesMax >= commit
 }

@@ -59,7 +59,7 @@ func parseLeaderView(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetM
 		}
 		s.Progress = append(s.Progress, Progress{
 			Replica: ReplicaID(id), Node: NodeID(id), Match: Index(match), Active: !slices.Contains(silent, id),
-			Voter: !slices.Contains(s.ConfState.Learners, id),
+			Voter: !slices.Contains(s.ConfState.Learners, id), InSync: match > 0 && !slices.Contains(silent, id),
 		})
 	}
 	return s, TargetMembership{ID: targetID, Voters: membersWithIDs(idListArg(t, d, "want")), Learners: membersWithIDs(idListArg(t, d, "want-learners"))}

@@ -94,27 +94,6 @@ func (s *State) Waits(g raftcore.GroupID) bool {
 	})
 }
 
-// deletedTopicDependingOnNode returns the name of a deleted topic that could no longer be undeleted
-// if the node were removed. That is the case if one of the topic's partitions would lose its
-// quorum.
-func (s *State) deletedTopicDependingOnNode(node uint64) (topic string, ok bool) {
-	for _, d := range s.deletedTopics {
-		for _, p := range d.GetTopic().GetPartitions() {
-			left, here := 0, false
-			for _, r := range currentReplicas(p) {
-				_, member := s.Node(raftcore.NodeID(r.GetNodeId()))
-				if here = here || r.GetNodeId() == node; member && r.GetNodeId() != node {
-					left++
-				}
-			}
-			if here && left <= len(currentReplicas(p))/2 {
-				return d.GetTopic().GetName(), true
-			}
-		}
-	}
-	return "", false
-}
-
 // retainForUndelete retains a just-deleted topic so that it can be undeleted. It purges the oldest
 // deleted topics if DeletedTopicsMax or DeletedPartitionsMax would be exceeded.
 func (m *topicCommandHandler) retainForUndelete(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {

@@ -94,9 +94,10 @@ func (e *NotEnoughNodesError) Unwrap() error { return ErrNotEnoughNodes }
 
 // NodeInUseError wraps ErrNodeInUse and explains why the node cannot be removed.
 type NodeInUseError struct {
-	Node            raftcore.NodeID
-	ReplicaCount    int  // number of partition replicas on the node
-	IsMetadataVoter bool // whether the node is a voter in the metadata Raft group
+	Node             raftcore.NodeID
+	ReplicaCount     int  // number of partition replicas on the node
+	CoordinatorCount int  // number of coordinator replicas on the node
+	IsMetadataVoter  bool // whether the node is a voter in the metadata Raft group
 	// DeletedTopic names a deleted topic that needs the node: removing the node would make it
 	// impossible to undelete that topic. It is empty if there is no such topic.
 	DeletedTopic string
@@ -104,6 +105,9 @@ type NodeInUseError struct {
 
 func (e *NodeInUseError) Error() string {
 	what := fmt.Sprintf("still hosts %d partition replicas", e.ReplicaCount)
+	if e.CoordinatorCount > 0 {
+		what += fmt.Sprintf(" and %d coordinator replicas", e.CoordinatorCount)
+	}
 	if e.IsMetadataVoter {
 		what += " and is a voter in the metadata Raft group"
 	}

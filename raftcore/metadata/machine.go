@@ -128,7 +128,7 @@ func (m *StateMachine) applyCommand(payload []byte, entryVersion raftcore.Versio
 	case *metav1.Command_SetNodeState:
 		return m.setNodeState(c.SetNodeState, b)
 	case *metav1.Command_RemoveNode:
-		return m.removeNode(c.RemoveNode, b)
+		return m.removeNode(c.RemoveNode, entryVersion, b)
 	case *metav1.Command_SetTarget:
 		return m.startReplicaMove(c.SetTarget, entryVersion, b)
 	case *metav1.Command_GroupSettled:

@@ -168,14 +168,14 @@ func (m *nodeCommandHandler) lookupCurrentNode(id uint64) (*metav1.Node, error) 
 }
 
 // removeNode permanently removes a node from the cluster and discards its pending replica removals.
-func (m *nodeCommandHandler) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore.Outcome {
+func (m *nodeCommandHandler) removeNode(c *metav1.RemoveNode, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	id := c.GetNodeId()
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	_, err := m.lookupCurrentNode(id)
 	if err == nil {
-		err = m.validateRemoveNode(c)
+		err = m.validateRemoveNode(c, entryVersion)
 	}
 	if err != nil {
 		return refusedOutcome(err)
@@ -215,33 +215,6 @@ func (m *nodeCommandHandler) discardOldestRemovedNode(b *store.Batch) {
 	m.state = withoutOldestRemovedNode(m.state, next)
 	b.Delete(m.storeKeyForIDs(removedNodeKeySpace, oldest.GetNodeId()))
 	putProtoMessage(b, m.storeKeyForIDs(removedNodeKeySpace, next.GetNodeId()), next)
-}
-
-func (m *nodeCommandHandler) validateRemoveNode(c *metav1.RemoveNode) error {
-	id := raftcore.NodeID(c.GetNodeId())
-	votes := m.isMetadataVoter(c.GetNodeId())
-	switch {
-	case m.state.metadataVoters == nil:
-		return ErrMetadataVotersUnknown
-	case len(m.state.removedNodes) == RemovedNodeHistoryMax && !c.GetForget():
-		return &LimitError{"removed nodes", RemovedNodeHistoryMax}
-	case votes && len(m.state.metadataVoters.GetNodeIds()) == 1:
-		return fmt.Errorf("%w: node %d is the only voter in the metadata Raft group", ErrNodeInUse, id)
-	case c.GetForce():
-		return nil
-	}
-	replicas := 0
-	for _, t := range m.state.topics {
-		for _, p := range t.GetPartitions() {
-			if slices.ContainsFunc(replicasNotPendingRemoval(p), func(r *metav1.Replica) bool { return r.GetNodeId() == uint64(id) }) {
-				replicas++
-			}
-		}
-	}
-	if deleted, needed := m.state.deletedTopicDependingOnNode(c.GetNodeId()); votes || replicas > 0 || needed {
-		return &NodeInUseError{Node: id, ReplicaCount: replicas, IsMetadataVoter: votes, DeletedTopic: deleted}
-	}
-	return nil
 }
 
 func withoutID(ids []uint64, id uint64) []uint64 {

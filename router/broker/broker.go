@@ -133,7 +133,7 @@ func New(cfg Config) *Broker {
 		ProducerIDAllocator: &ProducerIDAllocator{sharedDeps: d, reservedIDs: producerIDRange{semaphore: make(chan struct{}, 1)}},
 		TopicAdmin:          &TopicAdmin{d},
 		PlacementAdmin:      &PlacementAdmin{d},
-		NodeAdmin:           &NodeAdmin{d},
+		NodeAdmin:           &NodeAdmin{sharedDeps: d, removalSlot: make(chan struct{}, 1)},
 		StatusReporter:      &StatusReporter{d},
 		ConsumerGroups:      &ConsumerGroups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
 		TransactionAdmin:    &TransactionAdmin{d},

@@ -155,12 +155,18 @@ type Partition struct {
 	// Removing list the nodes that gain or lose a replica in a move that is in progress.
 	Replicas, Adding, Removing []raftcore.NodeID
 	Moving                     bool
+	// OutOfSync lists the nodes whose replicas are not in sync, as far as the leader has announced.
+	OutOfSync []raftcore.NodeID
 }
 
 // Partition describes a partition from local state, without querying other nodes.
 func (d *Direct) Partition(p *metav1.Partition) Partition {
 	g := metadata.RaftGroupOfPartition(p)
-	return describePlacement(g, d.deps.backend.Leader(g.ID))
+	v := describePlacement(g, d.deps.backend.Leader(g.ID))
+	if core, ok := d.deps.backend.(*dispatch.Core); ok {
+		v.OutOfSync = core.NodesOutsideISR(g.ID)
+	}
+	return v
 }
 
 // describePlacement returns the leader and replicas of Raft group g as Kafka clients see them.

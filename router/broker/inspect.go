@@ -97,11 +97,10 @@ func ReplicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.Rep
 	}
 }
 
-// laggingNodes returns the nodes whose replicas have not caught up, according to the leader's
-// status.
+// laggingNodes returns the nodes whose replicas are not in sync, according to the leader's status.
 func laggingNodes(st *actors.Status) (nodes []uint64) {
 	for _, p := range st.Progress {
-		if p.Replica != st.Replica && !p.CaughtUp(st.Commit) {
+		if !p.InSync {
 			nodes = append(nodes, uint64(p.Node))
 		}
 	}

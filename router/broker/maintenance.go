@@ -1,11 +1,15 @@
 package broker
 
 import (
+	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 )
 
@@ -38,19 +42,10 @@ func NewClusterView(in health.ClusterViewInput) *health.ClusterView { return hea
 // DrainProgress returns what is left on node n. b must be the metadata leader. status is the
 // response of node n, or nil if n is down.
 func DrainProgress(b Backend, n raftcore.NodeID, status *multiraftv1.NodeStatusResponse) *multiraftv1.DrainNodeResponse {
-	meta := b.Table().Meta
-	resp := &multiraftv1.DrainNodeResponse{}
-	meta.Groups(func(g metadata.Group) bool {
-		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool { return m.Node == n }) {
-			resp.ReplicasLeft++
-		}
-		return true
-	})
-
-	t, _ := meta.Target(raftcore.MetadataGroup)
-	resp.Votes = slices.Contains(t.Nodes(), n)
-	if h, hosted := b.Table().Hosted(raftcore.MetadataGroup); hosted && h.Board.Load() != nil {
-		resp.Votes = resp.Votes || slices.Contains(h.Board.Load().Voters, n) || h.Board.Load().Joint
+	use := useOfNode(b.Table(), n)
+	resp := &multiraftv1.DrainNodeResponse{
+		ReplicasLeft: uint32(use.Partitions + use.Coordinators),
+		Votes:        use.IsMetadataVoter,
 	}
 
 	for _, st := range status.GetReplicas() {
@@ -66,4 +61,64 @@ func DrainProgress(b Backend, n raftcore.NodeID, status *multiraftv1.NodeStatusR
 		}
 	}
 	return resp
+}
+
+// CheckNodeRemoval returns an error if the metadata leader b must not propose c. The state machine
+// checks c again, but it does not know the actual voters of the metadata Raft group, and it overlooks
+// coordinators before raftcore.FeatureFullRemovalCheck.
+func CheckNodeRemoval(b Backend, c *metav1.RemoveNode) error {
+	t, n := b.Table(), raftcore.NodeID(c.GetNodeId())
+	if _, member := t.Meta.Node(n); !member {
+		return nil // the state machine reports whether the node is unknown or already removed
+	}
+
+	if c.GetForce() {
+		return checkMetadataQuorumWithout(t.Meta, metadataStatus(t), n)
+	}
+	return useOfNode(t, n).RemovalError(n)
+}
+
+// useOfNode returns what node n is needed for. The metadata lists only the desired voters of the
+// metadata Raft group, so useOfNode adds the actual ones. Their replica IDs equal their node IDs.
+func useOfNode(t *dispatch.Table, n raftcore.NodeID) metadata.NodeUse {
+	use, st := t.Meta.UseOfNode(n), metadataStatus(t)
+	if slices.Contains(slices.Concat(st.VoterIDs, st.OutgoingIDs), raftcore.ReplicaID(n)) {
+		use.IsMetadataVoter = true
+	}
+	return use
+}
+
+// checkMetadataQuorumWithout returns an error if the metadata Raft group, whose leader has the status
+// st, needs node n to commit. A removed node is disconnected immediately, so the other voters could
+// not even commit the membership change that drops it. A node that is really lost always passes.
+func checkMetadataQuorumWithout(meta *metadata.State, st *actors.Status, n raftcore.NodeID) error {
+	for _, voters := range [][]raftcore.ReplicaID{st.VoterIDs, st.OutgoingIDs} {
+		var others []raftcore.NodeID
+		takesPart := false
+
+		for _, p := range st.Progress {
+			_, removed := meta.Removed(p.Node)
+			switch {
+			case removed || !slices.Contains(voters, p.Replica):
+			case p.Node == n:
+				takesPart = p.Active || p.InSync
+			case p.InSync:
+				others = append(others, p.Node)
+			}
+		}
+
+		if takesPart && len(others) <= len(voters)/2 {
+			return fmt.Errorf("%w: node %d is running, and the metadata Raft group needs it for its quorum: "+
+				"only nodes %v of %d voters would remain in sync", metadata.ErrNodeInUse, n, others, len(voters))
+		}
+	}
+	return nil
+}
+
+// metadataStatus returns the status of the local metadata replica, which is empty until it opens.
+func metadataStatus(t *dispatch.Table) *actors.Status {
+	if h, ok := t.Hosted(raftcore.MetadataGroup); ok && h.Board.Load() != nil {
+		return h.Board.Load()
+	}
+	return new(actors.Status)
 }

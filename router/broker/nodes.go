@@ -14,7 +14,10 @@ import (
 )
 
 // NodeAdmin registers, adds, drains and removes nodes, and finalizes upgrades.
-type NodeAdmin struct{ *sharedDeps }
+type NodeAdmin struct {
+	*sharedDeps
+	removalSlot chan struct{} // held during the removal of a node
+}
 
 // KafkaAddrsMax limits the number of Kafka addresses that a node may advertise.
 const KafkaAddrsMax = 16
@@ -194,12 +197,8 @@ func (s *NodeAdmin) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeR
 	}
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
-			if err := s.persistMetadataVoters(ctx, h); err != nil {
-				return nil, err
-			}
-			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{
-				NodeId: req.GetNodeId(), Force: req.GetForce(), Forget: true}}})
-			return &multiraftv1.RemoveNodeResponse{}, err
+			c := &metav1.RemoveNode{NodeId: req.GetNodeId(), Force: req.GetForce(), Forget: true}
+			return &multiraftv1.RemoveNodeResponse{}, s.removeNodeAsLeader(ctx, h, c)
 		})
 }
 

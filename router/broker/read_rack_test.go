@@ -22,7 +22,7 @@ func TestNearestReplicaNode(t *testing.T) {
 	}
 	leader := actors.Status{Leader: 1, VoterIDs: []raftcore.ReplicaID{1, 2, 3, 5, 6}}
 	for id := range raftcore.NodeID(6) {
-		leader.Progress = append(leader.Progress, raftcore.Progress{Replica: raftcore.ReplicaID(id + 1), Node: id + 1, Match: 9, Active: id+1 != 3})
+		leader.Progress = append(leader.Progress, raftcore.Progress{Replica: raftcore.ReplicaID(id + 1), Node: id + 1, Match: 9, InSync: id+1 != 3})
 	}
 	for _, tc := range []struct {
 		self raftcore.NodeID

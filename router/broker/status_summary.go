@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/insync"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -71,6 +72,7 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 	})
 	var others []Standing
 	running := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
+	disks := map[raftcore.NodeID]multiraftv1.DiskSpace{}
 	for _, resp := range found.Nodes { // order does not matter: the summaries are sorted below
 		for _, st := range resp.GetReplicas() {
 			g := raftcore.GroupID(st.GetGroupId())
@@ -85,11 +87,12 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes()})
 			}
 		}
+		disks[raftcore.NodeID(resp.GetNodeId())] = resp.GetDiskSpace()
 		resp.Replicas = nil
 	}
 	found.Groups, found.OutOfSync = mergeRaftGroupSummaries(found.Groups, others), map[raftcore.GroupID][]raftcore.NodeID{}
 	meta.Groups(func(g metadata.Group) bool {
-		if nodes := outOfSyncNodes(g, running[g.ID]); len(nodes) > 0 {
+		if nodes := outOfSyncNodes(g, running[g.ID], disks); len(nodes) > 0 {
 			found.OutOfSync[g.ID] = nodes
 		}
 		return true
@@ -97,11 +100,12 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 	return found
 }
 
-// outOfSyncNodes returns the member nodes of Raft group g that run no replica, or that the leader
-// reports as lagging. The running argument holds the status of each running replica. If several
+// outOfSyncNodes returns the member nodes of Raft group g that run no replica, or whose replica
+// is not in sync. The running argument holds the status of each running replica. If several
 // replicas report that they lead, it uses the one with the highest term, because a deposed leader
 // may not have stepped down yet.
-func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus) (nodes []raftcore.NodeID) {
+func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus,
+	disks map[raftcore.NodeID]multiraftv1.DiskSpace) (nodes []raftcore.NodeID) {
 	var leader *multiraftv1.ReplicaStatus
 	for _, st := range running {
 		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
@@ -109,8 +113,8 @@ func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus) (nod
 		}
 	}
 	for _, m := range g.Current {
-		runs := slices.ContainsFunc(running, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(m.Node) })
-		if !runs || slices.Contains(leader.GetLagging(), uint64(m.Node)) {
+		i := slices.IndexFunc(running, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(m.Node) })
+		if i < 0 || !insync.Replica(leader, running[i], disks[m.Node]) {
 			nodes = append(nodes, m.Node)
 		}
 	}

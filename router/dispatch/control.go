@@ -86,7 +86,7 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 	case raftv1.Control_KIND_METADATA:
 		r.metadataChecker.handleResponse(c)
 	case raftv1.Control_KIND_LEADS:
-		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta)
+		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta, announcedNodesOutsideISR(c)...)
 	case raftv1.Control_KIND_TRANSFER:
 		if _, member := r.meta.Node(from); member {
 			r.forwardLeaderTransfer(ctx, &controller.LeaderTransferRequest{LeaderNode: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),

@@ -27,7 +27,12 @@ type Leader struct {
 // Leaders caches the leaderships that other nodes have announced. The zero value is an empty cache.
 type Leaders struct {
 	mu      sync.RWMutex
-	byGroup map[raftcore.GroupID]Leader
+	byGroup map[raftcore.GroupID]announcedLeader
+}
+
+type announcedLeader struct {
+	Leader
+	outsideISR []raftcore.NodeID
 }
 
 // recordLeader caches the leader that a peer has announced for Raft group g. It ignores an
@@ -35,18 +40,18 @@ type Leaders struct {
 //
 // g need not be in the local metadata yet. When the cache is full, the entries for all such unknown
 // Raft groups are evicted.
-func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata.State) {
+func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata.State, outsideISR ...raftcore.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.byGroup == nil {
-		l.byGroup = map[raftcore.GroupID]Leader{}
+		l.byGroup = map[raftcore.GroupID]announcedLeader{}
 	}
 	known, ok := l.byGroup[g]
 	if !ok && len(l.byGroup) >= metadata.ClusterPartitionsMax {
-		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ Leader) bool { _, _, exists := meta.Partition(g); return !exists })
+		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ announcedLeader) bool { _, _, exists := meta.Partition(g); return !exists })
 	}
 	if leader.Term >= known.Term && (ok || len(l.byGroup) < metadata.ClusterPartitionsMax) {
-		l.byGroup[g] = leader
+		l.byGroup[g] = announcedLeader{leader, outsideISR}
 	}
 }
 
@@ -55,7 +60,7 @@ func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata
 // leader's node is not alive.
 func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	t.Leaders.mu.RLock()
-	l := t.Leaders.byGroup[g]
+	l := t.Leaders.byGroup[g].Leader
 	t.Leaders.mu.RUnlock()
 	if h, ok := t.Load().Hosted(g); ok {
 		if st := h.Board.Load(); st != nil && st.Failure == "" && st.Term >= l.Term {
@@ -72,6 +77,7 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 // leadership was last announced to the other nodes.
 type sentLeaderAnnouncement struct {
 	term              uint64
+	outsideISR        uint64 // see actors.Standing
 	announcementRound int
 }
 
@@ -89,8 +95,9 @@ type leaderAnnouncer struct {
 }
 
 // announceLeaderships sends every peer the Raft groups of which this node has just become the
-// leader. It also repeats some older announcements, in case they were lost. It is called on every
-// tick, but sends only reportsPerElectionTimeout times per election timeout.
+// leader, or whose in-sync replicas have changed. It also repeats some older announcements, in case
+// they were lost. It is called on every tick, but sends only reportsPerElectionTimeout times per
+// election timeout.
 func (l *leaderAnnouncer) announceLeaderships() {
 	if l.liveness.currentTick%max(1, l.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
 		return
@@ -101,9 +108,9 @@ func (l *leaderAnnouncer) announceLeaderships() {
 		if len(news) == l.cfg.Limits.LeadsToldMax {
 			break
 		}
-		if now := (sentLeaderAnnouncement{h.term, l.announcementRound}); h.lastLeaderAnnouncement != now && h.Group != raftcore.MetadataGroup {
+		if now := (sentLeaderAnnouncement{h.term, h.outsideISR, l.announcementRound}); h.lastLeaderAnnouncement != now && h.Group != raftcore.MetadataGroup {
 			h.lastLeaderAnnouncement = now
-			news = append(news, newLeaderAnnouncementMessage(h.Group, h.term))
+			news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
 		}
 	}
 	news = l.appendRepeatedAnnouncements(news)
@@ -143,12 +150,16 @@ func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Co
 	for range min(repeatedAnnouncementsMax, len(l.groupIDs)) {
 		l.reannounceCursor = (l.reannounceCursor + 1) % len(l.groupIDs)
 		if g := l.groupIDs[l.reannounceCursor]; leaderTermOrZero(l.replicasByGroup[g]) != 0 {
-			announcements = append(announcements, newLeaderAnnouncementMessage(g, leaderTermOrZero(l.replicasByGroup[g])))
+			announcements = append(announcements, newLeaderAnnouncementMessage(l.replicasByGroup[g], leaderTermOrZero(l.replicasByGroup[g])))
 		}
 	}
 	return announcements
 }
 
-func newLeaderAnnouncementMessage(g raftcore.GroupID, term uint64) *raftv1.Control {
-	return &raftv1.Control{Kind: raftv1.Control_KIND_LEADS, GroupId: uint64(g), Term: term}
+func newLeaderAnnouncementMessage(h *Hosted, term uint64) *raftv1.Control {
+	c := &raftv1.Control{Kind: raftv1.Control_KIND_LEADS, GroupId: uint64(h.Group), Term: term}
+	for _, n := range h.Board.Load().NodesOutsideISR() {
+		c.OutOfSyncNodes = append(c.OutOfSyncNodes, uint64(n))
+	}
+	return c
 }

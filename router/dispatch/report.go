@@ -131,7 +131,7 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		g.TargetId = st.FollowedTarget
 	}
 	for _, p := range st.Progress {
-		if p.Replica != st.Replica && !p.CaughtUp(st.Commit) {
+		if !p.InSync {
 			g.Lagging = append(g.Lagging, uint64(p.Replica))
 		}
 	}

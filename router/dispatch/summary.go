@@ -21,7 +21,8 @@ type replicaStatusCache struct {
 // leaderReplica is a local replica that leads its Raft group, with its term.
 type leaderReplica struct {
 	*Hosted
-	term uint64
+	term       uint64
+	outsideISR uint64 // see actors.Standing
 }
 
 // refreshReplicaStatusCache returns the cached lists of the local replicas that lead, have failed
@@ -44,7 +45,7 @@ func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 		if s.Failed {
 			c.failedReplicas = append(c.failedReplicas, h)
 		} else if s.Leads != 0 {
-			c.leaderReplicas = append(c.leaderReplicas, leaderReplica{h, s.Leads})
+			c.leaderReplicas = append(c.leaderReplicas, leaderReplica{h, s.Leads, s.OutsideISR})
 		}
 	}
 	clear(c.leaderReplicas[len(c.leaderReplicas):cap(c.leaderReplicas)])

@@ -213,7 +213,7 @@ func (h *metadataHandler) describePartition(number int32, v broker.Partition, br
 		switch {
 		case !h.broker.Alive(n):
 			p.OfflineReplicas = append(p.OfflineReplicas, int32(n))
-		case n == v.Node || !slices.Contains(v.Adding, n):
+		case n == v.Node || !slices.Contains(v.Adding, n) && !slices.Contains(v.OutOfSync, n):
 			p.ISR = append(p.ISR, int32(n))
 		}
 	}

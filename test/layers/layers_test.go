@@ -35,6 +35,7 @@ var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit te
 
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
+	{packagePattern: "internal/insync", allowedImports: "proto/... raftcore"},
 	{packagePattern: "internal/quote", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
 	{packagePattern: "raftcore", allowedImports: "proto/...", allowedTestImports: "raftcore/..."},
@@ -79,10 +80,10 @@ var importRules = []importRule{
 	{packagePattern: "router/dispatch", allowedImports: "internal/cleaner internal/controller internal/repairer router/reason actors raftcore/... proto/... transport/guard"},
 	{packagePattern: "router/internal/audit", allowedImports: "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/..."},
 	{packagePattern: "router/internal/flow", allowedImports: "router/access router/dispatch router/reason actors transport/guard"},
-	{packagePattern: "router/internal/health", allowedImports: "raftcore raftcore/acl raftcore/metadata proto/..."},
+	{packagePattern: "router/internal/health", allowedImports: "internal/insync raftcore raftcore/acl raftcore/metadata proto/..."},
 	{packagePattern: "router/internal/lag", allowedImports: "router/internal/health router/dispatch actors raftcore/... proto/..."},
 	{packagePattern: "router/internal/tailcache", allowedImports: "actors raftcore raftcore/partition proto/recordbatch"},
-	{packagePattern: "router/broker", allowedImports: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
+	{packagePattern: "router/broker", allowedImports: "internal/insync router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
 	{packagePattern: "router/api", allowedImports: "router/broker router/internal/audit router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},
 	// The tests of router/kafka import client/backup, to check that consumers resume after a
@@ -93,7 +94,7 @@ var importRules = []importRule{
 	{packagePattern: "node/console", allowedImports: "internal/topicdefaults proto/... raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings", allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{packagePattern: "node", allowedImports: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery", allowedTestImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "node/internal/workers", allowedImports: ""},
-	{packagePattern: "node/internal/rollout", allowedImports: "proto/... raftcore"},
+	{packagePattern: "node/internal/rollout", allowedImports: "internal/insync proto/... raftcore"},
 	{packagePattern: "node/internal/hostcheck", allowedImports: ""},
 	{packagePattern: "node/internal/discovery", allowedImports: ""},
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},

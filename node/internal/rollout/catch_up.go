@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/internal/insync"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -85,7 +86,9 @@ func (u *CatchUpTracker) isStillCatchingUp(s *statusResponses, g raftcore.GroupI
 	}
 	// The local replica must have applied the target index. After a leader change the log may be
 	// shorter than the target, so the leader's current last index is enough.
-	u.caughtUp[g] = s.isInSync(g, self) && local.GetApplied() >= min(u.targetIndexes[g], leader.GetLastIndex())
+	//
+	// A full disk does not count here. If it made every node unready, no client could free space.
+	u.caughtUp[g] = insync.CaughtUp(leader, local) && local.GetApplied() >= min(u.targetIndexes[g], leader.GetLastIndex())
 	return !u.caughtUp[g]
 }
 

@@ -29,7 +29,7 @@ type fixture struct {
 func newFixture() *fixture {
 	f := &fixture{replicas: map[raftcore.NodeID]*multiraftv1.ReplicaStatus{}}
 	for _, n := range []raftcore.NodeID{1, 2, 3} {
-		f.replicas[n] = &multiraftv1.ReplicaStatus{GroupId: uint64(partitionRaftGroup), Role: follower, Term: 5, LastIndex: 100, Commit: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
+		f.replicas[n] = &multiraftv1.ReplicaStatus{NodeId: uint64(n), GroupId: uint64(partitionRaftGroup), Role: follower, Term: 5, LastIndex: 100, Commit: 100, Applied: 100, Voters: []uint64{1, 2, 3}}
 	}
 	f.replicas[2].Role = leader
 	return f
@@ -61,7 +61,7 @@ func (f *fixture) clusterView() *ClusterView {
 				resp.Hears = append(resp.Hears, uint64(peer))
 			}
 			if n == 4 {
-				resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{GroupId: uint64(raftcore.MetadataGroup), Role: leader, Voters: []uint64{4}})
+				resp.Replicas = append(resp.Replicas, &multiraftv1.ReplicaStatus{NodeId: uint64(n), GroupId: uint64(raftcore.MetadataGroup), Role: leader, Voters: []uint64{4}})
 			} else if slices.Contains(req.GetGroupIds(), uint64(partitionRaftGroup)) {
 				resp.Replicas = append(resp.Replicas, f.replicas[n])
 			}

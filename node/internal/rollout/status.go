@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/multiraftd/multiraftd/internal/insync"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -29,6 +30,7 @@ type ClusterView struct {
 // statusResponses holds the responses to one round of status queries.
 type statusResponses struct {
 	respondingNodes map[raftcore.NodeID]bool
+	diskSpace       map[raftcore.NodeID]multiraftv1.DiskSpace
 	// recentlySeenNodes holds the nodes from which a responding node has recently received a
 	// message.
 	recentlySeenNodes map[raftcore.NodeID]bool
@@ -53,6 +55,7 @@ func (c *ClusterView) queryStatuses(ctx context.Context, groups []raftcore.Group
 	}
 	wg.Wait()
 	s := &statusResponses{
+		diskSpace:       map[raftcore.NodeID]multiraftv1.DiskSpace{},
 		respondingNodes: map[raftcore.NodeID]bool{}, recentlySeenNodes: map[raftcore.NodeID]bool{},
 		runningReplicas: map[replicaKey]*multiraftv1.ReplicaStatus{}, leaders: map[raftcore.GroupID]*multiraftv1.ReplicaStatus{},
 	}
@@ -78,13 +81,14 @@ func (c *ClusterView) queryNode(ctx context.Context, n raftcore.NodeID, groups [
 		if err != nil || resp.GetNodeId() != uint64(n) {
 			return nil
 		}
+		all.DiskSpace = resp.GetDiskSpace()
 		all.Hears, all.Replicas = resp.GetHears(), append(all.Replicas, resp.GetReplicas()...)
 	}
 	return all
 }
 
 func (s *statusResponses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusResponse) {
-	s.respondingNodes[n] = true
+	s.respondingNodes[n], s.diskSpace[n] = true, resp.GetDiskSpace()
 	for _, peer := range resp.GetHears() {
 		s.recentlySeenNodes[raftcore.NodeID(peer)] = true
 	}
@@ -100,9 +104,9 @@ func (s *statusResponses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusRes
 	}
 }
 
-// isInSync reports whether node n runs a replica of g that the leader does not report as lagging.
+// isInSync reports whether node n runs an in-sync replica of g.
 func (s *statusResponses) isInSync(g raftcore.GroupID, n raftcore.NodeID) bool {
-	return s.runningReplicas[replicaKey{g, n}] != nil && !slices.Contains(s.leaders[g].GetLagging(), uint64(n))
+	return insync.Replica(s.leaders[g], s.runningReplicas[replicaKey{g, n}], s.diskSpace[n])
 }
 
 func quorumSize(voters []uint64) int { return len(voters)/2 + 1 }

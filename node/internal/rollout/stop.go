@@ -19,7 +19,8 @@ type StopChecker struct {
 	// voter counts as caught up only if its log has reached that index. Two simpler tests do not
 	// work:
 	//
-	//   - The leader's list of lagging followers can omit a follower that needs a snapshot.
+	//   - Being in sync is not enough, because a Raft group without a leader lists no follower as
+	//     lagging.
 	//   - The current commit index is too strict, because under load some follower always trails
 	//     it.
 	previousCommitIndexes map[raftcore.GroupID]uint64

@@ -17,6 +17,9 @@ const leaderlessRechecksMax = 64
 // their replicas is running. The caller should query them again, because a leadership transfer can
 // cause this. The new leader may respond to the status query before the transfer, and the old
 // leader after it, so that neither reports being the leader.
+//
+// A leader also reports its followers as lagging until they first respond. The result therefore
+// includes Raft groups in which a running voter lags, as far as the limit allows.
 func (c *ClusterView) LeaderlessGroupsToRecheck() (groups []uint64) {
 	for _, g := range c.raftGroups {
 		if g.leader == 0 && 2*len(g.nodesWithoutRunningReplica) < len(g.assignedNodes) {
@@ -25,6 +28,15 @@ func (c *ClusterView) LeaderlessGroupsToRecheck() (groups []uint64) {
 	}
 	if len(groups) > leaderlessRechecksMax {
 		return nil
+	}
+
+	for _, g := range c.raftGroups {
+		lags := slices.ContainsFunc(g.laggingNodes, func(n raftcore.NodeID) bool {
+			return slices.Contains(g.voters, n) && !slices.Contains(g.nodesWithoutRunningReplica, n)
+		})
+		if lags && len(groups) < leaderlessRechecksMax {
+			groups = append(groups, uint64(g.id))
+		}
 	}
 	return groups
 }

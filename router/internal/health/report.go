@@ -77,7 +77,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 				c.missingReplicaAdvice(&g))
 		}
 	}
-	return slices.Concat(c.cutOffFromMajorityProblems(), c.unresponsiveNodeProblems(), c.nodeConnectivityProblems(), unregistered.findingsWithOverflowSummary(), c.diskProblems(), diverged.findingsWithOverflowSummary(), c.corruptionProblems(), failed.findingsWithOverflowSummary(), lost.findingsWithOverflowSummary(), leaderless.findingsWithOverflowSummary(), missing.findingsWithOverflowSummary(), c.placementControllerProblems())
+	return slices.Concat(c.cutOffFromMajorityProblems(), c.unresponsiveNodeProblems(), c.nodeConnectivityProblems(), unregistered.findingsWithOverflowSummary(), c.diskProblems(), diverged.findingsWithOverflowSummary(), c.corruptionProblems(), failed.findingsWithOverflowSummary(), lost.findingsWithOverflowSummary(), leaderless.findingsWithOverflowSummary(), missing.findingsWithOverflowSummary(), c.voterSnapshotProblems(), c.placementControllerProblems())
 }
 
 // lostQuorumAdvice returns how to recover or export a partition that has permanently lost its

@@ -56,7 +56,7 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 		g := &s.view.raftGroups[i]
 		voterSets, known := g.voterSets()
 		switch {
-		case !slices.ContainsFunc(slices.Concat(voterSets...), s.stopsNode):
+		case !slices.ContainsFunc(s.nodesToStop, g.mayVote):
 		case g.leader == 0:
 			needs.Add(g.displayName+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the "+s.targetKind+" is safe",
 				"find out why there is no leader: mrctl cluster health")
@@ -64,7 +64,12 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 			needs.Add(g.displayName+" has a membership change in progress",
 				"until the membership change completes, the Raft group needs a majority of both its old and its new voters", "wait a moment and check again")
 		default:
-			for _, voters := range voterSets {
+			// The desired voters need a quorum too. The leader counts a stopped node as in sync for
+			// an election timeout, and may switch to the desired voters in that time.
+			for _, voters := range append(voterSets, g.desiredVoters) {
+				if !slices.ContainsFunc(voters, s.stopsNode) {
+					continue
+				}
 				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
 					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.targetKind, s.targetName),
 						fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(voters)),
@@ -75,6 +80,19 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 		}
 	}
 	return needs.findingsWithOverflowSummary()
+}
+
+// mayVote reports whether node n is, may be, or is about to become a voter of the Raft group.
+func (g *raftGroupState) mayVote(n raftcore.NodeID) bool {
+	sets, known := g.voterSets()
+	switch {
+	case slices.Contains(slices.Concat(sets...), n), slices.Contains(g.desiredVoters, n):
+		return true
+	case g.id == raftcore.MetadataGroup:
+		// Every node is a member, and the leader lists all members except the outgoing voters.
+		return g.inJointConsensus && !slices.Contains(g.assignedNodes, n)
+	}
+	return !known && slices.Contains(g.placement.PlacedNodes(), n)
 }
 
 // voterSets returns the Raft group's voters: one set normally, or the incoming and outgoing sets
@@ -96,11 +114,19 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 }
 
 // remainingVoters returns the voters that would still be running and caught up after s.nodesToStop
-// have stopped.
+// have stopped. A future voter on a running node counts even if it lags, because it is promoted only
+// once it is in sync.
 func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
+		if !g.inJointConsensus && !slices.Contains(g.voters, n) {
+			return s.stopsNode(n) || s.view.statusByNode[n] == nil || s.isDiskCritical(n)
+		}
 		return s.stopsNode(n) || s.isReplicaDown(g, n) || slices.Contains(g.laggingNodes, n)
 	})
+}
+
+func (s shutdownCheck) isDiskCritical(n raftcore.NodeID) bool {
+	return s.view.statusByNode[n].GetDiskSpace() == multiraftv1.DiskSpace_DISK_SPACE_SHORT
 }
 
 // isReplicaDown reports whether the Raft group's replica on node n is not running. Checking
@@ -114,18 +140,23 @@ func (s shutdownCheck) isReplicaDown(g *raftGroupState, n raftcore.NodeID) bool 
 // prefers restarting the Raft group's other voters to moving replicas, because a restart copies no
 // data.
 func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeID) string {
-	var down, behind []raftcore.NodeID
+	var down, full, behind []raftcore.NodeID
 	for _, n := range voters {
 		switch {
 		case s.stopsNode(n):
 		case s.isReplicaDown(g, n):
 			down = append(down, n)
+		case s.isDiskCritical(n):
+			full = append(full, n)
 		case slices.Contains(g.laggingNodes, n):
 			behind = append(behind, n)
 		}
 	}
 	if len(down) > 0 {
 		return fmt.Sprintf("bring nodes %v back up first. For instructions, run mrctl cluster health", down)
+	}
+	if len(full) > 0 {
+		return fmt.Sprintf("free disk space on nodes %v first. For instructions, run mrctl cluster health", full)
 	}
 	if len(behind) > 0 {
 		return fmt.Sprintf("wait for nodes %v to catch up and for the cluster to be healthy. To check, run mrctl cluster health", behind)

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -40,12 +39,14 @@ type raftGroupState struct {
 	quorumLost          bool // the Raft group can never elect a leader again
 	// placement holds the Raft group's replicas according to the cluster metadata. It is the zero
 	// value for the metadata Raft group.
-	placement        metadata.Group
-	voters           []raftcore.NodeID // the Raft group's voters, as reported by its leader
-	laggingNodes     []raftcore.NodeID
-	inJointConsensus bool
-	failedReplicas   []*multiraftv1.ReplicaStatus
-	corruptReplicas  []*multiraftv1.ReplicaStatus // these are not listed in failedReplicas
+	placement             metadata.Group
+	voters                []raftcore.NodeID // the Raft group's voters, as reported by its leader
+	laggingNodes          []raftcore.NodeID // nodes whose replicas are not in sync
+	votersNeedingSnapshot []raftcore.NodeID
+	desiredVoters         []raftcore.NodeID // the voters once the move in progress, if any, has finished
+	inJointConsensus      bool
+	failedReplicas        []*multiraftv1.ReplicaStatus
+	corruptReplicas       []*multiraftv1.ReplicaStatus // these are not listed in failedReplicas
 	// divergedNodes lists the nodes whose state differs from the leader's at the same applied
 	// index.
 	divergedNodes         []raftcore.NodeID
@@ -84,6 +85,7 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 	count := func(g raftGroupState) {
 		g.assignedNodes = in.ReplicaNodes(g.id)
 		g = mergeReplicaStatuses(g, byGroup[g.id])
+		c.findOutOfSyncReplicas(&g, byGroup[g.id])
 		if placed, ok := c.meta.Group(g.id); ok {
 			g.placement = placed
 			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
@@ -92,18 +94,21 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		g.decommissionedNodes = slices.DeleteFunc(slices.Clone(g.nodesWithoutRunningReplica), func(n raftcore.NodeID) bool { return !removed(n) })
 		c.raftGroups = append(c.raftGroups, g)
 	}
-	count(raftGroupState{id: raftcore.MetadataGroup, displayName: "the metadata Raft group"})
-	for _, topic := range c.meta.Topics() {
-		for i, p := range topic.GetPartitions() {
-			count(raftGroupState{id: raftcore.GroupID(p.GetGroupId()), topic: topic.GetName(), partition: i,
-				displayName: fmt.Sprintf("Raft group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
+	for _, g := range c.meta.AllGroups() {
+		state := raftGroupState{id: g.ID, topic: g.Topic.GetName(), partition: int(g.Partition)}
+		switch g.Kind {
+		case metadata.KindMetadata:
+			state.displayName = "the metadata Raft group"
+		case metadata.KindPartition:
+			state.displayName = fmt.Sprintf("Raft group %d (topic %s, partition %d)", g.ID, state.topic, g.Partition)
+		case metadata.KindCoordinator:
+			state.displayName = fmt.Sprintf("Raft group %d (consumer group coordinator %d)", g.ID, g.Partition)
+		case metadata.KindDeletedPartition:
+			continue // its replicas do not run
 		}
+		state.desiredVoters = g.DesiredNodes()
+		count(state)
 	}
-	for i, p := range c.meta.Coordinators().GetPartitions() {
-		count(raftGroupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorTopicName, partition: i,
-			displayName: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
-	}
-	slices.SortFunc(c.raftGroups, func(a, b raftGroupState) int { return cmp.Compare(a.id, b.id) })
 	return c
 }
 
