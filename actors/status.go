@@ -33,6 +33,7 @@ type Status struct {
 	LastStable raftcore.Offset
 	CleanEnd   raftcore.Offset   // no key occurs twice in the compacted log below this offset
 	Bytes      int64             // size of the stored records; 0 if the state machine has none
+	DeadBytes  int64             // size of the replaced records that are still in the Raft log
 	FirstIndex raftcore.Index    // first index of the Raft log
 	Stalled    bool              // a pending write has made no progress for an election timeout
 	Quiet      bool              // quiesced: the idle Raft group has stopped its heartbeats and timers
@@ -152,6 +153,7 @@ func (r *Replica) publishStatus() {
 	s.FirstIndex, s.Stalled = r.appliedState.LastTruncated.Index+1, r.disk.stallTicks >= r.cfg.ElectionTicks
 	if records, ok := r.stateMachine.(RecordStateMachine); ok {
 		s.Bytes = records.Bytes()
+		s.DeadBytes = r.log.DeadBytes()
 	}
 	if r.fatalErr != nil {
 		s.Failure, s.Leader = r.fatalErr.Error(), 0
@@ -191,7 +193,7 @@ func (s *Status) Lag() (maxLag raftcore.Index) {
 func (s *Status) equal(o *Status) bool {
 	return s.Role == o.Role && s.Term == o.Term && s.Leader == o.Leader && s.Last == o.Last && s.Commit == o.Commit &&
 		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash && s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
-		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes &&
+		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes && s.DeadBytes == o.DeadBytes &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
 		s.InSync == o.InSync && s.ledForElectionTimeout == o.ledForElectionTimeout &&

@@ -190,6 +190,16 @@ func diskGauge(value func(free, total uint64, level actors.SpaceLevel) float64) 
 	}
 }
 
+func (s *scrapeSnapshot) deadBytes() float64 {
+	bytes := int64(s.nodeMetrics.diskSpace.GarbageBytes())
+	for _, r := range s.replicas {
+		if r.status != nil {
+			bytes += r.status.DeadBytes
+		}
+	}
+	return float64(bytes)
+}
+
 func boolToFloat(b bool) float64 {
 	if b {
 		return 1
@@ -264,6 +274,7 @@ var gaugeDefinitions = []gaugeDefinition{
 	})},
 
 	{"disk_bytes", "Total size of the disk that holds the data directory.", nil, diskGauge(func(_, total uint64, _ actors.SpaceLevel) float64 { return float64(total) })},
+	{"disk_dead_bytes", "Disk space taken by deleted or replaced records that the node has yet to free.", nil, nodeGauge((*scrapeSnapshot).deadBytes)},
 	{"disk_free_bytes", "Free space available to the node on the disk that holds the data directory.", nil, diskGauge(func(free, _ uint64, _ actors.SpaceLevel) float64 { return float64(free) })},
 	{"disk_space_level", "Free space level of the data disk: 0 = enough, 1 = low (client appends are rejected), 2 = critical (followers on this node also reject large Raft entries from their leaders).", nil, diskGauge(func(_, _ uint64, l actors.SpaceLevel) float64 { return float64(l) })},
 	{"store_disk_bytes", "Disk space used by this node's stored data, including Raft logs and records.", nil, collectStoreBytes},

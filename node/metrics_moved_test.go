@@ -307,7 +307,7 @@ func (m *metricsFixture) runThrottledCompaction() {
 			testkit.Eventually(m.t, "the node has measured its disk", func() bool { return m.Nodes[id].diskSpace.Level() == want })
 		}
 	}
-	setFreeSpace(fakeDiskBytes/8, actors.DiskSpaceLow)
+	setFreeSpace(fakeDiskBytes/32, actors.DiskSpaceCritical)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
 	testkit.Eventually(m.t, "a compaction has failed", m.metricsChangedCondition("compaction_failures_total"))
 	// Turn compaction off and on, so that the failed compaction is retried without a delay.

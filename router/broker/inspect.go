@@ -26,6 +26,7 @@ func (s *statusCollector) nodeStatus(ctx context.Context, req *multiraftv1.NodeS
 	resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(s.backend.Node()), StartNumber: s.cfg.NodeStartNumber,
 		DiskSpace: DiskSpaceToAPI(s.cfg.DiskSpace.Level()), DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
 		KafkaClosed: s.cfg.KafkaListenerOpen != nil && !s.cfg.KafkaListenerOpen()}
+	resp.DiskGarbageBytes = s.cfg.DiskSpace.GarbageBytes()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
 	if meta := s.localReplicaStatus(t, raftcore.MetadataGroup); meta != nil {
@@ -92,7 +93,7 @@ func ReplicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.Rep
 		HighWatermark: int64(st.HighWatermark), LogStart: int64(st.LogStart), Hash: st.Hash, MachineHash: st.MachineHash, Version: uint32(max(st.Version, raftcore.Version2)),
 		Voters: nodeIDsToUint64(st.Voters), Learners: nodeIDsToUint64(st.Learners), Failure: st.Failure, Damage: st.Damage,
 		Joint: st.Joint, Lagging: laggingNodes(st), Waits: st.Waits.String(),
-		RecordBytes: st.Bytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(mailboxMessages),
+		RecordBytes: st.Bytes, DeadBytes: st.DeadBytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(mailboxMessages),
 		OldestTransaction: oldestTransactionToAPI(st),
 	}
 }

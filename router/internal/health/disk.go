@@ -18,8 +18,10 @@ func (c *ClusterView) diskProblems() []*multiraftv1.HealthReason {
 			if level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
 				why += ". Free space is so low that the node has deleted its reserve file (disk space set aside for emergencies). The node's replicas are falling behind their leaders"
 			}
-			full.Add(fmt.Sprintf("the disk of node %d is nearly full", n.GetNodeId()), why,
-				"enlarge the disk or delete files outside the data directory. To store less data: mrctl topic alter NAME --retention-bytes SIZE, or mrctl topic delete NAME")
+
+			usage := c.diskUsageOf(raftcore.NodeID(n.GetNodeId()))
+			full.Add(fmt.Sprintf("the disk of node %d is nearly full", n.GetNodeId()), why+". "+usage.cause(),
+				"enlarge the disk, delete files outside the data directory, or run mrctl topic delete NAME --now. "+usage.remedy())
 		}
 		i := slices.IndexFunc(resp.GetReplicas(), (*multiraftv1.ReplicaStatus).GetStalled)
 		if i >= 0 {

@@ -19,7 +19,7 @@ func TestHealthReportsFullAndStalledDisks(t *testing.T) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1})
 	}
 	got := c.diskProblems()
-	want := []string{"node 3 has stalled group 5 iostat", "node 2 is nearly full 300 MiB of 9216 MiB topic alter", "node 3 is nearly full deleted its reserve file topic delete"}
+	want := []string{"node 3 has stalled group 5 iostat", "node 2 is nearly full 300 MiB of 9216 MiB 8916 other files --deleted", "node 3 is nearly full deleted its reserve file topic delete"}
 	if len(got) != len(want) {
 		t.Fatalf("diskProblems() = %v, want %d problems", got, len(want))
 	}
