@@ -80,6 +80,8 @@
 //	transactional/       a pipeline has exactly one output, and no transaction stays open
 //	rebalancing.go       automatic moves are safe, wait for stable nodes, skip pinned partitions,
 //	rebalancing/         balance the cluster and stop; a balanced cluster survives a rack's loss
+//	maintenance.go       every Raft group can commit after an action that can-stop, remove or
+//	                     drain has approved
 //	history/             the clients' responses are consistent with the final log
 //
 // # Mutations

@@ -20,7 +20,7 @@ const (
 )
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
-// disaster recovery, transactions and rack failures.
+// disaster recovery, maintenance, transactions and rack failures.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -31,6 +31,9 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	}
 	if r.Violation == "" && seedRunsRackScenario(seed) {
 		mergeResult(&r, runRackScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsMaintenanceScenario(seed) {
+		mergeResult(&r, newMaintenanceScenario(seed, logLine).run())
 	}
 	return r
 }
