@@ -151,23 +151,30 @@ func FindPack(v store.View, prefix []byte, from raftcore.Offset, matches func(*P
 
 // ReadPack returns the record batches of pack p (a Raft entry of compacted records).
 func ReadPack(src RaftEntrySource, p *Pack) ([]StoredBatch, error) {
+	_, batches, err := readPackBody(src, p)
+	return batches, err
+}
+
+// readPackBody is like ReadPack, but also returns the encoded batches, with which the Raft entry
+// ends. The batches share memory with body.
+func readPackBody(src RaftEntrySource, p *Pack) (body []byte, batches []StoredBatch, err error) {
 	_, data, err := src(p.RaftIndex)
 	if err != nil {
-		return nil, fmt.Errorf("partition: read Raft entry %d: %w", p.RaftIndex, err)
+		return nil, nil, fmt.Errorf("partition: read Raft entry %d: %w", p.RaftIndex, err)
 	}
 	e, err := raftcore.DecodeEntry(data)
 	if err != nil || len(e.Payloads) != 1 {
-		return nil, corruptErrorf("Raft entry %d does not hold compacted records: it has %d payloads (%v)", p.RaftIndex, len(e.Payloads), err)
+		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records: it has %d payloads (%v)", p.RaftIndex, len(e.Payloads), err)
 	}
 	r, ok := decodeReplacement(e.Payloads[0])
 	if !ok {
-		return nil, corruptErrorf("Raft entry %d does not hold compacted records", p.RaftIndex)
+		return nil, nil, corruptErrorf("Raft entry %d does not hold compacted records", p.RaftIndex)
 	}
-	batches, ok := decodePackBody(r.Batches.body)
+	batches, ok = decodePackBody(r.Batches.body)
 	if !ok || len(batches) == 0 || batches[0].BaseOffset() != p.BaseOffset || batches[len(batches)-1].EndOffset() != p.EndOffset {
-		return nil, corruptErrorf("Raft entry %d does not hold valid batches for the offsets [%d, %d)", p.RaftIndex, p.BaseOffset, p.EndOffset)
+		return nil, nil, corruptErrorf("Raft entry %d does not hold valid batches for the offsets [%d, %d)", p.RaftIndex, p.BaseOffset, p.EndOffset)
 	}
-	return batches, nil
+	return r.Batches.body, batches, nil
 }
 
 // decodePackBody decodes the record batches of a pack (a Raft entry of compacted records). The

@@ -32,6 +32,8 @@ type ReadOptions struct {
 	// to be read. It is not called if only one entry is read, or if the read is at the end of the
 	// log, which is normally cached.
 	Prefetch func(first, last raftcore.Index) error
+	// PackSections, if set, lets a read that is smaller than a pack load only a part of the pack.
+	PackSections PackSectionSource
 }
 
 // RaftEntrySource returns the log position and data of the Raft entry at index i. It must read from
@@ -106,7 +108,7 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 		f.endOffset, f.abortedFilter = f.result.LastStable, abortedBatchFilter{view: v, keyPrefix: prefix, lastAbortEndOffset: b.transactions.abortedEndOffset}
 	}
 	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
-		if err := f.addNextCompactedEntry(v, prefix, opts.BeforeRead); err != nil {
+		if err := f.addNextCompactedEntry(v, prefix, opts); err != nil {
 			return err
 		}
 	}
@@ -203,7 +205,7 @@ func (f *readResultBuilder) isFull() bool { return f.noMoreBatches || f.noMoreRa
 // addNextCompactedEntry adds the next batches of the compacted part of the log to the result. Those
 // batches are stored in Raft entries called packs, and each call reads one. If no pack is left, it
 // advances the read to the first uncompacted offset.
-func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, beforeRead func(int)) error {
+func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, opts *ReadOptions) error {
 	p, found, err := FindPack(v, prefix, f.result.Next, nil)
 	if err != nil || !found {
 		f.result.Next = f.result.Compaction.PackedEnd
@@ -212,10 +214,7 @@ func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, b
 	if f.noMoreRaftEntries = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft); f.noMoreRaftEntries {
 		return nil
 	}
-	if beforeRead != nil {
-		beforeRead(int(p.Bytes))
-	}
-	batches, err := ReadPack(f.entrySource, &p)
+	batches, err := f.loadPackBatches(&p, opts)
 	for i := 0; i < len(batches) && !f.noMoreBatches; i++ {
 		f.addBatch(&batches[i])
 	}

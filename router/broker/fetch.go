@@ -32,6 +32,7 @@ type Reader struct {
 	lastReadWaiterID atomic.Uint64
 	RackCounters     RackCounters
 	tailCache        tailcache.Cache
+	packLayouts      packLayoutCache
 }
 
 // RackCounters counts the bytes that gRPC clients with a rack have read from this node's replicas.
@@ -147,6 +148,7 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		source := partition.NewRaftEntrySource(c.Memory.View(v), r.replica.Group, generation)
 		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
 			MaxBytes: bytesMax, BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes, ReadCommitted: r.isReadCommitted, WithTransactionMarkers: r.includesTransactionMarkers,
+			PackSections: &packSections{&r.reader.packLayouts, v, r.replica.Group, generation},
 			Prefetch: func(first, last raftcore.Index) error {
 				return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
 			},
