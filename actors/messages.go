@@ -39,7 +39,7 @@ type Propose struct {
 	MailboxSpan *trace.Span
 
 	proposeSpan *trace.Span
-	// isCompactionCommand marks a compaction command, which needs a Raft entry of its own.
+	// isCompactionCommand marks a compaction command, which may exceed the payload size limit.
 	isCompactionCommand bool
 }
 

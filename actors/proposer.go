@@ -215,7 +215,7 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		e.Payloads, size = e.Payloads[:0], 0
 	}
 	for i, p := range proposals {
-		needsNewEntry := i > 0 && (p.isCompactionCommand || proposals[i-1].isCompactionCommand)
+		needsNewEntry := i > 0 && (partition.IsReplacement(p.Payload) || partition.IsReplacement(proposals[i-1].Payload))
 		if needsNewEntry || size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax || len(e.Payloads) == a.cfg.TurnMessagesMax {
 			cut()
 		}

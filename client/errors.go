@@ -147,6 +147,8 @@ const (
 	RemovalPending Reason = "REMOVAL_PENDING"
 	// NoSuccessor means that no other replica could take over leadership, or none did so in time.
 	NoSuccessor Reason = "NO_SUCCESSOR"
+	// PackNotLost means that a pack was not dropped, because a replica may still have its records.
+	PackNotLost Reason = "PACK_NOT_LOST"
 	// UpgradeIncomplete means that the feature needs a newer cluster version. Upgrade all nodes,
 	// then call [Client.FinalizeUpgrade].
 	UpgradeIncomplete Reason = "UPGRADE_INCOMPLETE"

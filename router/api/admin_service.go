@@ -112,3 +112,15 @@ func (s *adminService) ClusterHealth(ctx context.Context, req *multiraftv1.Clust
 func (s *adminService) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
 	return callBroker(ctx, req, s.broker.StatusReporter.CanStop)
 }
+
+func (s *adminService) FindCorruptPack(
+	ctx context.Context, req *multiraftv1.FindCorruptPackRequest,
+) (*multiraftv1.FindCorruptPackResponse, error) {
+	return callBroker(ctx, req, s.broker.PackAdmin.FindCorruptPack)
+}
+
+func (s *adminService) DropCorruptPack(
+	ctx context.Context, req *multiraftv1.DropCorruptPackRequest,
+) (*multiraftv1.DropCorruptPackResponse, error) {
+	return callBroker(ctx, req, s.broker.PackAdmin.DropCorruptPack)
+}

@@ -68,6 +68,7 @@ var statusByReason = [reason.Count]struct {
 	reason.MoveInProgress:   {codes.FailedPrecondition, 0},
 	reason.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
 	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
+	reason.PackNotLost:      {codes.FailedPrecondition, 0},
 	reason.WrongCluster:     {codes.FailedPrecondition, 0},
 	// BuildTooOld must map to a retriable code. It is sent to nodes on old builds. If a build that
 	// supports only cluster version 2 got a permanent error, it would wrongly advise the operator

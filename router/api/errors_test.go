@@ -415,6 +415,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		r.addTransactionAdminCases()
 		r.addTimestampCases()
 		r.addOffsetGapCases()
+		r.addCorruptPackCases()
 		r.addTransactionCases()
 		seen := map[string][]string{}
 		for _, c := range r.cases {

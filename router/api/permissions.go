@@ -120,6 +120,9 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.AdminService_SetRebalancing_FullMethodName:      {authorizeRequest: requireClusterPermission(acl.Alter)},
 	multiraftv1.AdminService_UnpinPartitions_FullMethodName:     {authorizeRequest: requireClusterPermission(acl.Alter)},
 
+	multiraftv1.AdminService_FindCorruptPack_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizePackDrop)},
+	multiraftv1.AdminService_DropCorruptPack_FullMethodName: {authorizeRequest: adaptRequestCheck(authorizePackDrop)},
+
 	// These RPCs need no filterResponse, because package broker already omits the transactional IDs
 	// and topics that the caller may not see. It has to do that itself, before it cuts a list to
 	// the maximum length.
@@ -299,4 +302,9 @@ func removeUnauthorizedTopics(a *authorizer, r *multiraftv1.DescribeConsumerGrou
 	if len(r.GetPositions()) < before {
 		r.Notes = nil // these free-text notes could name a hidden topic
 	}
+}
+
+// authorizePackDrop requires the same permission as Kafka's DeleteRecords.
+func authorizePackDrop(a *authorizer, r interface{ GetTopic() string }) error {
+	return a.deps.cfg.Gate.May(a.ctx, acl.Delete, acl.Resource{Kind: acl.Topic, Name: r.GetTopic()})
 }

@@ -79,6 +79,7 @@ type Broker struct {
 	ProducerIDAllocator *ProducerIDAllocator
 	TopicAdmin          *TopicAdmin
 	PlacementAdmin      *PlacementAdmin
+	PackAdmin           *PackAdmin
 	NodeAdmin           *NodeAdmin
 	StatusReporter      *StatusReporter
 	ConsumerGroups      *ConsumerGroups
@@ -146,6 +147,7 @@ func New(cfg Config) *Broker {
 	}
 	b.LocalTransactions = &LocalTransactions{d, b.ProducerIDAllocator}
 	b.TransactionalProducers = &TransactionalProducers{d, b.LocalTransactions, b.ConsumerGroups}
+	b.PackAdmin = &PackAdmin{d, b.Reader}
 	b.backgroundLoops.Go(func() { d.admission.FailStuckProposalsLoop(d.callTracker.DrainEndedCtx) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.callTracker.DrainStartedCtx) })
 	return b

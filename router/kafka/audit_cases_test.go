@@ -21,7 +21,8 @@ var nonAdminRequests = map[string]string{
 	"gRPC": `InitProducer Append AppendOnce Read Describe ListDeletedTopics ListAutoCreateBlocks ListTopics ClusterStatus
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
-		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing`,
+		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
+		FindCorruptPack`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
 		ListConfigResources DescribeCluster DescribeLogDirs DescribeQuorum DescribeTopicPartitions ListPartitionReassignments
@@ -94,6 +95,8 @@ func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 		{&v1.MovePartitionRequest{Topic: "moved", Nodes: []uint64{1, 2}}, "done move-partition topic:moved/0 nodes=1,2"},
 		{&v1.UnpinPartitionsRequest{Topic: "moved", Partition: new(uint32(0))}, "done unpin-partitions topic:moved/0"},
 		{&v1.UnpinPartitionsRequest{Topic: "moved"}, "unchanged unpin-partitions topic:moved"},
+		{&v1.DropCorruptPackRequest{Topic: "t", FirstOffset: 3, LastOffset: 7},
+			"failed drop-corrupt-pack topic:t/0 first_offset=3 last_offset=7"},
 		{&v1.SetRebalancingRequest{}, "done set-rebalancing cluster enabled=false"},
 		{&v1.SetRebalancingRequest{}, "unchanged set-rebalancing cluster enabled=false"},
 	}

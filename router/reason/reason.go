@@ -58,6 +58,7 @@ const (
 	OffsetInUse             // an append at explicit offsets starts below the high watermark
 	UnknownTransactionalID  // the transactional ID does not exist, or has another producer ID
 	InvalidTransactionState // the request contradicts the state of the transaction
+	PackNotLost             // a replica may still have the records of a pack to drop
 	Count                   // the number of reasons
 )
 
@@ -96,6 +97,7 @@ var reasonNames = [Count]string{
 	MoveInProgress:    "MOVE_UNDER_WAY",
 	RemovalPending:    "REMOVAL_PENDING",
 	NoSuccessor:       "NO_SUCCESSOR",
+	PackNotLost:       "PACK_NOT_LOST",
 	WrongCluster:      "WRONG_CLUSTER",
 	BuildTooOld:       "OLD_BUILD",
 	UpgradeIncomplete: "UPGRADE_INCOMPLETE",

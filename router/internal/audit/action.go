@@ -30,6 +30,7 @@ const (
 	TransferLeader    = "transfer-leader"
 	SetRebalancing    = "set-rebalancing"
 	UnpinPartitions   = "unpin-partitions"
+	DropCorruptPack   = "drop-corrupt-pack"
 	RegisterNode      = "register-node"
 	JoinNode          = "join-node"
 	DrainNode         = "drain-node"

@@ -90,6 +90,11 @@ func topicAction(meta *metadata.State, req any) Action {
 		return NewAction(UnblockAutoCreate, TopicTarget(r.GetName()))
 	case *DeleteRecordsRequest:
 		return NewAction(DeleteRecords, PartitionTarget(TopicTargetByID(meta, r.TopicID), r.Partition)).WithDetail("before", r.Before)
+	case *multiraftv1.DropCorruptPackRequest:
+		if !r.GetDryRun() {
+			return NewAction(DropCorruptPack, PartitionTarget(TopicTarget(r.GetTopic()), r.GetPartition())).
+				WithDetail("first_offset", r.GetFirstOffset()).WithDetail("last_offset", r.GetLastOffset())
+		}
 	}
 	return Action{}
 }

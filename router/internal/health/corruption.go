@@ -6,6 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // corruptionProblems returns a health problem for each corrupt replica, including replicas that are
@@ -39,6 +40,11 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 	switch {
 	case g.id == raftcore.MetadataGroup:
 		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption persists, stop the node and replace it: %s", c.cliCommandsToReplaceNode(raftcore.NodeID(st.GetNodeId())))
+	case g.leader != 0 && len(g.corruptReplicas) >= len(g.voters) && c.mayHavePacks(g):
+		return fmt.Sprintf("the partition has no intact replica. If the corruption persists, "+
+			"list the compacted records that are lost, and then drop them: %s. "+
+			"If no pack is corrupt, export the readable records and delete the topic, or restore it from a backup",
+			quote.Command("mrctl partition drop-corrupt-pack %s %s", g.topic, g.partition))
 	case len(g.assignedNodes) < 2:
 		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. Export the records that are still readable, then delete the topic: %s. Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
 	case g.leader == 0:
@@ -49,4 +55,10 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + cliCommandsToReplaceReplica(g, raftcore.NodeID(st.GetNodeId()))
 	}
 	return "wait while the corrupt entries are repaired from the other replicas. If the repair fails, the corrupt replica is rebuilt automatically. The rebuild starts once a majority of the replicas is intact and caught up"
+}
+
+// mayHavePacks reports whether g is a partition of a compacted topic, even if compaction is paused.
+func (c *ClusterView) mayHavePacks(g *raftGroupState) bool {
+	topic, _, ok := c.meta.Partition(g.id)
+	return ok && metadata.CleanupPolicyOf(topic.GetConfig()).Compact
 }

@@ -23,7 +23,7 @@ import (
 func NewPartitionCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "partition",
-		Short: "Reassign partition replicas and transfer leadership",
+		Short: "Reassign replicas, transfer leadership and drop corrupt records",
 		Example: cli.FormatExamples(
 			"mrctl partition move orders 0 --to 2,3,4",
 			"mrctl partition transfer-leader orders 0 --to 3",
@@ -31,7 +31,7 @@ func NewPartitionCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newMoveCommand(o), newUnpinCommand(o), newTransferLeaderCommand(o))
+	cmd.AddCommand(newMoveCommand(o), newUnpinCommand(o), newTransferLeaderCommand(o), newDropCorruptPackCommand(o))
 	return cmd
 }
 
