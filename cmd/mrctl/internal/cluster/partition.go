@@ -209,7 +209,8 @@ func movePartition(o *cli.Options, cmd *cobra.Command, topic string, partition u
 		return err
 	}
 	if resp.GetDone() && !sameNodes(resp.GetVoters(), nodes) {
-		return fmt.Errorf("the move of partition %s/%d was superseded by another move; the partition is now on nodes %v", topic, partition, resp.GetVoters())
+		return fmt.Errorf("the move of partition %s/%d was superseded by another move, or canceled because "+
+			"a destination ran out of disk space; the partition is now on nodes %v", topic, partition, resp.GetVoters())
 	}
 	if resp.GetDone() {
 		transferLeaderAfterMove(o, cmd, topic, partition, nodes[0])
