@@ -91,6 +91,7 @@ type testNode struct {
 	raftCounters    raftcore.Counters
 	startCount      uint64
 	versionGate     Gate
+	space           Space
 	// dropsIncoming, if set, selects the Raft messages that do not reach this node.
 	dropsIncoming func(*raftv1.Envelope) bool
 }
@@ -154,6 +155,7 @@ func (m *testNode) start() {
 		Vouch:    func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
 		Campaign: m.id == 1 && m.startCount == 1, Keep: m.group.logLimits, CacheBytes: 1, GoesQuiet: m.group.quiescenceEnabled,
 		Gate:  &m.versionGate,
+		Space: &m.space,
 		Board: m.publishedStatus, Ticks: m.ticks, Counters: &m.counters, Core: &m.raftCounters, Logger: slog.New(slog.DiscardHandler),
 	}, opts...))
 }

@@ -154,6 +154,10 @@ func (r *Replica) onSnapshotTransferEnded(m *snapshotTransferEnded) {
 		"success", m.resp.GetSuccess(), "term", m.resp.GetTerm(), "err", m.err)
 	s.endSpan(m)
 	r.recordCorruption(m.err)
+	if refusal := m.resp.GetRefusal(); refusal != nil {
+		r.outgoingSnapshots.recordRefusal(s, refusal)
+		return
+	}
 	if m.resp != nil {
 		r.stepRaftMessage(s.node, raftcore.FromInstallSnapshotResponse(s.source.toReplica, r.log.Replica(), m.resp))
 	}

@@ -36,6 +36,7 @@ type snapshotReceiver struct {
 // The response to an out-of-order chunk carries the expected offset, so the stream can resume.
 type incomingSnapshot struct {
 	staging        *store.StagedSnapshot
+	reservation    *snapshotReservation
 	key            snapshotKey
 	nextByteOffset uint64 // byte offset at which the next chunk must start
 	idleTicks      int    // ticks since the last chunk
@@ -85,13 +86,14 @@ func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 	if !s.raftCore.NeedsSnapshot(u.raftMessage) {
 		return false
 	}
-	if s.cfg.Space.Level() == DiskSpaceCritical {
-		u.Reply.OnRPCResponse(RaftRPCResponse{Err: ErrNoSpace})
+	reservation, admitted := s.admitChunk(u)
+	if !admitted {
 		return true
 	}
 	w := s.newWrite()
 	if req.GetOffset() == 0 {
 		s.startReceiving(w.Batch, u)
+		s.incoming.reservation = reservation
 	}
 	in := s.incoming
 	if in == nil || in.key != snapshotKeyOf(u.From, req) || in.nextByteOffset != req.GetOffset() {
@@ -126,6 +128,7 @@ func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 func (s *snapshotReceiver) startReceiving(b *store.Batch, u *RaftRPC) {
 	key := snapshotKeyOf(u.From, u.Snapshot)
 	s.incoming.failSpan(ErrSnapshotCancelled)
+	s.incoming.releaseSpace()
 	s.incoming = &incomingSnapshot{key: key, staging: s.log.StageSnapshot(b, key.lastIncluded, u.raftMessage.GetSnapshot().GetMetadata().GetConfState())}
 	if u.Trace.Valid() {
 		s.traces.startSnapshotReceiveSpan(s.incoming, u)
@@ -162,6 +165,8 @@ func (s *snapshotReceiver) buildResumeResponse(u *RaftRPC) *raftv1.InstallSnapsh
 // onChunkStored acknowledges a stored snapshot chunk to the leader. After the last chunk, it
 // instead queues the snapshot to be installed in this loop iteration.
 func (s *snapshotReceiver) onChunkStored(m *snapshotChunkStored) {
+	m.snapshot.reservation.recordStored(uint64(len(m.request.Snapshot.GetData())))
+
 	switch {
 	case m.incarnation != s.cfg.Incarnation || s.fatalErr != nil:
 		m.request.Reply.OnRPCResponse(RaftRPCResponse{Err: ErrStopped})
@@ -181,6 +186,7 @@ func (s *snapshotReceiver) discardIncomingSnapshot() {
 	w := s.newWrite()
 	s.log.DropStagedSnapshot(w.Batch)
 	s.incoming.failSpan(ErrSnapshotCancelled)
+	s.incoming.releaseSpace()
 	s.incoming = nil
 	s.cfg.Counters.SnapshotsDropped.Add(1)
 	s.submitWrite(w)
@@ -209,6 +215,7 @@ func (s *snapshotReceiver) hasPendingWork() bool {
 }
 
 func (s *snapshotReceiver) shutdown() {
+	s.incoming.releaseSpace()
 	failRPCs(s.readyToInstall, ErrStopped)
 	s.readyToInstall = nil
 }
@@ -218,6 +225,7 @@ func (s *snapshotReceiver) shutdown() {
 func (s *snapshotReceiver) onSnapshotInstalled(m *raftpb.Message) {
 	at := m.GetSnapshot().GetMetadata()
 	s.traces.startSnapshotInstallSpan(s.incoming)
+	s.incoming.releaseSpace()
 	s.incoming, s.reloadingSnapshot = nil, true
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
 	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot", "group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.KeyGeneration())

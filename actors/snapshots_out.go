@@ -75,6 +75,11 @@ type SnapshotSource struct {
 	chunkBytes             int
 	notifyEnded            func(*snapshotTransferEnded)
 
+	estimatedBytes uint64 // used if the snapshot has too many keys to measure
+	wasRefused     bool
+	// These are the values of the InstallSnapshotRequest fields with the same names.
+	neededForQuorum, othersHealthy bool
+
 	storeView    store.View
 	content      *store.Snapshot
 	chunkCursors []store.SnapshotCursor // store position at which each chunk starts
@@ -100,10 +105,13 @@ type snapshotTransferEnded struct {
 //
 // The snapshot's index and term come from the view, and can differ from those in Raft's MsgSnap.
 func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
-	var err error
-	if s.storeView, err = s.kv.View(); err != nil {
+	view, err := s.kv.View()
+	if err != nil {
 		return nil, err
 	}
+	s.storeView = view
+	s.diskSpace.BeginSnapshotSend()
+
 	if s.content, err = store.OpenSnapshot(s.storeView, s.group); err != nil {
 		return nil, err
 	}
@@ -113,6 +121,12 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	if s.content.State.Members[s.toReplica] == 0 {
 		return nil, ErrSnapshotTooOld
 	}
+
+	size, err := s.content.Size()
+	if err != nil {
+		return nil, err
+	}
+
 	at := s.content.Position()
 	s.highestTruncatableIndex.Store(uint64(at.Index))
 	s.chunkCursors = []store.SnapshotCursor{{}}
@@ -120,8 +134,14 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		Header: &raftv1.Header{GroupId: uint64(s.group), FromReplica: uint64(s.fromReplica), ToReplica: uint64(s.toReplica)},
 		Term:   s.term, LeaderId: uint64(s.fromReplica), LastIncludedIndex: uint64(at.Index), LastIncludedTerm: at.Term,
 		ConfState: raftcore.ToConfState(s.content.State.ConfState), SnapshotId: s.snapshotID,
+		StoredBytes:     measuredOrEstimated(size, s.estimatedBytes),
+		NeededForQuorum: s.neededForQuorum, OthersHealthy: s.othersHealthy,
 	}, nil
 }
+
+// WasRefused reports whether the follower had no disk space for the previous snapshot. The sender
+// should then start with a request that carries no data.
+func (s *SnapshotSource) WasRefused() bool { return s.wasRefused }
 
 // Traceparent returns the W3C traceparent of the transfer's span, or "" if it is not sampled.
 func (s *SnapshotSource) Traceparent() string { return s.traceContext.Traceparent() }
@@ -163,6 +183,7 @@ func (s *SnapshotSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) 
 	}
 	if s.storeView != nil {
 		err = errors.Join(err, s.storeView.Close())
+		s.diskSpace.EndSnapshotSend()
 	}
 	s.notifyEnded(&snapshotTransferEnded{s, resp, err})
 }
@@ -182,6 +203,7 @@ type outgoingSnapshots struct {
 
 	transfers      []*outgoingSnapshot
 	lastSnapshotID uint64
+	refusals       []SnapshotRefusal // shared with the published Status; never modify it
 }
 
 // outgoingSnapshot is a snapshot transfer to one follower.
@@ -216,6 +238,7 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		snapshotID: o.cfg.Incarnation<<32 | o.lastSnapshotID, chunkBytes: o.cfg.ChunkBytes, notifyEnded: func(m *snapshotTransferEnded) { o.rootContext.Send(o.selfPID, m) },
 	}
 	source.highestTruncatableIndex.Store(m.GetSnapshot().GetMetadata().GetIndex())
+	o.describeNeed(source)
 	s := &outgoingSnapshot{source: source, node: o.nodeOf(to), startedAtNanos: o.cfg.Counters.nowNanos()}
 	o.transfers = append(o.transfers, s)
 	if o.cfg.Tracing.Tracer != nil {
@@ -248,6 +271,10 @@ func (o *outgoingSnapshots) reportResultToRaft(i int, succeeded bool) {
 
 // advanceTicks abandons idle transfers and reports failed ones to Raft.
 func (o *outgoingSnapshots) advanceTicks(ticks int) {
+	if ticks > 0 {
+		o.dropRefusals(o.isOutdated)
+	}
+
 	for i := len(o.transfers) - 1; i >= 0 && ticks > 0; i-- {
 		s := o.transfers[i]
 		if s.ticksUntilRetry > 0 {
@@ -268,7 +295,7 @@ func (o *outgoingSnapshots) advanceTicks(ticks int) {
 	}
 }
 
-func (o *outgoingSnapshots) hasPendingWork() bool { return len(o.transfers) > 0 }
+func (o *outgoingSnapshots) hasPendingWork() bool { return len(o.transfers) > 0 || len(o.refusals) > 0 }
 
 func (o *outgoingSnapshots) shutdown() { o.cancelTransfersOfOtherTerms(0) }
 
@@ -279,6 +306,7 @@ func (o *outgoingSnapshots) shutdown() { o.cancelTransfersOfOtherTerms(0) }
 // was elected. Raft can report the election win and request a snapshot in the same Ready. This
 // happens if a voter acknowledges a delayed heartbeat with index 0.
 func (o *outgoingSnapshots) cancelTransfersOfOtherTerms(term uint64) {
+	o.refusals = nil
 	o.transfers = slices.DeleteFunc(o.transfers, func(s *outgoingSnapshot) bool {
 		if s.source.term == term {
 			return false

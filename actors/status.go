@@ -62,6 +62,8 @@ type Status struct {
 	// Progress is the replication progress of all members, including the leader, at the leader's
 	// last tick. It is nil on followers.
 	Progress []raftcore.Progress
+	// SnapshotRefusals lists the members that have no disk space for the leader's snapshot.
+	SnapshotRefusals []SnapshotRefusal
 	// Transfer is the target node of a leadership transfer in progress, or 0.
 	Transfer raftcore.NodeID
 	// Target is the ID of the latest requested replica move (see SetTargetMembership).
@@ -162,6 +164,7 @@ func (r *Replica) publishStatus() {
 	r.fillMembership(&s, last)
 	s.Target = r.membershipChanger.targetMembership.ID
 	r.membershipChanger.updateProgressOfNewLeader()
+	s.SnapshotRefusals = r.outgoingSnapshots.refusals
 	s.Progress, s.Waits, s.WaitsFor = r.membershipChanger.memberProgress, r.membershipChanger.lastMembershipStep.WaitReason, r.membershipChanger.lastMembershipStep.LaggingLearner
 	if r.leaderTransfer.hasPendingWork() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.leaderTransferState.newLeader)
@@ -198,7 +201,8 @@ func (s *Status) equal(o *Status) bool {
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
 		s.InSync == o.InSync && s.ledForElectionTimeout == o.ledForElectionTimeout &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
-		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress)
+		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress) &&
+		slices.Equal(s.SnapshotRefusals, o.SnapshotRefusals)
 }
 
 // fillMembership sets the member lists in s, recomputing them only after a membership change. It

@@ -66,6 +66,11 @@ func (c *snapshotTransfer) openSource() (err error) {
 	h := c.requestTemplate.GetHeader()
 	c.requestTemplate.Header = proto.CloneOf(c.header)
 	c.requestTemplate.Header.GroupId, c.requestTemplate.Header.FromReplica, c.requestTemplate.Header.ToReplica = h.GetGroupId(), h.GetFromReplica(), h.GetToReplica()
+
+	// A receiver without disk space also refuses a query, which does not use up the rate limit.
+	if s, ok := c.source.(interface{ WasRefused() bool }); ok {
+		c.mustQueryResumeOffset = s.WasRefused()
+	}
 	return nil
 }
 
@@ -109,6 +114,7 @@ func (c *snapshotTransfer) newRequest(offset uint64, data []byte, done bool) *ra
 	return &raftv1.InstallSnapshotRequest{
 		Header: b.GetHeader(), Term: b.GetTerm(), LeaderId: b.GetLeaderId(), LastIncludedIndex: b.GetLastIncludedIndex(),
 		LastIncludedTerm: b.GetLastIncludedTerm(), ConfState: b.GetConfState(), SnapshotId: b.GetSnapshotId(),
+		StoredBytes: b.GetStoredBytes(), NeededForQuorum: b.GetNeededForQuorum(), OthersHealthy: b.GetOthersHealthy(),
 		Offset: offset, Data: data, Done: done, Checksum: crc32.Checksum(data, crc32cTable),
 	}
 }
@@ -116,7 +122,7 @@ func (c *snapshotTransfer) newRequest(offset uint64, data []byte, done bool) *ra
 // handleResponse processes the receiver's response and reports whether the transfer is over. If it
 // is not, the next stream resumes at the offset in the response.
 func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) (finished bool, err error) {
-	if resp.GetSuccess() || resp.GetTerm() > c.requestTemplate.GetTerm() {
+	if resp.GetSuccess() || resp.GetRefusal() != nil || resp.GetTerm() > c.requestTemplate.GetTerm() {
 		return true, nil
 	}
 	to, i := resp.GetNextOffset(), 0

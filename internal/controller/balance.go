@@ -261,8 +261,13 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 	if report == nil {
 		return
 	}
+	l.reportRefusedSnapshots(report)
+
 	id := raftcore.GroupID(report.GetGroupId())
 	for _, r := range report.GetLagging() {
+		if report.snapshotRefusal(raftcore.ReplicaID(r)) != nil {
+			continue
+		}
 		if g, _ := l.clusterMetadata.Group(id); g.Open.Automatic() && slices.Contains(report.GetConfState().GetLearners(), r) {
 			continue
 		}

@@ -54,13 +54,13 @@ func (c *controller) corruptionOf(k replicaKey) (replicaCorruption, bool) {
 	return r, ok
 }
 
-// corruptReplicaPlanner replaces corrupt replicas that cannot be repaired in place. The replacement
-// is a new replica on the same node, so no spare node is needed.
+// corruptReplicaPlanner replaces corrupt replicas that cannot be repaired in place, and replicas
+// that have room for a snapshot only in place of their data. The replacement is a new replica on
+// the same node, so no spare node is needed.
 type corruptReplicaPlanner struct{ *sharedPlannerState }
 
-// replaceCorruptReplica replaces at most one corrupt replica among members, and reports whether it
-// did. The old replica stops voting immediately, so a majority of healthy, caught-up voters must
-// remain.
+// replaceCorruptReplica replaces at most one replica among members, and reports whether it did. The
+// old replica stops voting immediately, so a majority of healthy, caught-up voters must remain.
 func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members []metadata.Member) bool {
 	report := h.controller.leaderReport(g.ID)
 	if !h.clusterMetadata.Version().Has(raftcore.FeatureReplaceCorruptReplica) || report == nil {
@@ -74,10 +74,16 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 	}
 	for _, m := range members {
 		damage, needed := h.needsReplacement(g.ID, m.ID, report)
+		if !needed && h.needsRoomForSnapshot(m.ID, report) {
+			needed = true
+			if node, ok := g.Replaces(); ok && node == m.Node {
+				damage.corruptFile = g.Open.Damage
+			}
+		}
 		if !needed || !h.canHostReplacement(m.Node, g.ID) {
 			continue
 		}
-		// Keep the corrupt replica while the Raft group may still need its vote:
+		// Keep the replica while the Raft group may still need its vote:
 		//
 		//   - The healthy voters alone are not a majority.
 		//   - The membership has just changed, and a majority may not know that yet.
@@ -98,6 +104,12 @@ func (h *corruptReplicaPlanner) needsReplacement(g raftcore.GroupID, r raftcore.
 	return damage, corrupt && !damage.repairInProgress && report.receivedTick > damage.firstReportedTick
 }
 
+// needsRoomForSnapshot reports whether a replica can catch up only if its data is deleted first.
+func (h *corruptReplicaPlanner) needsRoomForSnapshot(r raftcore.ReplicaID, report *groupLeaderReport) bool {
+	supported := h.clusterMetadata.Version().Has(raftcore.FeatureReplaceWithoutCopy)
+	return supported && report.snapshotRefusal(r).GetReplaceable()
+}
+
 func (h *corruptReplicaPlanner) canHostReplacement(n raftcore.NodeID, g raftcore.GroupID) bool {
 	_, member := h.clusterMetadata.Node(n)
 	return member && h.controller.isAlive(n) && !h.isDraining(n) && !h.hasPendingReplicaDeletion(n, g)
@@ -112,7 +124,8 @@ func (h *corruptReplicaPlanner) healthyVoters(g metadata.Group, members []metada
 		_, corrupt := h.controller.corruptReplicas[k]
 		_, failed := h.controller.failedReplicas[k]
 		replaced := slices.ContainsFunc(members, func(m metadata.Member) bool { return m.Node == node && m.ID != k.replica })
-		if !corrupt && !failed && !replaced && !slices.Contains(report.GetLagging(), id) && h.controller.recentNodeReport(node) != nil {
+		lags := slices.Contains(report.GetLagging(), id) || report.snapshotRefusal(k.replica) != nil
+		if !corrupt && !failed && !replaced && !lags && h.controller.recentNodeReport(node) != nil {
 			healthy = append(healthy, id)
 		}
 	}

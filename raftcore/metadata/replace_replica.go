@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// replaceReplica replaces a corrupt replica with an empty one on the same node. The new replica
-// gets a new ID. Voting under the old ID would be unsafe, because the new replica lacks entries
-// that the old one acknowledged.
+// replaceReplica replaces a replica that is corrupt, or has no room for a snapshot, with an empty
+// one on the same node. The new replica gets a new ID. Voting under the old ID would be unsafe,
+// because the new replica lacks entries that the old one acknowledged.
 //
 // The replacement is an ordinary replica move, so the old replica stays in the voter set until the
 // new one has caught up. Until then the metadata lists two replicas on the node, but only the new
@@ -51,4 +51,10 @@ func (g *Group) Replaces() (n raftcore.NodeID, ok bool) {
 		}
 	}
 	return 0, false
+}
+
+// RebuildsInPlace reports whether the move in progress only replaces replicas on their own nodes.
+// Such a move cannot be canceled, because the old replicas never run again.
+func (g *Group) RebuildsInPlace() bool {
+	return g.Moving && slices.Equal(g.Open.Nodes(), nodesOf(g.Current)) && !slices.Equal(g.Open.Voters, g.Current)
 }

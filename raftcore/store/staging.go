@@ -70,7 +70,7 @@ func (l *Log) DropLeftoverData(b *Batch) bool {
 
 // dropReplacedReplicaData deletes the data of the corrupt replica that this replica replaces. It
 // does nothing until this replica is a voter. Only then is this replica sure to have every entry
-// that the corrupt one acknowledged.
+// that the corrupt one acknowledged. DropReplacedDataBefore can delete the data earlier.
 func (l *Log) dropReplacedReplicaData(b *Batch) bool {
 	if !l.hasReplacedReplicaData || !slices.Contains(l.appliedState.ConfState.GetVoters(), uint64(l.replica)) {
 		return false

@@ -63,6 +63,9 @@ func (s *PlacementAdmin) movePartitionAsLeader(ctx context.Context, h *dispatch.
 			return nil, err
 		}
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
+		if group, _ := s.backend.Table().Meta.Group(g); group.RebuildsInPlace() {
+			target.Supersede = true // the rebuild may be waiting for disk space, and cannot be canceled
+		}
 		if req.GetCancel() {
 			if target = s.buildCancelMoveCommand(g); target == nil {
 				audit.SetChangedNothing(ctx, true)

@@ -108,7 +108,8 @@ func (b *replicaReconciler) addCorruptReplica(ctx actor.Context, m store.Mark) {
 	b.registerReplica(h)
 }
 
-// replaceReplica stops a corrupt replica, and then starts another one in its place.
+// replaceReplica stops a replica that is corrupt or has no room for a snapshot, and then starts
+// another one in its place.
 func (b *replicaReconciler) replaceReplica(ctx actor.Context, h *Hosted, newID raftcore.ReplicaID) {
 	stopping := h.replacementReplicaID != 0
 	h.replacementReplicaID = newID
@@ -120,15 +121,18 @@ func (b *replicaReconciler) replaceReplica(ctx actor.Context, h *Hosted, newID r
 	}
 }
 
-// createReplacementReplica overwrites the stored identity of a stopped, corrupt replica with that
+// createReplacementReplica overwrites the stored identity of a stopped replica with that
 // of its replacement. This is a single write, so exactly one of the two replicas exists after a
 // crash. It deletes no data.
 func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hosted) {
-	if h.corruption == nil {
+	message := "replacing a corrupt replica"
+	if target, ok := b.meta.Target(h.Group); ok && target.Damage == "" && h.corruption == nil {
+		message = "replacing a replica on the same node"
+	} else if h.corruption == nil {
 		// If h.corruption is set, recordCorruptReplica has already incremented this counter.
 		b.cfg.Counters.ReplicasDamaged.Add(1)
 	}
-	b.cfg.Replica.Logger.Warn("replacing a corrupt replica", "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica, "by", h.replacementReplicaID)
+	b.cfg.Replica.Logger.Warn(message, "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica, "by", h.replacementReplicaID)
 	b.unregisterReplica(h)
 	b.scheduleRoutingTablePublish(ctx)
 	b.lastDeletedReplica[h.Group], b.groupsBeingCreated[h.Group] = max(b.lastDeletedReplica[h.Group], h.Replica), true

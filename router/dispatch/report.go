@@ -137,6 +137,9 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 			g.Lagging = append(g.Lagging, uint64(p.Replica))
 		}
 	}
+	for _, refusal := range st.SnapshotRefusals {
+		g.SnapshotRefusals = append(g.SnapshotRefusals, refusal.Report())
+	}
 	return g
 }
 

@@ -1,0 +1,162 @@
+package actors
+
+import (
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// A replica stores a snapshot beside its current data, and refuses one that does not fit there. If
+// the snapshot would fit in place of that data:
+//
+//  1. The replica marks its refusal as replaceable, and the leader reports it to the controller.
+//  2. The controller replaces the replica with an empty one on the same node. A replica cannot
+//     delete its own log, because it could then elect a leader that lacks a committed entry.
+//  3. The new replica has no room either, so it deletes the data of the replaced one, if a majority
+//     holds every committed entry in it. The replacement of a corrupt replica starts here.
+//  4. The store frees the space, and one of the leader's next attempts succeeds.
+
+// admitChunk checks that the disk has room for a chunk. For the first chunk, it returns a
+// reservation for the whole snapshot. If ok is false, admitChunk has responded to the request.
+func (s *snapshotReceiver) admitChunk(u *RaftRPC) (reservation *snapshotReservation, ok bool) {
+	req, in := u.Snapshot, s.incoming
+	continues := req.GetOffset() != 0 && in != nil && in.key == snapshotKeyOf(u.From, req)
+	_, totalBytes := s.cfg.Space.Bytes()
+
+	switch {
+	// A leader that sends no size cannot mark a snapshot as needed for the quorum either, so its
+	// snapshots may use as much space as such a snapshot.
+	case req.GetStoredBytes() == 0, totalBytes == 0, continues && in.reservation == nil:
+		if s.cfg.Space.Level() == DiskSpaceCritical {
+			u.Reply.OnRPCResponse(RaftRPCResponse{Err: ErrNoSpace})
+			return nil, false
+		}
+		return nil, true
+
+	case continues:
+		missing := in.reservation.shortfall(uint64(len(req.GetData())))
+		if missing > 0 {
+			s.refuse(u, missing, false)
+		}
+		return nil, missing == 0
+	}
+
+	reservation = s.reserveOrRefuse(u)
+	if req.GetOffset() != 0 {
+		reservation.release() // the leader only asks where to resume
+	}
+	return reservation, reservation != nil
+}
+
+// reserveOrRefuse reserves space for a new snapshot, which supersedes any that is being received.
+// If there is too little space, it responds to the request and returns nil.
+func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
+	req := u.Snapshot
+	s.incoming.releaseSpace()
+
+	snapshot := s.describeSnapshot(req)
+	reservation, _ := s.cfg.Space.reserveForSnapshot(snapshot)
+	if reservation != nil {
+		return reservation
+	}
+
+	// Measuring the current data takes time, so it is left until the decision depends on it.
+	oldSize, err := s.log.Size()
+	if err != nil && store.AsCorruptionError(s.cfg.Group, err) == nil {
+		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
+		return nil
+	}
+	s.recordCorruption(err)
+	snapshot.OldBytes = measuredOrEstimated(oldSize, s.estimateStoredBytes())
+
+	reservation, disk := s.cfg.Space.reserveForSnapshot(snapshot)
+	if reservation != nil {
+		return reservation
+	}
+
+	// Other snapshots free space when they are installed, so no data is given up while they last.
+	mayDelete := req.GetOthersHealthy() && disk.ReservedBytes == 0 && s.cfg.Group != raftcore.MetadataGroup
+	if mayDelete && s.log.HasReplacedData() {
+		if err := s.dropReplacedData(snapshotKeyOf(u.From, req).lastIncluded); err != nil {
+			u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
+			return nil
+		}
+	}
+
+	// If replaced data had to stay, another replacement commits a newer entry, which releases it.
+	replacingHelps := s.log.HasReplacedData() || s.appliedState.AppliedIndex > 0 && snapshot.FitsInPlace(disk)
+	s.refuse(u, snapshot.Shortfall(disk), mayDelete && replacingHelps)
+	return nil
+}
+
+func (s *snapshotReceiver) describeSnapshot(req *raftv1.InstallSnapshotRequest) diskspace.Snapshot {
+	isEmpty := s.appliedState.AppliedIndex == 0
+	isLow := s.cfg.Space.Level() != DiskSpaceEnough
+	_, isPartition := s.stateMachine.(RecordStateMachine)
+
+	return diskspace.Snapshot{
+		Bytes:       req.GetStoredBytes(),
+		AddsReplica: isEmpty && !s.log.IsReplacement(),
+		DiskIsLow:   isLow,
+		// A node needs the metadata to learn what it may delete. Coordinators keep working on a low
+		// disk, so that consumers can continue.
+		Urgent: req.GetNeededForQuorum() || s.cfg.Group == raftcore.MetadataGroup || isLow && !isPartition,
+	}
+}
+
+// dropReplacedData deletes the data of the replica that this one replaces, if that is safe.
+func (s *snapshotReceiver) dropReplacedData(committed raftcore.Position) error {
+	w := s.newWrite()
+	dropped, err := s.log.DropReplacedDataBefore(w.Batch, committed)
+	if !dropped {
+		return err
+	}
+
+	s.cfg.Logger.Warn("deleting the data of a replaced replica to make room for a snapshot", "group", s.cfg.Group)
+	w.Sync = true // the store frees space only after the deletion is durable
+	s.submitWrite(w)
+	return nil
+}
+
+// refuse responds that the snapshot does not fit, and deletes any partly received snapshot.
+func (s *snapshotReceiver) refuse(u *RaftRPC, missingBytes uint64, replaceable bool) {
+	if s.incoming != nil {
+		s.discardIncomingSnapshot()
+	}
+
+	resp := s.buildResumeResponse(u)
+	resp.Refusal = &raftv1.SnapshotRefusal{
+		ReplicaId:     uint64(s.log.Replica()),
+		SnapshotBytes: u.Snapshot.GetStoredBytes(),
+		MissingBytes:  missingBytes,
+		Replaceable:   replaceable,
+	}
+	u.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: resp})
+}
+
+// releaseSpace gives up the snapshot's reservation. It accepts a nil receiver.
+func (in *incomingSnapshot) releaseSpace() {
+	if in != nil {
+		in.reservation.release()
+	}
+}
+
+// estimateStoredBytes estimates the size of the replica's applied data without reading the store.
+func (m *sharedState) estimateStoredBytes() uint64 {
+	var recordBytes int64
+	if records, ok := m.stateMachine.(RecordStateMachine); ok {
+		recordBytes = records.Bytes()
+	}
+
+	first, last := m.appliedState.LastTruncated.Index+1, m.appliedState.AppliedIndex
+	return diskspace.ReplicaBytes(recordBytes, m.log.DeadBytes(), uint64(first), uint64(last))
+}
+
+// measuredOrEstimated falls back on an estimate for a replica that has too many keys to measure.
+func measuredOrEstimated(size store.StoredSize, estimatedBytes uint64) uint64 {
+	if size.Partial {
+		return max(size.Bytes, estimatedBytes)
+	}
+	return size.Bytes
+}

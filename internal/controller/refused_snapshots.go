@@ -1,0 +1,87 @@
+package controller
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/quote"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// snapshotRefusal returns nil unless the member has no disk space for the snapshot that it needs.
+func (r *groupLeaderReport) snapshotRefusal(id raftcore.ReplicaID) *raftv1.SnapshotRefusal {
+	for _, refusal := range r.GetSnapshotRefusals() {
+		if refusal.GetReplicaId() == uint64(id) {
+			return refusal
+		}
+	}
+	return nil
+}
+
+// reportRefusedSnapshots adds a health finding for each member that has no room for its snapshot.
+func (l *leaderPlanner) reportRefusedSnapshots(report *groupLeaderReport) {
+	id := raftcore.GroupID(report.GetGroupId())
+	for _, refusal := range report.GetSnapshotRefusals() {
+		g, _ := l.clusterMetadata.Group(id)
+		node, known := g.Node(raftcore.ReplicaID(refusal.GetReplicaId()))
+		name := fmt.Sprintf("Raft group %d (topic %s, partition %d)", id, g.Topic.GetName(), g.Partition)
+		if id == raftcore.MetadataGroup {
+			node, known, name = raftcore.NodeID(refusal.GetReplicaId()), true, "the metadata Raft group"
+		}
+		if !known {
+			continue
+		}
+
+		missing := diskspace.FormatBytes(refusal.GetMissingBytes())
+		l.addHealthFinding(actors.Finding{
+			What: fmt.Sprintf("the replica of %s on node %d has no disk space for a snapshot", name, node),
+			Why: fmt.Sprintf("the replica can catch up only from a snapshot of %s, which needs %s more free space",
+				diskspace.FormatBytes(refusal.GetSnapshotBytes()), missing),
+			Try: fmt.Sprintf("enlarge the disk of node %d by more than %s, or free that much on it. Alternatively, %s",
+				node, missing, l.refusedSnapshotAdvice(g, node, report, refusal)),
+		})
+	}
+}
+
+// refusedSnapshotAdvice returns a remedy that needs no larger disk. g is the zero value for the
+// metadata Raft group.
+func (s *sharedPlannerState) refusedSnapshotAdvice(
+	g metadata.Group, full raftcore.NodeID, report *groupLeaderReport, refusal *raftv1.SnapshotRefusal,
+) string {
+	const deleteTopic = "delete a topic that has a replica on the node: mrctl topic delete TOPIC --now"
+
+	healthy := (&corruptReplicaPlanner{s}).healthyVoters(g, g.Open.Voters, report)
+	switch {
+	case g.Topic == nil || g.Coordinates():
+		return deleteTopic
+	case !hasMajority(report.GetConfState(), healthy):
+		return "start any nodes that are down, because replicas cannot move without a quorum, or " + deleteTopic
+	case refusal.GetReplaceable() && !s.clusterMetadata.Version().Has(raftcore.FeatureReplaceWithoutCopy):
+		return "upgrade all nodes and run mrctl cluster finalize, which lets the node delete its old copy first"
+	case g.Moving && !g.RebuildsInPlace():
+		return "cancel the move: " + quote.Command("mrctl partition move %s %s --cancel", g.Topic.GetName(), g.Partition)
+	}
+
+	spare := s.candidateNodes(g, func(n raftcore.NodeID) bool {
+		return !slices.Contains(g.DesiredNodes(), n) && s.controller.shortfall(g, n) == 0
+	})
+
+	var nodes []string
+	for _, n := range withoutNode(g.DesiredNodes(), full) {
+		nodes = append(nodes, fmt.Sprint(n))
+	}
+
+	action, suffix := "keep one replica fewer: ", " --fewer-copies"
+	if len(spare) > 0 {
+		inSameRack := slices.IndexFunc(spare, func(n raftcore.NodeID) bool { return s.rackOf(n) == s.rackOf(full) })
+		action, suffix = "move the replica: ", fmt.Sprintf(",%d", spare[max(0, inSameRack)])
+	}
+
+	command := "mrctl partition move %s %s --to " + strings.Join(nodes, ",") + suffix
+	return action + quote.Command(command, g.Topic.GetName(), g.Partition)
+}

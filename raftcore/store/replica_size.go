@@ -1,0 +1,66 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// sizeScanBytesMax limits how much of the index is read to measure a key range. It is enough for
+// about 200,000 log entries.
+const sizeScanBytesMax = 8 << 20
+
+// StoredSize is the total size of some keys and their values.
+type StoredSize struct {
+	Bytes uint64
+	// Partial is true if not all keys were counted, so that Bytes is a lower bound.
+	Partial bool
+}
+
+// addRange adds the keys in [lo, hi). It reads no value from the journal.
+func (s *StoredSize) addRange(v View, lo, hi []byte) error {
+	journaled, hasJournal := v.(*journaledView)
+	if hasJournal {
+		v = journaled.View
+	}
+
+	scannedBytes := 0
+	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
+		scannedBytes += len(key) + len(value)
+		if span, ok := decodeJournalPointer(value); ok && hasJournal {
+			s.Bytes += uint64(span.Length)
+		}
+		return scannedBytes < sizeScanBytesMax
+	})
+
+	s.Bytes += uint64(scannedBytes)
+	s.Partial = s.Partial || err != nil || scannedBytes >= sizeScanBytesMax
+	return err
+}
+
+// Size measures the data that the receiver of the snapshot has to store.
+func (s *Snapshot) Size() (StoredSize, error) {
+	firstUnapplied := binary.BigEndian.AppendUint64([]byte{keyKindEntry}, uint64(s.State.AppliedIndex)+1)
+	stateMachine := s.keyWithSuffix([]byte{keyKindStateMachine})
+
+	var size StoredSize
+	if err := size.addRange(s.view, s.keyPrefix, s.keyWithSuffix(firstUnapplied)); err != nil {
+		return size, err
+	}
+
+	err := size.addRange(s.view, stateMachine, prefixUpperBound(stateMachine))
+	return size, err
+}
+
+// Size measures the data that installing a snapshot would delete.
+func (l *Log) Size() (StoredSize, error) {
+	v, err := l.kv.View()
+	if err != nil {
+		return StoredSize{Partial: true}, err
+	}
+
+	var size StoredSize
+	prefix := generationDataKey(l.group, l.keyGeneration, 0)[:dataKeyBytes-1]
+	err = size.addRange(v, prefix, prefixUpperBound(prefix))
+
+	return size, errors.Join(err, v.Close())
+}
