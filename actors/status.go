@@ -88,6 +88,8 @@ type Status struct {
 	InSync bool
 	// LastLeader is the latest value of Leader that was not 0.
 	LastLeader raftcore.NodeID
+	// LogTimeMillis is the latest leader clock in any entry that a partition has applied.
+	LogTimeMillis int64
 
 	// ledForElectionTimeout is set on a leader whose followers have had time to respond.
 	ledForElectionTimeout bool
@@ -156,6 +158,9 @@ func (r *Replica) publishStatus() {
 	if records, ok := r.stateMachine.(RecordStateMachine); ok {
 		s.Bytes = records.Bytes()
 		s.DeadBytes = r.log.DeadBytes()
+	}
+	if records, ok := r.stateMachine.(interface{ LogTimeMillis() int64 }); ok {
+		s.LogTimeMillis = records.LogTimeMillis()
 	}
 	if r.fatalErr != nil {
 		s.Failure, s.Leader = r.fatalErr.Error(), 0

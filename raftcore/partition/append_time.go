@@ -92,3 +92,6 @@ func appendTimeInCompactedRange(v store.View, prefix []byte, src RaftEntrySource
 	}
 	return 0, false, err
 }
+
+// LogTimeMillis returns the partition's log time: the latest leader clock in any applied entry.
+func (m *StateMachine) LogTimeMillis() int64 { return m.state.logAppendTimeMillis }

@@ -94,7 +94,7 @@ func ReplicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.Rep
 		Voters: nodeIDsToUint64(st.Voters), Learners: nodeIDsToUint64(st.Learners), Failure: st.Failure, Damage: st.Damage,
 		Joint: st.Joint, Lagging: laggingNodes(st), Waits: st.Waits.String(),
 		RecordBytes: st.Bytes, DeadBytes: st.DeadBytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(mailboxMessages),
-		OldestTransaction: oldestTransactionToAPI(st),
+		OldestTransaction: oldestTransactionToAPI(st), LogTimeMs: st.LogTimeMillis,
 	}
 }
 

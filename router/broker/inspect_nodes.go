@@ -126,6 +126,9 @@ func (s *statusCollector) collectClusterView(ctx context.Context) *health.Cluste
 	})
 	s.retryStatusQueriesViaRelay(ctx, responses, all, everything)
 	in.StatusByNode, in.NowMillis = responses, time.Now().UnixMilli()
+	if majority := s.backend.Time(); majority.Agreed {
+		in.NowMillis = majority.Millis // this node's own clock may be wrong
+	}
 
 	view := NewClusterView(in)
 	groups := view.LeaderlessGroupsToRecheck()

@@ -28,6 +28,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 		reasons = append(reasons, c.missingNodeCertProblems()...)
 		notes = append(notes, anonymousAccessNotes(c.meta.Access())...)
 	}
+	notes = append(notes, futureLogTimeNotes(c.meta.Topics(), c.raftGroups, c.nowMillis)...)
 	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
 		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)), longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode))

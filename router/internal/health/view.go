@@ -52,6 +52,7 @@ type raftGroupState struct {
 	divergedNodes         []raftcore.NodeID
 	replicaWithLongestLog *multiraftv1.ReplicaStatus     // running replica with the largest end offset
 	oldestTransaction     *multiraftv1.OldestTransaction // as reported by the leader
+	logTimeMillis         int64                          // the latest log time of any running replica
 }
 
 // ClusterViewInput holds the cluster metadata and the nodes' status responses, from which a
@@ -128,6 +129,7 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 			continue
 		}
 		runs[raftcore.NodeID(st.GetNodeId())] = true
+		g.logTimeMillis = max(g.logTimeMillis, st.GetLogTimeMs())
 		if st.GetHighWatermark() >= g.replicaWithLongestLog.GetHighWatermark() {
 			g.replicaWithLongestLog = st
 		}
