@@ -11,7 +11,7 @@ import (
 
 // pickNodeForReplica returns the node for a new replica of g, or 0 if there is none. from is the
 // node whose replica it replaces, or 0. racks counts the replicas that stay, by rack. If only disk
-// space is missing, waitsForSpace is true, and a lasting shortage is recorded for the health report.
+// space is missing, waitsForSpace is true, and a lasting shortage is recorded for health.
 //
 // It prefers the rack with the fewest of g's replicas, then the node with the fewest replicas, then
 // the lowest node ID. If the best racks have no room, it uses a worse rack, except that:
@@ -36,7 +36,9 @@ func (s *sharedPlannerState) pickNodeForReplica(
 		candidates = slices.DeleteFunc(candidates, func(n raftcore.NodeID) bool { return inRack(n) > limit })
 	}
 
-	best := slices.IndexFunc(candidates, func(n raftcore.NodeID) bool { return s.controller.lastingShortfall(g, n) == 0 })
+	best := slices.IndexFunc(candidates, func(n raftcore.NodeID) bool {
+		return s.controller.lastingShortfall(g, n) == 0
+	})
 	if best < 0 {
 		// A Raft group with too many replicas drops the replica instead of waiting.
 		if len(g.DesiredNodes()) <= g.Copies() || g.Moving {

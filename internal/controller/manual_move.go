@@ -54,7 +54,8 @@ func (c *controller) onSpaceRequest(m *SpaceRequest) SpaceResponse {
 		}
 
 		disk, format := c.diskFor(g.ID, n), diskspace.FormatBytes
-		err := fmt.Errorf("node %d needs %s more free disk space for a replica of %s (%s free, %s reserved for other moves)",
+		err := fmt.Errorf("node %d needs %s more free disk space for a replica of %s "+
+			"(%s free, %s reserved for other moves)",
 			n, format(missing), format(c.replicaSize(g).Bytes), format(disk.FreeBytes), format(disk.ReservedBytes))
 		return SpaceResponse{Err: err, Provisional: provisional}
 	}

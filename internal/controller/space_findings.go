@@ -84,8 +84,8 @@ func (l *leaderPlanner) reportSpaceShortages() {
 			Node: from,
 			What: fmt.Sprintf("new replicas are waiting for disk space: %d (%s in total), needed %s",
 				shortage.replicaCount, format(shortage.totalBytes), purpose),
-			Why: fmt.Sprintf("copying them would leave too little space for writes. The largest, topic %s partition %d, "+
-				"takes %s. It fits on node %d once that node has %s more free space",
+			Why: fmt.Sprintf("copying them would leave too little space for writes. The largest, "+
+				"topic %s partition %d, takes %s. It fits on node %d once that node has %s more free space",
 				g.Topic.GetName(), g.Partition, format(c.replicaSize(g).Bytes), to, format(c.shortfall(g, to))),
 			Try: l.spaceShortageAdvice(g, from, to),
 		})

@@ -172,7 +172,7 @@ func TestSpaceRequestsShareOneLedger(t *testing.T) {
 	for _, partition := range []int{2, 3, 3, 0} {
 		got := d.requestSpace(partition, 1, 2, 4)
 		if fits := partition != 0; (got.Err == nil) != fits || got.Provisional {
-			t.Fatalf("space request for partition %d = %+v, want a final result with success = %v", partition, got, fits)
+			t.Fatalf("space request for partition %d = %+v, want final, success = %v", partition, got, fits)
 		}
 	}
 

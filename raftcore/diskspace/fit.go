@@ -25,7 +25,9 @@ func ReplicaBytes(recordBytes, deadBytes int64, firstIndex, lastIndex uint64) ui
 // Shortfall applies [Disk.Shortfall] to the data of any kind of Raft group. It uses the limits of a
 // coordinator, so that a node accepts every replica that the controller may place on it.
 func Shortfall(freeBytes, totalBytes, neededBytes uint64) uint64 {
-	return Disk{FreeBytes: freeBytes, TotalBytes: totalBytes}.Shortfall(Replica{Bytes: neededBytes, IsCoordinator: true})
+	disk := Disk{FreeBytes: freeBytes, TotalBytes: totalBytes}
+
+	return disk.Shortfall(Replica{Bytes: neededBytes, IsCoordinator: true})
 }
 
 // Replica describes a replica for placement.

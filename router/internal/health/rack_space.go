@@ -42,12 +42,14 @@ func (c *ClusterView) RackSpaceNotes(racks ...string) []*multiraftv1.HealthReaso
 			}
 		}
 
-		notes.Add("the other racks lack the disk space to rebuild the replicas of rack "+quote.Printable(rack),
+		notes.Add(
+			fmt.Sprintf("the other racks lack the disk space to rebuild the replicas of rack %s",
+				quote.Printable(rack)),
 			fmt.Sprintf("if the rack stays down for longer than --replace-after, about %s (%s in total) would not be "+
 				"rebuilt, and would stay missing until the rack is back. The largest belongs to %s",
 				countWithNoun(len(unplaced), "replica"), diskspace.FormatBytes(bytes), largest.displayName),
-			"to restore the replication factor during a long outage, enlarge the disks in the other racks, or add nodes "+
-				"there: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT "+
+			"to restore the replication factor during a long outage, enlarge the disks in the other racks, or add "+
+				"nodes there: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT "+
 				"--http-addr HOST:PORT --rack RACK --join "+c.addrForJoinCommand(0))
 	}
 
