@@ -135,6 +135,12 @@ func (r *Replica) queueProposal(m *Propose) {
 		r.transactions.receive(m)
 		return
 	}
+
+	// An operator's command takes a revision that a running pass counts on. One command of the pass
+	// would be refused, and the next one wrongly accepted.
+	if partition.IsReplacement(m.Payload) {
+		r.compaction.cancelJob()
+	}
 	r.proposer.queuedProposals = append(r.proposer.queuedProposals, m)
 }
 
