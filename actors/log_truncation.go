@@ -125,6 +125,15 @@ func (a *applier) mayTruncateEarly() bool {
 	return a.cfg.Gate.Version().Has(raftcore.FeatureEarlyTruncation) || a.cfg.Space.IsScarce()
 }
 
+// firstStoredIndex returns the value of Status.FirstStoredIndex.
+func (m *sharedState) firstStoredIndex() raftcore.Index {
+	first := m.appliedState.LastTruncated.Index + 1
+	if records, ok := m.stateMachine.(RecordStateMachine); ok && m.partitionSummary().Revision > 0 {
+		return min(first, records.Discarded()+1)
+	}
+	return first
+}
+
 // findDeadEntries finds the replaced packs that are in the Raft log when the state machine opens.
 // A failure only wastes disk space, so the replica keeps running.
 func (a *applier) findDeadEntries(v store.View) {

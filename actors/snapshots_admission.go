@@ -149,7 +149,7 @@ func (m *sharedState) estimateStoredBytes() uint64 {
 		recordBytes = records.Bytes()
 	}
 
-	first, last := m.appliedState.LastTruncated.Index+1, m.appliedState.AppliedIndex
+	first, last := m.firstStoredIndex(), m.appliedState.AppliedIndex
 	return diskspace.ReplicaBytes(recordBytes, m.log.DeadBytes(), uint64(first), uint64(last))
 }
 

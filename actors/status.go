@@ -31,15 +31,18 @@ type Status struct {
 	// LastStable is the last stable offset. It equals the high watermark if no open transaction has
 	// written records.
 	LastStable raftcore.Offset
-	CleanEnd   raftcore.Offset   // no key occurs twice in the compacted log below this offset
-	Bytes      int64             // size of the stored records; 0 if the state machine has none
-	DeadBytes  int64             // size of the replaced records that are still in the Raft log
-	FirstIndex raftcore.Index    // first index of the Raft log
-	Stalled    bool              // a pending write has made no progress for an election timeout
-	Quiet      bool              // quiesced: the idle Raft group has stopped its heartbeats and timers
-	Voters     []raftcore.NodeID // node IDs, ascending
-	Learners   []raftcore.NodeID // node IDs, ascending
-	Failure    string            // why the replica has stopped; empty while it runs
+	CleanEnd   raftcore.Offset // no key occurs twice in the compacted log below this offset
+	Bytes      int64           // size of the stored records; 0 if the state machine has none
+	DeadBytes  int64           // size of the replaced records that are still in the Raft log
+	FirstIndex raftcore.Index  // first index of the Raft log
+	// FirstStoredIndex is the index from which all entries with records are stored. It precedes
+	// FirstIndex if the log was truncated past uncompacted records.
+	FirstStoredIndex raftcore.Index
+	Stalled          bool              // a pending write has made no progress for an election timeout
+	Quiet            bool              // quiesced: the idle Raft group has stopped its heartbeats and timers
+	Voters           []raftcore.NodeID // node IDs, ascending
+	Learners         []raftcore.NodeID // node IDs, ascending
+	Failure          string            // why the replica has stopped; empty while it runs
 	// Damage names the file in which the replica has corrupt data, or is empty.
 	Damage string
 	// Repair is the progress of fetching this replica's corrupt log entries from its peers. It is
@@ -154,6 +157,7 @@ func (r *Replica) publishStatus() {
 	if s.Damage, s.Repair = repair.File, repair.State; r.corruption != nil {
 		s.Damage, s.Repair = r.corruption.File, NoRepair
 	}
+	s.FirstStoredIndex = r.firstStoredIndex()
 	s.FirstIndex, s.Stalled = r.appliedState.LastTruncated.Index+1, r.disk.stallTicks >= r.cfg.ElectionTicks
 	if records, ok := r.stateMachine.(RecordStateMachine); ok {
 		s.Bytes = records.Bytes()
@@ -201,6 +205,7 @@ func (s *Status) Lag() (maxLag raftcore.Index) {
 func (s *Status) equal(o *Status) bool {
 	return s.Role == o.Role && s.Term == o.Term && s.Leader == o.Leader && s.Last == o.Last && s.Commit == o.Commit &&
 		s.Applied == o.Applied && s.Hash == o.Hash && s.Version == o.Version && s.MachineHash == o.MachineHash && s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
+		s.FirstStoredIndex == o.FirstStoredIndex &&
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled && s.Bytes == o.Bytes && s.DeadBytes == o.DeadBytes &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint && s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits && s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers && s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&

@@ -225,7 +225,7 @@ func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 	m.runScenario("a follower's slow disk", m.stallFollowerDisk, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
 	m.runScenario("a leader's slow disk", m.stallLeaderDisk, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
 	m.runScenario("compaction", m.runThrottledCompaction, "compaction_passes_total", "compaction_failures_total", "compaction_read_bytes_total", "compaction_written_bytes_total",
-		"compaction_removed_records_total", "compaction_partitions_due", "compaction_delay_seconds")
+		"compaction_removed_records_total", "compaction_partitions_due", "compaction_delay_seconds", "disk_dead_bytes")
 	m.runScenario("a node that comes and goes", m.joinAndDrainNode, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
 	m.runScenario("a lost leader of the metadata group", m.loseMetadataLeader, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
 	m.runScenario("a replica that does not open", m.makeReplicaFailToOpen, "router_replicas_failed_total", "replicas_failed")
@@ -313,5 +313,10 @@ func (m *metricsFixture) runThrottledCompaction() {
 	// Turn compaction off and on, so that the failed compaction is retried without a delay.
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
 	setFreeSpace(fakeDiskBytes, actors.DiskSpaceEnough)
+
+	// The leader keeps the replaced entries for the stopped follower.
+	m.stopNode(3)
 	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
+	testkit.Eventually(m.t, "the leader holds dead entries", m.metricsChangedCondition("disk_dead_bytes", "compaction_passes_total"))
+	m.startNodes(3)
 }

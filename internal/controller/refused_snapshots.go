@@ -44,6 +44,7 @@ func (l *leaderPlanner) reportRefusedSnapshots(report *groupLeaderReport) {
 				diskspace.FormatBytes(refusal.GetSnapshotBytes()), missing),
 			Try: fmt.Sprintf("enlarge the disk of node %d by more than %s, or free that much on it. Alternatively, %s",
 				node, missing, l.refusedSnapshotAdvice(g, node, report, refusal)),
+			FullNode: node,
 		})
 	}
 }

@@ -87,7 +87,8 @@ func (l *leaderPlanner) reportSpaceShortages() {
 			Why: fmt.Sprintf("copying them would leave too little space for writes. The largest, "+
 				"topic %s partition %d, takes %s. It fits on node %d once that node has %s more free space",
 				g.Topic.GetName(), g.Partition, format(c.replicaSize(g).Bytes), to, format(c.shortfall(g, to))),
-			Try: l.spaceShortageAdvice(g, from, to),
+			Try:      l.spaceShortageAdvice(g, from, to),
+			FullNode: to,
 		})
 	}
 }

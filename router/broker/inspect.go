@@ -34,7 +34,9 @@ func (s *statusCollector) nodeStatus(ctx context.Context, req *multiraftv1.NodeS
 	}
 	resp.Hears, resp.Misses = s.reachableAndDeadPeers()
 	for _, f := range s.backend.Findings() {
-		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{What: f.What, Why: f.Why, Try: f.Try})
+		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{
+			What: f.What, Why: f.Why, Try: f.Try, FullNodeId: uint64(f.FullNode),
+		})
 	}
 	if len(groups) == 0 {
 		notes, more := s.lagTracker.HealthNotes()

@@ -126,7 +126,7 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		GroupId: uint64(st.Group), Term: st.Term, LeaderId: uint64(st.Replica), Waits: st.Waits.String(), Bytes: uint64(max(0, st.Bytes)),
 		ConfState: &raftv1.ConfState{Voters: replicaIDsToUint64(st.VoterIDs), Learners: replicaIDsToUint64(st.LearnerIDs), VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs)},
 	}
-	g.ReplicaBytes = diskspace.ReplicaBytes(st.Bytes, st.DeadBytes, uint64(st.FirstIndex), uint64(st.Last))
+	g.ReplicaBytes = diskspace.ReplicaBytes(st.Bytes, st.DeadBytes, uint64(st.FirstStoredIndex), uint64(st.Last))
 	if st.Told {
 		// Report the Raft group's desired membership as reached only after a majority of the
 		// members have durably recorded that membership.

@@ -71,7 +71,7 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 	if !cr.hasCorruptReplica(g) && rnd.IntN(2) == 0 && !cr.jointConfigCannotLoseVoter(g) {
 		unavailableVoter = s.Voters[rnd.IntN(len(s.Voters))]
 	}
-	sharedIndex := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
+	sharedIndex := s.FirstStoredIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstStoredIndex+2)))
 	if packs := sim.compaction.compactedEntryIndexes(g); len(packs) > 0 && rnd.IntN(2) == 0 {
 		// Corrupt a Raft entry that holds compacted records (a pack). Such entries are kept when
 		// the Raft log is truncated, so they are usually below the range that sharedIndex was

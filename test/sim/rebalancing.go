@@ -324,7 +324,7 @@ func (sc *rackScenario) measureDisks() rebalancing.DiskUsage {
 
 		for _, g := range sc.sim.activeRaftGroups()[1:] {
 			if s := n.status(g); s != nil && s.Bytes > 0 {
-				disks.ReplicaBytes[g] = diskspace.ReplicaBytes(s.Bytes, 0, uint64(s.FirstIndex), uint64(s.Last))
+				disks.ReplicaBytes[g] = diskspace.ReplicaBytes(s.Bytes, 0, uint64(s.FirstStoredIndex), uint64(s.Last))
 			}
 		}
 	}

@@ -2723,7 +2723,9 @@ type HealthReason struct {
 	// Cause of the problem, or the evidence for it.
 	Why string `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
 	// Suggested command or action.
-	Try           string `protobuf:"bytes,3,opt,name=try,proto3" json:"try,omitempty"`
+	Try string `protobuf:"bytes,3,opt,name=try,proto3" json:"try,omitempty"`
+	// In NodeStatusResponse.findings, the node whose disk lacks space, or 0.
+	FullNodeId    uint64 `protobuf:"varint,4,opt,name=full_node_id,json=fullNodeId,proto3" json:"full_node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2777,6 +2779,13 @@ func (x *HealthReason) GetTry() string {
 		return x.Try
 	}
 	return ""
+}
+
+func (x *HealthReason) GetFullNodeId() uint64 {
+	if x != nil {
+		return x.FullNodeId
+	}
+	return 0
 }
 
 // ClusterHealthResponse is the result of a cluster health check.
@@ -6226,11 +6235,13 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aversion\x18\a \x01(\rR\aversion\x127\n" +
 	"\x17authentication_required\x18\b \x01(\bR\x16authenticationRequired\x12\x1a\n" +
 	"\brecovery\x18\x14 \x01(\x04R\brecovery\"\x16\n" +
-	"\x14ClusterHealthRequest\"F\n" +
+	"\x14ClusterHealthRequest\"h\n" +
 	"\fHealthReason\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\x12\x10\n" +
-	"\x03try\x18\x03 \x01(\tR\x03try\"\x99\x01\n" +
+	"\x03try\x18\x03 \x01(\tR\x03try\x12 \n" +
+	"\ffull_node_id\x18\x04 \x01(\x04R\n" +
+	"fullNodeId\"\x99\x01\n" +
 	"\x15ClusterHealthResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x124\n" +
 	"\areasons\x18\x02 \x03(\v2\x1a.multiraft.v1.HealthReasonR\areasons\x120\n" +

@@ -32,3 +32,18 @@ func TestHealthReportsFullAndStalledDisks(t *testing.T) {
 		}
 	}
 }
+
+func TestFindingAboutMissingSpaceSaysWhatFillsTheDisk(t *testing.T) {
+	c := ClusterView{statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {DiskGarbageBytes: 7 << 20}}}
+	got := c.withDiskUsage([]*multiraftv1.HealthReason{{Why: "no room", FullNodeId: 2}, {Why: "no node"}})
+	if !strings.HasPrefix(got[0].GetWhy(), "no room. The disk holds 7 MiB of deleted data") || got[1].GetWhy() != "no node" {
+		t.Errorf("withDiskUsage() = %v, want the usage of node 2 in the first finding only", got)
+	}
+}
+
+func TestDiskRemedySparesNegligibleTopic(t *testing.T) {
+	usage := diskUsage{topics: []topicUsage{{topic: &metav1.Topic{Name: "t"}, recordBytes: 10 << 10}}, otherBytes: 1 << 30}
+	if got := usage.remedy(); strings.Contains(got, "topic alter") {
+		t.Errorf("remedy() = %q, want no change to a topic of 10 KiB", got)
+	}
+}

@@ -7,8 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -16,11 +19,13 @@ import (
 // namedTopicsMax limits the topics that a finding lists as the cause of a full disk.
 const namedTopicsMax = 3
 
+// Shrinking a topic is not suggested if it is this many times smaller than the disk's other data.
+const negligibleTopicDivisor = 32
+
 // topicUsage is the space that one topic takes on one node.
 type topicUsage struct {
 	topic                  *metav1.Topic
 	recordBytes, deadBytes int64
-	largestPartitionBytes  int64
 }
 
 // diskUsage explains what fills the disk of one node.
@@ -28,6 +33,8 @@ type diskUsage struct {
 	topics       []topicUsage // largest first
 	garbageBytes int64
 	otherBytes   int64
+	// largestPartitionBytes belongs to topics[0]. It covers all nodes, because a size limit does.
+	largestPartitionBytes int64
 }
 
 func (c *ClusterView) diskUsageOf(n raftcore.NodeID) diskUsage {
@@ -49,7 +56,6 @@ func (c *ClusterView) diskUsageOf(n raftcore.NodeID) diskUsage {
 		t.topic = topic
 		t.recordBytes += r.GetRecordBytes()
 		t.deadBytes += r.GetDeadBytes()
-		t.largestPartitionBytes = max(t.largestPartitionBytes, r.GetRecordBytes())
 		byName[topic.GetName()] = t
 		usage.otherBytes -= r.GetRecordBytes() + r.GetDeadBytes()
 	}
@@ -58,7 +64,33 @@ func (c *ClusterView) diskUsageOf(n raftcore.NodeID) diskUsage {
 		bySize := cmp.Compare(b.recordBytes+b.deadBytes, a.recordBytes+a.deadBytes)
 		return cmp.Or(bySize, cmp.Compare(a.topic.GetName(), b.topic.GetName()))
 	})
+	if len(usage.topics) > 0 {
+		usage.largestPartitionBytes = c.largestPartitionBytes(usage.topics[0].topic.GetName())
+	}
 	return usage
+}
+
+func (c *ClusterView) largestPartitionBytes(topic string) (bytes int64) {
+	for i := range c.raftGroups {
+		if g := &c.raftGroups[i]; g.topic == topic {
+			bytes = max(bytes, g.replicaWithLongestLog.GetRecordBytes())
+		}
+	}
+	return bytes
+}
+
+// withDiskUsage returns the controller's findings, and explains what fills the disk in those that
+// are about a lack of space.
+func (c *ClusterView) withDiskUsage(findings []*multiraftv1.HealthReason) []*multiraftv1.HealthReason {
+	findings = slices.Clone(findings)
+	for i, f := range findings {
+		if n := raftcore.NodeID(f.GetFullNodeId()); c.statusByNode[n] != nil {
+			usage := c.diskUsageOf(n)
+			findings[i] = proto.CloneOf(f)
+			findings[i].Why += ". " + usage.cause()
+		}
+	}
+	return findings
 }
 
 // cause lists the largest uses of the disk.
@@ -80,17 +112,17 @@ func (u *diskUsage) cause() string {
 
 // remedy returns the commands that shrink the largest topic. They depend on its cleanup policy.
 func (u *diskUsage) remedy() string {
-	if len(u.topics) == 0 {
+	if len(u.topics) == 0 || u.topics[0].recordBytes < u.otherBytes/negligibleTopicDivisor {
 		return "To see which deleted topics still take space: mrctl topic list --deleted"
 	}
 
 	t := u.topics[0]
 	alter := func(flags string) string { return quote.Command("mrctl topic alter %s "+flags, t.topic.GetName()) }
-	halve := fmt.Sprintf("--retention-bytes %dKiB", max(1, t.largestPartitionBytes/2>>10))
+	halve := fmt.Sprintf("--retention-bytes %dKiB", max(1, u.largestPartitionBytes/2>>10))
 
 	policy := metadata.CleanupPolicyOf(t.topic.GetConfig())
 	if !policy.Compact || policy.Delete {
-		return "To delete the older half of the largest topic: " + alter(halve)
+		return "To delete up to half of the largest topic, oldest records first: " + alter(halve)
 	}
 
 	compact := "--config min.cleanable.dirty.ratio=0.1 --config min.compaction.lag.ms=0"
@@ -98,6 +130,6 @@ func (u *diskUsage) remedy() string {
 		compact = "--compaction on"
 	}
 	return "To remove superseded records from the largest topic: " + alter(compact) +
-		". To delete its older half, including the latest values of those keys: " +
+		". To delete up to half of it, including the latest values of the oldest keys: " +
 		alter("--config cleanup.policy=compact,delete --retention unlimited "+halve)
 }

@@ -186,7 +186,7 @@ func formatNodeList(nodes []raftcore.NodeID) string {
 // placementControllerProblems returns the problems that keep the controller from placing or moving
 // replicas. They come from the status of the metadata leader, where the controller runs.
 func (c *ClusterView) placementControllerProblems() []*multiraftv1.HealthReason {
-	return c.statusByNode[c.raftGroups[0].leader].GetFindings()
+	return c.withDiskUsage(c.statusByNode[c.raftGroups[0].leader].GetFindings())
 }
 
 // MergeConsumerLagNotes collects the health notes about lagging consumer groups from the status
