@@ -17,9 +17,9 @@ func (s *Status) UnderReplicated() bool {
 	return slices.ContainsFunc(s.Progress, func(p raftcore.Progress) bool { return !p.InSync })
 }
 
-// NodesOutsideISR returns the nodes that a leader omits from the in-sync replicas that Kafka clients
-// see. A new leader omits none for an election timeout. Otherwise every election and every new topic
-// would look like under-replication until the followers had responded.
+// NodesOutsideISR returns the nodes that a leader omits from the in-sync replicas that Kafka
+// clients see. A new leader omits none for an election timeout. Otherwise every election and every
+// new topic would look like under-replication until the followers had responded.
 func (s *Status) NodesOutsideISR() (nodes []raftcore.NodeID) {
 	for _, p := range s.Progress {
 		if s.isOutsideISR(p) {

@@ -16,13 +16,15 @@ func Replica(leader, replica *multiraftv1.ReplicaStatus, disk multiraftv1.DiskSp
 // CaughtUp reports whether a replica runs and has its leader's log. replica is nil if the replica
 // does not run, and leader is nil if there is no leader.
 func CaughtUp(leader, replica *multiraftv1.ReplicaStatus) bool {
-	return replica != nil && replica.GetFailure() == "" && !isLagging(leader, replica) && !NeedsSnapshot(leader, replica)
+	runs := replica != nil && replica.GetFailure() == ""
+	return runs && !isLagging(leader, replica) && !NeedsSnapshot(leader, replica)
 }
 
 // NeedsSnapshot reports whether the leader has discarded entries that a running replica lacks.
 func NeedsSnapshot(leader, replica *multiraftv1.ReplicaStatus) bool {
 	// The two statuses are from different moments, so under load their indexes alone can mislead.
-	// They must suffice for a leader of an earlier build, which may not list the replica as lagging.
+	// They must suffice for a leader of an earlier build, which may not list the replica as
+	// lagging.
 	mayBeEarlierBuild := !raftcore.Version(leader.GetVersion()).Has(raftcore.FeatureEarlyTruncation)
 
 	return replica.GetLastIndex()+1 < leader.GetFirstIndex() && (mayBeEarlierBuild || isLagging(leader, replica))

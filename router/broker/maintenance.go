@@ -41,7 +41,8 @@ func NewClusterView(in health.ClusterViewInput) *health.ClusterView { return hea
 
 // DrainProgress returns what is left on node n. b must be the metadata leader. status is the
 // response of node n, or nil if n is down.
-func DrainProgress(b Backend, n raftcore.NodeID, status *multiraftv1.NodeStatusResponse) *multiraftv1.DrainNodeResponse {
+func DrainProgress(b Backend, n raftcore.NodeID,
+	status *multiraftv1.NodeStatusResponse) *multiraftv1.DrainNodeResponse {
 	use := useOfNode(b.Table(), n)
 	resp := &multiraftv1.DrainNodeResponse{
 		ReplicasLeft: uint32(use.Partitions + use.Coordinators),
@@ -64,8 +65,8 @@ func DrainProgress(b Backend, n raftcore.NodeID, status *multiraftv1.NodeStatusR
 }
 
 // CheckNodeRemoval returns an error if the metadata leader b must not propose c. The state machine
-// checks c again, but it does not know the actual voters of the metadata Raft group, and it overlooks
-// coordinators before raftcore.FeatureFullRemovalCheck.
+// checks c again, but it does not know the actual voters of the metadata Raft group, and it
+// overlooks coordinators before raftcore.FeatureFullRemovalCheck.
 func CheckNodeRemoval(b Backend, c *metav1.RemoveNode) error {
 	t, n := b.Table(), raftcore.NodeID(c.GetNodeId())
 	if _, member := t.Meta.Node(n); !member {
@@ -88,9 +89,10 @@ func useOfNode(t *dispatch.Table, n raftcore.NodeID) metadata.NodeUse {
 	return use
 }
 
-// checkMetadataQuorumWithout returns an error if the metadata Raft group, whose leader has the status
-// st, needs node n to commit. A removed node is disconnected immediately, so the other voters could
-// not even commit the membership change that drops it. A node that is really lost always passes.
+// checkMetadataQuorumWithout returns an error if the metadata Raft group, whose leader has the
+// status st, needs node n to commit. A removed node is disconnected immediately, so the other
+// voters could not even commit the membership change that drops it. A node that is really lost
+// always passes.
 func checkMetadataQuorumWithout(meta *metadata.State, st *actors.Status, n raftcore.NodeID) error {
 	for _, voters := range [][]raftcore.ReplicaID{st.VoterIDs, st.OutgoingIDs} {
 		var others []raftcore.NodeID

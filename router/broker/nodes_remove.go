@@ -34,7 +34,8 @@ func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.Hosted, 
 		return err
 	}
 
-	// The next caller must see this removal. The removal has succeeded even if the wait is cut short.
+	// The next caller must see this removal. The removal has succeeded even if the wait is cut
+	// short.
 	s.callTracker.PollUntil(ctx, func() bool {
 		_, removed := s.backend.Table().Meta.Removed(raftcore.NodeID(c.GetNodeId()))
 		return removed

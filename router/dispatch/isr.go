@@ -6,8 +6,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// announcedVotersMax limits the out-of-sync nodes that are cached for one Raft group. During a move,
-// a partition has both its old and its new voters.
+// announcedVotersMax limits the out-of-sync nodes that are cached for one Raft group. During a
+// move, a partition has both its old and its new voters.
 const announcedVotersMax = 2 * metadata.ReplicasMax
 
 // NodesOutsideISR returns the nodes whose replicas of Raft group g are not in sync, as its leader

@@ -59,7 +59,8 @@ func TestISROmitsFollowerWithFullDisk(t *testing.T) {
 		testkit.Eventually(t, "can-stop to name the full disk", func() bool {
 			resp, err := admin.CanStop(t.Context(), 2)
 			testkit.Must(t, err)
-			return !resp.GetCanStop() && strings.HasPrefix(resp.GetReasons()[0].GetTry(), "free disk space on nodes [3]")
+			return !resp.GetCanStop() &&
+				strings.HasPrefix(resp.GetReasons()[0].GetTry(), "free disk space on nodes [3]")
 		})
 		_, err = admin.AppendOnce(t.Context(), "t", 0, client.Record{Value: make([]byte, 900_000)})
 		testkit.Must(t, err)

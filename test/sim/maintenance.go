@@ -35,7 +35,8 @@ const (
 	maintenanceLogEntries = 24
 )
 
-// seedRunsMaintenanceScenario reports whether this seed runs maintenanceScenario. One in three does.
+// seedRunsMaintenanceScenario reports whether this seed runs maintenanceScenario. One in three
+// does.
 func seedRunsMaintenanceScenario(seed uint64) bool {
 	return rand.New(rand.NewPCG(seed, 120)).IntN(3) == 0
 }

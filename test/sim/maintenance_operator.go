@@ -105,7 +105,8 @@ func (sc *maintenanceScenario) drainAndStopNode(n *node) {
 		}
 
 		leader := sim.leaderOf(raftcore.MetadataGroup)
-		return leader != nil && broker.DrainProgress(leader.routerCore, raftcore.NodeID(n.id), n.statusResponse()).GetDone()
+		return leader != nil &&
+			broker.DrainProgress(leader.routerCore, raftcore.NodeID(n.id), n.statusResponse()).GetDone()
 	})
 	sc.recordVerdict("drain", n, done)
 }

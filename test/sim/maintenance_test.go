@@ -34,6 +34,7 @@ func TestMaintenanceScenarioIsDeterministic(t *testing.T) {
 	second := newMaintenanceScenario(seed, nil).run()
 
 	if first.TraceHash != second.TraceHash {
-		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
+		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal",
+			seed, first.TraceHash, second.TraceHash)
 	}
 }

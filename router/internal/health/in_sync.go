@@ -9,10 +9,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// findOutOfSyncReplicas completes g.laggingNodes, which holds the leader's report, from the statuses
-// of the replicas themselves.
+// findOutOfSyncReplicas completes g.laggingNodes, which holds the leader's report, from the
+// statuses of the replicas themselves.
 func (c *ClusterView) findOutOfSyncReplicas(g *raftGroupState, replicas []*multiraftv1.ReplicaStatus) {
-	i := slices.IndexFunc(replicas, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(g.leader) })
+	i := slices.IndexFunc(replicas, func(st *multiraftv1.ReplicaStatus) bool {
+		return st.GetNodeId() == uint64(g.leader)
+	})
 	if i < 0 {
 		return
 	}
