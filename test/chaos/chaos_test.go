@@ -50,7 +50,7 @@ func TestSelectScenariosRejectsUnknown(t *testing.T) {
 }
 
 func TestOptionsRejectInvalidValues(t *testing.T) {
-	good := options{partitions: 1, rollingRestartsPerSignal: 1, nodeKillRounds: 1, faultCount: 1, raftGroupCount: 1, growPartitions: 1, idleMeasurementDuration: 1, floodDuration: 1, floodKinds: floodKinds}
+	good := options{partitions: 1, rollingRestartsPerSignal: 1, nodeKillRounds: 1, faultCount: 1, raftGroupCount: 1, growPartitions: 1, idleMeasurementDuration: 1, floodDuration: 1, spaceDuration: 1, floodKinds: floodKinds}
 	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}

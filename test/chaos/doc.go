@@ -16,6 +16,9 @@
 //   - zones: Six nodes run in three racks. Rack c stays down until its replicas are replaced, and
 //     returns. Once every Raft group is spread over the racks again, each rack is killed in turn.
 //     No partition's writes may stall for more than 3 s.
+//   - space: The same cluster runs on small disks for ten minutes (-space-time). Each round starts
+//     at 60% full, and combines a rack outage, compaction, a drain and rebalancing. No disk may get
+//     so full that writes stop. Requires root.
 //   - snapshot: A follower stays down until the log that it needs is truncated, and catches up
 //     through InstallSnapshot. A proxy between it and its peers first leaves the stream alone, then
 //     cuts it at random points, then flips bits in it.
@@ -57,7 +60,7 @@
 // for all. Where a few records are enough, mrctl appends and reads them.
 //
 // The command uses only the binaries' command lines and imports no product code. Its Kafka clients
-// are franz-go. It sets no thresholds on timings, except in the zones scenario, because all
+// are franz-go. It sets no thresholds on timings, except in zones and space, because all
 // processes share the CPUs and the disk of one machine. Results go to stdout and progress to
 // stderr. Data and logs are kept after a failure or with -keep.
 package main

@@ -30,6 +30,7 @@ var scenarios = []scenario{
 	{"life", "3 -> 5 -> 3 nodes and a replacement, under half of the peak", runResizeScenario},
 	{"grow", "3 -> 6 nodes under load; replicas and leaders are balanced automatically", runGrowScenario},
 	{"zones", "6 nodes in 3 racks; one rack is replaced and returns, then each rack is killed in turn", runZonesScenario},
+	{spaceScenarioName, "compaction, rack outages, drains and rebalancing on small disks", runSpaceScenario},
 	{"snapshot", "a follower that was down too long catches up by snapshot, also with a cut stream and flipped bits", runSnapshotScenario},
 	{"controller", "joins, moves, a drain, a replacement and a snapshot, the controller's node killed in the middle of each", runControllerKillScenario},
 	{"remedies", "each problem that cluster health detects is caused, reported and fixed with the suggested remedy", runSuggestedFixScenario},
@@ -65,6 +66,7 @@ type options struct {
 	growWithRacks            bool          // whether the nodes of the grow scenario have racks
 	idleMeasurementDuration  time.Duration // how long to measure the CPU use of an idle cluster
 	floodDuration            time.Duration // how long each kind of flood lasts
+	spaceDuration            time.Duration // how long the space scenario starts new rounds
 	floodNiceLevel           int           // nice value of the flood process
 	floodKinds               []string
 }
@@ -89,6 +91,7 @@ func main() {
 	flag.BoolVar(&o.growWithRacks, "grow-racks", true, "put the nodes of the grow scenario in three racks")
 	flag.DurationVar(&o.idleMeasurementDuration, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
 	flag.DurationVar(&o.floodDuration, "flooding", 5*time.Second, "how long each kind of flood lasts")
+	flag.DurationVar(&o.spaceDuration, "space-time", 10*time.Minute, "how long the space scenario starts new rounds")
 	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19, "priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
 	floods := flag.String("floods", strings.Join(floodKinds, ","), "kinds of flood, with commas between them")
 	flag.Usage = usage
@@ -113,7 +116,8 @@ func main() {
 }
 
 func (o *options) validate() error {
-	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faultCount < 1 || o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 {
+	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faultCount < 1 || o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 ||
+		o.spaceDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 	for _, kind := range o.floodKinds {
@@ -177,7 +181,11 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
 	scale := max(1, float64(o.faultCount)/faultCountDefault, float64(o.growPartitions)/growPartitionsDefault)
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(scale*float64(scenarioTimeMax)))
+	timeout := time.Duration(scale * float64(scenarioTimeMax))
+	if s.name == spaceScenarioName {
+		timeout += o.spaceDuration
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	began := time.Now()
 	logProgress("== %s: %s", s.name, s.description)
