@@ -28,6 +28,7 @@ type diskWriteTracker struct {
 	// lastAckedPosition is the index and leader term of this follower's latest append
 	// acknowledgment.
 	lastAckedPosition raftcore.Position
+	catchUp           catchUpThrottle
 }
 
 // submitStorageAppend submits Raft's MsgStorageAppend to the LogWriter, along with the responses to
@@ -116,11 +117,14 @@ func (d *diskWriteTracker) advanceTicks(ticks int) {
 		d.updateStallTicks(ticks)
 		d.transferLeadershipIfStalled()
 	}
+	d.catchUp.advanceTicks(ticks, d.pendingWrites > 0 && d.stallTicks > 0)
 }
 
-func (d *diskWriteTracker) hasPendingWork() bool { return d.pendingWrites > 0 }
+func (d *diskWriteTracker) hasPendingWork() bool {
+	return d.pendingWrites > 0 || d.catchUp.hasReservation()
+}
 
-func (d *diskWriteTracker) shutdown() {}
+func (d *diskWriteTracker) shutdown() { d.catchUp.endReservation() }
 
 // updateStallTicks counts how long a pending write has waited while the disk made no progress at
 // all.
@@ -169,9 +173,13 @@ func (d *diskWriteTracker) transferLeadershipIfStalled() {
 // loses no data. The leader retries once per heartbeat, and replication resumes when there is
 // space.
 func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
-	if m.GetType() != raftpb.MsgApp || d.cfg.Space.Level() != DiskSpaceCritical {
+	if m.GetType() != raftpb.MsgApp {
 		return false
 	}
+	if d.cfg.Space.Level() != DiskSpaceCritical {
+		return !d.catchUp.admit(m, d.cfg.Space, d.cfg.ElectionTicks)
+	}
+
 	bytes := 0
 	for _, e := range m.GetEntries() {
 		bytes += len(e.GetData())

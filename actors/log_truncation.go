@@ -198,7 +198,9 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 	s, w, slowest := records.Summary(), &a.truncationDelay, to
 	isScarce := a.cfg.Space.IsScarce()
 	for _, p := range a.membershipChanger.memberProgress {
-		if p.Active || !isScarce {
+		// A member without room for a snapshot cannot use the entries, and they enlarge the snapshot.
+		lacksRoom := a.outgoingSnapshots.refusalOf(p.Replica).count > 0
+		if !lacksRoom && (p.Active || !isScarce) {
 			slowest = min(slowest, p.Match)
 		}
 	}

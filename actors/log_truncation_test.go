@@ -23,6 +23,7 @@ func TestTruncationNotDelayedIfLogIsCorrupt(t *testing.T) {
 	a := &applier{
 		sharedState:       &sharedState{cfg: ReplicaConfig{MinuteTicks: 600}, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
 		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: discarded}, {Match: matched}}},
+		outgoingSnapshots: new(outgoingSnapshots),
 	}
 	if got := a.keepEntriesForLaggingMember(discarded); got != matched {
 		t.Errorf("an intact leader truncates its log up to entry %d, want %d", got, matched)
@@ -41,6 +42,7 @@ func TestScarceSpaceDelaysTruncationOnlyBrieflyAndForActiveMembers(t *testing.T)
 	a := &applier{
 		sharedState:       &sharedState{cfg: cfg, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
 		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: down}, {Match: slow, Active: true}}},
+		outgoingSnapshots: new(outgoingSnapshots),
 	}
 	if got := a.keepEntriesForLaggingMember(discarded); got != slow {
 		t.Errorf("the leader truncates its log up to entry %d, want %d", got, slow)
@@ -49,5 +51,20 @@ func TestScarceSpaceDelaysTruncationOnlyBrieflyAndForActiveMembers(t *testing.T)
 	a.truncationDelay.nowTicks += scarceSpaceDelayElectionTimeouts * int64(cfg.ElectionTicks)
 	if got := a.keepEntriesForLaggingMember(discarded); got != discarded {
 		t.Errorf("after the delay, the leader truncates its log up to entry %d, want %d", got, discarded)
+	}
+}
+
+func TestTruncationNotDelayedAfterRefusal(t *testing.T) {
+	t.Parallel()
+	const discarded = 50
+	cfg := ReplicaConfig{MinuteTicks: 600}
+	a := &applier{
+		sharedState:       &sharedState{cfg: cfg, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
+		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Replica: 4, Active: true}}},
+		outgoingSnapshots: &outgoingSnapshots{refusals: []SnapshotRefusal{{replica: 4, count: 1}}},
+	}
+
+	if got := a.keepEntriesForLaggingMember(discarded); got != discarded {
+		t.Errorf("after a refused snapshot, the leader truncates its log up to entry %d, want %d", got, discarded)
 	}
 }

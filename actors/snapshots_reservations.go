@@ -7,12 +7,21 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
 
-// snapshotReservations counts the disk space that a node has promised to incoming snapshots.
+// snapshotReservations counts the disk space that a node has promised to incoming snapshots, and to
+// the packs of followers that catch up.
 type snapshotReservations struct {
 	mu             sync.Mutex
 	unwrittenBytes uint64
 	// unmeasuredBytes is the size of the chunks that were stored after the disk was last measured.
 	unmeasuredBytes atomic.Uint64
+}
+
+// totalBytes returns the promised space that the last measurement of the disk still shows as free.
+func (all *snapshotReservations) totalBytes() uint64 {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+
+	return all.unwrittenBytes + all.unmeasuredBytes.Load()
 }
 
 // snapshotReservation is the disk space that one incoming snapshot may still use. A nil reservation
@@ -64,6 +73,15 @@ func (r *snapshotReservation) release() {
 	if r != nil {
 		r.shrink(r.unwrittenBytes)
 	}
+}
+
+func (r *snapshotReservation) grow(bytes uint64) {
+	all := &r.space.incomingSnapshots
+	all.mu.Lock()
+	defer all.mu.Unlock()
+
+	all.unwrittenBytes += bytes
+	r.unwrittenBytes += bytes
 }
 
 func (r *snapshotReservation) shrink(bytes uint64) {

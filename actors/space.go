@@ -113,9 +113,10 @@ func (s *Space) GarbageBytes() uint64 {
 }
 
 // BytesUntilNextLevel returns how many bytes can be written before the level gets worse, or before
-// a critically full disk has no space left.
+// a critically full disk has no space left. Reserved space counts as used.
 func (s *Space) BytesUntilNextLevel() uint64 {
 	free, total := s.Bytes()
+	free -= min(free, s.incomingSnapshots.totalBytes())
 	thresholds := diskspace.ThresholdsFor(total)
 
 	switch s.Level() {

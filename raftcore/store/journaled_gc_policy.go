@@ -21,7 +21,7 @@ const (
 	segmentGarbageDivisor = 8
 	// segmentsPerDiskMin keeps segments small on a small disk, so that copying one needs little
 	// space.
-	segmentsPerDiskMin = 64
+	segmentsPerDiskMin = 256
 )
 
 // DiskSpace connects a store to the monitor of its disk. It must be safe for concurrent use.
@@ -98,6 +98,7 @@ func (k *JournaledKV) chooseSegmentsToCopy(scan *gcScanResult, candidates []jour
 		}
 
 		ids = append(ids, s.ID)
+		scan.hasSparseSegment = true // the copy empties the segment, and the next scan drops it
 		garbage -= s.SizeBytes - live
 		copyBytesLeft -= live
 	}
