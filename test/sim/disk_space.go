@@ -47,6 +47,14 @@ func (v *volume) freeBytes() uint64 {
 	}
 }
 
+func (v *volume) isLow() bool { return v.freeBytes() < diskspace.ThresholdsFor(v.capacityBytes).Low }
+
+// spareBytes returns the free space above the Background threshold.
+func (v *volume) spareBytes() uint64 {
+	free := v.freeBytes()
+	return free - min(free, diskspace.ThresholdsFor(v.capacityBytes).Background)
+}
+
 // publish passes the free space to the node, in place of the node's disk monitor.
 func (v *volume) publish() {
 	v.node.diskSpace.Update(v.freeBytes(), v.capacityBytes)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -15,8 +15,8 @@ const (
 	// A replica may store replicaPercentMax of its live data, plus replicaExtraBytesMax. The first
 	// allows for the headers and index rows of the records. The second allows for the entries of
 	// elections and moves, and for a batch that a retry has put into the log twice.
-	replicaPercentMax    = 125
-	replicaExtraBytesMax = 16 << 10
+	replicaPercentMax    = 110
+	replicaExtraBytesMax = 32 << 10
 
 	// A store's files may take storePercentMax of its keys and values, plus two journal segments,
 	// plus 1/spareSpaceDivisor of the free space above the Background threshold.
@@ -32,12 +32,22 @@ type diskSpaceChecker struct {
 	sim *simulation
 	// forbidsLowDisk is true while no client writes and no fault fills a disk.
 	forbidsLowDisk bool
+	// exemptNodes lists the nodes that have been sent a snapshot without which a Raft group cannot
+	// commit. Such a snapshot may fill a disk beyond the mark, until the old data is freed.
+	exemptNodes []*node
+}
+
+// onSnapshotChunk exempts n if the snapshot is needed for a quorum and exceeds n's spare space.
+func (c *diskSpaceChecker) onSnapshotChunk(n *node, req *raftv1.InstallSnapshotRequest) {
+	if c.forbidsLowDisk && req.GetNeededForQuorum() && req.GetStoredBytes() > n.volume.spareBytes() {
+		c.exemptNodes = append(c.exemptNodes, n)
+	}
 }
 
 // checkNotLow fails the simulation if background work has filled the disk so far that its node
 // rejects appends.
 func (c *diskSpaceChecker) checkNotLow(v *volume) {
-	if !c.forbidsLowDisk || v.freeBytes() >= diskspace.ThresholdsFor(v.capacityBytes).Low {
+	if !c.forbidsLowDisk || !v.isLow() || slices.Contains(c.exemptNodes, v.node) {
 		return
 	}
 
@@ -47,7 +57,7 @@ func (c *diskSpaceChecker) checkNotLow(v *volume) {
 }
 
 // awaitReclaimed waits until every replica and every store is within its bound. The bounds assume
-// records of at least 1 KiB. liveBytes returns the size of a partition's readable records.
+// records of at least 4 KiB. liveBytes returns the size of a partition's readable records.
 func (c *diskSpaceChecker) awaitReclaimed(liveBytes func(*observedPartition) int) {
 	loop := &c.sim.eventLoop
 	deadline := loop.now + reclaimTimeout
@@ -77,8 +87,10 @@ func (c *diskSpaceChecker) describeExcess(liveBytes func(*observedPartition) int
 	}
 
 	for _, n := range c.sim.nodes {
-		data, files, free := uint64(n.memStore.Bytes()), n.volume.storeBytes(), n.volume.freeBytes()
-		spare := free - min(free, diskspace.ThresholdsFor(n.volume.capacityBytes).Background)
+		data, files, spare := uint64(n.memStore.Bytes()), n.volume.storeBytes(), n.volume.spareBytes()
+		if n.volume.isLow() {
+			return fmt.Sprintf("the disk of %v is still low", n)
+		}
 		if files > data*storePercentMax/100+2*journalSegmentBytes+spare/spareSpaceDivisor {
 			return fmt.Sprintf("the store of %v takes %d bytes for %d of data, with %d to spare", n, files, data, spare)
 		}

@@ -444,6 +444,7 @@ func (r traceHashingReceiver) OnSnapshotChunk(from uint64, req *raftv1.InstallSn
 		return
 	}
 	r.node.sim.addToTraceHash(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(), uint64(len(req.GetData())))
+	r.node.sim.diskSpaceChecker.onSnapshotChunk(r.node, req)
 	api.SnapshotChunkReceiver{Core: r.node.routerCore}.OnSnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		if r.node.stillRunning(r.incarnation) {
 			r.node.durabilityChecker.checkSnapshotResponse(req, resp)

@@ -15,9 +15,9 @@ import (
 
 const (
 	// largeRecordBytes makes records outweigh entry headers and metadata, as they do on a real disk.
-	largeRecordBytes = 1024
+	largeRecordBytes = 4096
 	// smallDiskBytesMin gives a disk at least as many journal segments as a real node would.
-	smallDiskBytesMin = 64 * journalSegmentBytes
+	smallDiskBytesMin = 256 * journalSegmentBytes
 	// longCompactionLag is a minimum compaction lag that outlasts the scenario.
 	longCompactionLag = time.Hour
 )
@@ -74,8 +74,9 @@ func newSmallDiskScenario(seed uint64, logLine func(string)) *smallDiskScenario 
 	sim.config.entryBytesMax, sim.config.recordPaddingBytes = 0, largeRecordBytes
 	sim.config.faultPhaseDuration *= 2
 	sim.config.faultIntervalMax *= 3
-	sim.config.snapshots = snapshotConfig{chunkBytes: 4 * largeRecordBytes, metadataCommandIntervalMax: time.Minute}
+	sim.config.snapshots = snapshotConfig{chunkBytes: 2 * largeRecordBytes, metadataCommandIntervalMax: time.Minute}
 	sim.limits.lowDiskAppendBytesMax = largeRecordBytes
+	sim.limits.raftLimits.AppendBytesMax = 4 * largeRecordBytes
 
 	// Injected moves bypass the broker core, which checks that a manual move fits.
 	sim.config.faultWeights[partitionMoved] = 0
@@ -87,13 +88,13 @@ func newSmallDiskScenario(seed uint64, logLine func(string)) *smallDiskScenario 
 	sim.rebalanceDriver.ticksStableBeforeMove = 10 + rnd.IntN(30)
 
 	// The key map needs about 21 bytes per key, so the backlog takes one pass or several.
-	keys := 20 + rnd.IntN(150)
+	keys := 20 + rnd.IntN(100)
 	sim.compaction = compactionDriver{
 		sim:                    sim,
 		generator:              compacted.Generator{Rand: rnd, UniformKeys: keys, ValueBytes: largeRecordBytes},
 		modelByGroup:           map[raftcore.GroupID]*compacted.Partition{},
 		keyMapBytes:            400 + rnd.IntN(1000),
-		compactedEntryBytesMax: (4 + rnd.IntN(5)) * largeRecordBytes,
+		compactedEntryBytesMax: (2 + rnd.IntN(3)) * largeRecordBytes,
 	}
 
 	sim.startNodes()
@@ -160,7 +161,7 @@ func (sc *smallDiskScenario) write(batchesMin, batchesMax int) {
 }
 
 func (sc *smallDiskScenario) writeBacklog() {
-	sc.write(20, 80)
+	sc.write(15, 60)
 	sc.restoreAllNodes()
 
 	for _, p := range sc.sim.compaction.model.Partitions {
@@ -194,7 +195,7 @@ func (sc *smallDiskScenario) maybeWriteWithinLag() {
 func (sc *smallDiskScenario) shrinkDisks() {
 	sim := sc.sim
 	sim.resizeDisks(func(v *volume) {
-		usedPercent := []uint64{35, 50, 56, 62, 66, 70}[sc.rnd.IntN(6)]
+		usedPercent := []uint64{40, 56, 62, 66, 68, 70}[sc.rnd.IntN(6)]
 		capacity := max(smallDiskBytesMin+sc.rnd.Uint64N(smallDiskBytesMin/2), v.storeBytes()*100/usedPercent)
 		v.resize(capacity, usedPercent)
 	})
