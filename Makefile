@@ -299,7 +299,7 @@ fuzz: deps ## run every fuzz target for TIME (default 30s)
 hostile: ## flood a cluster at full size and check its memory use (ARGS='-run TestFloods/pings')
 	TEST_LONG=1 HOSTILE_FULL=1 go test -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node
 
-chaos: build ## run failure scenarios on real processes (23 minutes; ARGS='-h', or ARGS='rolling groups')
+chaos: build ## run failure scenarios on real processes (35 minutes; ARGS='-h', or ARGS='rolling groups')
 	@go build -o bin/ ./test/chaos ./test/flood
 	@go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec bin/chaos $(ARGS)

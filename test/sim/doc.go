@@ -20,6 +20,7 @@
 //	order      ready mailboxes run one at a time, in random order
 //	network    transport.InprocNetwork loses, duplicates, delays and reorders real frames, and cuts links
 //	disks      store.MemKV keeps only a random prefix of the unsynced commits in a crash
+//	space      each disk has a capacity, and its use is the real size of the node's store
 //	elections  crypto/rand.Reader, the source of etcd/raft's timeouts, is replaced
 //	limits     queues, commits, entries, frames and reads get limits low enough to be reached
 //	clocks     accurate to a second; in half of the simulations one clock is years off
@@ -82,6 +83,8 @@
 //	rebalancing/         balance the cluster and stop; a balanced cluster survives a rack's loss
 //	maintenance.go       every Raft group can commit after an action that can-stop, remove or
 //	                     drain has approved
+//	disk_space_check.go  background work never fills a disk, and dead data is freed; small_disks.go
+//	                     has the scenario
 //	history/             the clients' responses are consistent with the final log
 //
 // # Mutations

@@ -35,6 +35,9 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	if r.Violation == "" && seedRunsMaintenanceScenario(seed) {
 		mergeResult(&r, newMaintenanceScenario(seed, logLine).run())
 	}
+	if r.Violation == "" && seedRunsSmallDiskScenario(seed) {
+		mergeResult(&r, runSmallDiskScenario(seed, logLine))
+	}
 	return r
 }
 
