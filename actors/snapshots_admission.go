@@ -119,11 +119,14 @@ func (s *snapshotReceiver) dropReplacedData(committed raftcore.Position) error {
 	return nil
 }
 
-// refuse responds that the snapshot does not fit, and deletes any partly received snapshot.
+// refuse responds that the snapshot does not fit. It deletes any partly received snapshot, and
+// makes the store free its garbage before the next attempt.
 func (s *snapshotReceiver) refuse(u *RaftRPC, missingBytes uint64, replaceable bool) {
 	if s.incoming != nil {
 		s.discardIncomingSnapshot()
 	}
+
+	s.cfg.Space.wantedMeasurementsLeft.Store(spaceWantedMeasurements)
 
 	resp := s.buildResumeResponse(u)
 	resp.Refusal = &raftv1.SnapshotRefusal{

@@ -57,6 +57,14 @@ func TestSnapshotWaitsForMissingSpace(t *testing.T) {
 		t.Fatalf("%d chunks stored and refusal %v, want no chunk and no replacement", n, refusal)
 	}
 
+	measurements := 0
+	for ; space.IsWanted() && measurements <= spaceWantedMeasurements; measurements++ {
+		space.Update(18<<20, smallDiskBytes)
+	}
+	if measurements != spaceWantedMeasurements {
+		t.Errorf("IsWanted() was true for %d measurements, want %d", measurements, spaceWantedMeasurements)
+	}
+
 	space.Update(18<<20+refusal.GetMissingBytes(), smallDiskBytes)
 	g.wantSnapshotInstalled()
 }

@@ -32,7 +32,9 @@ type Space struct {
 	freeBytes, totalBytes atomic.Uint64
 	garbageBytes          atomic.Uint64
 	snapshotsBeingSent    atomic.Int32
-	incomingSnapshots     snapshotReservations
+	// wantedMeasurementsLeft counts down the measurements during which IsWanted is true.
+	wantedMeasurementsLeft atomic.Int32
+	incomingSnapshots      snapshotReservations
 }
 
 // Update publishes a measurement of the disk, and returns the resulting level. Returning to a
@@ -61,6 +63,9 @@ func (s *Space) SetBytes(free, total uint64) {
 	s.freeBytes.Store(free)
 	s.totalBytes.Store(total)
 	s.incomingSnapshots.unmeasuredBytes.Store(0)
+	if s.IsWanted() {
+		s.wantedMeasurementsLeft.Add(-1)
+	}
 }
 
 // Bytes returns the disk's free and total bytes, as last passed to SetBytes. It returns 0, 0 for a
@@ -100,6 +105,13 @@ func (s *Space) EndSnapshotSend() {
 		s.snapshotsBeingSent.Add(-1)
 	}
 }
+
+// spaceWantedMeasurements is how long space counts as wanted after a snapshot was refused. A node
+// measures its disk ten times per second.
+const spaceWantedMeasurements = 100
+
+// IsWanted implements store.DiskSpace.
+func (s *Space) IsWanted() bool { return s.wantedMeasurementsLeft.Load() > 0 }
 
 // SetGarbageBytes implements store.DiskSpace.
 func (s *Space) SetGarbageBytes(bytes uint64) { s.garbageBytes.Store(bytes) }

@@ -65,7 +65,8 @@ func (s *sharedPlannerState) refusedSnapshotAdvice(
 	case refusal.GetReplaceable() && !s.clusterMetadata.Version().Has(raftcore.FeatureReplaceWithoutCopy):
 		return "upgrade all nodes and run mrctl cluster finalize, which lets the node delete its old copy first"
 	case g.Moving && !g.RebuildsInPlace():
-		return "cancel the move: " + quote.Command("mrctl partition move %s %s --cancel", g.Topic.GetName(), g.Partition)
+		command := quote.Command("mrctl partition move %s %s --cancel", g.Topic.GetName(), g.Partition)
+		return "cancel the move: " + command
 	}
 
 	spare := s.candidateNodes(g, func(n raftcore.NodeID) bool {

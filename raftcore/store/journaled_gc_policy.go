@@ -30,6 +30,8 @@ type DiskSpace interface {
 	Bytes() (free, total uint64)
 	// BytesUntilNextLevel returns how much can be written before the node rejects more work.
 	BytesUntilNextLevel() uint64
+	// IsWanted reports whether a snapshot is waiting for space, so that none is spare.
+	IsWanted() bool
 	// SetGarbageBytes publishes the size of the deleted data that is still in the journal.
 	SetGarbageBytes(uint64)
 }
@@ -51,6 +53,10 @@ func (k *JournaledKV) gcLimits() (garbageBytesMax, copyBytesMax int64) {
 	}
 
 	spare := free - min(free, diskspace.ThresholdsFor(total).Background)
+	if k.diskSpace.IsWanted() {
+		spare = 0
+	}
+
 	return int64(spare / toleratedGarbageDivisor), int64(k.diskSpace.BytesUntilNextLevel() / 2)
 }
 

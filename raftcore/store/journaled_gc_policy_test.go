@@ -12,7 +12,10 @@ import (
 type journalDisk struct {
 	kv                       *JournaledKV
 	totalBytes, garbageBytes uint64
+	isWanted                 bool
 }
+
+func (d *journalDisk) IsWanted() bool { return d.isWanted }
 
 func (d *journalDisk) Bytes() (free, total uint64) {
 	return d.totalBytes - uint64(d.kv.journal.Bytes()), d.totalBytes
@@ -58,4 +61,19 @@ func TestGCCopiesHalfEmptySegmentsOnlyOnFullDisk(t *testing.T) {
 		}
 		must(t, r.kv.Close())
 	}
+}
+
+func TestGCIsUrgentWhileSpaceIsWanted(t *testing.T) {
+	r := newJournaledFixture(t, 1)
+	b := new(Batch)
+	b.DeleteRange([]byte("d"), []byte("e"))
+	must(t, r.kv.Commit(b, true))
+
+	for _, isWanted := range []bool{false, true} {
+		r.kv.diskSpace = &journalDisk{kv: r.kv, totalBytes: 1 << 30, isWanted: isWanted}
+		if got := r.kv.NeedsGarbageCollection(); got != isWanted {
+			t.Errorf("NeedsGarbageCollection() after a deletion = %t, want %t", got, isWanted)
+		}
+	}
+	must(t, r.kv.Close())
 }
