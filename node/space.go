@@ -72,6 +72,7 @@ func (w *diskMonitor) updateSpaceLevel() error {
 		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.Low, "short_mark", thresholds.Critical)
 	}
 	switch {
+	case w.dir == "": // a node with an in-memory store has no place for a reserve file
 	case level == actors.DiskSpaceCritical:
 		err = os.Remove(w.reserveFilePath())
 		if errors.Is(err, fs.ErrNotExist) {
