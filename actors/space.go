@@ -151,9 +151,14 @@ func (s *Space) CompactionRoom() (bytes uint64, ok bool) {
 	}
 
 	untilNextLevel := s.BytesUntilNextLevel()
-	spare := min(untilNextLevel, free-min(free, diskspace.ThresholdsFor(total).Background))
+	thresholds := diskspace.ThresholdsFor(total)
+	above := func(threshold uint64) uint64 { return min(untilNextLevel, free-min(free, threshold)) }
+
+	// No space comes back until the outgoing snapshots end, so stop well before writes would.
 	if s.snapshotsBeingSent.Load() > 0 {
-		return spare, true // the space would not come back until the snapshots end
+		return above((thresholds.Background + thresholds.Resume) / 2), true
 	}
+
+	spare := above(thresholds.Background)
 	return spare + (untilNextLevel-spare)/4, true
 }

@@ -53,6 +53,7 @@ type JournaledKV struct {
 
 	deleteCommitCount atomic.Uint64
 	lastGCScan        gcScanResult // only the goroutine that calls CollectGarbage may use it
+	fruitlessGCScans  int          // like lastGCScan; see fruitlessGCScansMax
 	scrubCursor       []byte       // key at which the next Scrub resumes; used only by Scrub
 	onCorruption      atomic.Pointer[func(*CorruptionError)]
 }

@@ -14,11 +14,16 @@ const (
 	// Copying those bytes elsewhere and deleting the segment frees at least three times as many
 	// bytes as it writes.
 	sparseSegmentDivisor = 4
-	// The journal tolerates garbage of up to 1/toleratedGarbageDivisor of the disk's spare space.
-	// Beyond that, it also frees segments that are not sparse.
+	// The journal tolerates garbage of up to 1/toleratedGarbageDivisor of the free space above
+	// the Resume threshold. Beyond that, it also frees segments that are not sparse.
 	toleratedGarbageDivisor = 8
-	// A segment is never copied unless at least 1/segmentGarbageDivisor of it is garbage.
-	segmentGarbageDivisor = 8
+	// A segment is copied only if at least 1/segmentGarbageDivisor of it is garbage. If no garbage
+	// is tolerated, lastResortGarbageDivisor applies instead.
+	segmentGarbageDivisor    = 8
+	lastResortGarbageDivisor = 32
+	// After fruitlessGCScansMax scans that find no less garbage, collections return to their regular
+	// schedule. The garbage may be held by a view, or lie next to a corrupt value.
+	fruitlessGCScansMax = 3
 	// segmentsPerDiskMin keeps segments small on a small disk, so that copying one needs little
 	// space.
 	segmentsPerDiskMin = 256
@@ -52,7 +57,7 @@ func (k *JournaledKV) gcLimits() (garbageBytesMax, copyBytesMax int64) {
 		return math.MaxInt64, math.MaxInt64
 	}
 
-	spare := free - min(free, diskspace.ThresholdsFor(total).Background)
+	spare := free - min(free, diskspace.ThresholdsFor(total).Resume)
 	if k.diskSpace.IsWanted() {
 		spare = 0
 	}
@@ -65,18 +70,35 @@ func (k *JournaledKV) gcLimits() (garbageBytesMax, copyBytesMax int64) {
 // Both lists are in ascending order.
 func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy []uint32) {
 	var candidates []journal.SegmentInfo
+	pinnedBytes := k.journal.Bytes()
 	for _, s := range k.journal.Segments() {
+		pinnedBytes -= s.SizeBytes
 		switch live := scan.liveBytesBySegment[s.ID]; {
 		case s.ID >= scan.activeSegment:
 		case live == 0:
 			dead = append(dead, s.ID)
-		case s.SizeBytes-live >= s.SizeBytes/segmentGarbageDivisor:
+		case s.SizeBytes-live > s.SizeBytes/lastResortGarbageDivisor:
 			candidates = append(candidates, s)
 			scan.garbageBytes += s.SizeBytes - live
 		}
 	}
 
-	return dead, k.chooseSegmentsToCopy(scan, candidates)
+	// While a view keeps dropped segments on the disk, as during a snapshot, copying frees nothing.
+	if pinnedBytes > 0 {
+		scan.garbageBytes += pinnedBytes
+		scan.hasSparseSegment = true
+	} else {
+		toCopy = k.chooseSegmentsToCopy(scan, candidates)
+	}
+
+	k.fruitlessGCScans++
+	garbageMax, _ := k.gcLimits()
+	if scan.garbageBytes <= garbageMax || scan.garbageBytes < k.lastGCScan.garbageBytes {
+		k.fruitlessGCScans = 0
+	}
+	scan.hasSparseSegment = scan.hasSparseSegment || scan.garbageBytes > garbageMax
+
+	return dead, toCopy
 }
 
 // chooseSegmentsToCopy chooses the sparse segments, and as many others as it takes to bring the
@@ -97,9 +119,10 @@ func (k *JournaledKV) chooseSegmentsToCopy(scan *gcScanResult, candidates []jour
 		scan.hasSparseSegment = scan.hasSparseSegment || isSparse
 
 		// A segment that is still losing values may soon be free without any copying. A disk
-		// without spare space cannot wait for that.
+		// that tolerates no garbage cannot wait for that.
 		isShrinking := live != k.lastGCScan.liveBytesBySegment[s.ID]
-		if !isSparse && garbage <= garbageMax || isShrinking && garbageMax > 0 || live > copyBytesLeft {
+		canWait := garbageMax > 0 && (isShrinking || s.SizeBytes-live < s.SizeBytes/segmentGarbageDivisor)
+		if !isSparse && garbage <= garbageMax || canWait || live > copyBytesLeft {
 			continue
 		}
 
@@ -117,7 +140,7 @@ func (k *JournaledKV) chooseSegmentsToCopy(scan *gcScanResult, candidates []jour
 // collection. Only the goroutine that calls CollectGarbage may call it.
 func (k *JournaledKV) NeedsGarbageCollection() bool {
 	garbageMax, _ := k.gcLimits()
-	if k.lastGCScan.garbageBytes > garbageMax {
+	if k.lastGCScan.garbageBytes > garbageMax && k.fruitlessGCScans < fruitlessGCScansMax {
 		return true
 	}
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // journalDisk is a DiskSpace that holds only a journal.
@@ -76,4 +77,38 @@ func TestGCIsUrgentWhileSpaceIsWanted(t *testing.T) {
 		}
 	}
 	must(t, r.kv.Close())
+}
+
+// One of 16 evenly written partitions is deleted while a snapshot is being sent.
+func TestGCCopiesNothingWhileViewPinsSegments(t *testing.T) {
+	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{SegmentDir: journal.NewMemFS(), SegmentBytes: 32 << 10})
+	must(t, err)
+	for i := range 1600 {
+		commitKeyValues(t, kv, true, fmt.Sprintf("%x-%d", i%16, i), strings.Repeat("x", 2000))
+	}
+	before := kv.journal.Bytes()
+	disk := &journalDisk{kv: kv, totalBytes: uint64(before) * 100 / 70, isWanted: true}
+	kv.diskSpace = disk
+
+	snapshot, b := viewOf(t, kv), new(Batch)
+	b.DeleteRange([]byte("a"), []byte("b"))
+	must(t, kv.Commit(b, true))
+	collect := func(times int) int64 {
+		for range times {
+			must(t, kv.CollectGarbage(func(int) bool { return true }))
+		}
+		return kv.journal.Bytes()
+	}
+
+	if early, late := collect(2), collect(10); late != early || kv.NeedsGarbageCollection() {
+		t.Errorf("the pinned journal went from %d to %d bytes (urgent: %v), want no growth and no urgency",
+			early, late, kv.NeedsGarbageCollection())
+	}
+
+	must(t, snapshot.Close())
+	if after := collect(100); after > before*15/16 || kv.MayHaveGarbage() {
+		t.Errorf("the journal went from %d to %d bytes (garbage: %d), want 1/16 freed and no garbage",
+			before, after, disk.garbageBytes)
+	}
+	must(t, kv.Close())
 }
