@@ -20,7 +20,7 @@ const (
 )
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
-// disaster recovery, maintenance, transactions and rack failures.
+// disaster recovery, maintenance, transactions, rack failures and small disks.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
