@@ -12,6 +12,7 @@ import (
 type membershipChanger struct {
 	*sharedState
 	leaderTransfer *leaderTransfer
+	snapshots      *outgoingSnapshots
 	traces         *traces
 
 	lastMembershipStep raftcore.MembershipStep // latest result of Core.StepTowardTargetMembership
@@ -44,7 +45,8 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 		return
 	}
 	var err error
-	s.lastMembershipStep, err = s.raftCore.StepTowardTargetMembership(s.targetMembership)
+	stalled := s.snapshots.refusingReplicas()
+	s.lastMembershipStep, err = s.raftCore.StepTowardTargetMembership(s.targetMembership, stalled...)
 	if s.traces.replicaMove != nil {
 		s.traces.endFinishedReplicaMoveSpan()
 	}

@@ -212,7 +212,9 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.applier = applier{sharedState: m, proposer: &r.proposer, disk: &r.disk, readWaiters: &r.readWaiters, linearizableReads: &r.linearizableReads, outgoingSnapshots: &r.outgoingSnapshots, membershipChanger: &r.membershipChanger, traces: &r.traces}
 	r.campaigner.sharedState = m
 	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
-	r.membershipChanger = membershipChanger{sharedState: m, leaderTransfer: &r.leaderTransfer, traces: &r.traces}
+	r.membershipChanger = membershipChanger{
+		sharedState: m, leaderTransfer: &r.leaderTransfer, traces: &r.traces, snapshots: &r.outgoingSnapshots,
+	}
 	r.outgoingSnapshots = outgoingSnapshots{sharedState: m, traces: &r.traces}
 	r.snapshotReceiver = snapshotReceiver{sharedState: m, traces: &r.traces}
 	r.retention = retentionEnforcer{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}

@@ -13,8 +13,9 @@ import (
 //  1. The replica marks its refusal as replaceable, and the leader reports it to the controller.
 //  2. The controller replaces the replica with an empty one on the same node. A replica cannot
 //     delete its own log, because it could then elect a leader that lacks a committed entry.
-//  3. The new replica has no room either, so it deletes the data of the replaced one, if a majority
-//     holds every committed entry in it. The replacement of a corrupt replica starts here.
+//  3. The new replica has no room either, so it deletes the data of the replaced one, if the
+//     snapshot then fits and a majority holds every committed entry in that data. The replacement
+//     of a corrupt replica starts here.
 //  4. The store frees the space, and one of the leader's next attempts succeeds.
 
 // admitChunk checks that the disk has room for a chunk. For the first chunk, it returns a
@@ -43,6 +44,9 @@ func (s *snapshotReceiver) admitChunk(u *RaftRPC) (reservation *snapshotReservat
 	}
 
 	reservation = s.reserveOrRefuse(u)
+	if reservation != nil {
+		s.oldSize = cachedSize{}
+	}
 	if req.GetOffset() != 0 {
 		reservation.release() // the leader only asks where to resume
 	}
@@ -62,22 +66,27 @@ func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 	}
 
 	// Measuring the current data takes time, so it is left until the decision depends on it.
-	oldSize, err := s.log.Size()
+	oldSize, err := s.oldSize.get(s.estimateStoredBytes(), s.log.Size)
 	if err != nil && store.AsCorruptionError(s.cfg.Group, err) == nil {
+		s.oldSize = cachedSize{}
 		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 		return nil
 	}
 	s.recordCorruption(err)
-	snapshot.OldBytes = measuredOrEstimated(oldSize, s.estimateStoredBytes())
+	snapshot.OldBytes = oldSize.Bytes
 
 	reservation, disk := s.cfg.Space.reserveForSnapshot(snapshot)
 	if reservation != nil {
 		return reservation
 	}
 
+	// There is no estimate for replaced data. If it cannot be measured, keeping it could block the
+	// rebuild permanently.
+	deletingHelps := snapshot.FitsInPlace(disk) || oldSize.Partial && s.log.HasReplacedData()
+
 	// Other snapshots free space when they are installed, so no data is given up while they last.
 	mayDelete := req.GetOthersHealthy() && disk.ReservedBytes == 0 && s.cfg.Group != raftcore.MetadataGroup
-	if mayDelete && s.log.HasReplacedData() {
+	if mayDelete && deletingHelps && s.log.HasReplacedData() {
 		if err := s.dropReplacedData(snapshotKeyOf(u.From, req).lastIncluded); err != nil {
 			u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
 			return nil
@@ -85,7 +94,7 @@ func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 	}
 
 	// If replaced data had to stay, another replacement commits a newer entry, which releases it.
-	replacingHelps := s.log.HasReplacedData() || s.appliedState.AppliedIndex > 0 && snapshot.FitsInPlace(disk)
+	replacingHelps := deletingHelps && (s.log.HasReplacedData() || s.appliedState.AppliedIndex > 0)
 	s.refuse(u, snapshot.Shortfall(disk), mayDelete && replacingHelps)
 	return nil
 }
@@ -98,6 +107,7 @@ func (s *snapshotReceiver) describeSnapshot(req *raftv1.InstallSnapshotRequest) 
 	return diskspace.Snapshot{
 		Bytes:       req.GetStoredBytes(),
 		AddsReplica: isEmpty && !s.log.IsReplacement(),
+		Rebuilds:    isEmpty && s.log.IsReplacement(),
 		DiskIsLow:   isLow,
 		// A node needs the metadata to learn what it may delete. Coordinators keep working on a low
 		// disk, so that consumers can continue.
@@ -114,6 +124,7 @@ func (s *snapshotReceiver) dropReplacedData(committed raftcore.Position) error {
 	}
 
 	s.cfg.Logger.Warn("deleting the data of a replaced replica to make room for a snapshot", "group", s.cfg.Group)
+	s.oldSize = cachedSize{}
 	w.Sync = true // the store frees space only after the deletion is durable
 	s.submitWrite(w)
 	return nil
@@ -154,12 +165,4 @@ func (m *sharedState) estimateStoredBytes() uint64 {
 
 	first, last := m.firstStoredIndex(), m.appliedState.AppliedIndex
 	return diskspace.ReplicaBytes(recordBytes, m.log.DeadBytes(), uint64(first), uint64(last))
-}
-
-// measuredOrEstimated falls back on an estimate for a replica that has too many keys to measure.
-func measuredOrEstimated(size store.StoredSize, estimatedBytes uint64) uint64 {
-	if size.Partial {
-		return max(size.Bytes, estimatedBytes)
-	}
-	return size.Bytes
 }

@@ -1,10 +1,14 @@
 package actors
 
 import (
+	"errors"
+	"slices"
 	"testing"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // smallDiskBytes gives a Low threshold of 16 MiB and a Critical threshold of 4 MiB.
@@ -108,4 +112,124 @@ func TestSnapshotWithoutSizeIsAccepted(t *testing.T) {
 	g, _ := newGroupWithFreeSpace(t, 16<<20)
 	g.modifyChunk = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { req.StoredBytes = 0 }
 	g.wantSnapshotInstalled()
+}
+
+// paddingKey is a key of the first generation that the state machine does not read.
+func paddingKey() []byte { return append(store.StateMachineKeyPrefix(testGroupID, 1), 9) }
+
+// newGroupWithRebuild returns a Raft group in which replica 4 needs a snapshot of almost 4 MiB. Its
+// node still has oldBytes of a replaced replica.
+func newGroupWithRebuild(t *testing.T, freeBytes, oldBytes uint64) (*testRaftGroup, *testNode) {
+	g := newTestRaftGroup(t, smallLogLimits)
+	g.propose(makePayloads("data", 30, 100<<10)...)
+
+	b := new(store.Batch)
+	store.PutJoiningReplica(b, testGroupID, 3)
+	b.Set(paddingKey(), make([]byte, oldBytes))
+	store.PutReplacementReplica(b, testGroupID, 4)
+
+	n := g.addNode(4, b)
+	n.space.Update(freeBytes, smallDiskBytes)
+	g.nodes[1].queueForReplica(&SetTargetMembership{raftcore.TargetMembership{ID: 1, Voters: newMemberMap(1, 2, 4)}})
+
+	return g, n
+}
+
+func (m *testNode) hasPadding() bool {
+	v, err := m.kv.View()
+	if err != nil {
+		m.group.t.Fatal(err)
+	}
+
+	found := false
+	err = v.Scan(paddingKey(), append(paddingKey(), 0), false, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	if err := errors.Join(err, v.Close()); err != nil {
+		m.group.t.Fatal(err)
+	}
+
+	return found
+}
+
+func TestRebuildProceedsOnLowDisk(t *testing.T) {
+	g, _ := newGroupWithRebuild(t, 12<<20, 3<<20)
+	g.wantSnapshotInstalled()
+}
+
+func TestRebuildUsesSpaceOfDeletedCopy(t *testing.T) {
+	g, n := newGroupWithRebuild(t, 6<<20, 3<<20)
+	g.wantSnapshotRefused()
+	g.wantSnapshotRefused()
+	if n.hasPadding() {
+		t.Fatal("the old copy was kept, want it deleted")
+	}
+
+	n.crash()
+	n.space.Update(9<<20, smallDiskBytes)
+	g.wantSnapshotInstalled()
+}
+
+func TestRebuildKeepsCopyThatFreesTooLittle(t *testing.T) {
+	for _, freeBytes := range []uint64{5 << 20, 17 << 20} {
+		g, n := newGroupWithRebuild(t, freeBytes, 1<<20)
+		g.wantSnapshotRefused()
+
+		if refusal := g.wantSnapshotRefused(); refusal.GetReplaceable() || !n.hasPadding() {
+			t.Errorf("%d bytes free: refusal %v, old copy kept: %t, want it kept and no replacement",
+				freeBytes, refusal, n.hasPadding())
+		}
+	}
+}
+
+func TestSnapshotRefusalBlocksNoPromotion(t *testing.T) {
+	g, _ := newGroupWithRebuild(t, 17<<20, 1)
+	g.wantSnapshotRefused()
+
+	b := new(store.Batch)
+	store.PutJoiningReplica(b, testGroupID, 5)
+	g.addNode(5, b)
+	g.nodes[1].queueForReplica(&SetTargetMembership{raftcore.TargetMembership{ID: 2, Voters: newMemberMap(1, 4, 5)}})
+	for range 5 {
+		g.awaitSnapshot().sendRemainingChunks()
+	}
+
+	if got := g.nodes[1].status().Voters; !slices.Equal(got, []raftcore.NodeID{1, 2, 5}) {
+		t.Errorf("voters = %v, want [1 2 5]", got)
+	}
+}
+
+// The test adds data that only a new measurement can find.
+func TestSnapshotRetriesReuseSizes(t *testing.T) {
+	g, _ := newGroupWithFreeSpace(t, 18<<20)
+	first := g.wantSnapshotRefused()
+
+	for id, bytes := range map[raftcore.NodeID]int{1: 1000, 3: 6 << 20} {
+		b := new(store.Batch)
+		b.Set(paddingKey(), make([]byte, bytes))
+		if err := g.nodes[id].kv.Commit(b, true); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for retry := 1; retry <= sizeReusesMax+1; retry++ {
+		refusal := g.wantSnapshotRefused()
+		leader, follower := refusal.GetSnapshotBytes() > first.GetSnapshotBytes(), refusal.GetReplaceable()
+		if want := retry > sizeReusesMax; leader != want || follower != want {
+			t.Fatalf("retry %d: leader measured: %t, follower measured: %t, want %t", retry, leader, follower, want)
+		}
+	}
+}
+
+func TestSnapshotSizeFollowsEstimate(t *testing.T) {
+	var cache cachedSize
+	for _, c := range []struct{ estimated, stored, want uint64 }{{800, 700, 700}, {850, 1, 750}, {400, 300, 300}} {
+		size, err := cache.get(c.estimated, func() (store.StoredSize, error) {
+			return store.StoredSize{Bytes: c.stored}, nil
+		})
+		if err != nil || size.Bytes != c.want {
+			t.Errorf("get(%d) = %+v, %v, want %d bytes", c.estimated, size, err, c.want)
+		}
+	}
 }

@@ -21,6 +21,8 @@ type snapshotReceiver struct {
 	// readyToInstall holds the final chunk request of each snapshot that was fully received in this
 	// event loop iteration.
 	readyToInstall []*RaftRPC
+	// oldSize is the size of the data that a refused snapshot would replace.
+	oldSize cachedSize
 }
 
 // incomingSnapshot is a snapshot that is being received. Its data goes under a new key prefix in

@@ -76,6 +76,7 @@ type SnapshotSource struct {
 	notifyEnded            func(*snapshotTransferEnded)
 
 	estimatedBytes uint64 // used if the snapshot has too many keys to measure
+	size           cachedSize
 	wasRefused     bool
 	// These are the values of the InstallSnapshotRequest fields with the same names.
 	neededForQuorum, othersHealthy bool
@@ -122,7 +123,7 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		return nil, ErrSnapshotTooOld
 	}
 
-	size, err := s.content.Size()
+	size, err := s.size.get(s.estimatedBytes, s.content.Size)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +135,7 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		Header: &raftv1.Header{GroupId: uint64(s.group), FromReplica: uint64(s.fromReplica), ToReplica: uint64(s.toReplica)},
 		Term:   s.term, LeaderId: uint64(s.fromReplica), LastIncludedIndex: uint64(at.Index), LastIncludedTerm: at.Term,
 		ConfState: raftcore.ToConfState(s.content.State.ConfState), SnapshotId: s.snapshotID,
-		StoredBytes:     measuredOrEstimated(size, s.estimatedBytes),
+		StoredBytes:     size.Bytes,
 		NeededForQuorum: s.neededForQuorum, OthersHealthy: s.othersHealthy,
 	}, nil
 }

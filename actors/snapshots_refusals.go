@@ -23,6 +23,7 @@ type SnapshotRefusal struct {
 	// count is the number of consecutive refusals, of which the last replaceableCount asked for the
 	// replica to be replaced.
 	count, replaceableCount int
+	size                    cachedSize // of the refused snapshot
 }
 
 // Report returns the refusal in the form that the controller receives.
@@ -45,10 +46,18 @@ func (o *outgoingSnapshots) refusalOf(id raftcore.ReplicaID) SnapshotRefusal {
 	return SnapshotRefusal{replica: id}
 }
 
+func (o *outgoingSnapshots) refusingReplicas() (ids []raftcore.ReplicaID) {
+	for _, r := range o.refusals {
+		ids = append(ids, r.replica)
+	}
+	return ids
+}
+
 // recordRefusal records that the transfer s was refused, and schedules the next attempt.
 func (o *outgoingSnapshots) recordRefusal(s *outgoingSnapshot, refusal *raftv1.SnapshotRefusal) {
 	r := o.refusalOf(s.source.toReplica)
 	r.snapshotBytes, r.missingBytes = refusal.GetSnapshotBytes(), refusal.GetMissingBytes()
+	r.size = s.source.size
 	r.count++
 	r.replaceableCount++
 	if !refusal.GetReplaceable() {
@@ -88,6 +97,7 @@ func (o *outgoingSnapshots) isOutdated(r SnapshotRefusal) bool {
 // describeNeed sets the fields from which the receiver decides how to make room for a snapshot.
 func (o *outgoingSnapshots) describeNeed(source *SnapshotSource) {
 	source.estimatedBytes = o.estimateStoredBytes()
+	source.size = o.refusalOf(source.toReplica).size
 	source.wasRefused = o.refusalOf(source.toReplica).count > 0
 
 	// A leader that was just elected or woken does not know its followers yet. The first attempt

@@ -36,7 +36,11 @@ type confChangeState struct {
 // usually proposes a membership change. If the leader itself is being removed, the result may
 // instead set TransferLeaderTo, and the caller must transfer leadership. Call this method
 // repeatedly while the replica is leader. It retries a step that did not take effect.
-func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (MembershipStep, error) {
+//
+// For stalled, see LeaderView.Stalled.
+func (m *membershipChanger) StepTowardTargetMembership(
+	t TargetMembership, stalled ...ReplicaID,
+) (MembershipStep, error) {
 	if err := m.requireLeader(); err != nil {
 		return MembershipStep{}, err
 	}
@@ -44,6 +48,7 @@ func (m *membershipChanger) StepTowardTargetMembership(t TargetMembership) (Memb
 		return MembershipStep{WaitReason: WaitForApply}, nil
 	}
 	now := m.leaderView()
+	now.Stalled = stalled
 	step := now.NextMembershipStep(t)
 	if step.TransferLeaderTo != noReplica {
 		m.confChange.leaderTransferAttempts++

@@ -82,6 +82,8 @@ type LeaderView struct {
 	// LeaderTransferAttempts is the number of leadership transfers that this leader has attempted
 	// because it is being removed.
 	LeaderTransferAttempts int
+	// Stalled lists the members that respond but cannot catch up, because they refuse a snapshot.
+	Stalled []ReplicaID
 }
 
 // NextMembershipStep returns the next step towards the desired membership t. A Raft group reaches t
@@ -98,7 +100,7 @@ type LeaderView struct {
 // the log.
 //
 // A voter is removed only when its replacement has caught up. No change is proposed that the new
-// voters could not commit. An inactive learner delays only its own promotion.
+// voters could not commit. An inactive or stalled learner delays only its own promotion.
 func (s *LeaderView) NextMembershipStep(t TargetMembership) MembershipStep {
 	if isJoint(s.ConfState) {
 		return s.leaveJointConfigStep()
@@ -184,7 +186,7 @@ func (s *LeaderView) singleReplicaChangeStep(t TargetMembership, kind raftpb.Con
 func (s *LeaderView) voterChangeStep(t TargetMembership) MembershipStep {
 	next, waiting := s.splitVotersByReadiness(t)
 	for _, r := range waiting {
-		if s.isRecentlyActive(r) {
+		if s.isRecentlyActive(r) && !slices.Contains(s.Stalled, r) {
 			// r is catching up; wait, so that one membership change can promote all learners
 			// together.
 			return MembershipStep{WaitReason: WaitForLearnerCatchUp, LaggingLearner: r}

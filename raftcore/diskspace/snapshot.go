@@ -7,6 +7,8 @@ type Snapshot struct {
 	OldBytes uint64
 	// AddsReplica is true if the node did not hold the Raft group's data before.
 	AddsReplica bool
+	// Rebuilds is true if the replica is empty and replaces another one on the same node.
+	Rebuilds bool
 	// Urgent is true if waiting would do more harm than rejecting appends does.
 	Urgent bool
 	// DiskIsLow is true if the node already rejects appends.
@@ -22,6 +24,10 @@ func (s Snapshot) Floor(totalBytes uint64) uint64 {
 		// The snapshot frees space, and may be the only way to do so on a critically full disk.
 		return thresholds.Critical / 2
 	case s.Urgent:
+		return thresholds.Critical
+	case s.DiskIsLow && s.Rebuilds:
+		// Waiting would keep no appends running. OldBytes is no guide: the old copy lacks the latest
+		// entries, and may be deleted already.
 		return thresholds.Critical
 	default:
 		return thresholds.Low
@@ -46,6 +52,7 @@ func (s Snapshot) Shortfall(d Disk) uint64 {
 // FitsInPlace reports whether the snapshot would fit if the current data were deleted first.
 func (s Snapshot) FitsInPlace(d Disk) bool {
 	d.FreeBytes = add(d.FreeBytes, s.OldBytes)
+	staysLow := s.DiskIsLow && d.FreeBytes < ThresholdsFor(d.TotalBytes).Resume
 
-	return Snapshot{Bytes: s.Bytes}.Shortfall(d) == 0
+	return Snapshot{Bytes: s.Bytes, Rebuilds: s.Rebuilds, DiskIsLow: staysLow}.Shortfall(d) == 0
 }

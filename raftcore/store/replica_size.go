@@ -51,7 +51,8 @@ func (s *Snapshot) Size() (StoredSize, error) {
 	return size, err
 }
 
-// Size measures the data that installing a snapshot would delete.
+// Size measures the data that installing a snapshot would delete, including that of replaced
+// replicas.
 func (l *Log) Size() (StoredSize, error) {
 	v, err := l.kv.View()
 	if err != nil {
@@ -59,8 +60,8 @@ func (l *Log) Size() (StoredSize, error) {
 	}
 
 	var size StoredSize
-	prefix := generationDataKey(l.group, l.keyGeneration, 0)[:dataKeyBytes-1]
-	err = size.addRange(v, prefix, prefixUpperBound(prefix))
+	lo, hi := olderGenerationsRange(l.group, l.keyGeneration+1)
+	err = size.addRange(v, lo, hi)
 
 	return size, errors.Join(err, v.Close())
 }

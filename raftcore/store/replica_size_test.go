@@ -38,3 +38,14 @@ func TestLogSizeStopsAtScanLimit(t *testing.T) {
 		t.Errorf("Size() = %+v, %v, want a partial result near %d bytes", size, err, sizeScanBytesMax)
 	}
 }
+
+func TestLogSizeCountsReplacedData(t *testing.T) {
+	kv, b := NewMem(), new(Batch)
+	createLogForSnapshot(t, kv, 31, 21, 1, 10_000)
+	PutReplacementReplica(b, testGroup, 10)
+	must(t, kv.Commit(b, true))
+
+	if size, err := openLog(t, kv, 0).Size(); err != nil || size.Bytes < 300_000 {
+		t.Errorf("Size() = %+v, %v, want the replaced replica's 30 entries of 10 kB", size, err)
+	}
+}
