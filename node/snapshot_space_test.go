@@ -151,3 +151,38 @@ func TestSnapshotSpaceAdviceWorks(t *testing.T) {
 		testkit.Eventually(t, "node 3 has no replica", func() bool { return c.replicaStatus(3, c.group).Replica == 0 })
 	})
 }
+
+// A move may override a rebuild, but not the concurrent move that has overridden it first.
+func TestRebuildAdmitsOneConcurrentMove(t *testing.T) {
+	testkit.Integration(t)
+	withHalfFullCluster(t, func(t *testing.T, c *halfFullCluster) {
+		old := c.replicaStatus(3, c.group).Replica
+		c.disk.otherBytes.Store(3 << 20)
+		c.corruptNode3()
+		testkit.Eventually(t, "the rebuild has started", func() bool {
+			return c.replicaStatus(3, c.group).Replica > old
+		})
+
+		// None of these moves can finish, because node 3 has no room.
+		moves := [][]uint64{{1, 3}, {2, 3}, {3}}
+		results := make(chan error)
+		for _, nodes := range moves {
+			go func() {
+				_, err := c.client.MovePartition(c.ctx, "t", 0, nodes)
+				results <- err
+			}()
+		}
+
+		accepted := 0
+		for range moves {
+			if err := <-results; err == nil {
+				accepted++
+			} else if !strings.Contains(err.Error(), "is already moving") {
+				t.Errorf("MovePartition() = %v, want success or a move in progress", err)
+			}
+		}
+		if accepted != 1 {
+			t.Errorf("%d moves were accepted, want 1", accepted)
+		}
+	})
+}

@@ -63,8 +63,9 @@ func (s *PlacementAdmin) movePartitionAsLeader(ctx context.Context, h *dispatch.
 			return nil, err
 		}
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
-		if group, _ := s.backend.Table().Meta.Group(g); group.RebuildsInPlace() {
-			target.Supersede = true // the rebuild may be waiting for disk space, and cannot be canceled
+		if group, _ := s.backend.Table().Meta.Group(g); group.RebuildsInPlace() && !req.GetSupersede() {
+			// The rebuild may be waiting for disk space, and cannot be canceled.
+			target.Supersede, target.ExpectedTargetId = true, group.Open.ID
 		}
 		if req.GetCancel() {
 			if target = s.buildCancelMoveCommand(g); target == nil {
@@ -124,6 +125,14 @@ func (s *PlacementAdmin) buildCancelMoveCommand(g raftcore.GroupID) *metav1.SetT
 
 func (s *PlacementAdmin) proposeTargetReplicas(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
+
+	var invalid *metadata.InvalidError
+	if t.GetExpectedTargetId() != 0 && errors.As(err, &invalid) && invalid.Field == "expected_target_id" {
+		// Another move has replaced the rebuild, so this request may no longer supersede anything.
+		t.Supersede, t.ExpectedTargetId = false, 0
+		return s.proposeTargetReplicas(ctx, h, req, t)
+	}
+
 	var open *metadata.MoveInProgressError
 	if errors.As(err, &open) {
 		return 0, reason.Errorf(reason.MoveInProgress, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with %s",
