@@ -247,6 +247,7 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 	}
 	c.recordFailedReplicas(from, rep)
 	c.recordCorruptReplicas(from, rep)
+	c.publishNodesLowOnSpace(c.nodesLowOnSpace())
 }
 
 // lagStartTickByReplica returns the tick at which each lagging replica was first reported as

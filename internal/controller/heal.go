@@ -74,7 +74,7 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 	}
 	for _, m := range members {
 		damage, needed := h.needsReplacement(g.ID, m.ID, report)
-		if !needed && h.needsRoomForSnapshot(m.ID, report) {
+		if !needed && h.needsRoomForSnapshot(m.ID, report) && (isRebuild(g, m) || !h.isRebuilding(m.Node)) {
 			needed = true
 			if node, ok := g.Replaces(); ok && node == m.Node {
 				damage.corruptFile = g.Open.Damage
@@ -92,6 +92,7 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 		}
 		h.metadataCommands = append(h.metadataCommands, &metav1.Command{Command: &metav1.Command_ReplaceReplica{
 			ReplaceReplica: &metav1.ReplaceReplica{GroupId: uint64(g.ID), ReplicaId: uint64(m.ID), Damage: damage.corruptFile}}})
+		h.controller.space.lastRebuildTick[m.Node] = h.controller.nowTicks
 		return true
 	}
 	return false
@@ -108,6 +109,19 @@ func (h *corruptReplicaPlanner) needsReplacement(g raftcore.GroupID, r raftcore.
 func (h *corruptReplicaPlanner) needsRoomForSnapshot(r raftcore.ReplicaID, report *groupLeaderReport) bool {
 	supported := h.clusterMetadata.Version().Has(raftcore.FeatureReplaceWithoutCopy)
 	return supported && report.snapshotRefusal(r).GetReplaceable()
+}
+
+// rebuildPauseElectionTimeouts is long enough for every refused snapshot to be offered again, and
+// for the result to be reported.
+const rebuildPauseElectionTimeouts = 6
+
+// isRebuilding reports whether node n is rebuilding a replica in place, or has just finished. Its
+// other replicas may then count on free space that the rebuild uses, so none is given up for space.
+func (h *corruptReplicaPlanner) isRebuilding(n raftcore.NodeID) bool {
+	c := h.controller
+	last, found := c.space.lastRebuildTick[n]
+
+	return found && c.nowTicks-last < rebuildPauseElectionTimeouts*c.cfg.ElectionTicks
 }
 
 func (h *corruptReplicaPlanner) canHostReplacement(n raftcore.NodeID, g raftcore.GroupID) bool {

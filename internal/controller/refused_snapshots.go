@@ -61,12 +61,18 @@ func (s *sharedPlannerState) refusedSnapshotAdvice(
 	case g.Topic == nil || g.Coordinates():
 		return deleteTopic
 	case !hasMajority(report.GetConfState(), healthy):
-		return "start any nodes that are down, because replicas cannot move without a quorum, or " + deleteTopic
+		for _, m := range g.Current {
+			if !s.isRemoved(m.Node) && !s.controller.isAlive(m.Node) {
+				return fmt.Sprintf("start node %d, because replicas cannot move without a quorum, or %s",
+					m.Node, deleteTopic)
+			}
+		}
+		return deleteTopic
 	case refusal.GetReplaceable() && !s.clusterMetadata.Version().Has(raftcore.FeatureReplaceWithoutCopy):
 		return "upgrade all nodes and run mrctl cluster finalize, which lets the node delete its old copy first"
-	case g.Moving && !g.RebuildsInPlace():
-		command := quote.Command("mrctl partition move %s %s --cancel", g.Topic.GetName(), g.Partition)
-		return "cancel the move: " + command
+	case g.Moving && !g.RebuildsInPlace(), slices.ContainsFunc(g.DesiredNodes(), s.isRemoved):
+		// Another move would be rejected. The controller itself cancels a move if that is harmless.
+		return deleteTopic
 	}
 
 	spare := s.candidateNodes(g, func(n raftcore.NodeID) bool {

@@ -21,7 +21,7 @@ func TestRefusedSnapshotIsResolvedOrReported(t *testing.T) {
 	}{
 		{3, raftcore.Version9, true, []uint64{3}, ""},
 		{3, raftcore.Version8, true, []uint64{3}, "mrctl cluster finalize"},
-		{3, raftcore.Version9, true, []uint64{2}, "start any nodes that are down"},
+		{3, raftcore.Version9, true, []uint64{2}, "Alternatively, delete a topic"},
 		{3, raftcore.Version9, false, []uint64{3}, "mrctl partition move t 0 --to 1,2 --fewer-copies"},
 		{4, raftcore.Version9, false, []uint64{3}, "mrctl partition move t 0 --to 1,2,4"},
 	} {

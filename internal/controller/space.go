@@ -20,6 +20,8 @@ type spaceLedger struct {
 	reservations  map[raftGroupNodeKey]reservation
 	reservedBytes map[raftcore.NodeID]uint64 // sum of each node's reservations
 	refusals      map[raftGroupNodeKey]refusal
+	// lastRebuildTick holds when each node was last seen rebuilding a replica in place.
+	lastRebuildTick map[raftcore.NodeID]int
 
 	// The next fields are used to estimate the size of a replica that no leader has reported.
 	largestReplicaBytes uint64
@@ -37,8 +39,8 @@ type reservation struct {
 // so its decision overrides the controller's estimate for a minute. Otherwise the controller would
 // restart a canceled move immediately.
 type refusal struct {
-	requiredFreeBytes uint64
-	tick              int
+	requiredFreeBytes   uint64
+	firstTick, lastTick int
 }
 
 func newSpaceLedger() spaceLedger {
@@ -46,6 +48,7 @@ func newSpaceLedger() spaceLedger {
 		reservations:      map[raftGroupNodeKey]reservation{},
 		reservedBytes:     map[raftcore.NodeID]uint64{},
 		refusals:          map[raftGroupNodeKey]refusal{},
+		lastRebuildTick:   map[raftcore.NodeID]int{},
 		partitionsPerNode: map[raftcore.NodeID]uint64{},
 	}
 }
@@ -89,7 +92,7 @@ func (c *controller) refreshSpaceLedger() {
 	}
 
 	maps.DeleteFunc(c.space.refusals, func(_ raftGroupNodeKey, r refusal) bool {
-		return c.nowTicks-r.tick >= c.cfg.MinuteTicks
+		return c.nowTicks-r.lastTick >= c.cfg.MinuteTicks
 	})
 
 	for key, r := range c.space.reservations { // entries are independent: the order does not matter
@@ -109,15 +112,30 @@ func (c *controller) renewReservations(g metadata.Group) {
 
 		key := raftGroupNodeKey{g.ID, m.Node}
 		missing := c.bytesMissingForSnapshot(g, m)
-		if missing == 0 {
-			c.space.put(key, reservation{c.replicaSize(g).Bytes, c.nowTicks + c.cfg.ElectionTicks})
-			continue
+		if missing > 0 {
+			firstTick := cmp.Or(c.space.refusals[key].firstTick, c.nowTicks)
+			c.space.refusals[key] = refusal{c.reportedDisk(m.Node).FreeBytes + missing, firstTick, c.nowTicks}
 		}
 
-		// The replica receives no data, and must not keep smaller ones out.
-		c.space.remove(key)
-		c.space.refusals[key] = refusal{c.reportedDisk(m.Node).FreeBytes + missing, c.nowTicks}
+		if isRebuild(g, m) && (c.leaderReport(g.ID) == nil || slices.Contains(c.arrivingReplicas(g), m)) {
+			c.space.lastRebuildTick[m.Node] = c.nowTicks
+		}
+
+		// A replica that refuses its snapshot must not keep smaller ones out. A rebuild is different:
+		// it refuses until its old copy is freed, and then needs that space.
+		if missing > 0 && !isRebuild(g, m) {
+			c.space.remove(key)
+		} else {
+			c.space.put(key, reservation{c.replicaSize(g).Bytes, c.nowTicks + c.cfg.ElectionTicks})
+		}
 	}
+}
+
+// isRebuild reports whether m replaces another replica of g on the same node.
+func isRebuild(g metadata.Group, m metadata.Member) bool {
+	return slices.ContainsFunc(g.Current, func(old metadata.Member) bool {
+		return old.Node == m.Node && old.ID != m.ID
+	})
 }
 
 // bytesMissingForSnapshot returns 0 unless the replica m refuses its snapshot for lack of space.

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -15,69 +16,106 @@ func (c *controller) isMoveStalled(g metadata.Group) bool {
 }
 
 // abandonFullDestination redirects or cancels a move whose destination has run out of disk space,
-// and reports whether it did. An operator's move is never redirected.
+// and reports whether it did.
 func (p *planningRound) abandonFullDestination(g metadata.Group) bool {
 	c := p.controller
-	original := metadata.Target{Voters: g.Current}.Nodes()
-
-	arriving := c.arrivingReplicas(g)
-	i := slices.IndexFunc(arriving, func(m metadata.Member) bool {
-		// A replica that replaces another one on the same node has no original to return to.
-		return c.isOutOfSpace(g, m) && !slices.Contains(original, m.Node)
-	})
-	if i < 0 {
-		return false
-	}
-
-	full, next := arriving[i].Node, original
-	if !g.Pinned {
-		next = p.nodesWithoutDestination(g, full)
-	}
-
-	hasRemovedNode := slices.ContainsFunc(next, func(n raftcore.NodeID) bool {
-		_, member := p.clusterMetadata.Node(n)
-		return !member
-	})
-	if next == nil || hasRemovedNode {
-		if g.Pinned { // otherwise, the search for another node has recorded the shortage
-			p.recordSpaceShortage(g, 0, []raftcore.NodeID{full})
+	for _, m := range c.arrivingReplicas(g) {
+		if !c.isOutOfSpace(g, m) {
+			continue
 		}
-		return false
+
+		next := p.nodesAfterAbandoning(g, m)
+		if next == nil || slices.ContainsFunc(next, p.isRemoved) {
+			continue
+		}
+
+		c.cfg.Logger.Warn("stopping a replica move, because its destination is out of disk space",
+			"group", g.ID, "destination", m.Node, "nodes", next)
+		command := p.setTargetReplicas(g.ID, next, true)
+		command.ExpectedTargetId = g.Open.ID
+		command.Ordered = g.Pinned // keeps the partition pinned
+		p.movesInProgressCount++
+
+		return true
 	}
-
-	c.cfg.Logger.Warn("stopping a replica move, because its destination is out of disk space",
-		"group", g.ID, "destination", full, "nodes", next)
-	command := p.setTargetReplicas(g.ID, next, true)
-	command.ExpectedTargetId = g.Open.ID
-	command.Ordered = g.Pinned // keeps the partition pinned
-
-	return true
+	return false
 }
 
-// nodesWithoutDestination returns the nodes of g's move, with the destination full replaced by
-// another node or by the move's source. It returns nil if the move only adds replicas and no other
-// node has room. Such a move must stay open, because it records the higher replication factor.
-func (p *planningRound) nodesWithoutDestination(g metadata.Group, full raftcore.NodeID) []raftcore.NodeID {
+// nodesAfterAbandoning returns the nodes that g should move to because the arriving replica full is
+// out of space. It returns nil if the move has to stay open.
+func (p *planningRound) nodesAfterAbandoning(g metadata.Group, full metadata.Member) []raftcore.NodeID {
+	original := metadata.Target{Voters: g.Current}.Nodes()
+
+	switch {
+	case slices.Contains(original, full.Node):
+		if !p.mayRedirectRebuild(g, full) {
+			return nil
+		}
+		return p.redirectMove(g, full.Node, full.Node)
+
+	case g.Pinned && !slices.ContainsFunc(original, p.isRemoved):
+		return original // an operator's move is redirected only if it cannot be canceled
+
+	default:
+		return p.redirectMove(g, full.Node, p.healthiestSource(g))
+	}
+}
+
+// mayRedirectRebuild reports whether the replica m, which is rebuilt in place, may go to another
+// node. Its own node first gets a minute to free the old copy.
+func (p *planningRound) mayRedirectRebuild(g metadata.Group, m metadata.Member) bool {
+	c := p.controller
+	r := c.space.refusals[raftGroupNodeKey{g.ID, m.Node}]
+	keepsRefusing := r.lastTick == c.nowTicks && r.lastTick-r.firstTick >= c.cfg.MinuteTicks
+
+	return keepsRefusing && !g.Pinned && p.movesInProgressCount < c.cfg.Plan.TargetsOpen
+}
+
+// healthiestSource returns the node that is most worth keeping among those that g is moving away
+// from. It returns 0 if the move only adds replicas. g must have a leader.
+func (p *planningRound) healthiestSource(g metadata.Group) raftcore.NodeID {
+	sources := slices.DeleteFunc(slices.Clone(g.Current), func(m metadata.Member) bool {
+		return slices.Contains(g.Open.Nodes(), m.Node)
+	})
+	if len(sources) == 0 {
+		return 0
+	}
+
+	healthy := p.healthyVoters(g, g.Open.Voters, p.controller.leaderReport(g.ID))
+	rank := func(m metadata.Member) int {
+		switch {
+		case p.isRemoved(m.Node):
+			return 3
+		case !p.controller.isAlive(m.Node):
+			return 2
+		case !slices.Contains(healthy, uint64(m.ID)):
+			return 1
+		default:
+			return 0
+		}
+	}
+
+	return slices.MinFunc(sources, func(a, b metadata.Member) int { return cmp.Compare(rank(a), rank(b)) }).Node
+}
+
+// redirectMove returns the nodes of g's move, with the destination full replaced by another node or
+// else by source. It returns nil if no other node has room and there is no source to return to. A
+// move that only adds replicas must stay open, because it records the higher replication factor.
+func (p *planningRound) redirectMove(g metadata.Group, full, source raftcore.NodeID) []raftcore.NodeID {
 	next := g.Open.Nodes()
 	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
 
-	var source raftcore.NodeID
 	for _, m := range g.Current {
 		taken[m.Node] = true
-		if !slices.Contains(next, m.Node) {
-			source = m.Node
-		}
 	}
 	for _, n := range withoutNode(next, full) {
 		taken[n] = true
 		racks[p.rackOf(n)]++
 	}
 
-	replacement, _ := p.pickNodeForReplica(g, source, taken, racks)
-	if replacement == 0 {
-		replacement = source
-	}
-	if replacement == 0 {
+	picked, _ := p.pickNodeForReplica(g, source, taken, racks)
+	replacement := cmp.Or(picked, source, full)
+	if replacement == full {
 		return nil
 	}
 
@@ -86,4 +124,9 @@ func (p *planningRound) nodesWithoutDestination(g metadata.Group, full raftcore.
 	next[slices.Index(next, full)] = replacement
 
 	return next
+}
+
+func (s *sharedPlannerState) isRemoved(n raftcore.NodeID) bool {
+	_, member := s.clusterMetadata.Node(n)
+	return !member
 }
