@@ -241,7 +241,7 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 		return rejectionErrorFor(ReasonSenderNotMember)
 	}
 	c.cfg.Counters.Stepped.Add(1)
-	c.recordContact(ReplicaID(m.GetFrom()))
+	c.recordContact(m)
 	c.handlePiggybackedCommit(m, st.RaftState)
 	return err
 }

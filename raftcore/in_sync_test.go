@@ -112,3 +112,25 @@ func TestInSyncAfterAbsenceNeedsAllEntries(t *testing.T) {
 	f.tick()
 	f.wantInSync(true)
 }
+
+// A follower that can send but not receive keeps requesting pre-votes.
+func TestInSyncIgnoresPreVotes(t *testing.T) {
+	f := newSlowFollower(t, 1)
+	f.isolatedReplicas[3] = true
+	st := f.core(3).Status()
+	preVote := &raftpb.Message{
+		Type: raftpb.MsgPreVote.Enum(), From: new(uint64(3)), To: new(uint64(1)),
+		Term: new(st.Term + 1), LogTerm: new(st.Term), Index: new(uint64(st.LastIndex)),
+	}
+
+	for range electionTicksMin {
+		f.tick()
+		if err := f.core(1).Step(f.core(1).members[3], preVote); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if p := f.core(1).Progress(); !p[1].InSync || p[2].InSync {
+		t.Errorf("Progress() = %+v, want only replica 3 out of sync", p)
+	}
+}

@@ -89,14 +89,21 @@ func (o *statusObserver) AppendProgress(all []Progress) []Progress {
 	return all
 }
 
-// recordContact records the current tick as the time at which the leader last received a message
+// recordContact records the current tick as the time at which the leader last received a response
 // from a member. If this replica is not the leader, recordContact clears the recorded ticks of all
 // members instead.
-func (o *statusObserver) recordContact(from ReplicaID) {
+func (o *statusObserver) recordContact(m *raftpb.Message) {
 	if o.rawNode.BasicStatus().RaftState != raft.StateLeader {
 		clear(o.lastContactTick)
 		return
 	}
+
+	// A request, such as a pre-vote, does not show that the member receives the leader's messages.
+	if !raft.IsResponseMsg(m.GetType()) {
+		return
+	}
+
+	from := ReplicaID(m.GetFrom())
 	if o.lastContactTick == nil {
 		o.lastContactTick = make(map[ReplicaID]int)
 	}
@@ -107,7 +114,7 @@ func (o *statusObserver) recordContact(from ReplicaID) {
 	o.lastContactTick[from] = o.tickCount
 }
 
-// recentlyActive reports whether a message from r arrived within the last election timeout.
+// recentlyActive reports whether a response from r arrived within the last election timeout.
 //
 // It does not use etcd/raft's RecentActive flag, because CheckQuorum clears that flag for all
 // members once per election timeout. Until the next heartbeat response, no member would then
