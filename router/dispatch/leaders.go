@@ -104,14 +104,8 @@ func (l *leaderAnnouncer) announceLeaderships() {
 	}
 	l.reannounceIfPeerRecovered()
 	var news []*raftv1.Control
-	for _, h := range l.refreshReplicaStatusCache().leaderReplicas {
-		if len(news) == l.cfg.Limits.LeadsToldMax {
-			break
-		}
-		if now := (sentLeaderAnnouncement{h.term, h.outsideISR, l.announcementRound}); h.lastLeaderAnnouncement != now && h.Group != raftcore.MetadataGroup {
-			h.lastLeaderAnnouncement = now
-			news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
-		}
+	for _, h := range l.takeUnannounced(l.refreshReplicaStatusCache().leaderReplicas, l.cfg.Limits.LeadsToldMax) {
+		news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
 	}
 	news = l.appendRepeatedAnnouncements(news)
 	for _, n := range l.meta.Nodes() {
@@ -121,6 +115,27 @@ func (l *leaderAnnouncer) announceLeaderships() {
 			}
 		}
 	}
+}
+
+// takeUnannounced returns up to limit leaders whose last announcement is outdated, and marks them as
+// announced. New terms come first, because clients cannot write until they find the new leader.
+func (l *leaderAnnouncer) takeUnannounced(leaders []leaderReplica, limit int) (taken []leaderReplica) {
+	for _, newTermsOnly := range [...]bool{true, false} {
+		for _, h := range leaders {
+			if len(taken) == limit {
+				return taken
+			}
+
+			last, now := h.lastLeaderAnnouncement, sentLeaderAnnouncement{h.term, h.outsideISR, l.announcementRound}
+			if last == now || h.Group == raftcore.MetadataGroup || newTermsOnly && last.term == now.term {
+				continue
+			}
+
+			h.lastLeaderAnnouncement = now
+			taken = append(taken, h)
+		}
+	}
+	return taken
 }
 
 // reannounceIfPeerRecovered makes the node announce all its leaderships again if a peer has started

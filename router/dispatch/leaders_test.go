@@ -84,3 +84,17 @@ func TestLeaderCacheEvictsUnknownGroups(t *testing.T) {
 		t.Errorf("leader cache has %d entries after overflowing by 10 unknown groups, want 10", len(l.byGroup))
 	}
 }
+
+func TestNewLeaderAnnouncedBeforeISRChange(t *testing.T) {
+	var l leaderAnnouncer
+	leaders := []leaderReplica{{Hosted: &Hosted{Group: 2}, term: 1}, {Hosted: &Hosted{Group: 3}, term: 1}}
+	l.takeUnannounced(leaders, 2)
+
+	leaders[0].outsideISR = 1
+	leaders[1].term = 2
+	for _, want := range []raftcore.GroupID{3, 2} {
+		if got := l.takeUnannounced(leaders, 1); len(got) != 1 || got[0].Group != want {
+			t.Fatalf("takeUnannounced(limit 1) = %+v, want only Raft group %d", got, want)
+		}
+	}
+}
