@@ -14,17 +14,7 @@ import (
 // A node whose disk the earlier release has filled with replaced packs accepts writes again after an
 // upgrade that is not finalized, and can still be rolled back.
 func TestUpgradeFreesFullDisk(t *testing.T) {
-	binDirOrSkip(t)
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: it mounts a small tmpfs")
-	}
-	t.Parallel()
-
-	dir := t.TempDir()
-	testkit.Must(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=384m"))
-	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, 0)) })
-
-	b := newBacklog(t, 1, dir)
+	b := newBacklog(t, 1, mountSmallDisk(t, "384m"))
 	acknowledged := len(b.keyByOffset)
 	b.updateUntil(func(err error) bool {
 		if err != nil && strings.Contains(err.Error(), "DISK_FULL") {
@@ -59,4 +49,19 @@ func TestUpgradeFreesFullDisk(t *testing.T) {
 	b.runMrctl("", "cluster", "finalize")
 	b.must(b.update())
 	b.compactFully()
+}
+
+// mountSmallDisk marks the test as parallel and returns a tmpfs, or skips the test.
+func mountSmallDisk(t *testing.T, size string) string {
+	binDirOrSkip(t)
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: it mounts a small tmpfs")
+	}
+	t.Parallel()
+
+	dir := t.TempDir()
+	testkit.Must(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size))
+	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, 0)) })
+
+	return dir
 }
