@@ -87,7 +87,7 @@ func (p *httpHandlers) checkNodeCaughtUp(ctx context.Context) error {
 	}
 	// Finish the check even if the HTTP client disconnects. The check remembers which replicas have
 	// caught up, which saves work for the next probe.
-	return p.catchUpTracker.Check(context.WithoutCancel(ctx), p.clusterViewForRollingRestart())
+	return p.catchUpTracker.Check(context.WithoutCancel(ctx), p.clusterViewForRollingRestart)
 }
 
 // peerGoneAfterElectionTimeouts is how many election timeouts may pass without a message from a
@@ -103,12 +103,40 @@ func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 		silentTicks, isKnown := live.Silence(n)
 		return live.Leaving(n) || !isKnown || silentTicks >= peerGoneAfterElectionTimeouts*ticksPerElectionTimeout
 	}
+	c.VotersAroundMove = func(g raftcore.GroupID) (outgoing, desired []raftcore.NodeID) {
+		if replica, ok := t.Hosted(g); ok {
+			outgoing = outgoingVoters(t.Meta, replica.Board.Load())
+		}
+		target, _ := t.Meta.Target(g)
+		return outgoing, target.Nodes()
+	}
 	for _, n := range t.Meta.Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); id != c.SelfID && live.Alive(id) {
 			c.LiveNodes = append(c.LiveNodes, id)
 		}
 	}
 	return c
+}
+
+// outgoingVoters returns the outgoing voters of a Raft group whose leader is in joint consensus. st
+// is the status of the local replica, which may not have applied that membership change yet.
+func outgoingVoters(meta *metadata.State, st *actors.Status) (nodes []raftcore.NodeID) {
+	if st == nil {
+		return nil
+	}
+	if !st.Joint {
+		return st.Voters
+	}
+
+	placement, _ := meta.Group(st.Group)
+	for _, id := range st.OutgoingIDs {
+		n := raftcore.NodeID(id) // in the metadata Raft group, replica IDs equal node IDs
+		if st.Group != raftcore.MetadataGroup {
+			n, _ = placement.Node(id) // an unknown replica yields node 0, which counts as down
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes
 }
 
 // assignedRaftGroups returns the Raft groups that have a replica on this node. A replica counts as

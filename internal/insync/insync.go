@@ -30,6 +30,15 @@ func NeedsSnapshot(leader, replica *multiraftv1.ReplicaStatus) bool {
 	return replica.GetLastIndex()+1 < leader.GetFirstIndex() && (mayBeEarlierBuild || isLagging(leader, replica))
 }
 
+// BothLackSpace reports whether a running voter may stand in for a stopping one without being in
+// sync, given their disks. The stopping voter accepts no appends anyway, and waiting frees no space
+// on the other. Without this exception, neither node could be restarted with a larger disk.
+func BothLackSpace(stopping, other multiraftv1.DiskSpace) bool {
+	const low, critical = multiraftv1.DiskSpace_DISK_SPACE_LOW, multiraftv1.DiskSpace_DISK_SPACE_SHORT
+
+	return stopping == critical && (other == low || other == critical)
+}
+
 func isLagging(leader, replica *multiraftv1.ReplicaStatus) bool {
 	return slices.Contains(leader.GetLagging(), replica.GetNodeId())
 }

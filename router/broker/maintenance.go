@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // This file decides whether a node can be stopped, is drained or can be removed. Its functions
@@ -29,8 +30,12 @@ func NewClusterViewInput(b Backend) health.ClusterViewInput {
 	}
 
 	for _, n := range t.Meta.Nodes() {
-		if id := raftcore.NodeID(n.GetNodeId()); id != in.LocalNode {
+		id := raftcore.NodeID(n.GetNodeId())
+		if id != in.LocalNode {
 			in.Nodes = append(in.Nodes, id)
+		}
+		if b.Liveness().Leaving(id) {
+			in.StoppingNodes = append(in.StoppingNodes, id)
 		}
 	}
 	return in
@@ -89,10 +94,16 @@ func useOfNode(t *dispatch.Table, n raftcore.NodeID) metadata.NodeUse {
 	return use
 }
 
+var errQuorumUnconfirmed = reason.Errorf(reason.NoLeader,
+	"cannot remove the node yet: too few other voters of the metadata Raft group are in sync; retry shortly")
+
 // checkMetadataQuorumWithout returns an error if the metadata Raft group, whose leader has the
 // status st, needs node n to commit. A removed node is disconnected immediately, so the other
-// voters could not even commit the membership change that drops it. A node that is really lost
-// always passes.
+// voters could not even commit the membership change that drops it.
+//
+// st.Progress is up to a tick old, so a node that looks inactive may be needed too. The result is
+// then errQuorumUnconfirmed. If the node is really lost, the voters that commit without it soon
+// appear as in sync.
 func checkMetadataQuorumWithout(meta *metadata.State, st *actors.Status, n raftcore.NodeID) error {
 	for _, voters := range [][]raftcore.ReplicaID{st.VoterIDs, st.OutgoingIDs} {
 		var others []raftcore.NodeID
@@ -109,7 +120,11 @@ func checkMetadataQuorumWithout(meta *metadata.State, st *actors.Status, n raftc
 			}
 		}
 
-		if takesPart && len(others) <= len(voters)/2 {
+		switch {
+		case !slices.Contains(voters, raftcore.ReplicaID(n)), len(others) > len(voters)/2:
+		case !takesPart:
+			return errQuorumUnconfirmed
+		default:
 			return fmt.Errorf("%w: node %d is running, and the metadata Raft group needs it for its quorum: "+
 				"only nodes %v of %d voters would remain in sync", metadata.ErrNodeInUse, n, others, len(voters))
 		}

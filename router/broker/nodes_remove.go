@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -25,11 +26,17 @@ func (s *NodeAdmin) removeNodeAsLeader(ctx context.Context, h *dispatch.Hosted, 
 	if err := s.awaitEarlierCommands(ctx, h); err != nil {
 		return err
 	}
-	if err := CheckNodeRemoval(s.backend, c); err != nil {
+
+	var err error
+	s.callTracker.PollUntil(ctx, func() bool {
+		err = CheckNodeRemoval(s.backend, c)
+		return !errors.Is(err, errQuorumUnconfirmed) || h.Board.Load().Role != raftcore.Leader
+	})
+	if err != nil {
 		return err
 	}
 
-	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: c}})
+	_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: c}})
 	if err != nil {
 		return err
 	}

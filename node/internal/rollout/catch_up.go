@@ -36,8 +36,9 @@ type CatchUpTracker struct {
 }
 
 // Check returns nil if the node has caught up, and otherwise the reason. Only one check queries the
-// cluster at a time, so frequent probes cannot overload it.
-func (u *CatchUpTracker) Check(ctx context.Context, c *ClusterView) error {
+// cluster at a time, so frequent probes cannot overload it. Only that check calls buildView, which
+// lists every Raft group.
+func (u *CatchUpTracker) Check(ctx context.Context, buildView func() *ClusterView) error {
 	if u.allReplicasCaughtUp.Load() {
 		return nil
 	}
@@ -48,6 +49,8 @@ func (u *CatchUpTracker) Check(ctx context.Context, c *ClusterView) error {
 	if u.caughtUp == nil {
 		u.caughtUp, u.targetIndexes = map[raftcore.GroupID]bool{}, map[raftcore.GroupID]uint64{}
 	}
+
+	c := buildView()
 	pending := slices.DeleteFunc(slices.Clone(c.LocalRaftGroups), func(g raftcore.GroupID) bool { return u.caughtUp[g] })
 	s := c.queryStatuses(ctx, append([]raftcore.GroupID{raftcore.MetadataGroup}, pending...))
 	// The check needs to know which nodes are down. A node that has just started may not have
@@ -100,5 +103,5 @@ func (s *statusResponses) canElectLeader(g raftcore.GroupID, voters []uint64) bo
 			count++
 		}
 	}
-	return count >= quorumSize(voters)
+	return count >= quorumSize(len(voters))
 }

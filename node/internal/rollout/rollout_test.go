@@ -23,6 +23,9 @@ type fixture struct {
 	replicas map[raftcore.NodeID]*multiraftv1.ReplicaStatus
 	// An unresponsive node is running, but does not respond to node 1.
 	downNodes, unresponsiveNodes, stoppingNodes []raftcore.NodeID
+	outgoing, desired                           []raftcore.NodeID
+	disks                                       [5]multiraftv1.DiskSpace // by node ID
+	viewsBuilt                                  int
 	onQuery                                     func()
 }
 
@@ -42,9 +45,11 @@ func (f *fixture) setVoters(voters ...uint64) {
 }
 
 func (f *fixture) clusterView() *ClusterView {
+	f.viewsBuilt++
 	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool { return slices.Contains(f.downNodes, n) })
 	return &ClusterView{
 		SelfID: 1, LocalRaftGroups: []raftcore.GroupID{raftcore.MetadataGroup, partitionRaftGroup}, LiveNodes: alive,
+		VotersAroundMove: func(raftcore.GroupID) (_, _ []raftcore.NodeID) { return f.outgoing, f.desired },
 		IsNodeGone: func(n raftcore.NodeID) bool {
 			return slices.Contains(f.stoppingNodes, n) || slices.Contains(f.downNodes, n)
 		},
@@ -56,7 +61,7 @@ func (f *fixture) clusterView() *ClusterView {
 			if slices.Contains(f.unresponsiveNodes, n) {
 				return nil, errors.New("timeout")
 			}
-			resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(n)}
+			resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(n), DiskSpace: f.disks[n]}
 			for _, peer := range alive {
 				resp.Hears = append(resp.Hears, uint64(peer))
 			}
@@ -87,7 +92,10 @@ func runScenarios(t *testing.T, check func(*ClusterView) error, scenarios []scen
 }
 
 func TestCatchUpScenarios(t *testing.T) {
-	runScenarios(t, func(c *ClusterView) error { return new(CatchUpTracker).Check(t.Context(), c) }, []scenario{
+	check := func(c *ClusterView) error {
+		return new(CatchUpTracker).Check(t.Context(), func() *ClusterView { return c })
+	}
+	runScenarios(t, check, []scenario{
 		{"in sync", func(*fixture) {}, false},
 		{"one entry behind", func(f *fixture) { f.replicas[1].Applied = 99 }, true},
 		{"reported as lagging", func(f *fixture) { f.replicas[2].Lagging = []uint64{1} }, true},
@@ -121,15 +129,15 @@ func TestCatchUpScenarios(t *testing.T) {
 func TestCatchUpCompletesUnderLoad(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[1].Applied = 90
-	if u.Check(t.Context(), f.clusterView()) == nil {
+	if u.Check(t.Context(), f.clusterView) == nil {
 		t.Fatal("Check() succeeded at index 90 of 100, want an error")
 	}
 	f.replicas[1].Applied, f.replicas[2].LastIndex = 190, 200
-	if err := u.Check(t.Context(), f.clusterView()); err != nil {
+	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Fatal(err)
 	}
 	f.replicas[2].Lagging, f.onQuery = []uint64{1}, func() { t.Error("Check() queried the cluster after the catch-up completed, want no query") }
-	if err := u.Check(t.Context(), f.clusterView()); err != nil {
+	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Errorf("Check() with new lag after the catch-up completed = %v, want nil", err)
 	}
 }
@@ -137,11 +145,11 @@ func TestCatchUpCompletesUnderLoad(t *testing.T) {
 func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	f.replicas[2].LastIndex = 150
-	if u.Check(t.Context(), f.clusterView()) == nil {
+	if u.Check(t.Context(), f.clusterView) == nil {
 		t.Fatal("Check() succeeded at index 100 of 150, want an error")
 	}
 	f.replicas[3].Role, f.replicas[3].Term = leader, 6
-	if err := u.Check(t.Context(), f.clusterView()); err != nil {
+	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Error(err)
 	}
 }
@@ -149,8 +157,8 @@ func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
 func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
 	f, u := newFixture(), new(CatchUpTracker)
 	var concurrent error
-	f.onQuery = func() { concurrent = u.Check(t.Context(), f.clusterView()) }
-	if err := u.Check(t.Context(), f.clusterView()); err != nil || !errors.Is(concurrent, errCheckInProgress) {
+	f.onQuery = func() { concurrent = u.Check(t.Context(), f.clusterView) }
+	if err := u.Check(t.Context(), f.clusterView); err != nil || !errors.Is(concurrent, errCheckInProgress) {
 		t.Errorf("first Check() = %v, concurrent Check() = %v, want nil and errCheckInProgress", err, concurrent)
 	}
 }
@@ -200,4 +208,51 @@ func TestStatusQueryBatchesRaftGroups(t *testing.T) {
 	if !slices.Equal(sizes, []int{raftGroupsPerQueryMax, 1}) || len(s.runningReplicas) != 2 {
 		t.Errorf("queryStatuses() sent requests of sizes %v and found %d replicas, want [%d 1] and 2", sizes, len(s.runningReplicas), raftGroupsPerQueryMax)
 	}
+}
+
+func TestCatchUpBuildsNoViewOnceDone(t *testing.T) {
+	f, u := newFixture(), new(CatchUpTracker)
+	for range 2 {
+		if err := u.Check(t.Context(), f.clusterView); err != nil || f.viewsBuilt != 1 {
+			t.Fatalf("Check() = %v after building %d views, want nil and 1", err, f.viewsBuilt)
+		}
+	}
+}
+
+func TestSafeToStopDuringMove(t *testing.T) {
+	leaving := func(isJoint bool, down ...raftcore.NodeID) func(*fixture) {
+		return func(f *fixture) {
+			f.setVoters(2, 3, 4)
+			f.replicas[2].Joint, f.outgoing, f.downNodes = isJoint, []raftcore.NodeID{1, 2, 3}, down
+		}
+	}
+	staying := func(down ...raftcore.NodeID) func(*fixture) {
+		return func(f *fixture) { f.desired, f.downNodes = []raftcore.NodeID{1, 2, 4}, down }
+	}
+
+	runScenarios(t, func(c *ClusterView) error { return new(StopChecker).Check(t.Context(), c) }, []scenario{
+		{"outgoing voters are in sync", leaving(true), false},
+		{"outgoing voter is down", leaving(true, 3), true},
+		{"joint consensus has ended", leaving(false, 3), false},
+		{"future voter has no data yet", staying(), false},
+		{"future voter is down", staying(4), true},
+	})
+}
+
+func TestSafeToStopWithFullDisks(t *testing.T) {
+	const low, full = multiraftv1.DiskSpace_DISK_SPACE_LOW, multiraftv1.DiskSpace_DISK_SPACE_SHORT
+	lagging := func(own, other multiraftv1.DiskSpace, stopping ...raftcore.NodeID) func(*fixture) {
+		return func(f *fixture) {
+			f.disks[1], f.disks[3] = own, other
+			f.replicas[3].LastIndex, f.stoppingNodes = 50, stopping
+		}
+	}
+
+	runScenarios(t, func(c *ClusterView) error { return new(StopChecker).Check(t.Context(), c) }, []scenario{
+		{"both are full", lagging(full, full), false},
+		{"other has no room to catch up", lagging(full, low), false},
+		{"other can catch up", lagging(full, multiraftv1.DiskSpace_DISK_SPACE_ENOUGH), true},
+		{"only the other is full", lagging(low, full), true},
+		{"both are full and stopping", lagging(full, full, 3), true},
+	})
 }

@@ -22,6 +22,9 @@ type ClusterView struct {
 	// IsNodeGone reports whether a node is about to stop, or has been silent for so long that it is
 	// considered down and not merely stalled.
 	IsNodeGone func(raftcore.NodeID) bool
+	// VotersAroundMove returns the voter sets that status responses lack: the outgoing voters, which
+	// matter only during joint consensus, and the desired voters of a move in progress, if any.
+	VotersAroundMove func(raftcore.GroupID) (outgoing, desired []raftcore.NodeID)
 	// QueryNodeStatus sends a status request to the node whose ID is in the request. The function
 	// must apply its own timeout.
 	QueryNodeStatus func(context.Context, *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error)
@@ -109,4 +112,4 @@ func (s *statusResponses) isInSync(g raftcore.GroupID, n raftcore.NodeID) bool {
 	return insync.Replica(s.leaders[g], s.runningReplicas[replicaKey{g, n}], s.diskSpace[n])
 }
 
-func quorumSize(voters []uint64) int { return len(voters)/2 + 1 }
+func quorumSize(voters int) int { return voters/2 + 1 }

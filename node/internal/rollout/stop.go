@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/insync"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -54,27 +56,59 @@ func (p *StopChecker) Check(ctx context.Context, c *ClusterView) error {
 // is false if waiting for other voters would not save the quorum either.
 func (c *ClusterView) isNeededForQuorum(s *statusResponses, g raftcore.GroupID, target uint64) bool {
 	local := s.runningReplicas[replicaKey{g, c.SelfID}]
-	voters := local.GetVoters()
-	if leader := s.leaders[g]; leader != nil {
-		voters = leader.GetVoters()
-	}
-	// A Raft group with one or two voters needs all of them for a quorum. The node never waits for
-	// such a Raft group, because it loses its quorum no matter when the node stops.
-	quorum := quorumSize(voters)
-	if local == nil || !slices.Contains(voters, uint64(c.SelfID)) || quorum == len(voters) {
+	if local == nil {
 		return false
 	}
+
+	membership := cmp.Or(s.leaders[g], local)
+	var voters []raftcore.NodeID
+	for _, v := range membership.GetVoters() {
+		voters = append(voters, raftcore.NodeID(v))
+	}
+
+	outgoing, desired := c.VotersAroundMove(g)
+	if !membership.GetJoint() {
+		outgoing = nil
+	}
+
+	counts := func(n raftcore.NodeID) bool {
+		replica := s.runningReplicas[replicaKey{g, n}]
+		switch {
+		case replica != nil && insync.BothLackSpace(s.diskSpace[c.SelfID], s.diskSpace[n]):
+			return true
+		case !slices.Contains(voters, n) && !slices.Contains(outgoing, n):
+			// A future voter may lag, because it is promoted only once it is in sync.
+			return s.respondingNodes[n] && s.diskSpace[n] != multiraftv1.DiskSpace_DISK_SPACE_SHORT
+		}
+		return s.isInSync(g, n) && replica.GetLastIndex() >= target
+	}
+
+	// The leader counts a stopped node as in sync for an election timeout, and may switch to the
+	// desired voters in that time.
+	return c.isNeededAmong(voters, counts) || c.isNeededAmong(outgoing, counts) || c.isNeededAmong(desired, counts)
+}
+
+// isNeededAmong is isNeededForQuorum for one set of voters. counts reports whether another voter
+// counts toward the quorum.
+func (c *ClusterView) isNeededAmong(voters []raftcore.NodeID, counts func(raftcore.NodeID) bool) bool {
+	// A Raft group with one or two voters needs all of them for a quorum. The node never waits for
+	// such a Raft group, because it loses its quorum no matter when the node stops.
+	quorum := quorumSize(len(voters))
+	if !slices.Contains(voters, c.SelfID) || quorum == len(voters) {
+		return false
+	}
+
 	staying, inSync := 0, 0
-	for _, v := range voters {
-		n := raftcore.NodeID(v)
+	for _, n := range voters {
 		if n == c.SelfID || c.IsNodeGone(n) {
 			continue
 		}
 		staying++
-		if s.isInSync(g, n) && s.runningReplicas[replicaKey{g, n}].GetLastIndex() >= target {
+		if counts(n) {
 			inSync++
 		}
 	}
+
 	// Report true only if waiting can help. It cannot if too many voters are down or about to stop,
 	// for example when the whole cluster is stopping. The remaining voters and this node must
 	// together form a quorum.

@@ -49,3 +49,23 @@ func TestCanStopCoversFutureAndOutgoingVoters(t *testing.T) {
 		t.Error("ReasonsNotToStopNode(outgoing metadata voter) is empty, want a reason")
 	}
 }
+
+// Two nodes with full disks can be restarted with larger ones, one after the other.
+func TestCanStopWithTwoFullDisks(t *testing.T) {
+	c := newTestClusterView(3, nodeIDs{1, 2, 3})
+	c.raftGroups[1].laggingNodes = nodeIDs{2, 3}
+	c.statusByNode[2].DiskSpace = multiraftv1.DiskSpace_DISK_SPACE_SHORT
+	c.statusByNode[3].DiskSpace = multiraftv1.DiskSpace_DISK_SPACE_SHORT
+
+	if got := c.ReasonsNotToStopNode(2); len(got) > 0 {
+		t.Errorf("ReasonsNotToStopNode(full node) = %v, want none", got)
+	}
+	if len(c.ReasonsNotToStopNode(1)) == 0 {
+		t.Error("ReasonsNotToStopNode(only node with space) is empty, want a reason")
+	}
+
+	delete(c.statusByNode, 2)
+	if len(c.ReasonsNotToStopNode(3)) == 0 {
+		t.Error("ReasonsNotToStopNode(full node) is empty while the other is down, want a reason")
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/multiraftd/multiraftd/internal/insync"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -118,10 +119,24 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 // once it is in sync.
 func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
-		if !g.inJointConsensus && !slices.Contains(g.voters, n) {
-			return s.stopsNode(n) || s.view.statusByNode[n] == nil || s.isDiskCritical(n)
+		switch {
+		case s.stopsNode(n), slices.Contains(s.view.stoppingNodes, n):
+			return true
+		case s.sharesLackOfSpace(voters, n):
+			return s.isReplicaDown(g, n)
+		case !g.inJointConsensus && !slices.Contains(g.voters, n):
+			return s.view.statusByNode[n] == nil || s.isDiskCritical(n)
 		}
-		return s.stopsNode(n) || s.isReplicaDown(g, n) || slices.Contains(g.laggingNodes, n)
+		return s.isReplicaDown(g, n) || slices.Contains(g.laggingNodes, n)
+	})
+}
+
+// sharesLackOfSpace reports whether insync.BothLackSpace holds for node n and every voter to stop.
+func (s shutdownCheck) sharesLackOfSpace(voters []raftcore.NodeID, n raftcore.NodeID) bool {
+	status := s.view.statusByNode
+
+	return !slices.ContainsFunc(voters, func(v raftcore.NodeID) bool {
+		return s.stopsNode(v) && !insync.BothLackSpace(status[v].GetDiskSpace(), status[n].GetDiskSpace())
 	})
 }
 
@@ -140,12 +155,15 @@ func (s shutdownCheck) isReplicaDown(g *raftGroupState, n raftcore.NodeID) bool 
 // prefers restarting the Raft group's other voters to moving replicas, because a restart copies no
 // data.
 func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeID) string {
-	var down, full, behind []raftcore.NodeID
+	var down, stopping, full, behind []raftcore.NodeID
 	for _, n := range voters {
 		switch {
 		case s.stopsNode(n):
 		case s.isReplicaDown(g, n):
 			down = append(down, n)
+		case slices.Contains(s.view.stoppingNodes, n):
+			stopping = append(stopping, n)
+		case s.sharesLackOfSpace(voters, n):
 		case s.isDiskCritical(n):
 			full = append(full, n)
 		case slices.Contains(g.laggingNodes, n):
@@ -154,6 +172,9 @@ func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeI
 	}
 	if len(down) > 0 {
 		return fmt.Sprintf("bring nodes %v back up first. For instructions, run mrctl cluster health", down)
+	}
+	if len(stopping) > 0 {
+		return fmt.Sprintf("nodes %v are shutting down. Wait until they have restarted and caught up", stopping)
 	}
 	if len(full) > 0 {
 		return fmt.Sprintf("free disk space on nodes %v first. For instructions, run mrctl cluster health", full)

@@ -21,6 +21,7 @@ type ClusterView struct {
 	statusByNode        map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	raftGroups          []raftGroupState // sorted by ID, so the metadata Raft group is first
 	nowMillis           int64
+	stoppingNodes       []raftcore.NodeID
 }
 
 // raftGroupState is the state of one Raft group, combined from the responses of all nodes.
@@ -63,6 +64,8 @@ type ClusterViewInput struct {
 	ClusterVersion raftcore.Version // the cluster version of LocalNode
 	// Nodes lists LocalNode first, then the other registered nodes.
 	Nodes []raftcore.NodeID
+	// StoppingNodes lists the nodes that have begun a graceful shutdown.
+	StoppingNodes []raftcore.NodeID
 	// StatusByNode holds the status of each node that responded.
 	StatusByNode map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	// ReplicaNodes returns the nodes that should have a replica of a Raft group.
@@ -73,6 +76,8 @@ type ClusterViewInput struct {
 // NewClusterView combines the nodes' responses into the state of each Raft group.
 func NewClusterView(in ClusterViewInput) *ClusterView {
 	c := &ClusterView{localNode: in.LocalNode, nodes: in.Meta.Nodes(), meta: in.Meta, localClusterVersion: in.ClusterVersion, statusByNode: in.StatusByNode, nowMillis: in.NowMillis}
+	c.stoppingNodes = in.StoppingNodes
+
 	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	for _, n := range in.Nodes {
 		for _, st := range c.statusByNode[n].GetReplicas() {
