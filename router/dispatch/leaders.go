@@ -117,7 +117,7 @@ func (l *leaderAnnouncer) announceLeaderships() {
 	}
 }
 
-// takeUnannounced returns up to limit leaders whose last announcement is outdated, and marks them as
+// takeUnannounced returns up to limit leaders whose last announcement is stale, and marks them as
 // announced. New terms come first, because clients cannot write until they find the new leader.
 func (l *leaderAnnouncer) takeUnannounced(leaders []leaderReplica, limit int) (taken []leaderReplica) {
 	for _, newTermsOnly := range [...]bool{true, false} {

@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A leader with scarce disk space truncates its Raft log past uncompacted records before the upgrade
+// A leader with scarce space truncates its Raft log past uncompacted records before the upgrade
 // is finalized. Its snapshot must give those records to a follower on the earlier release.
 func TestUpgradeSnapshotToOldFollower(t *testing.T) {
 	dir := mountSmallDisk(t, "1536m")
