@@ -153,11 +153,6 @@ func (m *testNode) hasPadding() bool {
 	return found
 }
 
-func TestRebuildProceedsOnLowDisk(t *testing.T) {
-	g, _ := newGroupWithRebuild(t, 12<<20, 3<<20)
-	g.wantSnapshotInstalled()
-}
-
 func TestRebuildUsesSpaceOfDeletedCopy(t *testing.T) {
 	g, n := newGroupWithRebuild(t, 6<<20, 3<<20)
 	g.wantSnapshotRefused()

@@ -186,3 +186,20 @@ func TestRebuildAdmitsOneConcurrentMove(t *testing.T) {
 		}
 	})
 }
+
+// Node 3 rejects appends with or without a small corrupt replica, and must still rebuild it.
+func TestRebuildProceedsOnLowDisk(t *testing.T) {
+	testkit.Integration(t)
+	withHalfFullCluster(t, func(t *testing.T, c *halfFullCluster) {
+		_, _, err := c.client.CreateTopic(c.ctx, "small", 1, 3)
+		must(t, err)
+		c.group = c.raftGroupOf("small")
+		c.appendRecords("small", 0, 2, halfFullRecordBytes)
+		testkit.Eventually(t, "node 3 has the records", func() bool { return c.isNode3CaughtUp(c.group) })
+
+		old := c.replicaStatus(3, c.group).Replica
+		c.disk.otherBytes.Store(5 << 19)
+		c.corruptNode3()
+		c.awaitNode3Rebuilt(old)
+	})
+}
