@@ -103,6 +103,10 @@ func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
 		silentTicks, isKnown := live.Silence(n)
 		return live.Leaving(n) || !isKnown || silentTicks >= peerGoneAfterElectionTimeouts*ticksPerElectionTimeout
 	}
+	c.IsPartition = func(id raftcore.GroupID) bool {
+		g, ok := t.Meta.Group(id)
+		return ok && !g.Coordinates()
+	}
 	c.VotersAroundMove = func(g raftcore.GroupID) (outgoing, desired []raftcore.NodeID) {
 		if replica, ok := t.Hosted(g); ok {
 			outgoing = outgoingVoters(t.Meta, replica.Board.Load())

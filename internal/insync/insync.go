@@ -33,10 +33,12 @@ func NeedsSnapshot(leader, replica *multiraftv1.ReplicaStatus) bool {
 // BothLackSpace reports whether a running voter may stand in for a stopping one without being in
 // sync, given their disks. The stopping voter accepts no appends anyway, and waiting frees no space
 // on the other. Without this exception, neither node could be restarted with a larger disk.
-func BothLackSpace(stopping, other multiraftv1.DiskSpace) bool {
+//
+// Coordinators and the metadata catch up on a low disk, so waiting does help them there.
+func BothLackSpace(stopping, other multiraftv1.DiskSpace, isPartition bool) bool {
 	const low, critical = multiraftv1.DiskSpace_DISK_SPACE_LOW, multiraftv1.DiskSpace_DISK_SPACE_SHORT
 
-	return stopping == critical && (other == low || other == critical)
+	return stopping == critical && (other == low && isPartition || other == critical)
 }
 
 func isLagging(leader, replica *multiraftv1.ReplicaStatus) bool {

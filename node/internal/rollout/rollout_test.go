@@ -25,6 +25,7 @@ type fixture struct {
 	downNodes, unresponsiveNodes, stoppingNodes []raftcore.NodeID
 	outgoing, desired                           []raftcore.NodeID
 	disks                                       [5]multiraftv1.DiskSpace // by node ID
+	isCoordinator                               bool
 	viewsBuilt                                  int
 	onQuery                                     func()
 }
@@ -49,6 +50,7 @@ func (f *fixture) clusterView() *ClusterView {
 	alive := slices.DeleteFunc([]raftcore.NodeID{1, 2, 3, 4}, func(n raftcore.NodeID) bool { return slices.Contains(f.downNodes, n) })
 	return &ClusterView{
 		SelfID: 1, LocalRaftGroups: []raftcore.GroupID{raftcore.MetadataGroup, partitionRaftGroup}, LiveNodes: alive,
+		IsPartition:      func(g raftcore.GroupID) bool { return g == partitionRaftGroup && !f.isCoordinator },
 		VotersAroundMove: func(raftcore.GroupID) (_, _ []raftcore.NodeID) { return f.outgoing, f.desired },
 		IsNodeGone: func(n raftcore.NodeID) bool {
 			return slices.Contains(f.stoppingNodes, n) || slices.Contains(f.downNodes, n)
@@ -251,6 +253,10 @@ func TestSafeToStopWithFullDisks(t *testing.T) {
 	runScenarios(t, func(c *ClusterView) error { return new(StopChecker).Check(t.Context(), c) }, []scenario{
 		{"both are full", lagging(full, full), false},
 		{"other has no room to catch up", lagging(full, low), false},
+		{"coordinator catches up on a low disk", func(f *fixture) {
+			lagging(full, low)(f)
+			f.isCoordinator = true
+		}, true},
 		{"other can catch up", lagging(full, multiraftv1.DiskSpace_DISK_SPACE_ENOUGH), true},
 		{"only the other is full", lagging(low, full), true},
 		{"both are full and stopping", lagging(full, full, 3), true},

@@ -22,6 +22,8 @@ type ClusterView struct {
 	// IsNodeGone reports whether a node is about to stop, or has been silent for so long that it is
 	// considered down and not merely stalled.
 	IsNodeGone func(raftcore.NodeID) bool
+	// IsPartition is false for the coordinators and the metadata Raft group.
+	IsPartition func(raftcore.GroupID) bool
 	// VotersAroundMove returns the voter sets that status responses lack: the outgoing voters, which
 	// matter only during joint consensus, and the desired voters of a move in progress, if any.
 	VotersAroundMove func(raftcore.GroupID) (outgoing, desired []raftcore.NodeID)

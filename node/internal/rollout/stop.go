@@ -74,7 +74,7 @@ func (c *ClusterView) isNeededForQuorum(s *statusResponses, g raftcore.GroupID, 
 	counts := func(n raftcore.NodeID) bool {
 		replica := s.runningReplicas[replicaKey{g, n}]
 		switch {
-		case replica != nil && insync.BothLackSpace(s.diskSpace[c.SelfID], s.diskSpace[n]):
+		case replica != nil && insync.BothLackSpace(s.diskSpace[c.SelfID], s.diskSpace[n], c.IsPartition(g)):
 			return true
 		case !slices.Contains(voters, n) && !slices.Contains(outgoing, n):
 			// A future voter may lag, because it is promoted only once it is in sync.

@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // ReasonsNotToStopNode returns the reasons why node n cannot be stopped safely, one for each Raft
@@ -122,7 +123,7 @@ func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.Node
 		switch {
 		case s.stopsNode(n), slices.Contains(s.view.stoppingNodes, n):
 			return true
-		case s.sharesLackOfSpace(voters, n):
+		case s.sharesLackOfSpace(g, voters, n):
 			return s.isReplicaDown(g, n)
 		case !g.inJointConsensus && !slices.Contains(g.voters, n):
 			return s.view.statusByNode[n] == nil || s.isDiskCritical(n)
@@ -132,11 +133,12 @@ func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.Node
 }
 
 // sharesLackOfSpace reports whether insync.BothLackSpace holds for node n and every voter to stop.
-func (s shutdownCheck) sharesLackOfSpace(voters []raftcore.NodeID, n raftcore.NodeID) bool {
+func (s shutdownCheck) sharesLackOfSpace(g *raftGroupState, voters []raftcore.NodeID, n raftcore.NodeID) bool {
 	status := s.view.statusByNode
+	isPartition := g.id != raftcore.MetadataGroup && g.topic != metadata.CoordinatorTopicName
 
 	return !slices.ContainsFunc(voters, func(v raftcore.NodeID) bool {
-		return s.stopsNode(v) && !insync.BothLackSpace(status[v].GetDiskSpace(), status[n].GetDiskSpace())
+		return s.stopsNode(v) && !insync.BothLackSpace(status[v].GetDiskSpace(), status[n].GetDiskSpace(), isPartition)
 	})
 }
 
@@ -163,7 +165,7 @@ func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeI
 			down = append(down, n)
 		case slices.Contains(s.view.stoppingNodes, n):
 			stopping = append(stopping, n)
-		case s.sharesLackOfSpace(voters, n):
+		case s.sharesLackOfSpace(g, voters, n):
 		case s.isDiskCritical(n):
 			full = append(full, n)
 		case slices.Contains(g.laggingNodes, n):
