@@ -38,8 +38,11 @@ type JournaledKV struct {
 	journal   *journal.Journal
 	counters  *Counters
 	diskSpace DiskSpace // may be nil
-	onFatal   func(error)
-	failure   atomic.Pointer[error]
+	// hasOtherLinks reports whether a segment's file has another hard link, as in the safety copy of
+	// a recovery. Copying such a segment would free nothing. It may be nil.
+	hasOtherLinks func(segment uint32) bool
+	onFatal       func(error)
+	failure       atomic.Pointer[error]
 
 	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool

@@ -122,7 +122,13 @@ func (k *JournaledKV) chooseSegmentsToCopy(scan *gcScanResult, candidates []jour
 		// that tolerates no garbage cannot wait for that.
 		isShrinking := live != k.lastGCScan.liveBytesBySegment[s.ID]
 		canWait := garbageMax > 0 && (isShrinking || s.SizeBytes-live < s.SizeBytes/segmentGarbageDivisor)
-		if !isSparse && garbage <= garbageMax || canWait || live > copyBytesLeft {
+		if !isSparse && garbage <= garbageMax || canWait {
+			continue
+		}
+
+		// One segment may exceed the limit by half. Otherwise none would fit just before writes stop.
+		fits := live <= copyBytesLeft || len(ids) == 0 && live-copyBytesLeft <= copyBytesLeft/2
+		if !fits || k.hasOtherLinks != nil && k.hasOtherLinks(s.ID) {
 			continue
 		}
 

@@ -2,8 +2,12 @@ package store
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
@@ -111,4 +115,20 @@ func TestGCCopiesNothingWhileViewPinsSegments(t *testing.T) {
 			before, after, disk.garbageBytes)
 	}
 	must(t, kv.Close())
+}
+
+func TestGCDoesNotCopyHardLinkedSegment(t *testing.T) {
+	files := &segmentFS{FS: vfs.Default, dir: t.TempDir()}
+	segment, link := filepath.Join(files.dir, journal.SegmentFileName(1)), filepath.Join(files.dir, "link")
+	must(t, os.WriteFile(segment, nil, 0o600))
+
+	scan := gcScanResult{liveBytesBySegment: map[uint32]int64{1: 10}}
+	kv := &JournaledKV{hasOtherLinks: files.hasOtherLinks, lastGCScan: scan}
+	candidates := []journal.SegmentInfo{{ID: 1, SizeBytes: 100}}
+
+	before := kv.chooseSegmentsToCopy(&scan, candidates)
+	must(t, os.Link(segment, link))
+	if after := kv.chooseSegmentsToCopy(&scan, candidates); len(before) != 1 || len(after) != 0 {
+		t.Errorf("chose segments %v without a second link and %v with one, want [1] and none", before, after)
+	}
 }

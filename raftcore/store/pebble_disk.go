@@ -84,6 +84,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			}
 		}
 		if k, err = OpenJournaled(index, JournalOptions{SegmentDir: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnTornTail: onCut, DiskSpace: o.DiskSpace}); err == nil {
+			k.hasOtherLinks = segments.hasOtherLinks
 			opened.Store(k)
 			return k, index, nil
 		}

@@ -3,6 +3,8 @@ package store
 import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // pwritevBuffersMax is the kernel's limit on the number of buffers in one pwritev call
@@ -40,4 +42,13 @@ func (f *segmentFile) DropCache() error {
 		return nil
 	}
 	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+}
+
+// hasOtherLinks reports whether a segment's file has more than one hard link. A file that cannot be
+// examined, such as one in memory, counts as having none.
+func (f *segmentFS) hasOtherLinks(segment uint32) bool {
+	var stat unix.Stat_t
+	err := unix.Stat(f.PathJoin(f.dir, journal.SegmentFileName(segment)), &stat)
+
+	return err == nil && stat.Nlink > 1
 }

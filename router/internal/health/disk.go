@@ -21,7 +21,7 @@ func (c *ClusterView) diskProblems() []*multiraftv1.HealthReason {
 
 			usage := c.diskUsageOf(raftcore.NodeID(n.GetNodeId()))
 			full.Add(fmt.Sprintf("the disk of node %d is nearly full", n.GetNodeId()), why+". "+usage.cause(),
-				"enlarge the disk, delete files outside the data directory, or run mrctl topic delete NAME --now. "+usage.remedy())
+				"enlarge the disk, delete files outside the data directory and any before-recovery-* copy inside it, or run mrctl topic delete NAME --now. "+usage.remedy())
 		}
 		i := slices.IndexFunc(resp.GetReplicas(), (*multiraftv1.ReplicaStatus).GetStalled)
 		if i >= 0 {
