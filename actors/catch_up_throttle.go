@@ -9,7 +9,7 @@ import (
 )
 
 // catchUpWaitElectionTimeouts is how long a follower waits for room before it accepts one more
-// append anyway. The wait must end, because the leader may need this follower for its quorum.
+// append anyway. The wait must end, because the next entries may be the ones that free space.
 const catchUpWaitElectionTimeouts = 3
 
 // catchUpThrottle slows down a follower that replays the compaction passes which it has missed.
@@ -22,7 +22,7 @@ type catchUpThrottle struct {
 }
 
 // admit reports whether the follower may store the entries of a MsgApp now.
-func (t *catchUpThrottle) admit(m *raftpb.Message, space *Space, electionTicks int) bool {
+func (t *catchUpThrottle) admit(m *raftpb.Message, space *Space, electionTicks int, isNeededForQuorum func() bool) bool {
 	bytes := committedPackBytes(m)
 	if bytes == 0 {
 		return true
@@ -35,7 +35,13 @@ func (t *catchUpThrottle) admit(m *raftpb.Message, space *Space, electionTicks i
 	// Leave a margin, because the journal must copy live data before it can free a segment.
 	thresholds := diskspace.ThresholdsFor(total)
 	margin := (thresholds.Resume - thresholds.Low) / 2
-	if t.waitTicks > 0 && space.BytesUntilNextLevel() < bytes+margin {
+	switch room := space.BytesUntilNextLevel(); {
+	case room >= bytes+margin:
+	case isNeededForQuorum():
+		if room < bytes && t.waitTicks > 0 {
+			return false
+		}
+	case t.waitTicks > 0 || !space.allowAppendWithoutRoom():
 		return false
 	}
 
@@ -61,6 +67,17 @@ func (t *catchUpThrottle) endReservation() {
 	if t.hasReservation() {
 		t.reservation.recordStored(t.reservation.unwrittenBytes)
 	}
+}
+
+// isNeededForQuorum reports whether the voters on the other running nodes are no majority.
+func (m *sharedState) isNeededForQuorum() bool {
+	voters, running := m.cfg.Board.Load().Voters, 0
+	for _, n := range voters {
+		if n != m.cfg.Node && (m.cfg.Gone == nil || !m.cfg.Gone(n)) {
+			running++
+		}
+	}
+	return 2*running <= len(voters)
 }
 
 // committedPackBytes returns the size of the compaction commands in m that a majority already has.

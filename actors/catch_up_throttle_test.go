@@ -17,11 +17,12 @@ func TestCatchUpWaitsForDiskSpace(t *testing.T) {
 	missedPack := newAppend("mrreplace-records", 5)
 
 	var space Space
+	var isNeeded bool
 	var throttle catchUpThrottle
 	wantAdmitted := func(situation string, m *raftpb.Message, want int) {
 		t.Helper()
 		got := 0
-		for got < 10 && throttle.admit(m, &space, electionTicks) {
+		for got < 10 && throttle.admit(m, &space, electionTicks, func() bool { return isNeeded }) {
 			got++
 		}
 		if got != want {
@@ -45,4 +46,13 @@ func TestCatchUpWaitsForDiskSpace(t *testing.T) {
 	throttle.advanceTicks(catchUpWaitElectionTimeouts*electionTicks, false)
 	space.Update(low, total)
 	wantAdmitted("no room after the wait", missedPack, 1)
+
+	throttle.endReservation()
+	throttle = catchUpThrottle{}
+	space.Update(low, total)
+	wantAdmitted("another replica on the same node", missedPack, 0)
+
+	isNeeded = true
+	space.Update(low+5500, total)
+	wantAdmitted("needed for the quorum", missedPack, 5)
 }

@@ -99,7 +99,7 @@ func (l *raftStorage) toRaftError(i uint64, err error) error {
 	// While writes are pending, a missing entry may simply not be on disk yet, so it is not
 	// corruption. Raft can ask for such an entry after a vote message has advanced the commit
 	// index.
-	if damage == nil || errors.Is(err, store.ErrEntryMissing) && l.disk.hasPendingWork() {
+	if damage == nil || errors.Is(err, store.ErrEntryMissing) && l.disk.pendingWrites > 0 {
 		return err
 	}
 	if l.replicaState.raftCore == nil || raftcore.Index(i) > l.replicaState.raftCore.Status().Applied {

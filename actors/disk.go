@@ -177,7 +177,7 @@ func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
 		return false
 	}
 	if d.cfg.Space.Level() != DiskSpaceCritical {
-		return !d.catchUp.admit(m, d.cfg.Space, d.cfg.ElectionTicks)
+		return !d.catchUp.admit(m, d.cfg.Space, d.cfg.ElectionTicks, d.isNeededForQuorum)
 	}
 
 	bytes := 0

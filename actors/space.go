@@ -34,7 +34,9 @@ type Space struct {
 	snapshotsBeingSent    atomic.Int32
 	// wantedMeasurementsLeft counts down the measurements during which IsWanted is true.
 	wantedMeasurementsLeft atomic.Int32
-	incomingSnapshots      snapshotReservations
+	// pauseMeasurementsLeft counts down the measurements until allowAppendWithoutRoom is true again.
+	pauseMeasurementsLeft atomic.Int32
+	incomingSnapshots     snapshotReservations
 }
 
 // Update publishes a measurement of the disk, and returns the resulting level. Returning to a
@@ -63,6 +65,9 @@ func (s *Space) SetBytes(free, total uint64) {
 	s.freeBytes.Store(free)
 	s.totalBytes.Store(total)
 	s.incomingSnapshots.unmeasuredBytes.Store(0)
+	if s.pauseMeasurementsLeft.Load() > 0 {
+		s.pauseMeasurementsLeft.Add(-1)
+	}
 	if s.IsWanted() {
 		s.wantedMeasurementsLeft.Add(-1)
 	}
@@ -109,6 +114,15 @@ func (s *Space) EndSnapshotSend() {
 // spaceWantedMeasurements is how long space counts as wanted after a snapshot was refused. A node
 // measures its disk ten times per second.
 const spaceWantedMeasurements = 100
+
+// measurementsPerAppendWithoutRoom gives the journal time to free what such an append replaces.
+const measurementsPerAppendWithoutRoom = 30
+
+// allowAppendWithoutRoom limits how often the followers on a node, taken together, accept missed
+// packs for which the disk has no room.
+func (s *Space) allowAppendWithoutRoom() bool {
+	return s.pauseMeasurementsLeft.CompareAndSwap(0, measurementsPerAppendWithoutRoom)
+}
 
 // IsWanted implements store.DiskSpace.
 func (s *Space) IsWanted() bool { return s.wantedMeasurementsLeft.Load() > 0 }

@@ -8,6 +8,7 @@ import (
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -33,13 +34,14 @@ type diskSpaceChecker struct {
 	// forbidsLowDisk is true while no client writes and no fault fills a disk.
 	forbidsLowDisk bool
 	// exemptNodes lists the nodes that have been sent a snapshot without which a Raft group cannot
-	// commit. Such a snapshot may fill a disk beyond the mark, until the old data is freed.
+	// commit. Such a snapshot may fill a disk beyond the mark, but must leave half of Critical free.
 	exemptNodes []*node
 }
 
-// onSnapshotChunk exempts n if the snapshot is needed for a quorum and exceeds n's spare space.
+// onSnapshotChunk exempts n if the snapshot is needed for a quorum and does not fit above Low.
 func (c *diskSpaceChecker) onSnapshotChunk(n *node, req *raftv1.InstallSnapshotRequest) {
-	if c.forbidsLowDisk && req.GetNeededForQuorum() && req.GetStoredBytes() > n.volume.spareBytes() {
+	if c.forbidsLowDisk && req.GetNeededForQuorum() && req.GetOffset() == 0 &&
+		req.GetStoredBytes() > n.diskSpace.BytesUntilNextLevel() {
 		c.exemptNodes = append(c.exemptNodes, n)
 	}
 }
@@ -47,7 +49,10 @@ func (c *diskSpaceChecker) onSnapshotChunk(n *node, req *raftv1.InstallSnapshotR
 // checkNotLow fails the simulation if background work has filled the disk so far that its node
 // rejects appends.
 func (c *diskSpaceChecker) checkNotLow(v *volume) {
-	if !c.forbidsLowDisk || !v.isLow() || slices.Contains(c.exemptNodes, v.node) {
+	if !c.forbidsLowDisk || !v.isLow() {
+		return
+	}
+	if slices.Contains(c.exemptNodes, v.node) && v.freeBytes() >= diskspace.ThresholdsFor(v.capacityBytes).Critical/2 {
 		return
 	}
 
