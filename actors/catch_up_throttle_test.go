@@ -45,6 +45,11 @@ func TestCatchUpWaitsForDiskSpace(t *testing.T) {
 
 	throttle.advanceTicks(catchUpWaitElectionTimeouts*electionTicks, false)
 	space.Update(low, total)
+	wantAdmitted("no room soon after the start", missedPack, 0)
+
+	for range measurementsPerAppendWithoutRoom {
+		space.Update(low, total)
+	}
 	wantAdmitted("no room after the wait", missedPack, 1)
 
 	throttle.endReservation()

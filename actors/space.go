@@ -34,9 +34,9 @@ type Space struct {
 	snapshotsBeingSent    atomic.Int32
 	// wantedMeasurementsLeft counts down the measurements during which IsWanted is true.
 	wantedMeasurementsLeft atomic.Int32
-	// pauseMeasurementsLeft counts down the measurements until allowAppendWithoutRoom is true again.
-	pauseMeasurementsLeft atomic.Int32
-	incomingSnapshots     snapshotReservations
+	// pauseMeasurements counts the measurements since the start or the last append without room.
+	pauseMeasurements atomic.Int32
+	incomingSnapshots snapshotReservations
 }
 
 // Update publishes a measurement of the disk, and returns the resulting level. Returning to a
@@ -65,8 +65,8 @@ func (s *Space) SetBytes(free, total uint64) {
 	s.freeBytes.Store(free)
 	s.totalBytes.Store(total)
 	s.incomingSnapshots.unmeasuredBytes.Store(0)
-	if s.pauseMeasurementsLeft.Load() > 0 {
-		s.pauseMeasurementsLeft.Add(-1)
+	if s.pauseMeasurements.Load() < measurementsPerAppendWithoutRoom {
+		s.pauseMeasurements.Add(1)
 	}
 	if s.IsWanted() {
 		s.wantedMeasurementsLeft.Add(-1)
@@ -119,9 +119,10 @@ const spaceWantedMeasurements = 100
 const measurementsPerAppendWithoutRoom = 30
 
 // allowAppendWithoutRoom limits how often the followers on a node, taken together, accept missed
-// packs for which the disk has no room.
+// packs for which the disk has no room. A node also pauses after it starts. Otherwise one that
+// keeps restarting would fill its disk before it ever collects garbage.
 func (s *Space) allowAppendWithoutRoom() bool {
-	return s.pauseMeasurementsLeft.CompareAndSwap(0, measurementsPerAppendWithoutRoom)
+	return s.pauseMeasurements.CompareAndSwap(measurementsPerAppendWithoutRoom, 0)
 }
 
 // IsWanted implements store.DiskSpace.
