@@ -106,6 +106,9 @@ const (
 	LagCause_LAG_CAUSE_SLOW LagCause = 4
 	// Members join and leave so often that no member keeps the partition for long.
 	LagCause_LAG_CAUSE_UNSETTLED LagCause = 5
+	// The consumer group has reached the last stable offset, and an open transaction holds back the
+	// later records from read_committed consumers.
+	LagCause_LAG_CAUSE_OPEN_TRANSACTION LagCause = 6
 )
 
 // Enum value maps for LagCause.
@@ -117,14 +120,16 @@ var (
 		3: "LAG_CAUSE_NOT_COMMITTING",
 		4: "LAG_CAUSE_SLOW",
 		5: "LAG_CAUSE_UNSETTLED",
+		6: "LAG_CAUSE_OPEN_TRANSACTION",
 	}
 	LagCause_value = map[string]int32{
-		"LAG_CAUSE_UNSPECIFIED":    0,
-		"LAG_CAUSE_NO_MEMBER":      1,
-		"LAG_CAUSE_NOT_FETCHING":   2,
-		"LAG_CAUSE_NOT_COMMITTING": 3,
-		"LAG_CAUSE_SLOW":           4,
-		"LAG_CAUSE_UNSETTLED":      5,
+		"LAG_CAUSE_UNSPECIFIED":      0,
+		"LAG_CAUSE_NO_MEMBER":        1,
+		"LAG_CAUSE_NOT_FETCHING":     2,
+		"LAG_CAUSE_NOT_COMMITTING":   3,
+		"LAG_CAUSE_SLOW":             4,
+		"LAG_CAUSE_UNSETTLED":        5,
+		"LAG_CAUSE_OPEN_TRANSACTION": 6,
 	}
 )
 
@@ -222,7 +227,11 @@ type TopicLag struct {
 	// Time lag in milliseconds. See ConsumerPosition.lag_ms.
 	LagMs int64 `protobuf:"varint,3,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	// Cause of the lag.
-	Cause         LagCause `protobuf:"varint,4,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
+	Cause LagCause `protobuf:"varint,4,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
+	// See ConsumerPosition.total_lag.
+	TotalLag int64 `protobuf:"varint,5,opt,name=total_lag,json=totalLag,proto3" json:"total_lag,omitempty"`
+	// See ConsumerPosition.total_lag_ms.
+	TotalLagMs    int64 `protobuf:"varint,6,opt,name=total_lag_ms,json=totalLagMs,proto3" json:"total_lag_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +294,20 @@ func (x *TopicLag) GetCause() LagCause {
 	return LagCause_LAG_CAUSE_UNSPECIFIED
 }
 
+func (x *TopicLag) GetTotalLag() int64 {
+	if x != nil {
+		return x.TotalLag
+	}
+	return 0
+}
+
+func (x *TopicLag) GetTotalLagMs() int64 {
+	if x != nil {
+		return x.TotalLagMs
+	}
+	return 0
+}
+
 // ConsumerGroupSummary describes one consumer group in a list.
 type ConsumerGroupSummary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -301,7 +324,11 @@ type ConsumerGroupSummary struct {
 	LagMs *int64 `protobuf:"varint,20,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
 	// Topics in which the consumer group lags, measured in the last few seconds. Set only if the
 	// request set by_topic.
-	Behind        []*TopicLag `protobuf:"bytes,21,rep,name=behind,proto3" json:"behind,omitempty"`
+	Behind []*TopicLag `protobuf:"bytes,21,rep,name=behind,proto3" json:"behind,omitempty"`
+	// Highest ConsumerPosition.total_lag_ms of any partition. Absent if unknown.
+	TotalLagMs *int64 `protobuf:"varint,22,opt,name=total_lag_ms,json=totalLagMs,proto3,oneof" json:"total_lag_ms,omitempty"`
+	// Cause of the lag in the partition with the highest total_lag_ms.
+	Cause         LagCause `protobuf:"varint,23,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -376,6 +403,20 @@ func (x *ConsumerGroupSummary) GetBehind() []*TopicLag {
 		return x.Behind
 	}
 	return nil
+}
+
+func (x *ConsumerGroupSummary) GetTotalLagMs() int64 {
+	if x != nil && x.TotalLagMs != nil {
+		return *x.TotalLagMs
+	}
+	return 0
+}
+
+func (x *ConsumerGroupSummary) GetCause() LagCause {
+	if x != nil {
+		return x.Cause
+	}
+	return LagCause_LAG_CAUSE_UNSPECIFIED
 }
 
 // ListConsumerGroupsResponse lists consumer groups.
@@ -650,7 +691,15 @@ type ConsumerPosition struct {
 	Cause LagCause `protobuf:"varint,23,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
 	// With LAG_CAUSE_SLOW, the estimated time until the member catches up at current rates, in
 	// milliseconds. Absent if the member is not catching up.
-	CatchesUpMs   *int64 `protobuf:"varint,24,opt,name=catches_up_ms,json=catchesUpMs,proto3,oneof" json:"catches_up_ms,omitempty"`
+	CatchesUpMs *int64 `protobuf:"varint,24,opt,name=catches_up_ms,json=catchesUpMs,proto3,oneof" json:"catches_up_ms,omitempty"`
+	// Offset after the last record, including the records of open transactions. An older coordinator
+	// omits this field and the next two.
+	HighWatermark *int64 `protobuf:"varint,25,opt,name=high_watermark,json=highWatermark,proto3,oneof" json:"high_watermark,omitempty"`
+	// Like lag, but counted up to high_watermark. It includes the records that an open transaction
+	// holds back.
+	TotalLag *int64 `protobuf:"varint,26,opt,name=total_lag,json=totalLag,proto3,oneof" json:"total_lag,omitempty"`
+	// Age in milliseconds of the oldest record that total_lag counts. 0 if there is no such record.
+	TotalLagMs    *int64 `protobuf:"varint,27,opt,name=total_lag_ms,json=totalLagMs,proto3,oneof" json:"total_lag_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -765,6 +814,27 @@ func (x *ConsumerPosition) GetCause() LagCause {
 func (x *ConsumerPosition) GetCatchesUpMs() int64 {
 	if x != nil && x.CatchesUpMs != nil {
 		return *x.CatchesUpMs
+	}
+	return 0
+}
+
+func (x *ConsumerPosition) GetHighWatermark() int64 {
+	if x != nil && x.HighWatermark != nil {
+		return *x.HighWatermark
+	}
+	return 0
+}
+
+func (x *ConsumerPosition) GetTotalLag() int64 {
+	if x != nil && x.TotalLag != nil {
+		return *x.TotalLag
+	}
+	return 0
+}
+
+func (x *ConsumerPosition) GetTotalLagMs() int64 {
+	if x != nil && x.TotalLagMs != nil {
+		return *x.TotalLagMs
 	}
 	return 0
 }
@@ -1300,9 +1370,14 @@ type LagAnswer struct {
 	// Offset of the member's last fetch. Absent if the member has not fetched recently.
 	Fetched *int64 `protobuf:"varint,4,opt,name=fetched,proto3,oneof" json:"fetched,omitempty"`
 	// Milliseconds since the member's last fetch.
-	FetchedMsAgo  int64 `protobuf:"varint,5,opt,name=fetched_ms_ago,json=fetchedMsAgo,proto3" json:"fetched_ms_ago,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FetchedMsAgo int64 `protobuf:"varint,5,opt,name=fetched_ms_ago,json=fetchedMsAgo,proto3" json:"fetched_ms_ago,omitempty"`
+	// Number of offsets from end up to the high watermark, which an open transaction holds back.
+	HeldBack int64 `protobuf:"varint,6,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
+	// Log append time of the first record that is held back, in Unix milliseconds. Set only if that
+	// record is the consumer group's next one.
+	HeldBackTimeMs int64 `protobuf:"varint,7,opt,name=held_back_time_ms,json=heldBackTimeMs,proto3" json:"held_back_time_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LagAnswer) Reset() {
@@ -1366,6 +1441,20 @@ func (x *LagAnswer) GetFetched() int64 {
 func (x *LagAnswer) GetFetchedMsAgo() int64 {
 	if x != nil {
 		return x.FetchedMsAgo
+	}
+	return 0
+}
+
+func (x *LagAnswer) GetHeldBack() int64 {
+	if x != nil {
+		return x.HeldBack
+	}
+	return 0
+}
+
+func (x *LagAnswer) GetHeldBackTimeMs() int64 {
+	if x != nil {
+		return x.HeldBackTimeMs
 	}
 	return 0
 }
@@ -1697,20 +1786,27 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x19ListConsumerGroupsRequest\x12%\n" +
 	"\vcoordinator\x18\x01 \x01(\rH\x00R\vcoordinator\x88\x01\x01\x12\x19\n" +
 	"\bby_topic\x18\x02 \x01(\bR\abyTopicB\x0e\n" +
-	"\f_coordinator\"w\n" +
+	"\f_coordinator\"\xb6\x01\n" +
 	"\bTopicLag\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03lag\x18\x02 \x01(\x03R\x03lag\x12\x15\n" +
 	"\x06lag_ms\x18\x03 \x01(\x03R\x05lagMs\x12,\n" +
-	"\x05cause\x18\x04 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05cause\"\xf7\x01\n" +
+	"\x05cause\x18\x04 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05cause\x12\x1b\n" +
+	"\ttotal_lag\x18\x05 \x01(\x03R\btotalLag\x12 \n" +
+	"\ftotal_lag_ms\x18\x06 \x01(\x03R\n" +
+	"totalLagMs\"\xdd\x02\n" +
 	"\x14ConsumerGroupSummary\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\x05state\x18\x02 \x01(\x0e2 .multiraft.v1.ConsumerGroupStateR\x05state\x12\x18\n" +
 	"\amembers\x18\x03 \x01(\rR\amembers\x12 \n" +
 	"\vcoordinator\x18\x04 \x01(\x04R\vcoordinator\x12\x1a\n" +
 	"\x06lag_ms\x18\x14 \x01(\x03H\x00R\x05lagMs\x88\x01\x01\x12.\n" +
-	"\x06behind\x18\x15 \x03(\v2\x16.multiraft.v1.TopicLagR\x06behindB\t\n" +
-	"\a_lag_ms\"X\n" +
+	"\x06behind\x18\x15 \x03(\v2\x16.multiraft.v1.TopicLagR\x06behind\x12%\n" +
+	"\ftotal_lag_ms\x18\x16 \x01(\x03H\x01R\n" +
+	"totalLagMs\x88\x01\x01\x12,\n" +
+	"\x05cause\x18\x17 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05causeB\t\n" +
+	"\a_lag_msB\x0f\n" +
+	"\r_total_lag_ms\"X\n" +
 	"\x1aListConsumerGroupsResponse\x12:\n" +
 	"\x06groups\x18\x01 \x03(\v2\".multiraft.v1.ConsumerGroupSummaryR\x06groups\"4\n" +
 	"\x1cDescribeConsumerGroupRequest\x12\x14\n" +
@@ -1726,7 +1822,7 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12<\n" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1c.multiraft.v1.TopicPartitionR\n" +
-	"partitions\"\xc5\x03\n" +
+	"partitions\"\xec\x04\n" +
 	"\x10ConsumerPosition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -1739,13 +1835,21 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x03lag\x18\x15 \x01(\x03H\x02R\x03lag\x88\x01\x01\x12\x1a\n" +
 	"\x06lag_ms\x18\x16 \x01(\x03H\x03R\x05lagMs\x88\x01\x01\x12,\n" +
 	"\x05cause\x18\x17 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05cause\x12'\n" +
-	"\rcatches_up_ms\x18\x18 \x01(\x03H\x04R\vcatchesUpMs\x88\x01\x01B\f\n" +
+	"\rcatches_up_ms\x18\x18 \x01(\x03H\x04R\vcatchesUpMs\x88\x01\x01\x12*\n" +
+	"\x0ehigh_watermark\x18\x19 \x01(\x03H\x05R\rhighWatermark\x88\x01\x01\x12 \n" +
+	"\ttotal_lag\x18\x1a \x01(\x03H\x06R\btotalLag\x88\x01\x01\x12%\n" +
+	"\ftotal_lag_ms\x18\x1b \x01(\x03H\aR\n" +
+	"totalLagMs\x88\x01\x01B\f\n" +
 	"\n" +
 	"_committedB\x06\n" +
 	"\x04_endB\x06\n" +
 	"\x04_lagB\t\n" +
 	"\a_lag_msB\x10\n" +
-	"\x0e_catches_up_ms\"\xbc\x02\n" +
+	"\x0e_catches_up_msB\x11\n" +
+	"\x0f_high_watermarkB\f\n" +
+	"\n" +
+	"_total_lagB\x0f\n" +
+	"\r_total_lag_ms\"\xbc\x02\n" +
 	"\x1dDescribeConsumerGroupResponse\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\x05state\x18\x02 \x01(\x0e2 .multiraft.v1.ConsumerGroupStateR\x05state\x12 \n" +
@@ -1780,13 +1884,15 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"_committedB\b\n" +
 	"\x06_timed\"L\n" +
 	"\x11MeasureLagRequest\x127\n" +
-	"\tquestions\x18\x01 \x03(\v2\x19.multiraft.v1.LagQuestionR\tquestions\"\xa8\x01\n" +
+	"\tquestions\x18\x01 \x03(\v2\x19.multiraft.v1.LagQuestionR\tquestions\"\xf0\x01\n" +
 	"\tLagAnswer\x12\x15\n" +
 	"\x03end\x18\x01 \x01(\x03H\x00R\x03end\x88\x01\x01\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x03R\x04next\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1d\n" +
 	"\afetched\x18\x04 \x01(\x03H\x01R\afetched\x88\x01\x01\x12$\n" +
-	"\x0efetched_ms_ago\x18\x05 \x01(\x03R\ffetchedMsAgoB\x06\n" +
+	"\x0efetched_ms_ago\x18\x05 \x01(\x03R\ffetchedMsAgo\x12\x1b\n" +
+	"\theld_back\x18\x06 \x01(\x03R\bheldBack\x12)\n" +
+	"\x11held_back_time_ms\x18\a \x01(\x03R\x0eheldBackTimeMsB\x06\n" +
 	"\x04_endB\n" +
 	"\n" +
 	"\b_fetched\"^\n" +
@@ -1820,14 +1926,15 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"(CONSUMER_GROUP_STATE_PREPARING_REBALANCE\x10\x02\x12-\n" +
 	")CONSUMER_GROUP_STATE_COMPLETING_REBALANCE\x10\x03\x12\x1f\n" +
 	"\x1bCONSUMER_GROUP_STATE_STABLE\x10\x04\x12$\n" +
-	" CONSUMER_GROUP_STATE_RECONCILING\x10\x05*\xa5\x01\n" +
+	" CONSUMER_GROUP_STATE_RECONCILING\x10\x05*\xc5\x01\n" +
 	"\bLagCause\x12\x19\n" +
 	"\x15LAG_CAUSE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13LAG_CAUSE_NO_MEMBER\x10\x01\x12\x1a\n" +
 	"\x16LAG_CAUSE_NOT_FETCHING\x10\x02\x12\x1c\n" +
 	"\x18LAG_CAUSE_NOT_COMMITTING\x10\x03\x12\x12\n" +
 	"\x0eLAG_CAUSE_SLOW\x10\x04\x12\x17\n" +
-	"\x13LAG_CAUSE_UNSETTLED\x10\x052\xe9\x04\n" +
+	"\x13LAG_CAUSE_UNSETTLED\x10\x05\x12\x1e\n" +
+	"\x1aLAG_CAUSE_OPEN_TRANSACTION\x10\x062\xe9\x04\n" +
 	"\x0fConsumerService\x12g\n" +
 	"\x12ListConsumerGroups\x12'.multiraft.v1.ListConsumerGroupsRequest\x1a(.multiraft.v1.ListConsumerGroupsResponse\x12p\n" +
 	"\x15DescribeConsumerGroup\x12*.multiraft.v1.DescribeConsumerGroupRequest\x1a+.multiraft.v1.DescribeConsumerGroupResponse\x12X\n" +
@@ -1881,36 +1988,37 @@ var file_multiraft_v1_consumer_proto_depIdxs = []int32{
 	1,  // 0: multiraft.v1.TopicLag.cause:type_name -> multiraft.v1.LagCause
 	0,  // 1: multiraft.v1.ConsumerGroupSummary.state:type_name -> multiraft.v1.ConsumerGroupState
 	3,  // 2: multiraft.v1.ConsumerGroupSummary.behind:type_name -> multiraft.v1.TopicLag
-	4,  // 3: multiraft.v1.ListConsumerGroupsResponse.groups:type_name -> multiraft.v1.ConsumerGroupSummary
-	7,  // 4: multiraft.v1.ConsumerGroupMember.partitions:type_name -> multiraft.v1.TopicPartition
-	1,  // 5: multiraft.v1.ConsumerPosition.cause:type_name -> multiraft.v1.LagCause
-	0,  // 6: multiraft.v1.DescribeConsumerGroupResponse.state:type_name -> multiraft.v1.ConsumerGroupState
-	8,  // 7: multiraft.v1.DescribeConsumerGroupResponse.members:type_name -> multiraft.v1.ConsumerGroupMember
-	9,  // 8: multiraft.v1.DescribeConsumerGroupResponse.positions:type_name -> multiraft.v1.ConsumerPosition
-	23, // 9: multiraft.v1.DescribeConsumerGroupResponse.notes:type_name -> multiraft.v1.HealthReason
-	11, // 10: multiraft.v1.CommitOffsetsRequest.offsets:type_name -> multiraft.v1.OffsetToCommit
-	16, // 11: multiraft.v1.MeasureLagRequest.questions:type_name -> multiraft.v1.LagQuestion
-	18, // 12: multiraft.v1.MeasureLagResponse.answers:type_name -> multiraft.v1.LagAnswer
-	21, // 13: multiraft.v1.ConsumerHeartbeatRequest.reads:type_name -> multiraft.v1.PartitionsOfTopic
-	21, // 14: multiraft.v1.ConsumerHeartbeatResponse.reads:type_name -> multiraft.v1.PartitionsOfTopic
-	9,  // 15: multiraft.v1.ConsumerHeartbeatResponse.committed:type_name -> multiraft.v1.ConsumerPosition
-	2,  // 16: multiraft.v1.ConsumerService.ListConsumerGroups:input_type -> multiraft.v1.ListConsumerGroupsRequest
-	6,  // 17: multiraft.v1.ConsumerService.DescribeConsumerGroup:input_type -> multiraft.v1.DescribeConsumerGroupRequest
-	12, // 18: multiraft.v1.ConsumerService.CommitOffsets:input_type -> multiraft.v1.CommitOffsetsRequest
-	20, // 19: multiraft.v1.ConsumerService.ConsumerHeartbeat:input_type -> multiraft.v1.ConsumerHeartbeatRequest
-	14, // 20: multiraft.v1.ConsumerService.DeleteConsumerGroup:input_type -> multiraft.v1.DeleteConsumerGroupRequest
-	17, // 21: multiraft.v1.ConsumerService.MeasureLag:input_type -> multiraft.v1.MeasureLagRequest
-	5,  // 22: multiraft.v1.ConsumerService.ListConsumerGroups:output_type -> multiraft.v1.ListConsumerGroupsResponse
-	10, // 23: multiraft.v1.ConsumerService.DescribeConsumerGroup:output_type -> multiraft.v1.DescribeConsumerGroupResponse
-	13, // 24: multiraft.v1.ConsumerService.CommitOffsets:output_type -> multiraft.v1.CommitOffsetsResponse
-	22, // 25: multiraft.v1.ConsumerService.ConsumerHeartbeat:output_type -> multiraft.v1.ConsumerHeartbeatResponse
-	15, // 26: multiraft.v1.ConsumerService.DeleteConsumerGroup:output_type -> multiraft.v1.DeleteConsumerGroupResponse
-	19, // 27: multiraft.v1.ConsumerService.MeasureLag:output_type -> multiraft.v1.MeasureLagResponse
-	22, // [22:28] is the sub-list for method output_type
-	16, // [16:22] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	1,  // 3: multiraft.v1.ConsumerGroupSummary.cause:type_name -> multiraft.v1.LagCause
+	4,  // 4: multiraft.v1.ListConsumerGroupsResponse.groups:type_name -> multiraft.v1.ConsumerGroupSummary
+	7,  // 5: multiraft.v1.ConsumerGroupMember.partitions:type_name -> multiraft.v1.TopicPartition
+	1,  // 6: multiraft.v1.ConsumerPosition.cause:type_name -> multiraft.v1.LagCause
+	0,  // 7: multiraft.v1.DescribeConsumerGroupResponse.state:type_name -> multiraft.v1.ConsumerGroupState
+	8,  // 8: multiraft.v1.DescribeConsumerGroupResponse.members:type_name -> multiraft.v1.ConsumerGroupMember
+	9,  // 9: multiraft.v1.DescribeConsumerGroupResponse.positions:type_name -> multiraft.v1.ConsumerPosition
+	23, // 10: multiraft.v1.DescribeConsumerGroupResponse.notes:type_name -> multiraft.v1.HealthReason
+	11, // 11: multiraft.v1.CommitOffsetsRequest.offsets:type_name -> multiraft.v1.OffsetToCommit
+	16, // 12: multiraft.v1.MeasureLagRequest.questions:type_name -> multiraft.v1.LagQuestion
+	18, // 13: multiraft.v1.MeasureLagResponse.answers:type_name -> multiraft.v1.LagAnswer
+	21, // 14: multiraft.v1.ConsumerHeartbeatRequest.reads:type_name -> multiraft.v1.PartitionsOfTopic
+	21, // 15: multiraft.v1.ConsumerHeartbeatResponse.reads:type_name -> multiraft.v1.PartitionsOfTopic
+	9,  // 16: multiraft.v1.ConsumerHeartbeatResponse.committed:type_name -> multiraft.v1.ConsumerPosition
+	2,  // 17: multiraft.v1.ConsumerService.ListConsumerGroups:input_type -> multiraft.v1.ListConsumerGroupsRequest
+	6,  // 18: multiraft.v1.ConsumerService.DescribeConsumerGroup:input_type -> multiraft.v1.DescribeConsumerGroupRequest
+	12, // 19: multiraft.v1.ConsumerService.CommitOffsets:input_type -> multiraft.v1.CommitOffsetsRequest
+	20, // 20: multiraft.v1.ConsumerService.ConsumerHeartbeat:input_type -> multiraft.v1.ConsumerHeartbeatRequest
+	14, // 21: multiraft.v1.ConsumerService.DeleteConsumerGroup:input_type -> multiraft.v1.DeleteConsumerGroupRequest
+	17, // 22: multiraft.v1.ConsumerService.MeasureLag:input_type -> multiraft.v1.MeasureLagRequest
+	5,  // 23: multiraft.v1.ConsumerService.ListConsumerGroups:output_type -> multiraft.v1.ListConsumerGroupsResponse
+	10, // 24: multiraft.v1.ConsumerService.DescribeConsumerGroup:output_type -> multiraft.v1.DescribeConsumerGroupResponse
+	13, // 25: multiraft.v1.ConsumerService.CommitOffsets:output_type -> multiraft.v1.CommitOffsetsResponse
+	22, // 26: multiraft.v1.ConsumerService.ConsumerHeartbeat:output_type -> multiraft.v1.ConsumerHeartbeatResponse
+	15, // 27: multiraft.v1.ConsumerService.DeleteConsumerGroup:output_type -> multiraft.v1.DeleteConsumerGroupResponse
+	19, // 28: multiraft.v1.ConsumerService.MeasureLag:output_type -> multiraft.v1.MeasureLagResponse
+	23, // [23:29] is the sub-list for method output_type
+	17, // [17:23] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_consumer_proto_init() }

@@ -1276,14 +1276,17 @@ type Cut struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the recovery.
 	Recovery uint64 `protobuf:"varint,1,opt,name=recovery,proto3" json:"recovery,omitempty"`
-	// The recovery did not affect any record below this offset.
+	// The recovery did not remove or replace any record below this offset.
 	Sure int64 `protobuf:"varint,2,opt,name=sure,proto3" json:"sure,omitempty"`
 	// Log end offset after the recovery. Acknowledged records at or above the offset Cut.sure may
 	// have been lost or replaced by other records.
 	End int64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Records below this offset are known to have been acknowledged. The records in
 	// [Cut.end, Cut.proven) are therefore certainly lost. 0 if no loss is known.
-	Proven        int64 `protobuf:"varint,4,opt,name=proven,proto3" json:"proven,omitempty"`
+	Proven int64 `protobuf:"varint,4,opt,name=proven,proto3" json:"proven,omitempty"`
+	// Lowest offset of a record whose transaction the recovery aborts. Absent if there is none. The
+	// field is only displayed, so a build that does not know it may ignore it.
+	FirstAborted  *int64 `protobuf:"varint,5,opt,name=first_aborted,json=firstAborted,proto3,oneof" json:"first_aborted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1342,6 +1345,13 @@ func (x *Cut) GetEnd() int64 {
 func (x *Cut) GetProven() int64 {
 	if x != nil {
 		return x.Proven
+	}
+	return 0
+}
+
+func (x *Cut) GetFirstAborted() int64 {
+	if x != nil && x.FirstAborted != nil {
+		return *x.FirstAborted
 	}
 	return 0
 }
@@ -4116,12 +4126,14 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\tRecovered\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x124\n" +
 	"\areplica\x18\x02 \x01(\v2\x1a.multiraft.meta.v1.ReplicaR\areplica\x12(\n" +
-	"\x03cut\x18\x03 \x01(\v2\x16.multiraft.meta.v1.CutR\x03cut\"_\n" +
+	"\x03cut\x18\x03 \x01(\v2\x16.multiraft.meta.v1.CutR\x03cut\"\x9b\x01\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brecovery\x18\x01 \x01(\x04R\brecovery\x12\x12\n" +
 	"\x04sure\x18\x02 \x01(\x03R\x04sure\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\x03R\x03end\x12\x16\n" +
-	"\x06proven\x18\x04 \x01(\x03R\x06proven\"\xa6\x03\n" +
+	"\x06proven\x18\x04 \x01(\x03R\x06proven\x12(\n" +
+	"\rfirst_aborted\x18\x05 \x01(\x03H\x00R\ffirstAborted\x88\x01\x01B\x10\n" +
+	"\x0e_first_aborted\"\xa6\x03\n" +
 	"\fChangeAccess\x12\x1f\n" +
 	"\brevision\x18\x01 \x01(\x04H\x00R\brevision\x88\x01\x01\x12-\n" +
 	"\x05users\x18\x02 \x03(\v2\x17.multiraft.meta.v1.UserR\x05users\x12\x12\n" +
@@ -4519,6 +4531,7 @@ func file_multiraft_meta_v1_meta_proto_init() {
 	file_multiraft_meta_v1_meta_proto_msgTypes[4].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[5].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[8].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[12].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[13].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[27].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[28].OneofWrappers = []any{}
