@@ -137,6 +137,9 @@ const (
 	// FeatureReplaceWithoutCopy lets the controller replace a replica whose disk has no room for a
 	// snapshot. The node deletes the old replica's data before it receives the new data.
 	FeatureReplaceWithoutCopy = Feature(Version9)
+	// FeatureReplicaAssignment lets a client choose the nodes of new partitions. An earlier build
+	// would place the partitions on other nodes.
+	FeatureReplicaAssignment = Feature(Version9)
 )
 
 // Version returns the cluster version that introduced f.

@@ -598,7 +598,12 @@ type CreateTopicRequest struct {
 	// Whether the topic is compacted by key. If this field is absent, the topic is compacted when its
 	// cleanup.policy includes "compact" and the cluster version is at least 8. Older builds ignore
 	// this field.
-	Compacting    *bool `protobuf:"varint,9,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
+	Compacting *bool `protobuf:"varint,9,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
+	// Nodes of each partition, which is then pinned. Provide one entry per partition, each with as
+	// many nodes as the replication factor, or none to let the cluster choose. Before cluster version
+	// 9, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE). Older builds ignore this
+	// field.
+	Assignments   []*ReplicaAssignment `protobuf:"bytes,10,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -696,6 +701,59 @@ func (x *CreateTopicRequest) GetCompacting() bool {
 	return false
 }
 
+func (x *CreateTopicRequest) GetAssignments() []*ReplicaAssignment {
+	if x != nil {
+		return x.Assignments
+	}
+	return nil
+}
+
+// ReplicaAssignment lists the nodes of one new partition.
+type ReplicaAssignment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node IDs, with the preferred leader first.
+	Nodes         []uint64 `protobuf:"varint,1,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaAssignment) Reset() {
+	*x = ReplicaAssignment{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaAssignment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaAssignment) ProtoMessage() {}
+
+func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
+func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ReplicaAssignment) GetNodes() []uint64 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 // TopicSetting is one Kafka topic setting. Nodes accept only the settings listed in docs/kafka.md.
 type TopicSetting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -710,7 +768,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +780,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +793,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -769,7 +827,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +839,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +852,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Retention) GetRetentionMs() int64 {
@@ -841,7 +899,7 @@ type AlterTopicRequest struct {
 
 func (x *AlterTopicRequest) Reset() {
 	*x = AlterTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +911,7 @@ func (x *AlterTopicRequest) String() string {
 func (*AlterTopicRequest) ProtoMessage() {}
 
 func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +924,7 @@ func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicRequest.ProtoReflect.Descriptor instead.
 func (*AlterTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AlterTopicRequest) GetTopic() isAlterTopicRequest_Topic {
@@ -966,7 +1024,7 @@ type AlterTopicResponse struct {
 
 func (x *AlterTopicResponse) Reset() {
 	*x = AlterTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1036,7 @@ func (x *AlterTopicResponse) String() string {
 func (*AlterTopicResponse) ProtoMessage() {}
 
 func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1049,7 @@ func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicResponse.ProtoReflect.Descriptor instead.
 func (*AlterTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AlterTopicResponse) GetTopicId() uint64 {
@@ -1040,14 +1098,16 @@ type AddPartitionsRequest struct {
 	//	*AddPartitionsRequest_TopicId
 	Topic isAddPartitionsRequest_Topic `protobuf_oneof:"topic"`
 	// Total number of partitions, including the existing ones. At most 1000.
-	Partitions    uint32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// Nodes of each new partition. See CreateTopicRequest.assignments.
+	Assignments   []*ReplicaAssignment `protobuf:"bytes,4,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1119,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1132,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AddPartitionsRequest) GetTopic() isAddPartitionsRequest_Topic {
@@ -1105,6 +1165,13 @@ func (x *AddPartitionsRequest) GetPartitions() uint32 {
 		return x.Partitions
 	}
 	return 0
+}
+
+func (x *AddPartitionsRequest) GetAssignments() []*ReplicaAssignment {
+	if x != nil {
+		return x.Assignments
+	}
+	return nil
 }
 
 type isAddPartitionsRequest_Topic interface {
@@ -1142,7 +1209,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1221,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1234,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AddPartitionsResponse) GetTopicId() uint64 {
@@ -1217,7 +1284,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1296,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1309,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteTopicRequest) GetTopic() isDeleteTopicRequest_Topic {
@@ -1311,7 +1378,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1390,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1403,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteTopicResponse) GetTopicId() uint64 {
@@ -1378,7 +1445,7 @@ type UndeleteTopicRequest struct {
 
 func (x *UndeleteTopicRequest) Reset() {
 	*x = UndeleteTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1457,7 @@ func (x *UndeleteTopicRequest) String() string {
 func (*UndeleteTopicRequest) ProtoMessage() {}
 
 func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1470,7 @@ func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UndeleteTopicRequest) GetTopic() isUndeleteTopicRequest_Topic {
@@ -1474,7 +1541,7 @@ type UndeleteTopicResponse struct {
 
 func (x *UndeleteTopicResponse) Reset() {
 	*x = UndeleteTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1553,7 @@ func (x *UndeleteTopicResponse) String() string {
 func (*UndeleteTopicResponse) ProtoMessage() {}
 
 func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1566,7 @@ func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UndeleteTopicResponse) GetTopicId() uint64 {
@@ -1539,7 +1606,7 @@ type ListDeletedTopicsRequest struct {
 
 func (x *ListDeletedTopicsRequest) Reset() {
 	*x = ListDeletedTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1618,7 @@ func (x *ListDeletedTopicsRequest) String() string {
 func (*ListDeletedTopicsRequest) ProtoMessage() {}
 
 func (x *ListDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1631,7 @@ func (x *ListDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeletedTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeletedTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 // DeletedTopicSummary describes one deleted topic that can be restored.
@@ -1591,7 +1658,7 @@ type DeletedTopicSummary struct {
 
 func (x *DeletedTopicSummary) Reset() {
 	*x = DeletedTopicSummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1670,7 @@ func (x *DeletedTopicSummary) String() string {
 func (*DeletedTopicSummary) ProtoMessage() {}
 
 func (x *DeletedTopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1683,7 @@ func (x *DeletedTopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicSummary.ProtoReflect.Descriptor instead.
 func (*DeletedTopicSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeletedTopicSummary) GetName() string {
@@ -1681,7 +1748,7 @@ type ListDeletedTopicsResponse struct {
 
 func (x *ListDeletedTopicsResponse) Reset() {
 	*x = ListDeletedTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1760,7 @@ func (x *ListDeletedTopicsResponse) String() string {
 func (*ListDeletedTopicsResponse) ProtoMessage() {}
 
 func (x *ListDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1773,7 @@ func (x *ListDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeletedTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeletedTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListDeletedTopicsResponse) GetTopics() []*DeletedTopicSummary {
@@ -1734,7 +1801,7 @@ type KeepDeletedTopicsRequest struct {
 
 func (x *KeepDeletedTopicsRequest) Reset() {
 	*x = KeepDeletedTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1813,7 @@ func (x *KeepDeletedTopicsRequest) String() string {
 func (*KeepDeletedTopicsRequest) ProtoMessage() {}
 
 func (x *KeepDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1826,7 @@ func (x *KeepDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepDeletedTopicsRequest.ProtoReflect.Descriptor instead.
 func (*KeepDeletedTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeepDeletedTopicsRequest) GetKeepMs() int64 {
@@ -1778,7 +1845,7 @@ type KeepDeletedTopicsResponse struct {
 
 func (x *KeepDeletedTopicsResponse) Reset() {
 	*x = KeepDeletedTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1857,7 @@ func (x *KeepDeletedTopicsResponse) String() string {
 func (*KeepDeletedTopicsResponse) ProtoMessage() {}
 
 func (x *KeepDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1870,7 @@ func (x *KeepDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepDeletedTopicsResponse.ProtoReflect.Descriptor instead.
 func (*KeepDeletedTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 // AutoCreateBlock is a topic name that nodes do not auto-create.
@@ -1819,7 +1886,7 @@ type AutoCreateBlock struct {
 
 func (x *AutoCreateBlock) Reset() {
 	*x = AutoCreateBlock{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1898,7 @@ func (x *AutoCreateBlock) String() string {
 func (*AutoCreateBlock) ProtoMessage() {}
 
 func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1844,7 +1911,7 @@ func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCreateBlock.ProtoReflect.Descriptor instead.
 func (*AutoCreateBlock) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AutoCreateBlock) GetName() string {
@@ -1870,7 +1937,7 @@ type ListAutoCreateBlocksRequest struct {
 
 func (x *ListAutoCreateBlocksRequest) Reset() {
 	*x = ListAutoCreateBlocksRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +1949,7 @@ func (x *ListAutoCreateBlocksRequest) String() string {
 func (*ListAutoCreateBlocksRequest) ProtoMessage() {}
 
 func (x *ListAutoCreateBlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +1962,7 @@ func (x *ListAutoCreateBlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAutoCreateBlocksRequest.ProtoReflect.Descriptor instead.
 func (*ListAutoCreateBlocksRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 // ListAutoCreateBlocksResponse lists the blocked topic names.
@@ -1912,7 +1979,7 @@ type ListAutoCreateBlocksResponse struct {
 
 func (x *ListAutoCreateBlocksResponse) Reset() {
 	*x = ListAutoCreateBlocksResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +1991,7 @@ func (x *ListAutoCreateBlocksResponse) String() string {
 func (*ListAutoCreateBlocksResponse) ProtoMessage() {}
 
 func (x *ListAutoCreateBlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2004,7 @@ func (x *ListAutoCreateBlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAutoCreateBlocksResponse.ProtoReflect.Descriptor instead.
 func (*ListAutoCreateBlocksResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListAutoCreateBlocksResponse) GetBlocks() []*AutoCreateBlock {
@@ -1967,7 +2034,7 @@ type UnblockAutoCreateRequest struct {
 
 func (x *UnblockAutoCreateRequest) Reset() {
 	*x = UnblockAutoCreateRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2046,7 @@ func (x *UnblockAutoCreateRequest) String() string {
 func (*UnblockAutoCreateRequest) ProtoMessage() {}
 
 func (x *UnblockAutoCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2059,7 @@ func (x *UnblockAutoCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreateRequest.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreateRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UnblockAutoCreateRequest) GetName() string {
@@ -2023,7 +2090,7 @@ type UnblockAutoCreateResponse struct {
 
 func (x *UnblockAutoCreateResponse) Reset() {
 	*x = UnblockAutoCreateResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2102,7 @@ func (x *UnblockAutoCreateResponse) String() string {
 func (*UnblockAutoCreateResponse) ProtoMessage() {}
 
 func (x *UnblockAutoCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2115,7 @@ func (x *UnblockAutoCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreateResponse.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreateResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UnblockAutoCreateResponse) GetRemoved() uint32 {
@@ -2076,7 +2143,7 @@ type BlockAutoCreateRequest struct {
 
 func (x *BlockAutoCreateRequest) Reset() {
 	*x = BlockAutoCreateRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2088,7 +2155,7 @@ func (x *BlockAutoCreateRequest) String() string {
 func (*BlockAutoCreateRequest) ProtoMessage() {}
 
 func (x *BlockAutoCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2101,7 +2168,7 @@ func (x *BlockAutoCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreateRequest.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreateRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BlockAutoCreateRequest) GetBlocks() []*AutoCreateBlock {
@@ -2122,7 +2189,7 @@ type BlockAutoCreateResponse struct {
 
 func (x *BlockAutoCreateResponse) Reset() {
 	*x = BlockAutoCreateResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2134,7 +2201,7 @@ func (x *BlockAutoCreateResponse) String() string {
 func (*BlockAutoCreateResponse) ProtoMessage() {}
 
 func (x *BlockAutoCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2147,7 +2214,7 @@ func (x *BlockAutoCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreateResponse.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreateResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BlockAutoCreateResponse) GetOverflowed() bool {
@@ -2172,7 +2239,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2251,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2264,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CreateTopicResponse) GetTopicId() uint64 {
@@ -2230,7 +2297,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2309,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2322,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 // TopicSummary describes one topic in a list.
@@ -2281,7 +2348,7 @@ type TopicSummary struct {
 
 func (x *TopicSummary) Reset() {
 	*x = TopicSummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2360,7 @@ func (x *TopicSummary) String() string {
 func (*TopicSummary) ProtoMessage() {}
 
 func (x *TopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2373,7 @@ func (x *TopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSummary.ProtoReflect.Descriptor instead.
 func (*TopicSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TopicSummary) GetName() string {
@@ -2369,7 +2436,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2448,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2461,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*TopicSummary {
@@ -2413,7 +2480,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2492,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2505,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 // NodeInfo describes one node, from the cluster metadata and the node's own status.
@@ -2469,7 +2536,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2548,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2561,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -2587,7 +2654,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2666,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2679,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ClusterStatusResponse) GetClusterId() string {
@@ -2687,7 +2754,7 @@ type ClusterHealthRequest struct {
 
 func (x *ClusterHealthRequest) Reset() {
 	*x = ClusterHealthRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2699,7 +2766,7 @@ func (x *ClusterHealthRequest) String() string {
 func (*ClusterHealthRequest) ProtoMessage() {}
 
 func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2712,7 +2779,7 @@ func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthRequest.ProtoReflect.Descriptor instead.
 func (*ClusterHealthRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 // HealthReason describes one problem.
@@ -2732,7 +2799,7 @@ type HealthReason struct {
 
 func (x *HealthReason) Reset() {
 	*x = HealthReason{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2811,7 @@ func (x *HealthReason) String() string {
 func (*HealthReason) ProtoMessage() {}
 
 func (x *HealthReason) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2824,7 @@ func (x *HealthReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReason.ProtoReflect.Descriptor instead.
 func (*HealthReason) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HealthReason) GetWhat() string {
@@ -2803,7 +2870,7 @@ type ClusterHealthResponse struct {
 
 func (x *ClusterHealthResponse) Reset() {
 	*x = ClusterHealthResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2815,7 +2882,7 @@ func (x *ClusterHealthResponse) String() string {
 func (*ClusterHealthResponse) ProtoMessage() {}
 
 func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2828,7 +2895,7 @@ func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthResponse.ProtoReflect.Descriptor instead.
 func (*ClusterHealthResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClusterHealthResponse) GetHealthy() bool {
@@ -2863,7 +2930,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +2942,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +2955,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DescribeGroupRequest) GetGroupId() uint64 {
@@ -2975,7 +3042,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2987,7 +3054,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3000,7 +3067,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplicaStatus) GetGroupId() uint64 {
@@ -3230,7 +3297,7 @@ type OldestTransaction struct {
 
 func (x *OldestTransaction) Reset() {
 	*x = OldestTransaction{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3309,7 @@ func (x *OldestTransaction) String() string {
 func (*OldestTransaction) ProtoMessage() {}
 
 func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3322,7 @@ func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldestTransaction.ProtoReflect.Descriptor instead.
 func (*OldestTransaction) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *OldestTransaction) GetTransactionalId() string {
@@ -3318,7 +3385,7 @@ type ReplicaDetail struct {
 
 func (x *ReplicaDetail) Reset() {
 	*x = ReplicaDetail{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3397,7 @@ func (x *ReplicaDetail) String() string {
 func (*ReplicaDetail) ProtoMessage() {}
 
 func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3410,7 @@ func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDetail.ProtoReflect.Descriptor instead.
 func (*ReplicaDetail) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReplicaDetail) GetVote() uint64 {
@@ -3445,7 +3512,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3524,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3537,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MemberProgress) GetReplicaId() uint64 {
@@ -3565,7 +3632,7 @@ type EntrySummary struct {
 
 func (x *EntrySummary) Reset() {
 	*x = EntrySummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3577,7 +3644,7 @@ func (x *EntrySummary) String() string {
 func (*EntrySummary) ProtoMessage() {}
 
 func (x *EntrySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3590,7 +3657,7 @@ func (x *EntrySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySummary.ProtoReflect.Descriptor instead.
 func (*EntrySummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *EntrySummary) GetIndex() uint64 {
@@ -3654,7 +3721,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +3733,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +3746,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DescribeGroupResponse) GetGroupId() uint64 {
@@ -3736,7 +3803,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3748,7 +3815,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3761,7 +3828,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LostRange) GetRecovery() uint64 {
@@ -3807,7 +3874,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3819,7 +3886,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3832,7 +3899,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeStatusRequest) GetGroupIds() []uint64 {
@@ -3903,7 +3970,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +3982,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +3995,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NodeStatusResponse) GetNodeId() uint64 {
@@ -4086,7 +4153,7 @@ type RegisterNodeRequest struct {
 
 func (x *RegisterNodeRequest) Reset() {
 	*x = RegisterNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4165,7 @@ func (x *RegisterNodeRequest) String() string {
 func (*RegisterNodeRequest) ProtoMessage() {}
 
 func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4178,7 @@ func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*RegisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RegisterNodeRequest) GetNodeId() uint64 {
@@ -4193,7 +4260,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4272,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4285,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 // JoinNodeRequest describes a node that is joining the cluster.
@@ -4240,7 +4307,7 @@ type JoinNodeRequest struct {
 
 func (x *JoinNodeRequest) Reset() {
 	*x = JoinNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4252,7 +4319,7 @@ func (x *JoinNodeRequest) String() string {
 func (*JoinNodeRequest) ProtoMessage() {}
 
 func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4265,7 +4332,7 @@ func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeRequest.ProtoReflect.Descriptor instead.
 func (*JoinNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JoinNodeRequest) GetStoreId() string {
@@ -4320,7 +4387,7 @@ type JoinNodeResponse struct {
 
 func (x *JoinNodeResponse) Reset() {
 	*x = JoinNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4399,7 @@ func (x *JoinNodeResponse) String() string {
 func (*JoinNodeResponse) ProtoMessage() {}
 
 func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4412,7 @@ func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeResponse.ProtoReflect.Descriptor instead.
 func (*JoinNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *JoinNodeResponse) GetClusterId() string {
@@ -4389,7 +4456,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4468,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4481,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -4452,7 +4519,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4464,7 +4531,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4477,7 +4544,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainNodeResponse) GetReplicasLeft() uint32 {
@@ -4536,7 +4603,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +4615,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +4628,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -4587,7 +4654,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4666,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4679,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 // FinalizeUpgradeRequest has no fields.
@@ -4624,7 +4691,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +4703,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +4716,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 // FinalizeUpgradeResponse contains the active cluster version.
@@ -4663,7 +4730,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4742,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4755,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
@@ -4712,7 +4779,7 @@ type CanStopRequest struct {
 
 func (x *CanStopRequest) Reset() {
 	*x = CanStopRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4791,7 @@ func (x *CanStopRequest) String() string {
 func (*CanStopRequest) ProtoMessage() {}
 
 func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4804,7 @@ func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopRequest.ProtoReflect.Descriptor instead.
 func (*CanStopRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CanStopRequest) GetNodeId() uint64 {
@@ -4769,7 +4836,7 @@ type CanStopResponse struct {
 
 func (x *CanStopResponse) Reset() {
 	*x = CanStopResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +4848,7 @@ func (x *CanStopResponse) String() string {
 func (*CanStopResponse) ProtoMessage() {}
 
 func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +4861,7 @@ func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopResponse.ProtoReflect.Descriptor instead.
 func (*CanStopResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CanStopResponse) GetCanStop() bool {
@@ -4843,7 +4910,7 @@ type MovePartitionRequest struct {
 
 func (x *MovePartitionRequest) Reset() {
 	*x = MovePartitionRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +4922,7 @@ func (x *MovePartitionRequest) String() string {
 func (*MovePartitionRequest) ProtoMessage() {}
 
 func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +4935,7 @@ func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionRequest.ProtoReflect.Descriptor instead.
 func (*MovePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MovePartitionRequest) GetTopic() string {
@@ -4938,7 +5005,7 @@ type MovePartitionResponse struct {
 
 func (x *MovePartitionResponse) Reset() {
 	*x = MovePartitionResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +5017,7 @@ func (x *MovePartitionResponse) String() string {
 func (*MovePartitionResponse) ProtoMessage() {}
 
 func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +5030,7 @@ func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionResponse.ProtoReflect.Descriptor instead.
 func (*MovePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MovePartitionResponse) GetTargetId() uint64 {
@@ -5030,7 +5097,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5109,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5122,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransferLeaderRequest) GetTopic() string {
@@ -5090,7 +5157,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5102,7 +5169,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5115,7 +5182,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TransferLeaderResponse) GetLeader() uint64 {
@@ -5134,7 +5201,7 @@ type DescribeRebalancingRequest struct {
 
 func (x *DescribeRebalancingRequest) Reset() {
 	*x = DescribeRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5213,7 @@ func (x *DescribeRebalancingRequest) String() string {
 func (*DescribeRebalancingRequest) ProtoMessage() {}
 
 func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5226,7 @@ func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 // AutomaticMove moves one replica of a partition or consumer group coordinator to another node.
@@ -5183,7 +5250,7 @@ type AutomaticMove struct {
 
 func (x *AutomaticMove) Reset() {
 	*x = AutomaticMove{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5195,7 +5262,7 @@ func (x *AutomaticMove) String() string {
 func (*AutomaticMove) ProtoMessage() {}
 
 func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5208,7 +5275,7 @@ func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMove.ProtoReflect.Descriptor instead.
 func (*AutomaticMove) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AutomaticMove) GetTopic() string {
@@ -5268,7 +5335,7 @@ type AutomaticMoves struct {
 
 func (x *AutomaticMoves) Reset() {
 	*x = AutomaticMoves{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5280,7 +5347,7 @@ func (x *AutomaticMoves) String() string {
 func (*AutomaticMoves) ProtoMessage() {}
 
 func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5360,7 @@ func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMoves.ProtoReflect.Descriptor instead.
 func (*AutomaticMoves) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AutomaticMoves) GetMoves() []*AutomaticMove {
@@ -5330,7 +5397,7 @@ type PinnedPartition struct {
 
 func (x *PinnedPartition) Reset() {
 	*x = PinnedPartition{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5342,7 +5409,7 @@ func (x *PinnedPartition) String() string {
 func (*PinnedPartition) ProtoMessage() {}
 
 func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5355,7 +5422,7 @@ func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedPartition.ProtoReflect.Descriptor instead.
 func (*PinnedPartition) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PinnedPartition) GetTopic() string {
@@ -5402,7 +5469,7 @@ type DescribeRebalancingResponse struct {
 
 func (x *DescribeRebalancingResponse) Reset() {
 	*x = DescribeRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5414,7 +5481,7 @@ func (x *DescribeRebalancingResponse) String() string {
 func (*DescribeRebalancingResponse) ProtoMessage() {}
 
 func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5427,7 +5494,7 @@ func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DescribeRebalancingResponse) GetEnabled() bool {
@@ -5504,7 +5571,7 @@ type SetRebalancingRequest struct {
 
 func (x *SetRebalancingRequest) Reset() {
 	*x = SetRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5516,7 +5583,7 @@ func (x *SetRebalancingRequest) String() string {
 func (*SetRebalancingRequest) ProtoMessage() {}
 
 func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5529,7 +5596,7 @@ func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetRebalancingRequest) GetEnabled() bool {
@@ -5548,7 +5615,7 @@ type SetRebalancingResponse struct {
 
 func (x *SetRebalancingResponse) Reset() {
 	*x = SetRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5627,7 @@ func (x *SetRebalancingResponse) String() string {
 func (*SetRebalancingResponse) ProtoMessage() {}
 
 func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5640,7 @@ func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 // UnpinPartitionsRequest selects the partitions to unpin.
@@ -5589,7 +5656,7 @@ type UnpinPartitionsRequest struct {
 
 func (x *UnpinPartitionsRequest) Reset() {
 	*x = UnpinPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +5668,7 @@ func (x *UnpinPartitionsRequest) String() string {
 func (*UnpinPartitionsRequest) ProtoMessage() {}
 
 func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +5681,7 @@ func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *UnpinPartitionsRequest) GetTopic() string {
@@ -5642,7 +5709,7 @@ type UnpinPartitionsResponse struct {
 
 func (x *UnpinPartitionsResponse) Reset() {
 	*x = UnpinPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5654,7 +5721,7 @@ func (x *UnpinPartitionsResponse) String() string {
 func (*UnpinPartitionsResponse) ProtoMessage() {}
 
 func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5667,7 +5734,7 @@ func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
@@ -5694,7 +5761,7 @@ type FindCorruptPackRequest struct {
 
 func (x *FindCorruptPackRequest) Reset() {
 	*x = FindCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5706,7 +5773,7 @@ func (x *FindCorruptPackRequest) String() string {
 func (*FindCorruptPackRequest) ProtoMessage() {}
 
 func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5719,7 +5786,7 @@ func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FindCorruptPackRequest) GetTopic() string {
@@ -5765,7 +5832,7 @@ type FindCorruptPackResponse struct {
 
 func (x *FindCorruptPackResponse) Reset() {
 	*x = FindCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5777,7 +5844,7 @@ func (x *FindCorruptPackResponse) String() string {
 func (*FindCorruptPackResponse) ProtoMessage() {}
 
 func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5790,7 +5857,7 @@ func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
@@ -5837,7 +5904,7 @@ type CorruptPack struct {
 
 func (x *CorruptPack) Reset() {
 	*x = CorruptPack{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5849,7 +5916,7 @@ func (x *CorruptPack) String() string {
 func (*CorruptPack) ProtoMessage() {}
 
 func (x *CorruptPack) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5862,7 +5929,7 @@ func (x *CorruptPack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
 func (*CorruptPack) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CorruptPack) GetFirstOffset() int64 {
@@ -5933,7 +6000,7 @@ type DropCorruptPackRequest struct {
 
 func (x *DropCorruptPackRequest) Reset() {
 	*x = DropCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5945,7 +6012,7 @@ func (x *DropCorruptPackRequest) String() string {
 func (*DropCorruptPackRequest) ProtoMessage() {}
 
 func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5958,7 +6025,7 @@ func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DropCorruptPackRequest) GetTopic() string {
@@ -6007,7 +6074,7 @@ type DropCorruptPackResponse struct {
 
 func (x *DropCorruptPackResponse) Reset() {
 	*x = DropCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6019,7 +6086,7 @@ func (x *DropCorruptPackResponse) String() string {
 func (*DropCorruptPackResponse) ProtoMessage() {}
 
 func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6032,7 +6099,7 @@ func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
@@ -6067,7 +6134,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05value\"Z\n" +
 	"\x10GetTraceResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12-\n" +
-	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xec\x02\n" +
+	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xaf\x03\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -6083,8 +6150,12 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"autoCreate\x12#\n" +
 	"\n" +
 	"compacting\x18\t \x01(\bH\x00R\n" +
-	"compacting\x88\x01\x01B\r\n" +
-	"\v_compacting\"G\n" +
+	"compacting\x88\x01\x01\x12A\n" +
+	"\vassignments\x18\n" +
+	" \x03(\v2\x1f.multiraft.v1.ReplicaAssignmentR\vassignmentsB\r\n" +
+	"\v_compacting\")\n" +
+	"\x11ReplicaAssignment\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"G\n" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
@@ -6114,13 +6185,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\bsettings\x18\x04 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12\x1e\n" +
 	"\n" +
 	"compacting\x18\x05 \x01(\bR\n" +
-	"compacting\"r\n" +
+	"compacting\"\xb5\x01\n" +
 	"\x14AddPartitionsRequest\x12\x14\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x12\x1b\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x03 \x01(\rR\n" +
-	"partitionsB\a\n" +
+	"partitions\x12A\n" +
+	"\vassignments\x18\x04 \x03(\v2\x1f.multiraft.v1.ReplicaAssignmentR\vassignmentsB\a\n" +
 	"\x05topic\"\x86\x01\n" +
 	"\x15AddPartitionsResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -6571,7 +6643,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                     // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                     // 1: multiraft.v1.MemberState
@@ -6582,182 +6654,185 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*TraceAttribute)(nil),               // 6: multiraft.v1.TraceAttribute
 	(*GetTraceResponse)(nil),             // 7: multiraft.v1.GetTraceResponse
 	(*CreateTopicRequest)(nil),           // 8: multiraft.v1.CreateTopicRequest
-	(*TopicSetting)(nil),                 // 9: multiraft.v1.TopicSetting
-	(*Retention)(nil),                    // 10: multiraft.v1.Retention
-	(*AlterTopicRequest)(nil),            // 11: multiraft.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),           // 12: multiraft.v1.AlterTopicResponse
-	(*AddPartitionsRequest)(nil),         // 13: multiraft.v1.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),        // 14: multiraft.v1.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),           // 15: multiraft.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),          // 16: multiraft.v1.DeleteTopicResponse
-	(*UndeleteTopicRequest)(nil),         // 17: multiraft.v1.UndeleteTopicRequest
-	(*UndeleteTopicResponse)(nil),        // 18: multiraft.v1.UndeleteTopicResponse
-	(*ListDeletedTopicsRequest)(nil),     // 19: multiraft.v1.ListDeletedTopicsRequest
-	(*DeletedTopicSummary)(nil),          // 20: multiraft.v1.DeletedTopicSummary
-	(*ListDeletedTopicsResponse)(nil),    // 21: multiraft.v1.ListDeletedTopicsResponse
-	(*KeepDeletedTopicsRequest)(nil),     // 22: multiraft.v1.KeepDeletedTopicsRequest
-	(*KeepDeletedTopicsResponse)(nil),    // 23: multiraft.v1.KeepDeletedTopicsResponse
-	(*AutoCreateBlock)(nil),              // 24: multiraft.v1.AutoCreateBlock
-	(*ListAutoCreateBlocksRequest)(nil),  // 25: multiraft.v1.ListAutoCreateBlocksRequest
-	(*ListAutoCreateBlocksResponse)(nil), // 26: multiraft.v1.ListAutoCreateBlocksResponse
-	(*UnblockAutoCreateRequest)(nil),     // 27: multiraft.v1.UnblockAutoCreateRequest
-	(*UnblockAutoCreateResponse)(nil),    // 28: multiraft.v1.UnblockAutoCreateResponse
-	(*BlockAutoCreateRequest)(nil),       // 29: multiraft.v1.BlockAutoCreateRequest
-	(*BlockAutoCreateResponse)(nil),      // 30: multiraft.v1.BlockAutoCreateResponse
-	(*CreateTopicResponse)(nil),          // 31: multiraft.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),            // 32: multiraft.v1.ListTopicsRequest
-	(*TopicSummary)(nil),                 // 33: multiraft.v1.TopicSummary
-	(*ListTopicsResponse)(nil),           // 34: multiraft.v1.ListTopicsResponse
-	(*ClusterStatusRequest)(nil),         // 35: multiraft.v1.ClusterStatusRequest
-	(*NodeInfo)(nil),                     // 36: multiraft.v1.NodeInfo
-	(*ClusterStatusResponse)(nil),        // 37: multiraft.v1.ClusterStatusResponse
-	(*ClusterHealthRequest)(nil),         // 38: multiraft.v1.ClusterHealthRequest
-	(*HealthReason)(nil),                 // 39: multiraft.v1.HealthReason
-	(*ClusterHealthResponse)(nil),        // 40: multiraft.v1.ClusterHealthResponse
-	(*DescribeGroupRequest)(nil),         // 41: multiraft.v1.DescribeGroupRequest
-	(*ReplicaStatus)(nil),                // 42: multiraft.v1.ReplicaStatus
-	(*OldestTransaction)(nil),            // 43: multiraft.v1.OldestTransaction
-	(*ReplicaDetail)(nil),                // 44: multiraft.v1.ReplicaDetail
-	(*MemberProgress)(nil),               // 45: multiraft.v1.MemberProgress
-	(*EntrySummary)(nil),                 // 46: multiraft.v1.EntrySummary
-	(*DescribeGroupResponse)(nil),        // 47: multiraft.v1.DescribeGroupResponse
-	(*LostRange)(nil),                    // 48: multiraft.v1.LostRange
-	(*NodeStatusRequest)(nil),            // 49: multiraft.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),           // 50: multiraft.v1.NodeStatusResponse
-	(*RegisterNodeRequest)(nil),          // 51: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),         // 52: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),              // 53: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),             // 54: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),             // 55: multiraft.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),            // 56: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),            // 57: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),           // 58: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),       // 59: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),      // 60: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),               // 61: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),              // 62: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),         // 63: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),        // 64: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),        // 65: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),       // 66: multiraft.v1.TransferLeaderResponse
-	(*DescribeRebalancingRequest)(nil),   // 67: multiraft.v1.DescribeRebalancingRequest
-	(*AutomaticMove)(nil),                // 68: multiraft.v1.AutomaticMove
-	(*AutomaticMoves)(nil),               // 69: multiraft.v1.AutomaticMoves
-	(*PinnedPartition)(nil),              // 70: multiraft.v1.PinnedPartition
-	(*DescribeRebalancingResponse)(nil),  // 71: multiraft.v1.DescribeRebalancingResponse
-	(*SetRebalancingRequest)(nil),        // 72: multiraft.v1.SetRebalancingRequest
-	(*SetRebalancingResponse)(nil),       // 73: multiraft.v1.SetRebalancingResponse
-	(*UnpinPartitionsRequest)(nil),       // 74: multiraft.v1.UnpinPartitionsRequest
-	(*UnpinPartitionsResponse)(nil),      // 75: multiraft.v1.UnpinPartitionsResponse
-	(*FindCorruptPackRequest)(nil),       // 76: multiraft.v1.FindCorruptPackRequest
-	(*FindCorruptPackResponse)(nil),      // 77: multiraft.v1.FindCorruptPackResponse
-	(*CorruptPack)(nil),                  // 78: multiraft.v1.CorruptPack
-	(*DropCorruptPackRequest)(nil),       // 79: multiraft.v1.DropCorruptPackRequest
-	(*DropCorruptPackResponse)(nil),      // 80: multiraft.v1.DropCorruptPackResponse
+	(*ReplicaAssignment)(nil),            // 9: multiraft.v1.ReplicaAssignment
+	(*TopicSetting)(nil),                 // 10: multiraft.v1.TopicSetting
+	(*Retention)(nil),                    // 11: multiraft.v1.Retention
+	(*AlterTopicRequest)(nil),            // 12: multiraft.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),           // 13: multiraft.v1.AlterTopicResponse
+	(*AddPartitionsRequest)(nil),         // 14: multiraft.v1.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),        // 15: multiraft.v1.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),           // 16: multiraft.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),          // 17: multiraft.v1.DeleteTopicResponse
+	(*UndeleteTopicRequest)(nil),         // 18: multiraft.v1.UndeleteTopicRequest
+	(*UndeleteTopicResponse)(nil),        // 19: multiraft.v1.UndeleteTopicResponse
+	(*ListDeletedTopicsRequest)(nil),     // 20: multiraft.v1.ListDeletedTopicsRequest
+	(*DeletedTopicSummary)(nil),          // 21: multiraft.v1.DeletedTopicSummary
+	(*ListDeletedTopicsResponse)(nil),    // 22: multiraft.v1.ListDeletedTopicsResponse
+	(*KeepDeletedTopicsRequest)(nil),     // 23: multiraft.v1.KeepDeletedTopicsRequest
+	(*KeepDeletedTopicsResponse)(nil),    // 24: multiraft.v1.KeepDeletedTopicsResponse
+	(*AutoCreateBlock)(nil),              // 25: multiraft.v1.AutoCreateBlock
+	(*ListAutoCreateBlocksRequest)(nil),  // 26: multiraft.v1.ListAutoCreateBlocksRequest
+	(*ListAutoCreateBlocksResponse)(nil), // 27: multiraft.v1.ListAutoCreateBlocksResponse
+	(*UnblockAutoCreateRequest)(nil),     // 28: multiraft.v1.UnblockAutoCreateRequest
+	(*UnblockAutoCreateResponse)(nil),    // 29: multiraft.v1.UnblockAutoCreateResponse
+	(*BlockAutoCreateRequest)(nil),       // 30: multiraft.v1.BlockAutoCreateRequest
+	(*BlockAutoCreateResponse)(nil),      // 31: multiraft.v1.BlockAutoCreateResponse
+	(*CreateTopicResponse)(nil),          // 32: multiraft.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),            // 33: multiraft.v1.ListTopicsRequest
+	(*TopicSummary)(nil),                 // 34: multiraft.v1.TopicSummary
+	(*ListTopicsResponse)(nil),           // 35: multiraft.v1.ListTopicsResponse
+	(*ClusterStatusRequest)(nil),         // 36: multiraft.v1.ClusterStatusRequest
+	(*NodeInfo)(nil),                     // 37: multiraft.v1.NodeInfo
+	(*ClusterStatusResponse)(nil),        // 38: multiraft.v1.ClusterStatusResponse
+	(*ClusterHealthRequest)(nil),         // 39: multiraft.v1.ClusterHealthRequest
+	(*HealthReason)(nil),                 // 40: multiraft.v1.HealthReason
+	(*ClusterHealthResponse)(nil),        // 41: multiraft.v1.ClusterHealthResponse
+	(*DescribeGroupRequest)(nil),         // 42: multiraft.v1.DescribeGroupRequest
+	(*ReplicaStatus)(nil),                // 43: multiraft.v1.ReplicaStatus
+	(*OldestTransaction)(nil),            // 44: multiraft.v1.OldestTransaction
+	(*ReplicaDetail)(nil),                // 45: multiraft.v1.ReplicaDetail
+	(*MemberProgress)(nil),               // 46: multiraft.v1.MemberProgress
+	(*EntrySummary)(nil),                 // 47: multiraft.v1.EntrySummary
+	(*DescribeGroupResponse)(nil),        // 48: multiraft.v1.DescribeGroupResponse
+	(*LostRange)(nil),                    // 49: multiraft.v1.LostRange
+	(*NodeStatusRequest)(nil),            // 50: multiraft.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),           // 51: multiraft.v1.NodeStatusResponse
+	(*RegisterNodeRequest)(nil),          // 52: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),         // 53: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),              // 54: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),             // 55: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),             // 56: multiraft.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),            // 57: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),            // 58: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),           // 59: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),       // 60: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),      // 61: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),               // 62: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),              // 63: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),         // 64: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),        // 65: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),        // 66: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),       // 67: multiraft.v1.TransferLeaderResponse
+	(*DescribeRebalancingRequest)(nil),   // 68: multiraft.v1.DescribeRebalancingRequest
+	(*AutomaticMove)(nil),                // 69: multiraft.v1.AutomaticMove
+	(*AutomaticMoves)(nil),               // 70: multiraft.v1.AutomaticMoves
+	(*PinnedPartition)(nil),              // 71: multiraft.v1.PinnedPartition
+	(*DescribeRebalancingResponse)(nil),  // 72: multiraft.v1.DescribeRebalancingResponse
+	(*SetRebalancingRequest)(nil),        // 73: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),       // 74: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),       // 75: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),      // 76: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),       // 77: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),      // 78: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                  // 79: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),       // 80: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),      // 81: multiraft.v1.DropCorruptPackResponse
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	6,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
 	5,  // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
-	10, // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
-	9,  // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	9,  // 4: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	10, // 5: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
-	9,  // 6: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
-	20, // 7: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	24, // 8: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	24, // 9: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	10, // 10: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
-	9,  // 11: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	33, // 12: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
-	36, // 13: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	39, // 14: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
-	39, // 15: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
-	0,  // 16: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
-	44, // 17: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
-	43, // 18: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
-	45, // 19: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
-	46, // 20: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
-	1,  // 21: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
-	42, // 22: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	48, // 23: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	42, // 24: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	39, // 25: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	2,  // 26: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	39, // 27: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	36, // 28: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	39, // 29: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	39, // 30: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	3,  // 31: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	68, // 32: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	69, // 33: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	69, // 34: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	69, // 35: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	70, // 36: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	78, // 37: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	78, // 38: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	8,  // 39: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	11, // 40: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	13, // 41: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	15, // 42: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	17, // 43: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	19, // 44: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	22, // 45: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	25, // 46: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	27, // 47: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	29, // 48: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	32, // 49: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	35, // 50: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	38, // 51: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	41, // 52: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	49, // 53: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	51, // 54: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	53, // 55: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	55, // 56: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	57, // 57: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	59, // 58: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	61, // 59: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	63, // 60: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	65, // 61: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	67, // 62: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	72, // 63: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	74, // 64: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	76, // 65: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	79, // 66: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,  // 67: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	31, // 68: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	12, // 69: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	14, // 70: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	16, // 71: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	18, // 72: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	21, // 73: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	23, // 74: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	26, // 75: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	28, // 76: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	30, // 77: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	34, // 78: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	37, // 79: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	40, // 80: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	47, // 81: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	50, // 82: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	52, // 83: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	54, // 84: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	56, // 85: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	58, // 86: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	60, // 87: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	62, // 88: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	64, // 89: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	66, // 90: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	71, // 91: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	73, // 92: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	75, // 93: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	77, // 94: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	80, // 95: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	7,  // 96: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	68, // [68:97] is the sub-list for method output_type
-	39, // [39:68] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	11, // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
+	10, // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	9,  // 4: multiraft.v1.CreateTopicRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	10, // 5: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	11, // 6: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
+	10, // 7: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
+	9,  // 8: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	21, // 9: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
+	25, // 10: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	25, // 11: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	11, // 12: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
+	10, // 13: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
+	34, // 14: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
+	37, // 15: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	40, // 16: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
+	40, // 17: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
+	0,  // 18: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
+	45, // 19: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
+	44, // 20: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
+	46, // 21: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
+	47, // 22: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
+	1,  // 23: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
+	43, // 24: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	49, // 25: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
+	43, // 26: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	40, // 27: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	2,  // 28: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	40, // 29: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	37, // 30: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	40, // 31: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	40, // 32: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	3,  // 33: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	69, // 34: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	70, // 35: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	70, // 36: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	70, // 37: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	71, // 38: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	79, // 39: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	79, // 40: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	8,  // 41: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	12, // 42: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	14, // 43: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	16, // 44: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	18, // 45: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	20, // 46: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	23, // 47: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	26, // 48: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	28, // 49: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	30, // 50: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	33, // 51: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	36, // 52: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	39, // 53: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	42, // 54: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	50, // 55: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	52, // 56: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	54, // 57: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	56, // 58: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	58, // 59: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	60, // 60: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	62, // 61: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	64, // 62: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	66, // 63: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	68, // 64: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	73, // 65: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	75, // 66: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	77, // 67: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	80, // 68: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,  // 69: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	32, // 70: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	13, // 71: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	15, // 72: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	17, // 73: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	19, // 74: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	22, // 75: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	24, // 76: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	27, // 77: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	29, // 78: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	31, // 79: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	35, // 80: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	38, // 81: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	41, // 82: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	48, // 83: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	51, // 84: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	53, // 85: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	55, // 86: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	57, // 87: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	59, // 88: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	61, // 89: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	63, // 90: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	65, // 91: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	67, // 92: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	72, // 93: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	74, // 94: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	76, // 95: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	78, // 96: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	81, // 97: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	7,  // 98: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	70, // [70:99] is the sub-list for method output_type
+	41, // [41:70] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -6770,31 +6845,31 @@ func file_multiraft_v1_admin_proto_init() {
 		(*TraceAttribute_Number)(nil),
 	}
 	file_multiraft_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
-	file_multiraft_v1_admin_proto_msgTypes[5].OneofWrappers = []any{}
-	file_multiraft_v1_admin_proto_msgTypes[7].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[8].OneofWrappers = []any{
 		(*AlterTopicRequest_Name)(nil),
 		(*AlterTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[9].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[10].OneofWrappers = []any{
 		(*AddPartitionsRequest_Name)(nil),
 		(*AddPartitionsRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[11].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[12].OneofWrappers = []any{
 		(*DeleteTopicRequest_Name)(nil),
 		(*DeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[13].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[14].OneofWrappers = []any{
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[70].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   77,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

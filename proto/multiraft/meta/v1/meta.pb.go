@@ -2031,7 +2031,9 @@ type AddPartitions struct {
 	// New total number of partitions.
 	Partitions uint32 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Nodes to avoid. See CreateTopic.away.
-	Away          []uint64 `protobuf:"varint,3,rep,packed,name=away,proto3" json:"away,omitempty"`
+	Away []uint64 `protobuf:"varint,3,rep,packed,name=away,proto3" json:"away,omitempty"`
+	// Nodes of each new partition. See CreateTopic.assignments. Since version 9.
+	Assignments   []*ReplicaAssignment `protobuf:"bytes,4,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2083,6 +2085,13 @@ func (x *AddPartitions) GetPartitions() uint32 {
 func (x *AddPartitions) GetAway() []uint64 {
 	if x != nil {
 		return x.Away
+	}
+	return nil
+}
+
+func (x *AddPartitions) GetAssignments() []*ReplicaAssignment {
+	if x != nil {
+		return x.Assignments
 	}
 	return nil
 }
@@ -2269,7 +2278,10 @@ type CreateTopic struct {
 	FirstOffsets []int64 `protobuf:"varint,7,rep,packed,name=first_offsets,json=firstOffsets,proto3" json:"first_offsets,omitempty"`
 	// If true, the command is rejected while auto-creation is blocked for the name. Builds before
 	// version 8 ignore this field and reach the same result, because no block exists until then.
-	AutoCreate    bool `protobuf:"varint,8,opt,name=auto_create,json=autoCreate,proto3" json:"auto_create,omitempty"`
+	AutoCreate bool `protobuf:"varint,8,opt,name=auto_create,json=autoCreate,proto3" json:"auto_create,omitempty"`
+	// Nodes of each partition. If present, the partitions are pinned and away is ignored. Since
+	// version 9.
+	Assignments   []*ReplicaAssignment `protobuf:"bytes,9,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2360,6 +2372,59 @@ func (x *CreateTopic) GetAutoCreate() bool {
 	return false
 }
 
+func (x *CreateTopic) GetAssignments() []*ReplicaAssignment {
+	if x != nil {
+		return x.Assignments
+	}
+	return nil
+}
+
+// ReplicaAssignment lists the nodes of one new partition.
+type ReplicaAssignment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node IDs, with the preferred leader first.
+	Nodes         []uint64 `protobuf:"varint,1,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaAssignment) Reset() {
+	*x = ReplicaAssignment{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaAssignment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaAssignment) ProtoMessage() {}
+
+func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
+func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ReplicaAssignment) GetNodes() []uint64 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 // TopicConfig holds a topic's retention limits and Kafka topic settings. Stored with the topic.
 type TopicConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2381,7 +2446,7 @@ type TopicConfig struct {
 
 func (x *TopicConfig) Reset() {
 	*x = TopicConfig{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2458,7 @@ func (x *TopicConfig) String() string {
 func (*TopicConfig) ProtoMessage() {}
 
 func (x *TopicConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2471,7 @@ func (x *TopicConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicConfig.ProtoReflect.Descriptor instead.
 func (*TopicConfig) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TopicConfig) GetRetentionMs() int64 {
@@ -2450,7 +2515,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2527,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2540,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -2516,7 +2581,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +2593,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +2606,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AlterTopic) GetTopicId() uint64 {
@@ -2605,7 +2670,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2682,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2695,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -2674,7 +2739,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2751,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2764,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JoinNode) GetNode() *Node {
@@ -2722,7 +2787,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +2799,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +2812,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetNodeState) GetNodeId() uint64 {
@@ -2782,7 +2847,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2859,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2872,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RemoveNode) GetNodeId() uint64 {
@@ -2859,7 +2924,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2936,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2949,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetTarget) GetGroupId() uint64 {
@@ -2943,7 +3008,7 @@ type GroupSettled struct {
 
 func (x *GroupSettled) Reset() {
 	*x = GroupSettled{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3020,7 @@ func (x *GroupSettled) String() string {
 func (*GroupSettled) ProtoMessage() {}
 
 func (x *GroupSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3033,7 @@ func (x *GroupSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettled.ProtoReflect.Descriptor instead.
 func (*GroupSettled) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GroupSettled) GetGroupId() uint64 {
@@ -3000,7 +3065,7 @@ type ReplicaGone struct {
 
 func (x *ReplicaGone) Reset() {
 	*x = ReplicaGone{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3012,7 +3077,7 @@ func (x *ReplicaGone) String() string {
 func (*ReplicaGone) ProtoMessage() {}
 
 func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3025,7 +3090,7 @@ func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaGone.ProtoReflect.Descriptor instead.
 func (*ReplicaGone) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReplicaGone) GetNodeId() uint64 {
@@ -3064,7 +3129,7 @@ type AllocateProducers struct {
 
 func (x *AllocateProducers) Reset() {
 	*x = AllocateProducers{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3076,7 +3141,7 @@ func (x *AllocateProducers) String() string {
 func (*AllocateProducers) ProtoMessage() {}
 
 func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3089,7 +3154,7 @@ func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducers.ProtoReflect.Descriptor instead.
 func (*AllocateProducers) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AllocateProducers) GetCount() uint32 {
@@ -3136,7 +3201,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3213,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3226,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -3251,7 +3316,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3328,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3341,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RemovedNode) GetNodeId() uint64 {
@@ -3316,7 +3381,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3393,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3406,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Removal) GetNodeId() uint64 {
@@ -3378,7 +3443,7 @@ type MetadataVoters struct {
 
 func (x *MetadataVoters) Reset() {
 	*x = MetadataVoters{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3390,7 +3455,7 @@ func (x *MetadataVoters) String() string {
 func (*MetadataVoters) ProtoMessage() {}
 
 func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3403,7 +3468,7 @@ func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataVoters.ProtoReflect.Descriptor instead.
 func (*MetadataVoters) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MetadataVoters) GetNodeIds() []uint64 {
@@ -3433,7 +3498,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3510,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3523,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -3493,7 +3558,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3505,7 +3570,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3518,7 +3583,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Target) GetTargetId() uint64 {
@@ -3560,7 +3625,7 @@ type SetRebalancing struct {
 
 func (x *SetRebalancing) Reset() {
 	*x = SetRebalancing{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3637,7 @@ func (x *SetRebalancing) String() string {
 func (*SetRebalancing) ProtoMessage() {}
 
 func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +3650,7 @@ func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
 func (*SetRebalancing) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetRebalancing) GetEnabled() bool {
@@ -3608,7 +3673,7 @@ type UnpinPartitions struct {
 
 func (x *UnpinPartitions) Reset() {
 	*x = UnpinPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3685,7 @@ func (x *UnpinPartitions) String() string {
 func (*UnpinPartitions) ProtoMessage() {}
 
 func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3698,7 @@ func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
 func (*UnpinPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UnpinPartitions) GetTopicId() uint64 {
@@ -3687,7 +3752,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3699,7 +3764,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3712,7 +3777,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -3815,7 +3880,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3827,7 +3892,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3840,7 +3905,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -3927,7 +3992,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3939,7 +4004,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3952,7 +4017,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -4005,7 +4070,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4082,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4095,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -4192,13 +4257,14 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06damage\x18\x03 \x01(\tR\x06damage\"@\n" +
 	"\x12CreateCoordinators\x12\x16\n" +
 	"\x06groups\x18\x01 \x01(\rR\x06groups\x12\x12\n" +
-	"\x04away\x18\x02 \x03(\x04R\x04away\"^\n" +
+	"\x04away\x18\x02 \x03(\x04R\x04away\"\xa6\x01\n" +
 	"\rAddPartitions\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
 	"partitions\x12\x12\n" +
-	"\x04away\x18\x03 \x03(\x04R\x04away\"N\n" +
+	"\x04away\x18\x03 \x03(\x04R\x04away\x12F\n" +
+	"\vassignments\x18\x04 \x03(\v2$.multiraft.meta.v1.ReplicaAssignmentR\vassignments\"N\n" +
 	"\fRaiseVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12$\n" +
 	"\x0efirst_topic_id\x18\x02 \x01(\x04R\ffirstTopicId\"*\n" +
@@ -4206,7 +4272,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"e\n" +
 	"\fRegisterNode\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.multiraft.meta.v1.NodeR\x04node\x12(\n" +
-	"\x10earlier_boot_ids\x18\x02 \x03(\fR\x0eearlierBootIds\"\x8e\x02\n" +
+	"\x10earlier_boot_ids\x18\x02 \x03(\fR\x0eearlierBootIds\"\xd6\x02\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -4219,7 +4285,10 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x04away\x18\x06 \x03(\x04R\x04away\x12#\n" +
 	"\rfirst_offsets\x18\a \x03(\x03R\ffirstOffsets\x12\x1f\n" +
 	"\vauto_create\x18\b \x01(\bR\n" +
-	"autoCreate\"\xb6\x01\n" +
+	"autoCreate\x12F\n" +
+	"\vassignments\x18\t \x03(\v2$.multiraft.meta.v1.ReplicaAssignmentR\vassignments\")\n" +
+	"\x11ReplicaAssignment\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"\xb6\x01\n" +
 	"\vTopicConfig\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12'\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03R\x0eretentionBytes\x12;\n" +
@@ -4379,7 +4448,7 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(NodeState)(0),             // 0: multiraft.meta.v1.NodeState
 	(MoveReason)(0),            // 1: multiraft.meta.v1.MoveReason
@@ -4409,42 +4478,43 @@ var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(*ClusterVersion)(nil),     // 25: multiraft.meta.v1.ClusterVersion
 	(*RegisterNode)(nil),       // 26: multiraft.meta.v1.RegisterNode
 	(*CreateTopic)(nil),        // 27: multiraft.meta.v1.CreateTopic
-	(*TopicConfig)(nil),        // 28: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),       // 29: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),         // 30: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),        // 31: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),           // 32: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),       // 33: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),         // 34: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),          // 35: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),       // 36: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),        // 37: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),  // 38: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),               // 39: multiraft.meta.v1.Node
-	(*RemovedNode)(nil),        // 40: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),            // 41: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),     // 42: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),            // 43: multiraft.meta.v1.Replica
-	(*Target)(nil),             // 44: multiraft.meta.v1.Target
-	(*SetRebalancing)(nil),     // 45: multiraft.meta.v1.SetRebalancing
-	(*UnpinPartitions)(nil),    // 46: multiraft.meta.v1.UnpinPartitions
-	(*Partition)(nil),          // 47: multiraft.meta.v1.Partition
-	(*Topic)(nil),              // 48: multiraft.meta.v1.Topic
-	(*Allocators)(nil),         // 49: multiraft.meta.v1.Allocators
-	(*Membership)(nil),         // 50: multiraft.meta.v1.Membership
+	(*ReplicaAssignment)(nil),  // 28: multiraft.meta.v1.ReplicaAssignment
+	(*TopicConfig)(nil),        // 29: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),       // 30: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),         // 31: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),        // 32: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),           // 33: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),       // 34: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),         // 35: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),          // 36: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),       // 37: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),        // 38: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),  // 39: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),               // 40: multiraft.meta.v1.Node
+	(*RemovedNode)(nil),        // 41: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),            // 42: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),     // 43: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),            // 44: multiraft.meta.v1.Replica
+	(*Target)(nil),             // 45: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),     // 46: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),    // 47: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),          // 48: multiraft.meta.v1.Partition
+	(*Topic)(nil),              // 49: multiraft.meta.v1.Topic
+	(*Allocators)(nil),         // 50: multiraft.meta.v1.Allocators
+	(*Membership)(nil),         // 51: multiraft.meta.v1.Membership
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	26, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
 	27, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	38, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	32, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	33, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	34, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	35, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	36, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	37, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	30, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	31, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	39, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	33, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	34, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	35, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	36, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	37, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	38, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	31, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	32, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
 	24, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
 	22, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
 	23, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
@@ -4457,12 +4527,12 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	12, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
 	4,  // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
 	5,  // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	45, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
-	46, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	46, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	47, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
 	3,  // 25: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	48, // 26: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	49, // 26: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
 	13, // 27: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	43, // 28: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	44, // 28: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
 	14, // 29: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
 	17, // 30: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
 	20, // 31: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
@@ -4471,29 +4541,31 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	19, // 34: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
 	18, // 35: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
 	19, // 36: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	39, // 37: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	28, // 38: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	29, // 39: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	29, // 40: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	39, // 41: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 42: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 43: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 44: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	43, // 45: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 46: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	43, // 47: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	44, // 48: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	43, // 49: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	43, // 50: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	14, // 51: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	47, // 52: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	28, // 53: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	43, // 54: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	28, // 37: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	40, // 38: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	29, // 39: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	28, // 40: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	30, // 41: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	30, // 42: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	40, // 43: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 44: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 45: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 46: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	44, // 47: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 48: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	44, // 49: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	45, // 50: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	44, // 51: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	44, // 52: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	14, // 53: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	48, // 54: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	29, // 55: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	44, // 56: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -4533,16 +4605,16 @@ func file_multiraft_meta_v1_meta_proto_init() {
 	file_multiraft_meta_v1_meta_proto_msgTypes[8].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[12].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[13].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[27].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[28].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[44].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[29].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   49,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
