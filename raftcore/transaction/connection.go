@@ -14,6 +14,9 @@ type Connection struct {
 	// NewestID is the ID of the newest connection that the node had accepted when the request
 	// arrived.
 	NewestID uint64
+	// MayNotRepeat is set if the client may give up after a rejection, as KafkaJS does. Its request
+	// is rejected only if this leader has seen the same producer on a newer connection.
+	MayNotRepeat bool
 }
 
 // historyMapEntriesMax limits the entries in each of the two maps of a connectionHistory. When the
@@ -33,13 +36,14 @@ type connectionHistory struct {
 
 type lastRequestConn struct {
 	Connection
+	producer       Producer
 	rejectedConnID uint64 // the ID of the connection that last got ErrPossiblyDelayedRequest, or 0
 }
 
 // recordRequest saves c as the connection of the latest executed request for a transactional ID.
-func (h *connectionHistory) recordRequest(id string, c Connection) {
+func (h *connectionHistory) recordRequest(id string, p Producer, c Connection) {
 	if c.ID != 0 {
-		h.put(id, lastRequestConn{Connection: c}, c)
+		h.put(id, lastRequestConn{Connection: c, producer: p}, c)
 	}
 }
 
@@ -48,7 +52,7 @@ func (h *connectionHistory) recordRequest(id string, c Connection) {
 // it records c as the ID's current connection.
 //
 // hadRequests is true if the ID may have had earlier requests that h does not contain.
-func (h *connectionHistory) rejectIfDelayed(id string, c Connection, hadRequests bool) error {
+func (h *connectionHistory) rejectIfDelayed(id string, p Producer, c Connection, hadRequests bool) error {
 	if c.ID == 0 {
 		return nil
 	}
@@ -56,6 +60,13 @@ func (h *connectionHistory) rejectIfDelayed(id string, c Connection, hadRequests
 	if !known {
 		last, known = h.olderRequests[id]
 	}
+
+	isOvertaken := last.producer == p && last.ID > c.ID
+	if c.MayNotRepeat && !isOvertaken {
+		h.recordRequest(id, p, c)
+		return nil
+	}
+
 	if !known && hadRequests {
 		if last.NewestID = h.untrackedConnIDMax; h.recentRequests == nil {
 			last.NewestID = c.NewestID
@@ -66,7 +77,7 @@ func (h *connectionHistory) rejectIfDelayed(id string, c Connection, hadRequests
 		h.put(id, last, c)
 		return ErrPossiblyDelayedRequest
 	}
-	h.recordRequest(id, c)
+	h.recordRequest(id, p, c)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // expiredIDsPerCallMax limits how many transactional IDs one call of ExpireIDs deletes.
@@ -28,17 +29,18 @@ type Coordinator struct {
 	connections connectionHistory
 	// activeTxnsByID holds the transactional IDs that have a transaction that is open or still
 	// ending. activeTxnsInOrder has the same elements, in the order in which they were added.
-	activeTxnsByID    map[string]*activeTxnState
-	activeTxnsInOrder []*activeTxnState
-	needsRegularTicks bool
-	shutdownErr       error // set once the term has ended
+	activeTxnsByID      map[string]*activeTxnState
+	activeTxnsInOrder   []*activeTxnState
+	pendingCommandsByID map[string]int // counts the commands that are proposed but not yet applied
+	needsRegularTicks   bool
+	shutdownErr         error // set once the term has ended
 }
 
 // NewCoordinator returns the Coordinator for one term of a Raft leader. unixMillis is the current
 // time according to a majority of the replicas' clocks, or 0 if no majority agrees.
 func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordinator {
 	cfg.Limits = cfg.Limits.withDefaults()
-	c := &Coordinator{cfg: cfg, state: s, activeTxnsByID: map[string]*activeTxnState{}}
+	c := &Coordinator{cfg: cfg, state: s, activeTxnsByID: map[string]*activeTxnState{}, pendingCommandsByID: map[string]int{}}
 	for _, t := range s.All() {
 		if a := c.refreshActiveState(t.GetId()); a != nil && t.GetOpen() != nil {
 			a.deadlineMillis = int64(t.GetTimeoutMs()) - max(0, unixMillis-t.GetOpen().GetStartMs())
@@ -95,7 +97,13 @@ func (c *Coordinator) Shutdown(err error) {
 func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(CommandResult, error)) {
 	a := c.activeTxnsByID[command.GetId()]
 	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, a.takeConfirmations()
+	c.pendingCommandsByID[command.GetId()]++
 	c.cfg.Replica.ProposeCoordinatorCommand(command, func(r CommandResult, err error) {
+		c.pendingCommandsByID[command.GetId()]--
+		if c.pendingCommandsByID[command.GetId()] == 0 {
+			delete(c.pendingCommandsByID, command.GetId())
+		}
+
 		a.settleProposedConfirmations(command.GetConfirmations(), err)
 		switch r.EndedTxnResult {
 		case Committed:
@@ -266,6 +274,12 @@ func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.Transacti
 		respond(nil)
 	case r.GetAdd():
 		c.addParticipants(id, p, []uint64{g}, respond)
+	case c.replacesParticipant(id, p, from.Group):
+		// A pending command may end the transaction, and adding a participant would then open a new
+		// one. Without a response, the participant repeats its request.
+		if c.pendingCommandsByID[id] == 0 {
+			c.proposeAddParticipants(id, p, []uint64{g}, respond)
+		}
 	default:
 		c.afterConfirmingLeadership(func(err error) {
 			if t := c.state.byID[id]; err == nil && !openTxnHasParticipant(t, p, g) {
@@ -274,6 +288,20 @@ func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.Transacti
 			respond(err)
 		})
 	}
+}
+
+// replacesParticipant reports whether Raft group g is a partition of p's open transaction whose
+// topic has been deleted and created again. In version 1 of Kafka's transaction protocol, a producer
+// adds each partition once, by name, so it never adds the new Raft group.
+func (c *Coordinator) replacesParticipant(id string, p *coordinatorv1.ProducerIdentity, g raftcore.GroupID) bool {
+	open := c.state.byID[id].GetOpen()
+	if !isSameProducer(open.GetProducer(), p) || len(open.GetParticipants()) >= c.cfg.Limits.Participants {
+		return false
+	}
+
+	return slices.ContainsFunc(open.GetParticipants(), func(old uint64) bool {
+		return c.cfg.Cluster.MayReplace(g, raftcore.GroupID(old))
+	})
 }
 
 // respondToBegin responds to a participant's BeginRequest. It sends the begin command if the

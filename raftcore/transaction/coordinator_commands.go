@@ -199,6 +199,8 @@ func (u *txnStateUpdate) applyRetriedEndTxn(result coordinatorv1.TransactionResu
 		// Kafka's transaction protocol, the response cannot give the producer that new epoch, so
 		// the producer is fenced.
 		return ErrFenced
+	case last == ForcedAbort && result == Committed:
+		return ErrAbortedByCoordinator
 	case (last == Committed) != (result == Committed):
 		return ErrInvalidState
 	case returnsProducer:

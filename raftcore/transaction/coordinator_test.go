@@ -78,7 +78,7 @@ func TestTimeoutAbortsAndRaisesEpoch(t *testing.T) {
 	f.wantTxnResults(groupA, "CA")
 	f.wantReplyError(f.writeV2(groupA, p), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV1), ErrFenced)
-	f.wantReplyError(f.endTransaction(p, commitV2), ErrInvalidState)
+	f.wantReplyError(f.endTransaction(p, commitV2), ErrAbortedByCoordinator)
 	if next := f.wantReplyError(f.endTransaction(p, abortV2), nil); next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next || f.counters.TimedOut.Load() != 1 {
 		t.Errorf("abort by timed-out producer %v = %v with %d timeouts counted, want the next epoch, also from InitProducerId, and 1 timeout", p, next, f.counters.TimedOut.Load())
 	}
@@ -297,6 +297,44 @@ func TestDelayedEndTxnIsRejectedOnce(t *testing.T) {
 		t.Fatalf("%d transactions are open after a delayed EndTxn, want 1", open)
 	}
 	f.wantReplyError(f.endTransaction(p, on(2)), nil)
+}
+
+func TestEndTxnThatMayNotBeRepeatedIsRejectedOnlyIfOvertaken(t *testing.T) {
+	f := newFixture(t, Limits{})
+	fenced := f.newProducer()
+	p := f.newProducer()
+	on := func(id uint64) EndRequest {
+		return EndRequest{Commit: true, Connection: Connection{ID: id, NewestID: 3, MayNotRepeat: true}}
+	}
+
+	f.wantReplyError(f.addParticipants(p, groupA), nil)
+	f.restartCoordinator()
+	f.wantReplyError(f.endTransaction(p, on(2)), nil)
+
+	f.wantReplyError(f.addParticipants(p, groupA), nil)
+	f.wantReplyError(f.endTransaction(p, on(1)), ErrPossiblyDelayedRequest)
+
+	// Another producer's connection says nothing about the requests of p.
+	f.wantReplyError(f.endTransaction(fenced, on(3)), ErrFenced)
+	f.wantReplyError(f.endTransaction(p, on(2)), nil)
+}
+
+// A write to a recreated topic joins the open transaction. It must not open a new transaction if it
+// arrives while that one is ending.
+func TestWriteToRecreatedTopicOpensNoTransaction(t *testing.T) {
+	f := newFixture(t, Limits{})
+	p := f.newProducer()
+	f.wantReplyError(f.addParticipants(p, groupA), nil)
+	f.groupStatuses[groupA] = GroupDeleted
+
+	write := f.startWrite(groupB, p, false)
+	f.wantReplyError(f.endTransaction(p, abortV1), nil)
+	f.advanceClock(resendMillisMax)
+
+	f.wantReplyError(write, ErrInvalidState)
+	if _, open := f.coordinator.Stats(); open != 0 {
+		t.Errorf("%d transactions are open after the abort, want 0", open)
+	}
 }
 
 func TestRecoveryAbortsAffectedTransactions(t *testing.T) {

@@ -24,6 +24,9 @@ const (
 	ErrTooManyParticipants Error = 6
 	// ErrUnknownID is the result of an admin request for a transactional ID that does not exist.
 	ErrUnknownID Error = 7
+	// ErrAbortedByCoordinator rejects the commit of a transaction that has timed out or that an
+	// operator has aborted. The producer can abort it to get a new epoch.
+	ErrAbortedByCoordinator Error = 15
 )
 
 // Errors after which the client should retry.
@@ -54,6 +57,7 @@ var errorMessages = map[Error]string{
 	ErrInvalidTimeout:         "the transaction timeout must be positive and must not exceed the cluster's maximum",
 	ErrTooManyParticipants:    "the transaction has reached the maximum number of partitions",
 	ErrUnknownID:              "unknown transactional ID",
+	ErrAbortedByCoordinator:   "the transaction has timed out or was aborted by an operator",
 	ErrPreviousTxnStillEnding: "the previous transaction has not finished on all its partitions yet",
 	ErrPossiblyDelayedRequest: "the request arrived on an older connection; send it again",
 	ErrNeedsProducerID:        "the transactional ID needs a new producer ID",

@@ -274,3 +274,7 @@ func (h *fakeRaftGroup) Respond(to Address, m *coordinatorv1.TransactionMessage)
 }
 func (h *fakeRaftGroup) CoordinatorOf(string) (raftcore.GroupID, bool) { return coordinatorGroup, true }
 func (h *fakeRaftGroup) GroupStatus(g raftcore.GroupID) GroupStatus    { return h.groupStatuses[g] }
+
+func (h *fakeRaftGroup) MayReplace(g, old raftcore.GroupID) bool {
+	return g > old && h.groupStatuses[old] != GroupRunning
+}

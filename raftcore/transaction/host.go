@@ -32,6 +32,9 @@ type Cluster interface {
 	// CoordinatorOf returns the Raft group that coordinates a transactional ID.
 	CoordinatorOf(id string) (raftcore.GroupID, bool)
 	GroupStatus(g raftcore.GroupID) GroupStatus
+	// MayReplace reports whether Raft group old is deleted, and g may be the same partition of a new
+	// topic with the same name.
+	MayReplace(g, old raftcore.GroupID) bool
 }
 
 // Address identifies the replica that has sent a message.

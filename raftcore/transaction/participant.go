@@ -71,7 +71,7 @@ func NewParticipant(s *ParticipantState, cfg Config) *Participant {
 // the request may then belong to an earlier transaction. Record batches need no such check, because
 // they have sequence numbers.
 func (p *Participant) RejectDelayedRequest(w Writer, c Connection) error {
-	return p.connections.rejectIfDelayed(w.ID, c, p.state.Open(w.Producer.ID) != nil || p.state.endedTxns.find(w.Producer.ID) != nil)
+	return p.connections.rejectIfDelayed(w.ID, w.Producer, c, p.state.Open(w.Producer.ID) != nil || p.state.endedTxns.find(w.Producer.ID) != nil)
 }
 
 // Admit decides whether a transactional write may be proposed. It passes nil to the callback if the

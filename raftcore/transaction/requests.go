@@ -106,7 +106,7 @@ func (r *InitRequest) executeOn(c *Coordinator) {
 		c.cfg.Counters.RejectedByLimit.Add(1)
 		r.Refuse(ErrTooManyIDs)
 	default:
-		c.connections.recordRequest(r.ID, r.Connection)
+		c.connections.recordRequest(r.ID, r.Producer, r.Connection)
 		op := &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{TimeoutMs: r.TimeoutMillis, Producer: r.Producer.Proto()}}
 		c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op}, true, r.Reply)
 	}
@@ -117,7 +117,7 @@ func (r *AddRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 		return
 	}
-	c.connections.recordRequest(r.ID, r.Connection)
+	c.connections.recordRequest(r.ID, r.Producer, r.Connection)
 	groups := make([]uint64, len(r.Participants))
 	for i, g := range r.Participants {
 		groups[i] = uint64(g)
@@ -138,7 +138,7 @@ func (r *EndRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 		return
 	}
-	if err := c.connections.rejectIfDelayed(r.ID, r.Connection, c.state.byID[r.ID].GetOpen() != nil); err != nil {
+	if err := c.connections.rejectIfDelayed(r.ID, r.Producer, r.Connection, c.state.byID[r.ID].GetOpen() != nil); err != nil {
 		r.Refuse(err)
 		return
 	}

@@ -90,3 +90,26 @@ func (c transactionMessageRouter) GroupStatus(g raftcore.GroupID) transaction.Gr
 	}
 	return transaction.GroupDeleted
 }
+
+// MayReplace implements transaction.Cluster. The metadata has no name for a topic that is deleted
+// permanently or is too new, so any later Raft group may then be the replacement.
+func (c transactionMessageRouter) MayReplace(g, old raftcore.GroupID) bool {
+	status := c.GroupStatus(old)
+	if status == transaction.GroupRunning {
+		return false
+	}
+
+	meta := c.cfg.Tables.Load().Meta
+	topic, partition, exists := meta.Partition(g)
+	if status == transaction.GroupDeleted || !exists {
+		return g > old
+	}
+
+	for _, deleted := range meta.DeletedNamed(topic.GetName()) {
+		partitions := deleted.GetTopic().GetPartitions()
+		if int(partition) < len(partitions) && partitions[partition].GetGroupId() == uint64(old) {
+			return true
+		}
+	}
+	return false
+}

@@ -37,7 +37,7 @@ func supportedAPIs(l *listener) apiTable {
 		{kmsg.Metadata, 0, 13, blockingHandlerWithConn(l.metadataHandler.metadata), requiredACLOps{topic: acl.Describe}},
 		{kmsg.OffsetCommit, 2, 10, blockingHandler(l.groupHandler.offsetCommit), requiredACLOps{group: acl.Read, topic: acl.Read}},
 		{kmsg.OffsetFetch, 1, 10, blockingHandler(l.groupHandler.offsetFetch), requiredACLOps{group: acl.Describe, topic: acl.Describe}},
-		{kmsg.FindCoordinator, 0, 6, blockingHandler(l.metadataHandler.findCoordinator), requiredACLOps{group: acl.Describe, transactionalID: acl.Describe}},
+		{kmsg.FindCoordinator, 0, 6, blockingHandlerWithConn(l.metadataHandler.findCoordinator), requiredACLOps{group: acl.Describe, transactionalID: acl.Describe}},
 		{kmsg.JoinGroup, 0, 9, l.groupHandler.joinGroup, requiredACLOps{group: acl.Read}},
 		{kmsg.Heartbeat, 0, 4, blockingHandler(l.groupHandler.heartbeat), requiredACLOps{group: acl.Read}},
 		{kmsg.LeaveGroup, 0, 5, blockingHandler(l.groupHandler.leaveGroup), requiredACLOps{group: acl.Read}},

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -62,8 +63,9 @@ type conn struct {
 	authSession                   authSession
 	clientID                      string // client ID of the most recently decoded request
 	stuckClientObserver           *stuckclient.Conn
-	clientLibrary                 clientLibrary
+	identifiedLibrary             atomic.Uint32 // a clientLibrary
 	resendTracker                 resendTracker
+	unansweredProduces            atomic.Int32   // Produce requests whose appends have not all completed
 	redirectGuard                 redirect.Guard // used only by the goroutine that writes responses
 	// produceThrottledUntil enforces the user's produce quota: the connection reads no request
 	// before this time. It is zero if the connection is not throttled.

@@ -225,31 +225,30 @@ const coordinatorElectionTimeout = 2 * time.Second
 
 // findCoordinator returns the coordinator node of each requested consumer group or transactional
 // ID. Requests below version 4 name only one.
-func (h *metadataHandler) findCoordinator(ctx context.Context, req *kmsg.FindCoordinatorRequest) kmsg.Response {
+func (h *metadataHandler) findCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorElectionTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < 4 {
-		one := h.lookUpCoordinator(ctx, req, req.CoordinatorKey)
+		one := h.lookUpCoordinator(ctx, c, req, req.CoordinatorKey)
 		resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = one.NodeID, one.Host, one.Port, one.ErrorCode, one.ErrorMessage
 		return resp
 	}
 	for _, key := range req.CoordinatorKeys {
-		resp.Coordinators = append(resp.Coordinators, h.lookUpCoordinator(ctx, req, key))
+		resp.Coordinators = append(resp.Coordinators, h.lookUpCoordinator(ctx, c, req, key))
 	}
 	return resp
 }
 
-func (h *metadataHandler) lookUpCoordinator(ctx context.Context, req *kmsg.FindCoordinatorRequest, key string) kmsg.FindCoordinatorResponseCoordinator {
+func (h *metadataHandler) lookUpCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest, key string) kmsg.FindCoordinatorResponseCoordinator {
 	one := kmsg.NewFindCoordinatorResponseCoordinator()
 	one.Key, one.NodeID, one.Port = key, -1, -1
 	authorize := h.authorizer.authorizeGroup
 	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
 		authorize = h.authorizer.authorizeTransactionalID
 	} else if req.CoordinatorType != coordinatorTypeGroup {
-		// Return INVALID_REQUEST rather than COORDINATOR_NOT_AVAILABLE. Clients would retry the
-		// latter until they time out, and never show the message.
-		one.ErrorCode, one.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr(unsupportedCoordinatorMessage(req.CoordinatorType))
+		code, message := unsupportedCoordinatorError(req.CoordinatorType, c.clientLibrary())
+		one.ErrorCode, one.ErrorMessage = code.Code, &message
 		return one
 	}
 	if err := authorize(ctx, req, key); err != nil {
@@ -275,12 +274,18 @@ const (
 	coordinatorTypeShare       = 2
 )
 
-func unsupportedCoordinatorMessage(keyType int8) string {
-	switch keyType {
-	case coordinatorTypeTransaction:
-		return transaction.ErrNotEnabled.Error()
-	case coordinatorTypeShare:
-		return "share groups are not supported: use a consumer group"
+// unsupportedCoordinatorError returns an error after which the client gives up and shows the
+// message. Clients would retry COORDINATOR_NOT_AVAILABLE until they time out. librdkafka retries
+// every error except a failed authorization.
+func unsupportedCoordinatorError(keyType int8, library clientLibrary) (*kerr.Error, string) {
+	switch {
+	case keyType == coordinatorTypeTransaction && library == librdkafkaLibrary:
+		return kerr.TransactionalIDAuthorizationFailed, transaction.ErrNotEnabled.Error()
+	case keyType == coordinatorTypeTransaction:
+		return kerr.InvalidRequest, transaction.ErrNotEnabled.Error()
+	case keyType == coordinatorTypeShare:
+		return kerr.InvalidRequest, "share groups are not supported: use a consumer group"
 	}
-	return fmt.Sprintf("unknown coordinator type %d", keyType)
+
+	return kerr.InvalidRequest, fmt.Sprintf("unknown coordinator type %d", keyType)
 }

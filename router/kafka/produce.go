@@ -88,8 +88,8 @@ type pendingProduceBatch struct {
 	requestVersion  int16
 
 	library clientLibrary
-	// resendTracker is set only for a batch from an idempotent librdkafka producer. resendKey and
-	// producer identify the batch in calls to the resendTracker.
+	// resendTracker is set only for a batch from an idempotent producer that does not restart its
+	// sequence numbers. resendKey and producer identify the batch in calls to the resendTracker.
 	resendTracker *resendTracker
 	resendKey     resendKey
 	producer      recordbatch.Producer
@@ -106,6 +106,7 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	// The function returned below must not refer to req. That would keep the request's record
 	// batches in memory until the response is built.
 	started := h.startProduce(admitCtx, c, req)
+	c.unansweredProduces.Add(1)
 	throttledUntil := c.throttleForProduceQuota(h.broker.Quotas().Owed(ctx, access.Appends))
 	return func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -123,6 +124,7 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 			}
 			resp.Topics = append(resp.Topics, t)
 		}
+		c.unansweredProduces.Add(-1)
 		resp.ThrottleMillis = millisUntil(throttledUntil)
 		if acks != 0 {
 			return resp
@@ -208,18 +210,19 @@ func (h *recordHandler) findProduceTopic(ctx context.Context, req *kmsg.ProduceR
 // stores the result in b, together with the client library and producer details that are needed to
 // build the response.
 //
-// It returns true only for a librdkafka producer, and only if the batch is known to be that
-// producer's oldest unacknowledged batch (see resendTracker).
+// It returns true if the batch is known to be its producer's oldest unacknowledged batch (see
+// resendTracker).
 func (h *recordHandler) inspectBatchHeader(c *conn, b *pendingProduceBatch, topic produceTopicKey, batch []byte) (oldestUnacked bool) {
 	var header kmsg.RecordBatch
 	b.isSingleV2Batch = header.ReadFrom(batch) == nil && header.Magic == batchFormatVersion && len(batch) == recordbatch.HeaderBytes+len(header.Records)
-	b.library = c.clientLibrary
-	if b.library != librdkafkaLibrary || !b.isSingleV2Batch || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
+	b.library = c.clientLibrary()
+	if b.library.restartsSequence() || !b.isSingleV2Batch || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
 		return false
 	}
 	b.resendTracker, b.resendKey = &c.resendTracker, newResendKey(topic, b.partition)
 	b.producer = recordbatch.Producer{ID: header.ProducerID, Epoch: header.ProducerEpoch, Sequence: header.FirstSequence}
-	return b.resendTracker.recordArrival(b.resendKey, b.producer)
+	isAlone := b.library.sendsOneBatchAtATime() && c.unansweredProduces.Load() == 0
+	return b.resendTracker.recordArrival(b.resendKey, b.producer, isAlone)
 }
 
 // awaitResult waits for the append to complete and returns the partition's response entry.
@@ -272,8 +275,8 @@ var errorsOmittingLogStartOffset = []int16{
 func (b *pendingProduceBatch) unknownProducerErrorCode() int16 {
 	switch {
 	case b.resendTracker != nil:
-		// The producer uses librdkafka. Make it resend its batches, so that resendTracker can find
-		// the oldest one. After NOT_LEADER_FOR_PARTITION, librdkafka resends without counting the
+		// Make the producer resend its batches, so that resendTracker can find the oldest one.
+		// Every library resends after NOT_LEADER_FOR_PARTITION, and librdkafka does not count the
 		// attempt against its retry limit.
 		return kerr.NotLeaderForPartition.Code
 	case b.library == javaLibrary:

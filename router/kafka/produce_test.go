@@ -114,6 +114,7 @@ func TestProduce(t *testing.T) {
 			"TopicID": testProduceByTopicID, "Acks": testProduceAcks, "LogStart": testProduceLogStart, "InvalidBatches": testProduceInvalidBatches,
 			"Transactional": testProduceTransactional, "RepeatedPartition": testProduceRepeatedPartition,
 			"UnknownProducer": testProduceUnknownProducer, "LibrdkafkaResend": testProduceLibrdkafkaResend,
+			"ContinuedSequence": testProduceContinuedSequence,
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				c := *shared
@@ -163,7 +164,7 @@ func testProduceAcks(t *testing.T, c *cluster, topic string) {
 }
 
 func testProduceLogStart(t *testing.T, c *cluster, topic string) {
-	w := c.dialAsLibrary("test")
+	w := c.dialAsLibrary("kgo")
 	produce := func(p recordbatch.Producer, want string) {
 		t.Helper()
 		wantProduceResults(t, w.sendProduce(produceRequestFor(topic, encodeProducerBatch(t, p, "v"))), want)
@@ -224,6 +225,27 @@ func testProduceUnknownProducer(t *testing.T, c *cluster, topic string) {
 			wantProduceResults(t, w.sendProduce(produceRequestFor(topic, encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Sequence: 7}, "v"))), x[1])
 		}
 		wantProduceResults(t, w.sendProduce(produceRequestFor(topic, encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Epoch: 1}, "v"))), fmt.Sprintf("OK %d 0", i))
+	}
+}
+
+// Most libraries continue their sequence numbers on a partition that has no state for them.
+func testProduceContinuedSequence(t *testing.T, c *cluster, topic string) {
+	for i, library := range []string{"", "sarama", "kafka-python", "other"} {
+		w := c.dialAsLibrary(library)
+		produce := func(sequence int32, want string) {
+			t.Helper()
+			batch := encodeProducerBatch(t, recordbatch.Producer{ID: int64(i), Sequence: sequence}, "v")
+			wantProduceResults(t, w.sendProduce(produceRequestFor(topic, batch)), want)
+		}
+
+		if library == "other" {
+			produce(7, "NOT_LEADER_FOR_PARTITION -1 -1")
+		}
+		produce(7, fmt.Sprintf("OK %d 0", i))
+		produce(7, fmt.Sprintf("OK %d 0", i))
+
+		// An earlier batch was never stored, so it must not be acknowledged as a duplicate.
+		produce(6, "OUT_OF_ORDER_SEQUENCE_NUMBER -1 0")
 	}
 }
 

@@ -2,9 +2,11 @@ package kafka
 
 import (
 	"math"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -13,9 +15,9 @@ import (
 func TestResendTrackerFindsOldestBatch(t *testing.T) {
 	t.Parallel()
 	type step struct {
-		epoch          int16
-		sequence       int32
-		oldest, stored bool
+		epoch                 int16
+		sequence              int32
+		alone, oldest, stored bool
 	}
 	for name, steps := range map[string][]step{ // order does not matter
 		"one batch":            {{sequence: 5}, {sequence: 5, oldest: true}, {sequence: 5, oldest: true}},
@@ -24,12 +26,13 @@ func TestResendTrackerFindsOldestBatch(t *testing.T) {
 		"stored by other node": {{sequence: 5}, {sequence: 9}, {sequence: 9}, {sequence: 9, oldest: true}},
 		"stored by this node":  {{sequence: 5}, {sequence: 5, oldest: true, stored: true}, {sequence: 5}},
 		"a new epoch":          {{sequence: 5}, {epoch: 1, sequence: 5}, {epoch: 1, sequence: 5, oldest: true}},
+		"alone":                {{sequence: 5, alone: true, oldest: true}, {sequence: 6, alone: true}},
 		"wraparound":           {{sequence: math.MaxInt32}, {sequence: 0}, {sequence: math.MaxInt32, oldest: true}, {sequence: 0}},
 	} {
 		var tracker resendTracker
 		for i, s := range steps {
 			batch := recordbatch.Producer{ID: 1, Epoch: s.epoch, Sequence: s.sequence}
-			if got := tracker.recordArrival(1, batch); got != s.oldest {
+			if got := tracker.recordArrival(1, batch, s.alone); got != s.oldest {
 				t.Errorf("%s, step %d: recordArrival(%+v) = %v, want %v", name, i, batch, got, s.oldest)
 			}
 			tracker.recordResult(1, batch, s.stored)
@@ -43,10 +46,10 @@ func TestResendTrackerIsBounded(t *testing.T) {
 	batch := recordbatch.Producer{ID: 1, Sequence: 5}
 	for partition := range int32(2 * resendTrackerPartitionsMax) {
 		key := newResendKey(produceTopicKey{name: "t"}, partition)
-		if tracker.recordArrival(key, batch) {
+		if tracker.recordArrival(key, batch, false) {
 			t.Fatalf("partition %d: recordArrival(first attempt) = true, want false", partition)
 		}
-		if tracker.recordResult(key, batch, false); !tracker.recordArrival(key, batch) {
+		if tracker.recordResult(key, batch, false); !tracker.recordArrival(key, batch, false) {
 			t.Fatalf("partition %d: recordArrival(resend) = false, want true", partition)
 		}
 	}
@@ -77,13 +80,29 @@ func TestIdentifyClientLibrary(t *testing.T) {
 		{"librdkafka", "2.0.2", librdkafkaLibrary},
 		{"confluent-kafka-go", "2.14.1", librdkafkaLibrary},
 		{"wrapper", "1.0-librdkafka-2.8.0", librdkafkaLibrary},
-		{"kgo", "1.22.4", otherLibrary},
-		{"", "", otherLibrary},
+		{"kgo", "1.22.4", franzGoLibrary},
+		{"sarama", "v1.62.0", saramaLibrary},
+		{"kafka-python", "3.0.13", kafkaPythonLibrary},
+		{"billing", "1", otherLibrary},
+		{"", "", unnamedLibrary},
 	} {
 		var c conn
 		c.identifyClientLibrary(&kmsg.ApiVersionsRequest{ClientSoftwareName: x.name, ClientSoftwareVersion: x.version})
-		if c.clientLibrary != x.want {
-			t.Errorf("identifyClientLibrary(%q, %q) chose library %d, want %d", x.name, x.version, c.clientLibrary, x.want)
+		if c.clientLibrary() != x.want {
+			t.Errorf("identifyClientLibrary(%q, %q) chose library %d, want %d", x.name, x.version, c.clientLibrary(), x.want)
+		}
+	}
+}
+
+func TestTransactionsBeforeUpgradeFailWithoutRetries(t *testing.T) {
+	t.Parallel()
+	for library, want := range map[clientLibrary]*kerr.Error{ // order does not matter
+		javaLibrary:       kerr.InvalidRequest,
+		librdkafkaLibrary: kerr.TransactionalIDAuthorizationFailed,
+	} {
+		got, message := unsupportedCoordinatorError(coordinatorTypeTransaction, library)
+		if got != want || !strings.Contains(message, "mrctl cluster finalize") {
+			t.Errorf("unsupportedCoordinatorError(library %d) = %v, %q, want %v and a remedy", library, got, message, want)
 		}
 	}
 }

@@ -50,6 +50,7 @@ var transactionErrorCodes = map[transaction.Error]*kerr.Error{
 	transaction.ErrFenced:                 kerr.InvalidProducerEpoch,
 	transaction.ErrUnknownProducer:        kerr.InvalidProducerIDMapping,
 	transaction.ErrInvalidState:           kerr.InvalidTxnState,
+	transaction.ErrAbortedByCoordinator:   kerr.TransactionAbortable,
 	transaction.ErrInvalidID:              kerr.InvalidRequest,
 	transaction.ErrInvalidTimeout:         kerr.InvalidTransactionTimeout,
 	transaction.ErrTooManyParticipants:    kerr.PolicyViolation,
@@ -74,7 +75,11 @@ func transactionErrorCode(req kmsg.Request, err error) int16 {
 // transaction protocol, the coordinator uses it to detect delayed requests from an abandoned
 // connection.
 func (c *conn) transactionConnection() transaction.Connection {
-	return transaction.Connection{ID: c.id, NewestID: c.listener.server.lastConnID.Load()}
+	return transaction.Connection{
+		ID:           c.id,
+		NewestID:     c.listener.server.lastConnID.Load(),
+		MayNotRepeat: c.clientLibrary() == unnamedLibrary,
+	}
 }
 
 // initProducerID serves InitProducerId with a transactional ID.
@@ -183,6 +188,12 @@ func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndT
 	if err == nil {
 		next, err = h.broker.Transactions().End(ctx, end)
 	}
+
+	// Kafka Streams recovers from PRODUCER_FENCED, but not from TRANSACTION_ABORTABLE (KAFKA-20785).
+	if c.clientLibrary() == javaLibrary && errors.Is(err, transaction.ErrAbortedByCoordinator) {
+		err = transaction.ErrFenced
+	}
+
 	resp := kmsg.NewPtrEndTxnResponse()
 	resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = next.ID, next.Epoch, transactionErrorCode(req, err)
 	return resp

@@ -37,10 +37,15 @@ func (f *fetchTestTopic) startTxnProducer(node int32, usesV2 bool) *txnProducer 
 
 // withNewConnection returns a copy of p that has a new connection.
 func (p *txnProducer) withNewConnection(node int32) *txnProducer {
+	return p.withLibrary(node, "test")
+}
+
+// withLibrary returns a copy of p that has a new connection with the given client software name.
+func (p *txnProducer) withLibrary(node int32, name string) *txnProducer {
 	other := *p
 	other.conn = p.dial(p.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
 	// Wait for a response, to be sure that the node has accepted the connection.
-	other.send(&kmsg.ApiVersionsRequest{})
+	other.conn.roundTrip(1, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: name})
 	return &other
 }
 

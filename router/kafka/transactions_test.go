@@ -28,6 +28,7 @@ func TestTransactionRequests(t *testing.T) {
 		for name, test := range map[string]func(*txnProducer){ // order does not matter
 			"Init": testTxnInit, "AddPartitions": testTxnAddPartitions, "Produce": testTxnProduce, "End": testTxnEnd, "Fencing": testTxnFencing,
 			"Offsets": testTxnOffsets, "OffsetErrors": testTxnOffsetErrors, "DelayedRequests": testTxnDelayedRequests,
+			"Timeout": testTxnCommitAfterTimeout, "Recreated": testTxnRecreatedTopic,
 			"Reads": testTxnReads, "OnlyAborted": testTxnFetchOnlyAborted, "LongPoll": testTxnLongPoll, "Session": testTxnFetchSession,
 		} {
 			for protocol := 1; protocol <= 2; protocol++ {
@@ -131,6 +132,39 @@ func testTxnEnd(p *txnProducer) {
 		p.sendAndWantErrors(same, nil)
 		wantText(p.t, fmt.Sprint(p.epoch), fmt.Sprint(wantEpoch))
 	}
+}
+
+func testTxnCommitAfterTimeout(p *txnProducer) {
+	init := p.initProducerIDRequest()
+	init.TransactionTimeoutMillis = 1000
+	p.sendAndWantErrors(init, nil)
+	p.write(0, "late")
+	p.awaitLastStableOffset(2)
+
+	p.withLibrary(1, "apache-kafka-java").sendAndWantErrors(p.endTxnRequest(true), kerr.ProducerFenced)
+	if p.usesProtocolV2 {
+		p.sendAndWantErrors(p.endTxnRequest(true), kerr.TransactionAbortable)
+		p.endTransaction(false)
+		p.write(0, "next")
+	}
+}
+
+// The topic is deleted and created again while a transaction is open. The producer neither restarts
+// its sequence numbers nor adds the partition again.
+func testTxnRecreatedTopic(p *txnProducer) {
+	p = p.withLibrary(1, "")
+	p.write(0, "old")
+	p.sendAndWantErrors(&kmsg.DeleteTopicsRequest{Version: 3, TopicNames: []string{p.name}, TimeoutMillis: 30_000}, nil)
+	p.createTopicWithLeaders(p.name, 2)
+
+	p.sendAndWantErrors(p.produceRequest(0, "new"), nil)
+	if !p.usesProtocolV2 {
+		p.sendAndWantErrors(p.produceRequest(1, "not added"), kerr.TransactionAbortable)
+	}
+	p.endTransaction(true)
+
+	p.awaitLastStableOffset(2)
+	wantText(p.t, fmt.Sprint(p.readTopic(p.name, 2)), "[new]")
 }
 
 func testTxnFencing(p *txnProducer) {
@@ -279,7 +313,8 @@ func testTxnFetchSession(p *txnProducer) {
 
 // A transaction must stay open when its coordinator's node stops. The test uses version 1 of the
 // transaction protocol. There the new coordinator rejects the first EndTxn as possibly delayed,
-// because it has not seen the producer's connection before. The retry must succeed.
+// because it has not seen the producer's connection before. The retry must succeed. A client
+// without a software name may not retry, so its first request must succeed.
 func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -309,7 +344,9 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 		}
 		c.Stop(raftcore.NodeID(first))
 
-		p = p.withNewConnection(awaitCoordinator(first))
+		second := awaitCoordinator(first)
+		p.withLibrary(second, "").sendAndWantErrors(p.commitOffsetRequest(7), nil)
+		p = p.withNewConnection(second)
 		wantText(t, p.fetchOffset(true), "UNSTABLE_OFFSET_COMMIT")
 		p.sendAndWantErrors(p.endTxnRequest(true), kerr.CoordinatorLoadInProgress)
 		p.endTransaction(true)

@@ -197,12 +197,6 @@
     - {request: Produce, versions: 3+, field: "Topics[*].Partitions[*]", kafka: absent, multiraftd: present, when: duplicate}
 
 - reason: >-
-    A batch from an [unknown producer](#lost-producer-state) is rejected unless its sequence number is
-    0. Kafka accepts it, which can hide a lost batch.
-  cases:
-    - {request: Produce, versions: 3+, field: "Topics[*].Partitions[*].ErrorCode", kafka: NONE, multiraftd: UNKNOWN_PRODUCER_ID, when: unknown producer|producer of the deleted topic}
-
-- reason: >-
     A duplicate batch on a `CreateTime` topic has no log append time. Kafka returns the batch's largest
     timestamp.
   cases:

@@ -9,7 +9,8 @@ import (
 
 // isProducerRejected reports whether err means that the producer cannot continue its transaction.
 func isProducerRejected(err error) bool {
-	return errors.Is(err, transaction.ErrFenced) || errors.Is(err, transaction.ErrUnknownProducer) || errors.Is(err, transaction.ErrInvalidState)
+	return errors.Is(err, transaction.ErrFenced) || errors.Is(err, transaction.ErrUnknownProducer) ||
+		errors.Is(err, transaction.ErrInvalidState) || errors.Is(err, transaction.ErrAbortedByCoordinator)
 }
 
 // isMemberRejected reports whether err means that the consumer must rejoin its consumer group.
