@@ -23,7 +23,7 @@ func (m *topicCommandHandler) createTopic(c *metav1.CreateTopic, entryVersion ra
 	}
 	t := &metav1.Topic{TopicId: m.state.idAllocators.Topic, Name: c.GetName(), Replicas: c.GetReplicas(), RequestId: c.GetRequestId(), Config: c.GetConfig(),
 		FirstOffsets: c.GetFirstOffsets()}
-	m.placePartitions(t, c.GetPartitions(), c.GetAway())
+	m.createPartitions(t, c, b)
 	a := m.state.idAllocators
 	a.Topic++
 	m.state = withTopic(m.state, t)
@@ -49,8 +49,8 @@ func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVe
 	if c.GetAutoCreate() && m.state.autoCreateBlocks.Blocks(c.GetName()) {
 		return invalidFieldErrorf("auto_create", "auto-creation of topic %s is blocked; for the cause, run mrctl topic list --blocked", c.GetName())
 	}
-	if have, want := m.nodeLoads.countNonDrainingNodes(), int(c.GetReplicas()); have < want {
-		return &NotEnoughNodesError{have, want}
+	if err := m.validatePlacement(&metav1.Topic{Replicas: c.GetReplicas()}, c, entryVersion); err != nil {
+		return err
 	}
 	if m.state.partitionCount+int(c.GetPartitions()) > ClusterPartitionsMax {
 		return &LimitError{"partitions in all topics", ClusterPartitionsMax}
@@ -116,11 +116,11 @@ func (m *topicCommandHandler) addPartitions(c *metav1.AddPartitions, entryVersio
 	if len(t.GetPartitions()) == int(c.GetPartitions()) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	if err := m.validateAddPartitions(t, c.GetPartitions(), entryVersion); err != nil {
+	if err := m.validateAddPartitions(t, c, entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
 	next := shallowCopyTopic(t)
-	more := m.placePartitions(next, c.GetPartitions()-uint32(len(t.GetPartitions())), c.GetAway())
+	more := m.createPartitions(next, c, b)
 	m.state = withTopicReplaced(m.state, next)
 	m.state = withRaftGroupRange(m.state, raftGroupRange{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
 	m.state.partitionCount += len(more) // safe to modify: the new state is not shared yet
@@ -128,19 +128,21 @@ func (m *topicCommandHandler) addPartitions(c *metav1.AddPartitions, entryVersio
 	return raftcore.Outcome{Value: next}
 }
 
-func (m *topicCommandHandler) validateAddPartitions(t *metav1.Topic, partitions uint32, entryVersion raftcore.Version) error {
+func (m *topicCommandHandler) validateAddPartitions(
+	t *metav1.Topic, c *metav1.AddPartitions, entryVersion raftcore.Version,
+) error {
 	if !entryVersion.Has(raftcore.FeatureAddPartitions) {
 		return invalidFieldErrorf("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
-	have := len(t.GetPartitions())
+	have, partitions := len(t.GetPartitions()), c.GetPartitions()
 	if int(partitions) < have {
 		return invalidFieldErrorf("partitions", "cannot reduce the partition count to %d: the topic already has %d partitions", partitions, have)
 	}
 	if err := ValidateTopic(t.GetName(), partitions, t.GetReplicas()); err != nil {
 		return err
 	}
-	if open, want := m.nodeLoads.countNonDrainingNodes(), int(t.GetReplicas()); open < want {
-		return &NotEnoughNodesError{open, want}
+	if err := m.validatePlacement(t, c, entryVersion); err != nil {
+		return err
 	}
 	if m.state.partitionCount+int(partitions)-have > ClusterPartitionsMax {
 		return &LimitError{"partitions in all topics", ClusterPartitionsMax}

@@ -45,7 +45,8 @@ type TopicSpec struct {
 	// AutoCreate is true if a client only referred to the topic, and did not explicitly ask to
 	// create it. The creation then fails with reason.InvalidArgument if auto-creation is blocked
 	// for the topic's name.
-	AutoCreate bool
+	AutoCreate  bool
+	Assignments Assignments
 }
 
 // CreateTopicFromSpec is like CreateTopic, but also returns the topic ID. Before it fails with
@@ -53,7 +54,8 @@ type TopicSpec struct {
 func (d *Direct) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID uint64, err error) {
 	requestID := uuid.New()
 	resp, err := d.broker.TopicAdmin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: t.Name, Partitions: t.Partitions, Replicas: t.ReplicationFactor,
-		RequestId: requestID[:], Retention: retentionToAPI(t.Retention), Settings: toAPISettings(t.Settings), AutoCreate: t.AutoCreate})
+		RequestId: requestID[:], Retention: retentionToAPI(t.Retention), Settings: toAPISettings(t.Settings), AutoCreate: t.AutoCreate,
+		Assignments: t.Assignments})
 	if err == nil || reason.FromError(err) == reason.TopicExists {
 		awaitLocalMetadata(ctx, d.deps, func(meta *metadata.State) bool {
 			_, visible := meta.TopicByName(t.Name)
@@ -132,7 +134,16 @@ func (d *Direct) DeleteTopic(ctx context.Context, topicID uint64) error {
 // or ctx is about to expire. It fails with reason.InvalidArgument if the topic already has that many
 // partitions.
 func (d *Direct) AddPartitions(ctx context.Context, t *metav1.Topic, partitions uint32) error {
-	resp, err := d.broker.TopicAdmin.AddPartitions(ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: partitions})
+	return d.AddAssignedPartitions(ctx, t, partitions, nil)
+}
+
+// AddAssignedPartitions is like AddPartitions, but places the new partitions on the given nodes.
+func (d *Direct) AddAssignedPartitions(ctx context.Context, t *metav1.Topic, partitions uint32, all Assignments) error {
+	resp, err := d.broker.TopicAdmin.AddPartitions(ctx, &multiraftv1.AddPartitionsRequest{
+		Topic:       &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()},
+		Partitions:  partitions,
+		Assignments: all,
+	})
 	if err != nil {
 		return err
 	}

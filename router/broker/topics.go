@@ -34,6 +34,9 @@ func (s *TopicAdmin) CreateTopic(ctx context.Context, req *multiraftv1.CreateTop
 	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
 		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes", n, metadata.RequestIDBytes)
 	}
+	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkInitialLogOffsets(req)); err != nil {
 		return nil, err
 	}
@@ -47,6 +50,9 @@ func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	if err := s.raiseClusterVersion(ctx, h); err != nil {
 		return nil, err
 	}
+	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.backend.Version()); err != nil {
+		return nil, err
+	}
 	config, err := s.newTopicConfig(req)
 	if err != nil {
 		return nil, err
@@ -56,7 +62,8 @@ func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 	}
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
-		Config: config, Away: s.nodesToAvoid(req.GetReplicas()), FirstOffsets: req.GetFirstOffsets(), AutoCreate: req.GetAutoCreate()}}})
+		Config: config, Away: s.nodesToAvoid(req.GetReplicas()), FirstOffsets: req.GetFirstOffsets(), AutoCreate: req.GetAutoCreate(),
+		Assignments: toMetadataAssignments(req.GetAssignments())}}})
 	if err != nil {
 		return nil, err
 	}
@@ -190,6 +197,9 @@ func (s *TopicAdmin) AddPartitions(ctx context.Context, req *multiraftv1.AddPart
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
+		return nil, err
+	}
 	// Every node must support adding partitions, because a metadata leader on an older build lacks
 	// this RPC.
 	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
@@ -209,9 +219,13 @@ func (s *TopicAdmin) addPartitionsAsLeader(ctx context.Context, h *dispatch.Host
 	if !s.backend.Version().Has(raftcore.FeatureAddPartitions) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
+	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.backend.Version()); err != nil {
+		return nil, err
+	}
 	current, _ := s.backend.Table().Meta.Topic(id) // the state machine rejects an unknown topic
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
-		TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas())}}})
+		TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas()),
+		Assignments: toMetadataAssignments(req.GetAssignments())}}})
 	if err != nil {
 		return nil, err
 	}

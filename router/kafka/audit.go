@@ -182,7 +182,8 @@ func (a *requestAudit) logCreateTopics(req *kmsg.CreateTopicsRequest, resp *kmsg
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
 		action := audit.NewAction(audit.CreateTopic, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).
-			WithDetail("partitions", wanted[i].NumPartitions).WithDetail("replicas", wanted[i].ReplicationFactor)
+			WithDetail("partitions", wanted[i].NumPartitions).WithDetail("replicas", wanted[i].ReplicationFactor).
+			WithFlag("pinned", len(wanted[i].ReplicaAssignment) > 0)
 		for _, c := range wanted[i].Configs {
 			action = action.WithSetting(c.Name, c.Value)
 		}
@@ -203,7 +204,8 @@ func (a *requestAudit) logDeleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.D
 func (a *requestAudit) logCreatePartitions(req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
-		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).WithDetail("partitions", wanted[i].Count)
+		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).WithFlag("validate_only", req.ValidateOnly).WithDetail("partitions", wanted[i].Count).
+			WithFlag("pinned", len(wanted[i].Assignment) > 0)
 		a.log(action, got.ErrorCode, got.ErrorMessage, topicResource(got.Topic))
 	}
 }

@@ -157,8 +157,8 @@ func (h *topicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t r
 		t.spec.ReplicationFactor = uint32(want.ReplicationFactor)
 	}
 	t.spec.Settings = parseNewTopicSettings(want.Configs)
+	placementErr := h.resolvePlacement(want, &t.spec)
 	t.properties = h.broker.TopicProperties(defaultTopicConfig, t.spec.ReplicationFactor)
-	placementErr := h.validatePlacement(want, t.spec)
 	if placementErr != nil {
 		// The requested replication factor may be invalid. Validate the settings against the
 		// largest possible one, so that min.insync.replicas does not cause a misleading error.
@@ -205,12 +205,13 @@ func parseNewTopicSettings(configs []kmsg.CreateTopicsRequestTopicConfig) []*met
 	return unique
 }
 
-func (h *topicHandler) validatePlacement(want kmsg.CreateTopicsRequestTopic, spec broker.TopicSpec) error {
+// resolvePlacement validates the size of a new topic, and applies its replica assignment to spec.
+func (h *topicHandler) resolvePlacement(want kmsg.CreateTopicsRequestTopic, spec *broker.TopicSpec) error {
 	switch manual := len(want.ReplicaAssignment) > 0; {
 	case manual && (want.NumPartitions != -1 || want.ReplicationFactor != -1):
 		return &errorWithKafkaCode{kerr.InvalidRequest.Code, "a manual replica assignment cannot be combined with a partition count or a replication factor"}
 	case manual:
-		return &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify a partition count and a replication factor"}
+		return h.assignNewTopic(want, spec)
 	case want.ReplicationFactor == 0 || want.ReplicationFactor < -1:
 		return &errorWithKafkaCode{kerr.InvalidReplicationFactor.Code, fmt.Sprintf("the replication factor is %d, but must be positive, or -1 for the default", want.ReplicationFactor)}
 	case spec.Partitions < 1 || spec.Partitions > metadata.PartitionsMax:
@@ -238,6 +239,8 @@ func mapCreateTopicError(err error) error {
 	failure, ok := errors.AsType[*reason.Error](err)
 	switch {
 	case !ok:
+	case isAssignmentRejected(err):
+		return invalidAssignmentError(err)
 	case failure.Reason == reason.TopicExists:
 		return &errorWithKafkaCode{kerr.TopicAlreadyExists.Code, err.Error()}
 	case failure.Reason == reason.NotEnoughNodes:
@@ -424,7 +427,8 @@ func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePar
 	}
 	if !req.ValidateOnly {
 		changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
-			return mapAddPartitionsError(h.broker.AddPartitions(ctx, topics[i], uint32(wanted[i].Count)))
+			nodes := assignmentsOfAddedPartitions(wanted[i])
+			return mapAddPartitionsError(h.broker.AddAssignedPartitions(ctx, topics[i], uint32(wanted[i].Count), nodes))
 		})
 	}
 	resp := kmsg.NewPtrCreatePartitionsResponse()
@@ -441,15 +445,19 @@ func (h *topicHandler) validateNewPartitions(t *metav1.Topic, want kmsg.CreatePa
 	switch have := len(t.GetPartitions()); {
 	case int(want.Count) <= have:
 		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
+	case want.Count > metadata.PartitionsMax, len(want.Assignment) > metadata.PartitionsMax:
+		return errTooManyPartitions
 	case len(want.Assignment) > 0:
-		return &errorWithKafkaCode{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify only the partition count"}
-	case want.Count > metadata.PartitionsMax:
-		return &errorWithKafkaCode{kerr.InvalidPartitions.Code, fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax)}
+		return h.validateAssignments(t, uint32(want.Count), assignmentsOfAddedPartitions(want))
 	}
 	return h.checkEnoughNodes(t.GetReplicas())
 }
 
 func mapAddPartitionsError(err error) error {
+	if isAssignmentRejected(err) {
+		return invalidAssignmentError(err)
+	}
+
 	switch reason.FromError(err) {
 	// Another request added partitions first, or the cluster would have too many partitions.
 	case reason.InvalidArgument:

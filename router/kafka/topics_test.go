@@ -116,7 +116,7 @@ func TestCreatePartitionsIncreasesCount(t *testing.T) {
 			{"t", 2, false, false, kerr.InvalidPartitions, 2},
 			{"t", -1, false, false, kerr.InvalidPartitions, 2},
 			{"t", 1001, false, false, kerr.InvalidPartitions, 2},
-			{"t", 3, true, false, kerr.InvalidReplicaAssignment, 2},
+			{"t", 4, true, false, kerr.InvalidReplicaAssignment, 2},
 			{"t", 5, false, true, nil, 2},
 			{"t", 5, false, false, nil, 5},
 			{"t", 4, false, false, kerr.InvalidPartitions, 5},

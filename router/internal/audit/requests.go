@@ -73,7 +73,8 @@ func topicAction(meta *metadata.State, req any) Action {
 	case *multiraftv1.AlterTopicRequest:
 		return alterTopicAction(meta, r)
 	case *multiraftv1.AddPartitionsRequest:
-		return NewAction(AddPartitions, requestedTopicTarget(meta, r)).WithDetail("partitions", r.GetPartitions())
+		return NewAction(AddPartitions, requestedTopicTarget(meta, r)).WithDetail("partitions", r.GetPartitions()).
+			WithFlag("pinned", len(r.GetAssignments()) > 0)
 	case *multiraftv1.DeleteTopicRequest:
 		return NewAction(DeleteTopic, requestedTopicTarget(meta, r)).WithFlag("now", r.GetNow())
 	case *multiraftv1.UndeleteTopicRequest:
@@ -187,7 +188,8 @@ func requestedTopicTarget(meta *metadata.State, r topicRequest) string {
 }
 
 func createTopicAction(r *multiraftv1.CreateTopicRequest) Action {
-	a := NewAction(CreateTopic, TopicTarget(r.GetName())).WithDetail("partitions", r.GetPartitions()).WithDetail("replicas", r.GetReplicas())
+	a := NewAction(CreateTopic, TopicTarget(r.GetName())).WithDetail("partitions", r.GetPartitions()).WithDetail("replicas", r.GetReplicas()).
+		WithFlag("pinned", len(r.GetAssignments()) > 0)
 	if r.GetAutoCreate() {
 		a.Operation = AutoCreateTopic
 	}
