@@ -46,6 +46,7 @@ type raftGroupNodeKey struct {
 //   - It gives no leaders to nodes that are draining, stopping, down, recently recovered or out of
 //     disk space.
 //   - It moves leaders off nodes without a Kafka address, unless no node has one.
+//   - It keeps the leader of a pinned partition on the first replica, whatever the leader counts.
 func (l *leaderPlanner) balanceLeaders() {
 	c := l.controller
 	automaticMoves := len(c.rebalancing.runningMoves)
@@ -83,7 +84,8 @@ func (l *leaderPlanner) balanceLeaders() {
 	if automaticMoves > 0 {
 		l.limitTransfersWhileRebalancing(len(leaders))
 	}
-	for range c.cfg.Plan.Balance {
+	restored := l.restorePinnedLeaders(leaders)
+	for range c.cfg.Plan.Balance - restored {
 		if !l.moveLeaderToNodeWithKafka(excluded, leaders) && !l.rebalanceOneLeader(leaders) {
 			return
 		}
@@ -157,10 +159,15 @@ func (l *leaderPlanner) requestLeaderMove(from, to raftcore.NodeID) bool {
 	if report == nil {
 		return false
 	}
+	l.moveLeader(report, replica, to)
+	return true
+}
+
+// moveLeader requests a leadership transfer, and records it so that later plans count it as done.
+func (l *leaderPlanner) moveLeader(report *groupLeaderReport, replica raftcore.ReplicaID, to raftcore.NodeID) {
 	l.requestLeaderTransfer(report, replica)
 	l.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())] = l.controller.nowTicks
 	report.leaderTransferTarget = to
-	return true
 }
 
 // rebalanceOneLeader requests one leadership transfer that improves the balance, and updates the
@@ -187,32 +194,43 @@ func (l *leaderPlanner) rebalanceOneLeader(leaders map[raftcore.NodeID]int) bool
 // voter. The function returns the leader's status report and that voter. If possible, it picks a
 // Raft group whose preferred leader (the first replica) is on the destination node.
 func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (found *groupLeaderReport, replica raftcore.ReplicaID) {
-	c := l.controller
 	for _, id := range l.raftGroupsByLeaderNode[from] {
-		report := c.leaderReport(id)
-		last, moved := c.lastLeaderChangeTick[id]
-		if id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
-			continue
+		successor, isPreferred := l.successorOn(id, to)
+		if isPreferred {
+			return l.controller.leaderReport(id), successor
 		}
-		g, ok := l.clusterMetadata.Group(id)
-		if !ok || g.Moving || l.replicasBeingMovedAway[raftGroupNodeKey{id, to}] {
-			continue
-		}
-		i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == to })
-		if i < 0 || !slices.Contains(report.GetConfState().GetVoters(), uint64(g.Current[i].ID)) || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)) {
-			continue
-		}
-		if _, corrupt := c.corruptReplicas[replicaKey{id, g.Current[i].ID}]; corrupt {
-			continue
-		}
-		if found == nil || i == 0 {
-			found, replica = report, g.Current[i].ID
-		}
-		if i == 0 {
-			break
+		if found == nil && successor != 0 {
+			found, replica = l.controller.leaderReport(id), successor
 		}
 	}
 	return found, replica
+}
+
+// successorOn returns the replica on the given node if it can take over the leadership of a Raft
+// group now, and otherwise 0. It also reports whether that replica is the preferred leader.
+func (l *leaderPlanner) successorOn(id raftcore.GroupID, to raftcore.NodeID) (raftcore.ReplicaID, bool) {
+	c := l.controller
+	report := c.leaderReport(id)
+	last, moved := c.lastLeaderChangeTick[id]
+	if id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
+		return 0, false
+	}
+
+	g, ok := l.clusterMetadata.Group(id)
+	if !ok || g.Moving || l.replicasBeingMovedAway[raftGroupNodeKey{id, to}] {
+		return 0, false
+	}
+
+	i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == to })
+	if i < 0 || !slices.Contains(report.GetConfState().GetVoters(), uint64(g.Current[i].ID)) || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)) {
+		return 0, false
+	}
+
+	if _, corrupt := c.corruptReplicas[replicaKey{id, g.Current[i].ID}]; corrupt {
+		return 0, false
+	}
+
+	return g.Current[i].ID, i == 0
 }
 
 // collectHealthFindings adds warnings to the cluster health report for replicas that cannot be
