@@ -15,6 +15,9 @@ var (
 	// ErrTransferTimeout means that no replica took over within an election timeout. The old leader
 	// continues, or an election is in progress.
 	ErrTransferTimeout = errors.New("leadership transfer did not complete within an election timeout")
+	// ErrTransferAbandoned means that the new leader became unreachable after it was asked to take
+	// over. It may still do so.
+	ErrTransferAbandoned = errors.New("the new leader became unreachable during the leadership transfer")
 	// ErrTransferInProgress means that a transfer to a different replica is in progress.
 	ErrTransferInProgress = errors.New("a leadership transfer to another replica is already in progress")
 )

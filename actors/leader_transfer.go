@@ -123,7 +123,11 @@ func (h *leaderTransfer) advancePhase() {
 	switch {
 	case st.Role == raftcore.Leader && st.Term == t.term && isTrueForNode(h.cfg.Silent, h.nodeOf(t.newLeader)):
 		h.raftCore.AbortLeaderTransfer()
-		h.finish(0, ErrNoEligibleNewLeader)
+		if t.raftTransferStarted {
+			h.finish(0, ErrTransferAbandoned)
+		} else {
+			h.finish(0, ErrNoEligibleNewLeader)
+		}
 		return
 	case st.Role == raftcore.Leader && st.Term == t.term:
 		if !t.raftTransferStarted && (h.proposer.waiters.len() == 0 || t.ticksUntilTimeout <= 0) {

@@ -222,8 +222,8 @@ func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
 	ms, held := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
-	if r.runUntilIdle(); !errors.Is(end.err, ErrNoEligibleNewLeader) || !held[0].completed || held[0].Err != nil {
-		t.Fatalf("after the target went down, transfer = %+v, held append = %+v, want ErrNoEligibleNewLeader and success", end, held[0])
+	if r.runUntilIdle(); !errors.Is(end.err, ErrTransferAbandoned) || !held[0].completed || held[0].Err != nil {
+		t.Fatalf("after the target went down, transfer = %+v, held append = %+v, want ErrTransferAbandoned and success", end, held[0])
 	}
 }
 

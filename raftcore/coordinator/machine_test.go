@@ -140,3 +140,23 @@ func FuzzSubscriptionPattern(f *testing.F) {
 }
 
 const bytesPerRegexpInstruction = 2000
+
+// A deletion that is still in the log must not be reported as rejected, even if a concurrent request
+// has deleted the consumer group.
+func TestOutcomeOfInterruptedDeletion(t *testing.T) {
+	r := newFixture(t)
+	var got error
+	reply := func(err error) { got = err }
+	offsets := []*coordinatorv1.Committed{{TopicId: 1}}
+	r.coordinator.Serve(&OffsetCommitRequest{Group: "g", Generation: -1, Offsets: offsets, Reply: reply})
+	r.completeProposals(nil)
+
+	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: reply})
+	r.applyCommands(r.pendingProposals[0].command)
+	leadershipLost := errors.New("leadership was lost")
+	r.completeProposals(leadershipLost)
+
+	if !errors.Is(got, leadershipLost) {
+		t.Errorf("interrupted DeleteGroup = %v, want %v", got, leadershipLost)
+	}
+}

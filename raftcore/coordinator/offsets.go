@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -248,7 +249,8 @@ func (c *Coordinator) deleteGroup(group string, onDone func(error)) {
 func (c *Coordinator) proposeDeletion(f *coordinatorv1.Forget, onDone func(error)) {
 	existed := c.stateMachine.groups[f.GetGroup()] != nil
 	c.proposeCommand(&coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: f}}, func(err error) {
-		if err != nil && existed && c.stateMachine.groups[f.GetGroup()] == nil {
+		// After a leader change, the command may still delete a new consumer group of this name.
+		if errors.Is(err, ErrWriteNotConfirmed) && existed && c.stateMachine.groups[f.GetGroup()] == nil {
 			err = ErrUnknownGroup
 		}
 		onDone(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
@@ -337,7 +338,8 @@ func (st *appendStream) writeLoop() error {
 			// The node is shutting down, so end the stream as soon as every append has a result.
 			draining = nil
 		case <-st.service.broker.CallTracker.DrainEndedCtx.Done():
-			return shuttingDownError()
+			// Clients apply the stream's error to every append that has no result.
+			return outcome.OfDrainEnd(&actors.Propose{})
 		case <-st.ctx.Done():
 			return st.ctx.Err()
 		}
@@ -390,12 +392,12 @@ func (st *appendStream) takeReadyResults() (results []*multiraftv1.AppendResult,
 	results, st.readyResults = st.readyResults, nil
 	replies, st.unfinishedTraceSpans = st.unfinishedTraceSpans, nil
 	switch {
-	case st.readDone && st.readErr != nil:
-		return results, replies, true, st.readErr
 	case st.pendingItemCount > 0:
+		// Even a rejected request must not end the stream yet. The client would apply its definite
+		// error to the pending appends.
 		return results, replies, false, nil
 	case st.readDone:
-		return results, replies, true, nil
+		return results, replies, true, st.readErr
 	case st.service.broker.CallTracker.DrainStartedCtx.Err() != nil:
 		return results, replies, true, shuttingDownError()
 	default:

@@ -94,7 +94,7 @@ func (r *rpcErrorFixture) addConsumerMemberCases(client multiraftv1.ConsumerServ
 		}
 	}
 	unchanged := func(*multiraftv1.ConsumerHeartbeatRequest) {}
-	r.addReplicaErrorCases("ConsumerService.ConsumerHeartbeat", member(unchanged))
+	r.addMultiStepErrorCases("ConsumerService.ConsumerHeartbeat", member(unchanged))
 	r.addCase("ConsumerService.CommitOffsets", reason.ConsumerReplaced, func() error {
 		_, err := client.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, MemberId: "gone", MemberEpoch: 3, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(r.topicID, 0, 1)}})
 		return err

@@ -81,11 +81,12 @@ func (r *rpcErrorFixture) addPartitionMoveCases() {
 			return err
 		}
 	}
-	r.addReplicaErrorCases("AdminService.TransferLeader", transfer("t", 0), reason.Overloaded)
+	r.addReplicaErrorCases("AdminService.TransferLeader", transfer("t", 0), reason.Overloaded, reason.ReplicaFailed)
+	r.addUndispatchedCases("AdminService.TransferLeader", transfer("t", 0), reason.ReplicaFailed)
 	r.addCase("AdminService.TransferLeader", reason.UnknownTopic, transfer("nobody", 0))
 	r.addCase("AdminService.TransferLeader", reason.UnknownPartition, transfer("t", 9))
 	r.addCase("AdminService.TransferLeader", reason.NoSuccessor, transfer("t", 0))
-	r.addCase("AdminService.TransferLeader", reason.NoSuccessor, r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
+	r.addCase("AdminService.TransferLeader", reason.OutcomeUnknown, r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
 }
 
 // addUpgradeCases adds the error cases for cluster upgrades. These cases finalize the upgrade, and
@@ -135,6 +136,8 @@ func (r *rpcErrorFixture) addUpgradeCases() {
 		return err
 	}
 	r.addCase("AdminService.AddPartitions", reason.UpgradeIncomplete, extend)
+	// The first call raises the store's version before its proposal fails.
+	r.addCase("AdminService.FinalizeUpgrade", reason.OutcomeUnknown, r.withReplicaError(actors.ErrStopped, finalize))
 	r.addReplicaErrorCases("AdminService.FinalizeUpgrade", finalize)
 	r.addReplicaErrorCases("AdminService.AddPartitions", extend)
 	r.addMetadataErrorCases("AdminService.AddPartitions", extend, metadata.ErrUnknownTopic, metadata.ErrNotEnoughNodes, &metadata.InvalidError{Field: "partitions"})

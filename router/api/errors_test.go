@@ -300,7 +300,7 @@ func (r *rpcErrorFixture) addAdminCases() {
 	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, create("../u", 1, 1, id))
 	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, create("u", 0, 1, id))
 	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, create("u", 1, 1, "short"))
-	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, r.withReplicaError(&metadata.LimitError{Resource: "groups", Max: 1}, create("u", 1, 1, id)))
+	r.addCase("AdminService.CreateTopic", reason.InvalidArgument, r.withRejection(&metadata.LimitError{Resource: "groups", Max: 1}, create("u", 1, 1, id)))
 	r.addTopicChangeCases()
 	register := func(storeID string, start uint64) func() error {
 		return func() error {
@@ -332,7 +332,7 @@ func (r *rpcErrorFixture) addAdminCases() {
 // reject an RPC.
 func (r *rpcErrorFixture) addMetadataErrorCases(rpc string, call func() error, errs ...error) {
 	for _, err := range errs {
-		r.addCase(rpc, broker.ClassifyError(err, metadata.EmptyState()).Reason, r.withReplicaError(fmt.Errorf("%w: planted", err), call))
+		r.addCase(rpc, broker.ClassifyError(err, metadata.EmptyState()).Reason, r.withRejection(fmt.Errorf("%w: planted", err), call))
 	}
 }
 
@@ -417,6 +417,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		r.addOffsetGapCases()
 		r.addCorruptPackCases()
 		r.addTransactionCases()
+		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
 		seen := map[string][]string{}
 		for _, c := range r.cases {
 			testkit.Step(t, c.rpcName+" "+c.wantReason.Name(), func(t *testing.T) {

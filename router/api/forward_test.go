@@ -106,15 +106,18 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 			t.Errorf("in-flight proposals on the forwarding node = %d, want 5", other.inFlightProposalCount())
 		}
 		leader.server.grpcServer.Stop()
-		for id := range uint64(5) {
-			for _, r := range recvAppendResults(t, rpc) {
-				if r.GetRequestId() > 4 || r.GetError().GetReason() != "OUTCOME_UNKNOWN" {
-					t.Fatalf("Append response %d after the leader stopped has result %v, want OUTCOME_UNKNOWN for one of requests 0 to 4", id, r)
-				}
+
+		var results []*multiraftv1.AppendResult
+		for len(results) < 5 {
+			results = append(results, recvAppendResults(t, rpc)...)
+		}
+		for id, r := range results {
+			if r.GetRequestId() != uint64(id) || r.GetError().GetReason() != "OUTCOME_UNKNOWN" {
+				t.Errorf("result %d after the leader stopped = %v, want OUTCOME_UNKNOWN for request %[1]d", id, r)
 			}
-			if other.inFlightProposalCount() == 0 {
-				break
-			}
+		}
+		if got := other.inFlightProposalCount(); got != 0 {
+			t.Errorf("in-flight proposals after all results = %d, want 0", got)
 		}
 		wantReason(t, <-once, reason.OutcomeUnknown)
 		k.completeHeldProposals(actors.ProposeResult{Err: actors.ErrStopped})
@@ -123,7 +126,10 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 		testkit.Eventually(t, "an unsent item is reported as not sent", func() bool {
 			sendItems(t, rpc, newAppendItem(9, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 			r := recvAppendResults(t, rpc)
-			return r[len(r)-1].GetError().GetReason() == "NO_LEADER"
+			if len(r) != 1 || r[0].GetRequestId() != 9 {
+				t.Fatalf("results after request 9 = %v, want one result for that request", r)
+			}
+			return r[0].GetError().GetReason() == "NO_LEADER"
 		})
 		must(t, rpc.CloseSend())
 		readAllAppendResults(t, rpc)

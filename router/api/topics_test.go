@@ -139,7 +139,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 		c.killNode(3)
 		testkit.Eventually(t, "the other nodes report the leaderless partition", func() bool {
 			err := alter(n)
-			return err != nil && rpcErrorFromStatus(err).reason == reason.NoLeader && strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
+			return err != nil && rpcErrorFromStatus(err).reason == reason.OutcomeUnknown && strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
 		})
 		testkit.Eventually(t, "the change is made all the same", func() bool {
 			now, _ := n.core.Table().Meta.Topic(topic)

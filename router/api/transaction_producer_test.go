@@ -96,7 +96,8 @@ func (r *rpcErrorFixture) addTransactionCases() {
 			r.addProducerCase(rpc, reason.UnknownTransactionalID, nil)
 		}
 	}
-	r.addReplicaErrorCases(initTransactionsRPC, r.producerCall(initTransactionsRPC, nil))
+	withError(initTransactionsRPC, reason.OutcomeUnknown, transaction.ErrPreviousTxnStillEnding)
+	r.addMultiStepErrorCases(initTransactionsRPC, r.producerCall(initTransactionsRPC, nil))
 	r.addReplicaErrorCases(commitTxnOffsetsRPC, r.producerCall(commitTxnOffsetsRPC, nil))
 
 	// EndTransaction returns NOT_LEADER or NO_LEADER only if the request never reached the

@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -147,7 +148,7 @@ func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressure
 // returns an error if the append failed or was rejected.
 func (a *InFlightAppend) BuildReceipt(partition uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
 	if res.Err != nil {
-		return nil, res.Err
+		return nil, outcome.OfReply(&a.Msg, res.Err)
 	}
 	a.stateMachineResult = res.Outcome.Value
 	receipt, err := receiptFromResult(a.Replica, partition, res)
@@ -175,7 +176,7 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 			if err := s.validateAndAdmit(ctx, a, it, sleepIfOverQuota, time.Time{}); err != nil {
 				return nil, err
 			}
-			res, err := s.proposer.awaitResult(ctx, result)
+			res, err := s.proposer.awaitResult(ctx, &a.Proposal, result)
 			if err != nil {
 				return nil, err
 			}

@@ -39,6 +39,10 @@
 // therefore fails the proposals of a failed replica, and any proposal that is 30 s old. Reads check
 // the replica's status while they wait. All other calls have the client's deadline, or 30 s.
 //
+// A definite error means that the request had no effect. To keep that true, send a write with
+// callReplica or proposer.propose, which let package outcome classify its error. runAtLeader also
+// reports an unknown outcome for any error that follows a successful write.
+//
 // # Forwarding
 //
 // A request that another node must serve goes to that node through [RemoteCaller], over at most two

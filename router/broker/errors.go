@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -46,7 +47,7 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 		return classifyTransactionError(txn)
 	case errors.As(err, &led):
 		return notLeaderError(led.Leader, led.Term, m)
-	case is(actors.ErrOutcomeUnknown):
+	case outcome.IsUnknown(err), is(actors.ErrOutcomeUnknown):
 		return reason.Errorf(reason.OutcomeUnknown, "%v", err)
 	case is(actors.ErrOverloaded, actors.ErrDiskStalled, partition.ErrTooManyProducers):
 		return reason.Errorf(reason.Overloaded, "%v", err)
@@ -88,7 +89,7 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 		return reason.Errorf(reason.StaleNodeStart, "%v", err)
 	case is(metadata.ErrDataDirCopied):
 		return reason.Errorf(reason.StoreCopied, "%v", err)
-	case is(actors.ErrNoEligibleNewLeader, actors.ErrTransferTimeout, actors.ErrTransferInProgress):
+	case is(actors.ErrNoEligibleNewLeader, actors.ErrTransferInProgress):
 		return reason.Errorf(reason.NoSuccessor, "%v", err)
 	default:
 		return classifyMetadataError(err)

@@ -29,7 +29,7 @@ type RemoteCaller interface {
 // arrives.
 const (
 	connLostOutcomeUnknown = reason.OutcomeUnknown // the request may have taken effect
-	connLostSafeToRetry    = reason.NoLeader       // the request is safe to retry
+	connLostSafeToRetry    = reason.NoLeader       // the request has no effect that a client can see
 )
 
 // forwardToNode sends req to node n and returns its response, which has the type T.
@@ -80,7 +80,9 @@ func routeToLeaderWithRetry[T any](ctx context.Context, s *routeFinder, g raftco
 		switch {
 		case err != nil:
 		case r.LocalReplica != nil:
-			v, err = serveLocally(ctx, r.LocalReplica)
+			v, err = runOperation(ctx, func(ctx context.Context) (T, error) {
+				return serveLocally(ctx, r.LocalReplica)
+			})
 		default:
 			v, err = callRemote(o, r.RemoteNode)
 		}

@@ -167,21 +167,10 @@ func (s *ConsumerGroups) runAtCoordinator(ctx context.Context, group string, req
 
 // callCoordinator sends a request to a coordinator that this node leads and waits for the response.
 func callCoordinator[T any](ctx context.Context, s *sharedDeps, h *dispatch.Hosted, newRequest func(reply func(T, error)) coordinator.Request) (T, error) {
-	type end struct {
-		value T
-		err   error
-	}
-	ended := make(chan end, 1)
-	s.backend.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.ConsumerGroupRequest{Request: newRequest(func(v T, err error) { ended <- end{v, err} })}})
-	var none T
-	select {
-	case e := <-ended:
-		return e.value, mapCoordinatorError(e.err)
-	case <-ctx.Done():
-		return none, ctx.Err()
-	case <-s.callTracker.DrainEndedCtx.Done():
-		return none, actors.ErrOutcomeUnknown
-	}
+	v, err := callReplica(ctx, s, h.Group, func(reply func(T, error)) any {
+		return &actors.ConsumerGroupRequest{Request: newRequest(reply)}
+	})
+	return v, mapCoordinatorError(err)
 }
 
 // mapCoordinatorError maps a coordinator's errors to client errors. It returns other errors
@@ -198,8 +187,6 @@ func mapCoordinatorError(err error) error {
 		return reason.Errorf(reason.ConsumerGroupInUse, "%v", coordinator.ErrGroupNotEmpty)
 	case errors.Is(err, coordinator.ErrLimitReached):
 		return reason.Errorf(reason.Overloaded, "%v", err)
-	case errors.Is(err, coordinator.ErrWriteNotConfirmed):
-		return reason.Errorf(reason.OutcomeUnknown, "%v", err)
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func (s *ConsumerGroups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req,
+	return runAtLeader(ctx, s.routeFinder, g, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 			return s.handleHeartbeatAsCoordinator(ctx, h, req)
 		})

@@ -122,7 +122,7 @@ func (a *Appending) Wait(ctx context.Context) (*multiraftv1.Receipt, error) {
 }
 
 func (a *Appending) awaitReceipt(ctx context.Context) (*multiraftv1.Receipt, error) {
-	res, err := a.leaderPartition.reader.proposer.awaitResult(ctx, a.result)
+	res, err := a.leaderPartition.reader.proposer.awaitResult(ctx, &a.inFlight.Proposal, a.result)
 	if ctx.Err() != nil && err != nil {
 		err = actors.ErrOutcomeUnknown
 	}

@@ -161,7 +161,9 @@ func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{TopicID: l.topicID, Partition: l.partition, Before: int64(before)})
 	// Audit the call as having changed nothing, unless deleteRecords proposes a truncation.
 	audit.SetChangedNothing(ctx, true)
-	start, err := l.deleteRecords(ctx, before)
+	start, err := runOperation(ctx, func(ctx context.Context) (raftcore.Offset, error) {
+		return l.deleteRecords(ctx, before)
+	})
 	err = toClientError(l.reader.backend, err)
 	call.LogIfSucceeded(nil, err)
 	call.End(err)

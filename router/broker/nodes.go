@@ -136,8 +136,8 @@ func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hoste
 	if st == nil || st.Joint || len(st.Voters) == 0 {
 		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
-	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
-		GroupId: uint64(raftcore.MetadataGroup), Voters: nodeIDsToUint64(st.Voters)}}})
+	_, err := s.proposer.proposeCommand(asHousekeeping(ctx), h, &metav1.Command{Command: &metav1.Command_SetTarget{
+		SetTarget: &metav1.SetTarget{GroupId: uint64(raftcore.MetadataGroup), Voters: nodeIDsToUint64(st.Voters)}}})
 	return err
 }
 
@@ -277,6 +277,12 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 	if known <= meta.Version() && len(behind) > 0 {
 		return 0, reason.Errorf(reason.UpgradeIncomplete, "cannot finalize the upgrade: nodes %v support only cluster version %d; restart them with the same build as the other nodes", behind, known)
 	}
+
+	// Once this node's store has the version, the controller completes the upgrade by itself.
+	if s.backend.Version() < known {
+		recordEffect(ctx)
+	}
+
 	raised := s.callTracker.PollUntil(ctx, func() bool {
 		s.backend.Raise(known)
 		return s.backend.Version() >= known
@@ -302,6 +308,6 @@ func (s *TopicAdmin) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted
 	if v <= s.backend.Table().Meta.Version() {
 		return nil
 	}
-	_, err := s.proposer.proposeCommand(ctx, h, metadata.NewRaiseVersionCommand(v, s.cfg.ClusterID))
+	_, err := s.proposer.proposeCommand(asHousekeeping(ctx), h, metadata.NewRaiseVersionCommand(v, s.cfg.ClusterID))
 	return err
 }

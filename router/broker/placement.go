@@ -231,17 +231,10 @@ func (s *PlacementAdmin) TransferLeader(ctx context.Context, req *multiraftv1.Tr
 }
 
 // leaderTransferReply delivers the result of a leadership transfer to the waiting call.
-type leaderTransferReply chan leaderTransferResult
-
-type leaderTransferResult struct {
-	newLeader raftcore.NodeID
-	err       error
-}
+type leaderTransferReply func(newLeader raftcore.NodeID, err error)
 
 // OnTransferResult implements actors.TransferReply.
-func (t leaderTransferReply) OnTransferResult(to raftcore.NodeID, err error) {
-	t <- leaderTransferResult{to, err}
-}
+func (reply leaderTransferReply) OnTransferResult(to raftcore.NodeID, err error) { reply(to, err) }
 
 // eligibleLeaderWaitMax is how long a leadership transfer waits for the intended new leader to
 // become eligible to lead.
@@ -274,16 +267,9 @@ func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatc
 		audit.SetChangedNothing(ctx, true)
 		return to, nil // this node is already the leader
 	}
-	end := make(leaderTransferReply, 1)
-	s.backend.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.TransferLeadership{ToNode: to, Reply: end}})
-	select {
-	case e := <-end:
-		return e.newLeader, e.err
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	case <-s.callTracker.DrainEndedCtx.Done():
-		return 0, actors.ErrOutcomeUnknown
-	}
+	return callReplica(ctx, s.sharedDeps, h.Group, func(reply func(raftcore.NodeID, error)) any {
+		return &actors.TransferLeadership{ToNode: to, Reply: leaderTransferReply(reply)}
+	})
 }
 
 const featureNameRebalancing = "automatic rebalancing"

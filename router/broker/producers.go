@@ -122,23 +122,8 @@ func (s *TransactionalProducers) CommitTransactionOffsets(ctx context.Context, r
 func (s *TransactionalProducers) EndTransaction(ctx context.Context, req *multiraftv1.EndTransactionRequest) (*multiraftv1.EndTransactionResponse, error) {
 	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.EndTransactionResponse, error) {
 		next, err := s.localTransactions.End(ctx, transaction.EndRequest{ID: req.GetTransactionalId(), Producer: p, Commit: req.GetCommit(), RaiseEpoch: true, AwaitParticipants: true})
-		if mayHaveEndedTransaction(err) {
-			return nil, reason.Errorf(reason.OutcomeUnknown, "the transaction may have ended, but not all its partitions have confirmed that; repeat the request: %v", err)
-		}
 		return &multiraftv1.EndTransactionResponse{Producer: producerToAPI(next), CoordinatorNodeId: uint64(s.backend.Node())}, err
 	})
-}
-
-// mayHaveEndedTransaction reports whether a request to end a transaction may have taken effect
-// although it failed with err. The coordinator first stores its decision to commit or abort, and
-// then waits for the transaction's partitions. An error during that wait, even a leader change,
-// does not undo the decision.
-func mayHaveEndedTransaction(err error) bool {
-	if rejection, ok := errors.AsType[transaction.Error](err); ok {
-		return rejection == transaction.ErrPreviousTxnStillEnding
-	}
-	_, wasNotSent := errors.AsType[*reason.Error](err)
-	return err != nil && !wasNotSent
 }
 
 // transactionalRequest is a request of a transactional producer.

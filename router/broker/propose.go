@@ -37,7 +37,12 @@ func (s *proposer) propose(ctx context.Context, h *dispatch.Hosted, payload []by
 	if err := s.admitAndSend(p, SpanFromContext(ctx)); err != nil {
 		return actors.ProposeResult{}, err
 	}
-	return s.awaitResult(ctx, result)
+
+	res, err := s.awaitResult(ctx, p, result)
+	if err == nil && res.Outcome.Verdict == raftcore.Accepted {
+		recordEffect(ctx)
+	}
+	return res, err
 }
 
 // setPayload sets the payload of a proposal. For a retry, millisSinceFirstSend is the time since
@@ -65,15 +70,10 @@ func (s *proposer) admitAndSend(p *flow.Proposal, span *trace.Span) error {
 }
 
 // awaitResult waits for the result of a proposal that was already sent to its replica.
-func (s *proposer) awaitResult(ctx context.Context, result flow.ResultChan) (actors.ProposeResult, error) {
-	select {
-	case res := <-result:
-		return res, res.Err
-	case <-ctx.Done():
-		return actors.ProposeResult{}, ctx.Err()
-	case <-s.callTracker.DrainEndedCtx.Done():
-		return actors.ProposeResult{}, actors.ErrOutcomeUnknown
-	}
+func (s *proposer) awaitResult(
+	ctx context.Context, p *flow.Proposal, result flow.ResultChan,
+) (actors.ProposeResult, error) {
+	return awaitReply(ctx, s.callTracker, &p.Msg, result, func(res actors.ProposeResult) error { return res.Err })
 }
 
 // proposeCommand proposes a command to the local metadata replica and returns the state machine's

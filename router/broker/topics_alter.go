@@ -196,7 +196,7 @@ func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.
 	}) {
 		return nil
 	}
-	return audit.MarkChangeApplied(reason.Errorf(reason.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
+	return audit.MarkChangeApplied(reason.Errorf(reason.OutcomeUnknown, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
 		topic.GetName(), formatPartitionList(left)))
 }
 

@@ -56,7 +56,7 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 	if err := checkBlocklistSupported(s.backend); err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostSafeToRetry, req,
+	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
 			if _, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}}); err != nil {
 				return nil, err

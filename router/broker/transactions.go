@@ -9,15 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // LocalTransactions passes requests to the transaction coordinators that this node leads. It sets
 // the Reply and SpareProducerID fields of a request itself. The caller must authorize the request.
 //
-// A definite rejection is a transaction.Error. After any other error, the result is unknown.
+// After an outcome.UnknownError or a context's error, the request may have taken effect.
 type LocalTransactions struct {
 	*sharedDeps
 	producerIDs *ProducerIDAllocator
@@ -117,27 +115,6 @@ func callCoordinatorOf[T any](ctx context.Context, s *LocalTransactions, id stri
 		return none, err
 	}
 	return callReplica(ctx, s.sharedDeps, g, build)
-}
-
-// callReplica sends the message that build returns to the local replica of g, and waits for the
-// reply.
-func callReplica[T any](ctx context.Context, d *sharedDeps, g raftcore.GroupID, build func(reply func(T, error)) any) (none T, err error) {
-	type result struct {
-		value T
-		err   error
-	}
-	ctx, cancel := WithDefaultTimeout(ctx)
-	defer cancel()
-	results := make(chan result, 1)
-	d.backend.Dispatch(dispatch.Routed{Group: g, Msg: build(func(v T, err error) { results <- result{v, err} })})
-	select {
-	case r := <-results:
-		return r.value, r.err
-	case <-ctx.Done():
-		return none, ctx.Err()
-	case <-d.callTracker.DrainEndedCtx.Done():
-		return none, flow.ErrStopping()
-	}
 }
 
 // transactionErrorReasons maps the errors of package transaction to the reasons that clients

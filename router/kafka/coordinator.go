@@ -11,8 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/outcome"
 )
 
 // groupHandler serves consumer group membership, committed offsets and group administration.
@@ -70,6 +72,9 @@ func groupErrorCode(err error) int16 {
 	if err == nil {
 		return 0
 	}
+	if unknown, ok := errors.AsType[*outcome.UnknownError](err); ok {
+		return unknownOutcomeErrorCode(unknown)
+	}
 	if isTemporaryDenial(err) {
 		// Return COORDINATOR_NOT_AVAILABLE even if the denied resource is a topic. A temporary
 		// denial on a topic normally maps to LEADER_NOT_AVAILABLE, but consumers do not expect that
@@ -81,6 +86,18 @@ func groupErrorCode(err error) int16 {
 	}
 	if e, ok := coordinatorErrorCodes[err]; ok {
 		return e.Code
+	}
+	return kerr.NotCoordinator.Code
+}
+
+// unknownOutcomeErrorCode returns the code for a coordinator request that may have taken effect.
+// Kafka has no code for that case, so the code only selects how the client retries.
+func unknownOutcomeErrorCode(err *outcome.UnknownError) int16 {
+	switch {
+	case errors.Is(err.Cause, transaction.ErrPreviousTxnStillEnding):
+		return kerr.ConcurrentTransactions.Code
+	case errors.Is(err.Cause, coordinator.ErrWriteNotConfirmed):
+		return kerr.CoordinatorNotAvailable.Code
 	}
 	return kerr.NotCoordinator.Code
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -106,6 +107,10 @@ func (l *errorMessageLimiter) codeAndMessage(err error) (code int16, text *strin
 func mapAdminError(err error) error {
 	if err == nil {
 		return nil
+	}
+	if audit.IsChangeApplied(err) {
+		// A retry completes the change, and KafkaJS retries AlterConfigs only after this code.
+		return &errorWithKafkaCode{kerr.NotController.Code, err.Error()}
 	}
 	if r := reason.FromError(err); r == reason.Unspecified || r == reason.OutcomeUnknown {
 		return &errorWithKafkaCode{kerr.RequestTimedOut.Code, err.Error()}

@@ -111,9 +111,12 @@ func MarkChangeApplied(err *reason.Error) *reason.Error {
 
 // actionTookEffect reports whether an action took effect: err is nil, or was marked with
 // MarkChangeApplied.
-func actionTookEffect(err error) bool {
+func actionTookEffect(err error) bool { return err == nil || IsChangeApplied(err) }
+
+// IsChangeApplied reports whether err was marked with MarkChangeApplied.
+func IsChangeApplied(err error) bool {
 	e, ok := errors.AsType[*reason.Error](err)
-	return err == nil || ok && e.Metadata[changeAppliedErrorKey] != ""
+	return ok && e.Metadata[changeAppliedErrorKey] != ""
 }
 
 // LogIfSucceeded logs the call's actions if they succeeded. Only the node that executed the actions
