@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -83,29 +82,14 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 		req = proto.CloneOf(req)
 		req.Rules = rules
 	}
-	lost, err := c.rpcClient.callNonIdempotent(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
-		_, err := s.CreateUser(ctx, req, opts...)
+	err = c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+		_, err := s.CreateUser(ctx, req)
 		return err
 	})
-	if lost && errors.Is(err, UserExists) {
+	if isRetryRejected(err, UserExists) {
 		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "the user already exists; an earlier attempt of this request may have created the user, but its response was lost"}
 	}
 	return err
-}
-
-// callNonIdempotent makes an AccessService call such as CreateUser, with retries. maybeApplied
-// reports whether a failed attempt may have taken effect anyway. That happens if the request
-// arrived and only its response was lost.
-func (c *rpcClient) callNonIdempotent(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient, ...grpc.CallOption) error) (maybeApplied bool, err error) {
-	err = c.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
-		var p peer.Peer
-		err := call(ctx, s, grpc.Peer(&p))
-		if err != nil && p.Addr != nil { // p.Addr is nil if the request was never sent
-			maybeApplied = maybeApplied || errorFromStatus(op, err).mayHaveBeenStored()
-		}
-		return err
-	})
-	return maybeApplied, err
 }
 
 // SetPassword changes a user's password and ends the sessions that authenticated with the old
@@ -133,12 +117,12 @@ func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQ
 
 // DeleteUser deletes a user and all ACLs for that user. It returns the number of deleted ACLs.
 func (c *Client) DeleteUser(ctx context.Context, name string) (deletedACLs uint32, err error) {
-	lost, err := c.rpcClient.callNonIdempotent(ctx, "delete user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
-		resp, err := s.DeleteUser(ctx, &multiraftv1.DeleteUserRequest{Name: name}, opts...)
+	err = c.rpcClient.callAccessService(ctx, "delete user "+name, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+		resp, err := s.DeleteUser(ctx, &multiraftv1.DeleteUserRequest{Name: name})
 		deletedACLs = resp.GetRules()
 		return err
 	})
-	if lost && errors.Is(err, UnknownUser) {
+	if isRetryRejected(err, UnknownUser) {
 		return 0, nil // an earlier attempt deleted the user
 	}
 	return deletedACLs, err
@@ -166,7 +150,8 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 
 // ChangeRules adds and removes ACLs atomically. The response counts the ACLs that were actually
 // added and removed. Build ACLs with [Allow] and [Deny]. To limit an ACL to some clients, set its
-// Host to an IP address or a CIDR range.
+// Host to an IP address or a CIDR range. If a response is lost, the counts describe only the retry,
+// and can be 0.
 //
 // The error is [InvalidArgument] if a new ACL could never match, for example because its Host is a
 // host name. It is [UpgradeIncomplete] if an ACL names a CIDR range or a transactional ID and the

@@ -57,6 +57,7 @@ func (a *unaryAppender) appendToKnownTopic(ctx context.Context, desc *multiraftv
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
 	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "append", preferredNodeID: desc.GetPartitions()[partition].GetLeader(), attemptTimeout: appendTimeout, atMostOnce: true,
+		unknownOutcomeMessage: unknownAppendMessage,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			r, e := callAppendOnceRPC(ctx, multiraftv1.NewLogServiceClient(conn), item)
 			if e != nil {

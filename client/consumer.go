@@ -162,8 +162,11 @@ func (k *Consumer) All(ctx context.Context) iter.Seq2[Consumed, error] {
 
 // Commit marks all records returned so far as processed, including the latest one, and waits until
 // their offsets are committed. It returns [ConsumerReplaced] if this member was removed from the
-// consumer group. In that case the records since the last commit are redelivered to the members
-// that now own their partitions. Commit fails for a Consumer from [Transactor.NewConsumer].
+// consumer group. In that case the records since the last confirmed commit may be redelivered to
+// the members that now own their partitions. If ctx ends or no node is reachable, the error matches
+// [OutcomeUnknown], and the Consumer keeps trying.
+//
+// Commit fails for a Consumer from [Transactor.NewConsumer].
 func (k *Consumer) Commit(ctx context.Context) error {
 	if k.member.assignment.isTransactional {
 		return errors.New("client: the Consumer belongs to a Transactor, so only Transactor.Do can commit its offsets")
@@ -175,13 +178,13 @@ func (k *Consumer) Commit(ctx context.Context) error {
 	case <-k.member.ctx.Done():
 		return context.Cause(k.member.ctx)
 	case <-ctx.Done():
-		return ctx.Err()
+		return k.member.pendingCommitError(ctx.Err())
 	}
 	select {
 	case err := <-stored:
 		return err
 	case <-ctx.Done():
-		return ctx.Err()
+		return k.member.pendingCommitError(ctx.Err())
 	}
 }
 

@@ -54,10 +54,14 @@ func (c *rpcClient) consumerHeartbeat(ctx context.Context, req *multiraftv1.Cons
 // DeleteConsumerGroup deletes a consumer group and its committed offsets. The consumer group must
 // have no members.
 func (c *Client) DeleteConsumerGroup(ctx context.Context, group string) error {
-	return c.rpcClient.callConsumerService(ctx, "delete consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
+	err := c.rpcClient.callConsumerService(ctx, "delete consumer group "+group, func(ctx context.Context, s multiraftv1.ConsumerServiceClient) error {
 		_, err := s.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: group})
 		return err
 	})
+	if isRetryRejected(err, UnknownConsumerGroup) {
+		return nil // an earlier attempt deleted the consumer group
+	}
+	return err
 }
 
 func (c *rpcClient) callConsumerService(ctx context.Context, op string, call func(context.Context, multiraftv1.ConsumerServiceClient) error) error {

@@ -161,9 +161,22 @@ func (m *consumerGroupMember) commitErrorToReport(err error) error {
 	if err == nil && m.wasRemovedBeforeCommit {
 		m.wasRemovedBeforeCommit = false
 		return &Error{Op: "commit offsets of consumer group " + m.groupName, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
-			Message: "this member timed out and was removed from the consumer group; records since the last commit will be redelivered"}
+			Message: "this member timed out and was removed from the consumer group; records since the last commit may be redelivered"}
+	}
+
+	switch {
+	case !m.wasRemovedBeforeCommit && len(m.assignment.uncommittedOffsets()) == 0:
+		return nil // at most the heartbeat has failed, and Consumer.Next reports a permanent failure
+	case errors.Is(err, ErrUnreachable):
+		return m.pendingCommitError(lastAttemptError(err))
 	}
 	return err
+}
+
+// pendingCommitError returns the error of a Commit that gives up while the member keeps trying.
+func (m *consumerGroupMember) pendingCommitError(cause error) error {
+	op := "commit offsets of consumer group " + m.groupName
+	return wrapAsUnknownOutcome(op, "the offsets may or may not be committed", cause)
 }
 
 // commitAndHeartbeat commits offsets, sends a heartbeat and applies the partition assignment from
@@ -176,7 +189,7 @@ func (m *consumerGroupMember) commitAndHeartbeat(ctx context.Context) (interval 
 		if err = m.commitProcessedOffsets(ctx); err == nil {
 			resp, err = m.heartbeat(ctx, m.memberEpoch)
 		}
-		if errors.Is(err, ConsumerReplaced) {
+		if errors.Is(lastAttemptError(err), ConsumerReplaced) {
 			m.handleRemovalFromGroup()
 			resp, err = m.heartbeat(ctx, joinMemberEpoch)
 		}
@@ -208,7 +221,8 @@ func (m *consumerGroupMember) handleRemovalFromGroup() {
 func (m *consumerGroupMember) commitProcessedOffsets(ctx context.Context) error {
 	for _, offsets := range m.assignment.uncommittedOffsets() { // topic order does not matter
 		err := m.client.rpcClient.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: m.memberEpoch, Offsets: offsets})
-		if err != nil && !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) {
+		last := lastAttemptError(err)
+		if err != nil && !errors.Is(last, UnknownTopic) && !errors.Is(last, UnknownPartition) {
 			return err
 		}
 		m.assignment.markCommitted(offsets)

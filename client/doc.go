@@ -59,6 +59,10 @@
 // An error from a node is an [*Error] with a [Reason]. Test for a reason with errors.Is, as in
 // errors.Is(err, client.NotLeader).
 //
+// If a call that changes the cluster fails after any of its attempts may have taken effect, the
+// error matches [OutcomeUnknown]. Test for that first, because the error can also match
+// [ErrUnreachable], [ErrClosed] or the context's error.
+//
 // # Compression
 //
 // A Producer compresses batches with the codec in ProducerConfig.Compression. Nodes store and serve

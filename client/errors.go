@@ -23,7 +23,7 @@ var (
 	// ErrClosed means that the Client, Producer, Transactor, Reader or Consumer has been closed.
 	ErrClosed = errors.New("client closed")
 	// ErrUnreachable means that no node responded. An append that may have reached a node fails
-	// with [OutcomeUnknown] instead.
+	// with [OutcomeUnknown] instead, and any other change that may have reached a node matches both.
 	ErrUnreachable = errors.New("no node is reachable")
 	// ErrTimedOut means that ProducerConfig.DeliveryTimeout expired and the batch was not stored.
 	ErrTimedOut = errors.New("delivery timeout expired before the batch was stored")
@@ -197,7 +197,8 @@ type Error struct {
 	Metadata   map[string]string // details that depend on Reason
 	RetryAfter time.Duration     // the backoff that the node requested, or 0
 
-	requestNotSent bool // whether the request is known not to have been sent
+	requestNotSent bool  // whether the request is known not to have been sent
+	lastAttemptErr error // why a call with an unknown outcome gave up, or nil
 }
 
 // Error returns the operation, the message, and the reason or gRPC status code.
@@ -209,12 +210,13 @@ func (e *Error) Error() string {
 }
 
 // Is supports errors.Is. An Error matches its own [Reason]. It also matches [ErrUnreachable] if no
-// node responded.
+// node responded. [OutcomeUnknown] can also match why the call gave up, such as a context's error,
+// but never another Reason.
 func (e *Error) Is(target error) bool {
 	if r, ok := target.(Reason); ok {
 		return e.Reason == r
 	}
-	return target == ErrUnreachable && e.isUnreachable()
+	return target == ErrUnreachable && e.isUnreachable() || e.lastAttemptErr != nil && errors.Is(e.lastAttemptErr, target)
 }
 
 // isUnreachable reports whether e is a transport failure in which no node responded.
@@ -321,14 +323,4 @@ func withTroubleshootingHint(message string) string {
 func errorFromAppendResult(a *multiraftv1.AppendError) *Error {
 	return &Error{Op: "append", Code: codes.Code(a.GetCode()), Reason: Reason(strings.TrimSpace(a.GetReason())),
 		Message: a.GetMessage(), Metadata: a.GetMetadata(), RetryAfter: time.Duration(a.GetRetryAfterMs()) * time.Millisecond}
-}
-
-// unknownOutcomeError returns the error for an append that the client gave up on without learning
-// whether it was stored.
-func unknownOutcomeError(cause error) error {
-	msg := "the records may or may not have been stored"
-	if cause != nil {
-		msg += ": " + cause.Error()
-	}
-	return &Error{Op: "append", Code: codes.Aborted, Reason: OutcomeUnknown, Message: msg}
 }

@@ -378,8 +378,22 @@ func (p *Producer) addRecord(q *partitionQueue, r Record, bytes int, now time.Ti
 
 // Flush sends all buffered records and waits until every record appended before the call has been
 // acknowledged or has failed, and OnAck has been called for it. Flush returns the first failure
-// since the previous Flush, or the error from ctx.
+// since the previous Flush. The error also matches [OutcomeUnknown] if any batch has that result,
+// or if ctx ends first, because the Producer then keeps trying.
 func (p *Producer) Flush(ctx context.Context) error {
+	if err := p.flushAndWait(ctx); err != nil {
+		return wrapAsUnknownOutcome("flush", unknownAppendMessage, err)
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	err := p.firstErrSinceFlush
+	p.firstErrSinceFlush = nil
+	return err
+}
+
+// flushAndWait waits until every record appended so far has its result, or until ctx ends.
+func (p *Producer) flushAndWait(ctx context.Context) error {
 	for _, done := range p.startFlush() {
 		select {
 		case <-done:
@@ -387,11 +401,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 			return fmt.Errorf("flush: %w", ctx.Err())
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	err := p.firstErrSinceFlush
-	p.firstErrSinceFlush = nil
-	return err
+	return nil
 }
 
 // startFlush starts sending the partly filled batches. It returns channels for Flush to wait on.
@@ -449,7 +459,7 @@ func (p *Producer) Close(ctx context.Context) error {
 }
 
 func (p *Producer) shutdown(ctx context.Context) error {
-	err := p.Flush(ctx)
+	err := p.flushAndWait(ctx)
 	p.mu.Lock()
 	now := time.Now()
 	for _, q := range p.partitionQueues {

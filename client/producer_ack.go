@@ -1,5 +1,7 @@
 package client
 
+import "errors"
+
 // ackNotifier passes the results of batches to ProducerConfig.OnAck and to Tickets. Producer.mu
 // guards undeliveredBatches and lastCompletedBatch.
 type ackNotifier struct {
@@ -36,8 +38,11 @@ func (n *ackNotifier) run() {
 func (n *ackNotifier) deliverAck(b *batch) {
 	n.producer.cfg.OnAck(b.ack)
 	n.producer.mu.Lock()
-	if n.producer.firstErrSinceFlush == nil {
+	switch first := n.producer.firstErrSinceFlush; {
+	case first == nil:
 		n.producer.firstErrSinceFlush = b.ack.Err
+	case errors.Is(b.ack.Err, OutcomeUnknown) && !errors.Is(first, OutcomeUnknown):
+		n.producer.firstErrSinceFlush = errors.Join(first, b.ack.Err)
 	}
 	n.producer.releaseBuffer(b.reservedBufferBytes)
 	n.producer.mu.Unlock()

@@ -57,7 +57,8 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
-		grpc.WithChainUnaryInterceptor(c.clusterBinding.interceptUnary), grpc.WithChainStreamInterceptor(c.clusterBinding.interceptStream),
+		grpc.WithChainUnaryInterceptor(c.clusterBinding.interceptUnary, recordAttempt),
+		grpc.WithChainStreamInterceptor(c.clusterBinding.interceptStream),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax), grpc.MaxCallSendMsgSize(responseBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		// Use static flow-control windows. To size them dynamically, gRPC sends a ping after each
@@ -76,6 +77,8 @@ type unaryRequest struct {
 	preferredNodeID uint64        // ID of the node to try first; 0 means any node
 	attemptTimeout  time.Duration // limit for one attempt
 	atMostOnce      bool          // do not retry after an attempt that may have taken effect
+	// unknownOutcomeMessage, if set, replaces the general wording of an OutcomeUnknown error.
+	unknownOutcomeMessage string
 	// changesState marks a request that modifies the cluster. The Client learns the cluster ID
 	// before it sends such a request, so that retries cannot reach a second cluster.
 	changesState bool
@@ -84,8 +87,14 @@ type unaryRequest struct {
 
 // callWithRetries tries request r on each node in turn and backs off between rounds. It returns
 // when r succeeds or fails permanently, when ctx ends, or when no node has been reachable for
-// Config.UnreachableTimeout.
+// Config.UnreachableTimeout. The error is OutcomeUnknown if any attempt may have taken effect.
 func (c *rpcClient) callWithRetries(ctx context.Context, r unaryRequest) error {
+	var outcome callOutcome
+	err := c.retryUntilFinal(context.WithValue(ctx, callOutcomeKey{}, &outcome), r)
+	return outcome.errorToReport(r, err)
+}
+
+func (c *rpcClient) retryUntilFinal(ctx context.Context, r unaryRequest) error {
 	start := time.Now()
 	unreachableSince, logged := start, false
 	for tries := 0; ; tries++ {
@@ -133,7 +142,7 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 			return tryAllNodesResult{isFinal: true}
 		}
 		var e *Error
-		if !errors.As(err, &e) {
+		if !errors.As(err, &e) || r.atMostOnce && outcomeOf(ctx).mayHaveTakenEffect {
 			return tryAllNodesResult{err: err, isFinal: true}
 		}
 		switch {
@@ -144,7 +153,7 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 			wrongAddrErr = err
 			continue
 		}
-		if ctx.Err() != nil && !(r.atMostOnce && e.mayHaveBeenStored()) {
+		if ctx.Err() != nil {
 			return tryAllNodesResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addressBook.withOutageDetails(e)), isFinal: true}
 		}
 		if !e.isUnreachable() || !res.anyNodeResponded {
@@ -153,8 +162,6 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 			res.err, res.anyNodeResponded = err, !e.isUnreachable()
 		}
 		switch {
-		case r.atMostOnce && e.mayHaveBeenStored():
-			return tryAllNodesResult{err: unknownOutcomeError(e), isFinal: true}
 		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition || e.isAccessDenied():
 			missingErr = err
 		case !e.retriable():

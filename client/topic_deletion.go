@@ -73,16 +73,12 @@ func (c *Client) DropDeletedTopic(ctx context.Context, id uint64) error {
 }
 
 func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64, permanently bool) (undeletePeriod time.Duration, err error) {
-	lost := false // whether a failed attempt may have deleted the topic
 	op := "delete topic " + name
 	err = c.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := multiraftv1.NewAdminServiceClient(conn).DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
 			Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}, Now: permanently})
 		undeletePeriod = time.Duration(resp.GetKeptMs()) * time.Millisecond
-		switch {
-		case err != nil:
-			lost = lost || errorFromStatus(op, err).mayHaveBeenStored()
-		case resp.GetWasDeleted() && !lost:
+		if resp.GetWasDeleted() && !outcomeOf(ctx).mayHaveTakenEffect {
 			// The topic was already deleted, and not by an earlier attempt of this call.
 			return &Error{Op: op, Code: codes.NotFound, Reason: UnknownTopic, Message: fmt.Sprintf("the topic with ID %d has already been deleted", id)}
 		}

@@ -149,10 +149,13 @@ func (c *rpcClient) checkTopicIsCompacted(ctx context.Context, name string, id u
 		desc, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
 		return err
 	}})
-	if err == nil && !desc.GetCompacting() {
+	if err != nil {
+		return wrapAsUnknownOutcome("create topic "+name, "the topic was created, but may not be compacted", err)
+	}
+	if !desc.GetCompacting() {
 		return olderReleaseError("create topic "+name, "the topic was created without compaction", "log compaction")
 	}
-	return err
+	return nil
 }
 
 // olderReleaseError returns the error to report when a node has ignored a request field because the

@@ -114,7 +114,7 @@ func (tx *Tx) finishWrites(ctx context.Context, cause error) error {
 	}
 	for _, p := range tx.producers { // the order of topics does not matter
 		if err := p.Flush(ctx); err != nil {
-			return err
+			return lastAttemptError(err) // the abort discards any records that are still in flight
 		}
 	}
 	return nil
@@ -135,10 +135,11 @@ func (tx *Tx) commitOffsets(ctx context.Context, m *consumerGroupMember) error {
 	req := &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch,
 		Commit: &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: epoch, Offsets: offsets}}
 	tx.hasWrites = true
-	return t.callTransactionService(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of", 0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
+	err := t.callTransactionService(ctx, "commit offsets of consumer group "+m.groupName+" in transaction of", 0, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
 		_, err := s.CommitTransactionOffsets(ctx, req)
 		return err
 	})
+	return lastAttemptError(err) // the abort discards the offsets of an earlier attempt
 }
 
 // beginTransaction prepares an idle transactional Producer for the next transaction. It sets the

@@ -2,12 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -39,24 +36,17 @@ func (c *Client) DescribeTransaction(ctx context.Context, id string) (resp *mult
 // If the response is lost, AbortTransaction returns [OutcomeUnknown]. It does not retry, because a
 // retry could abort the producer's next transaction.
 func (c *Client) AbortTransaction(ctx context.Context, id string) error {
-	op := fmt.Sprintf("abort the transaction of %.80q", id)
-	var last *Error
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: op, attemptTimeout: rpcAttemptTimeout, atMostOnce: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-		var p peer.Peer // p.Addr stays nil if the request never got a connection
-		_, err := multiraftv1.NewTransactionAdminServiceClient(conn).AbortTransaction(ctx, &multiraftv1.AbortTransactionRequest{TransactionalId: id}, grpc.Peer(&p))
-		if err == nil {
-			return nil
-		}
-		if !errors.As(err, &last) {
-			last = errorFromStatus(op, err)
-		}
-		last.requestNotSent = p.Addr == nil
-		return last
-	}})
-	if errors.Is(err, OutcomeUnknown) && last != nil {
-		return &Error{Op: op, Code: codes.Aborted, Reason: OutcomeUnknown, Message: "the transaction may or may not have been aborted; describe it before you try again: " + last.Message}
-	}
-	return err
+	req := &multiraftv1.AbortTransactionRequest{TransactionalId: id}
+	return c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:         fmt.Sprintf("abort the transaction of %.80q", id),
+		attemptTimeout:        rpcAttemptTimeout,
+		atMostOnce:            true,
+		unknownOutcomeMessage: "the transaction may or may not have been aborted; describe it before you try again",
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := multiraftv1.NewTransactionAdminServiceClient(conn).AbortTransaction(ctx, req)
+			return err
+		},
+	})
 }
 
 func (c *rpcClient) callTransactionAdminService(ctx context.Context, op string, call func(context.Context, multiraftv1.TransactionAdminServiceClient) error) error {

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
@@ -58,23 +57,23 @@ type Transactor struct {
 
 	semaphore          chan struct{} // a lock (capacity 1) that guards the fields below
 	producerIDAndEpoch *multiraftv1.ProducerEpoch
-	// needsInitProducer is set if the coordinator has not confirmed the end of the last
-	// transaction. Ending a transaction can change the producer epoch, so producerIDAndEpoch may be
-	// out of date. initProducer must then run before the next transaction.
-	needsInitProducer bool
+	// renewEpochAt is when renewEpoch must run next. It is in the past if the coordinator has not
+	// confirmed the end of the last transaction, because producerIDAndEpoch may then be out of date.
+	renewEpochAt      time.Time
 	coordinatorNodeID uint64               // the node to try first for coordinator requests
 	producers         map[string]*Producer // by topic
 	consumers         []*Consumer
 	terminalErr       error // set once the Transactor is fenced or closed
-	// stopBackgroundAbort stops the goroutine that ends a leftover open transaction, and waits for
-	// it to exit. It is nil unless Transactor.releaseSemaphore has started that goroutine. Call it
-	// before using the fields above, because the goroutine uses them without holding the semaphore.
-	stopBackgroundAbort func()
+	// stopRenewal, unless it is nil, stops the background renewal of the epoch and waits for it.
+	// Call it before using the fields above, because the renewal does not hold the semaphore.
+	stopRenewal func()
 }
 
 // NewTransactor registers a producer with a transactional ID. That fences any earlier producer with
 // the same ID, and aborts its open transaction. Give each instance of a program its own ID, and keep
 // the ID across restarts. ctx limits only this call.
+//
+// Until it is closed, the Transactor keeps the ID from expiring, even if it runs no transactions.
 //
 // NewTransactor fails with [UpgradeIncomplete] before cluster version 8.
 func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorConfig) (*Transactor, error) {
@@ -91,6 +90,8 @@ func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorCon
 	if err != nil {
 		return nil, err
 	}
+
+	t.stopRenewal = t.scheduleRenewal()
 	return t, nil
 }
 
@@ -127,11 +128,11 @@ func (t *Transactor) NewConsumer(ctx context.Context, group string, topics []str
 //
 //   - nil: the transaction is committed, and all its partitions have stored that result. A read
 //     that starts now includes its records, unless an older open transaction precedes them.
-//   - [ErrAborted]: the transaction had no effect. The error also wraps the cause, such as the error
-//     of fn. The next transaction can follow.
+//   - [ErrAborted]: the transaction has not committed and never will. The error also wraps the
+//     cause, such as the error of fn. The next transaction can follow.
 //   - [ProducerFenced]: the transaction had no effect, because another producer has started with
-//     the same ID. All later calls fail too.
-//   - [OutcomeUnknown]: the commit was requested, but ctx ended or the Transactor was fenced before
+//     the same ID, or the ID expired while the cluster was out of reach. All later calls fail too.
+//   - [OutcomeUnknown]: the commit was requested, but ctx ended or a retry was rejected before
 //     it was confirmed. The transaction takes effect completely or not at all. If it is still
 //     open, the Transactor aborts it in the background, until Close.
 //   - [ErrClosed]: the Transactor was closed before the call.
@@ -150,9 +151,8 @@ func (t *Transactor) Do(ctx context.Context, fn func(tx *Tx) error) (err error) 
 	// If fn panics, err keeps this value, so the deferred call aborts the transaction.
 	err = errFunctionPanicked
 	defer func() { err = t.commitOrAbort(ctx, tx, err) }()
-	if t.needsInitProducer {
-		if err := t.initProducer(tx.withTrace(ctx)); err != nil {
-			t.stopIfFenced(err)
+	if !time.Now().Before(t.renewEpochAt) {
+		if _, err := t.renewEpoch(tx.withTrace(ctx)); err != nil {
 			return err
 		}
 	}
@@ -187,7 +187,7 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 	if err := ctx.Err(); err != nil {
 		return err, nil
 	}
-	mayHaveEnded, err := t.endTransaction(ctx, true)
+	err := t.endTransaction(ctx, true)
 	switch {
 	case err == nil:
 		return nil, nil
@@ -195,75 +195,45 @@ func (t *Transactor) commit(ctx context.Context) (abortCause, unknown error) {
 		// The transaction was aborted. It cannot have been committed by an earlier attempt, because
 		// the coordinator reports success for a repeated commit.
 		return fmt.Errorf("the transaction has timed out or was aborted by an operator: %w", err), nil
-	case !mayHaveEnded:
-		return err, nil
+	case errors.Is(err, OutcomeUnknown):
+		return nil, t.unconfirmedCommitError(err)
 	}
-	t.stopIfFenced(err)
-	unknown = &Error{Op: fmt.Sprintf("commit transaction of %q", t.id), Code: codes.Aborted, Reason: OutcomeUnknown,
-		Message: "the transaction may or may not have committed: " + err.Error()}
-	return nil, unknown
+	return err, nil
 }
 
-// abort aborts tx because of cause. If the coordinator cannot be reached,
-// Transactor.releaseSemaphore later starts a goroutine that keeps trying to end the transaction.
+func (t *Transactor) unconfirmedCommitError(cause error) error {
+	op := fmt.Sprintf("commit transaction of %q", t.id)
+	return newUnknownOutcome(op, "the transaction may or may not have committed", lastAttemptError(cause))
+}
+
+// abort aborts tx because of cause, and returns the result of Do. No commit request may be pending,
+// so tx cannot commit even if the coordinator is unreachable. The background renewal of the epoch
+// then keeps trying to abort it.
 func (t *Transactor) abort(ctx context.Context, tx *Tx, cause error) error {
 	// Do not reuse these Producers. After a failed transaction they may have gaps in their sequence
 	// numbers, or belong to deleted topics.
 	t.discardProducers(tx.producers)
-	if tx.hasWrites {
+
+	if tx.hasWrites && t.terminalErr == nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
-		_, err := t.endTransaction(ctx, false)
-		if t.stopIfFenced(err); err == nil && errors.Is(cause, ProducerFenced) {
+
+		// The coordinator's record of a commit overrides the error that the commit request got.
+		wasCommitted, err := t.renewEpoch(ctx)
+		switch {
+		case wasCommitted && err == nil:
+			return nil
+		case wasCommitted:
+			return t.unconfirmedCommitError(err)
+		case err == nil && errors.Is(cause, ProducerFenced):
 			cause = fmt.Errorf("the transaction has timed out or was aborted by an operator: %w", cause)
 		}
 	}
+
 	if t.terminalErr != nil {
 		return t.terminalErr
 	}
 	return &abortedError{t.id, cause}
-}
-
-// stopIfFenced makes all later calls of t fail if coordinatorErr is ProducerFenced. That error
-// means that another producer has taken over the transactional ID, or that the cluster was
-// recovered from a disaster. Do not pass an error from a partition leader. A leader also returns
-// ProducerFenced after a transaction has merely timed out, and t can recover from that.
-func (t *Transactor) stopIfFenced(coordinatorErr error) {
-	if errors.Is(coordinatorErr, ProducerFenced) {
-		t.terminalErr = &Error{Op: fmt.Sprintf("transaction of %q", t.id), Code: codes.FailedPrecondition, Reason: ProducerFenced,
-			Message: "another producer has started with the same transactional ID, or the cluster was recovered from a disaster"}
-	}
-}
-
-// initProducer obtains a producer ID and epoch from the coordinator. If t already has a producer
-// ID, the request also ends any transaction that t has left open, and fails if t has been fenced.
-func (t *Transactor) initProducer(ctx context.Context) error {
-	req := &multiraftv1.InitTransactionsRequest{TransactionalId: t.id, TimeoutMs: int32(t.cfg.Timeout.Milliseconds()), Producer: t.producerIDAndEpoch}
-	return t.callTransactionService(ctx, "start transactional producer", t.coordinatorNodeID, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
-		resp, err := s.InitTransactions(ctx, req)
-		if err == nil {
-			t.producerIDAndEpoch, t.coordinatorNodeID, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
-		}
-		return err
-	})
-}
-
-// endTransaction asks the coordinator to commit or abort the open transaction. If err is not nil,
-// mayHaveEnded reports whether an attempt may have taken effect anyway.
-func (t *Transactor) endTransaction(ctx context.Context, commit bool) (mayHaveEnded bool, err error) {
-	req := &multiraftv1.EndTransactionRequest{TransactionalId: t.id, Producer: t.producerIDAndEpoch, Commit: commit}
-	t.needsInitProducer = true
-	err = t.callTransactionService(ctx, "end transaction of", t.coordinatorNodeID, func(ctx context.Context, s multiraftv1.TransactionServiceClient) error {
-		var p peer.Peer // p.Addr stays nil if the request never got a connection
-		resp, err := s.EndTransaction(ctx, req, grpc.Peer(&p))
-		if err == nil {
-			t.producerIDAndEpoch, t.coordinatorNodeID, t.needsInitProducer = resp.GetProducer(), resp.GetCoordinatorNodeId(), false
-		} else if e := errorFromStatus("", err); e.mayHaveBeenStored() && (p.Addr != nil || !e.isUnreachable()) {
-			mayHaveEnded = true
-		}
-		return err
-	})
-	return mayHaveEnded, err
 }
 
 // callTransactionService makes a TransactionService RPC with retries. All RPCs of that service are
@@ -296,33 +266,17 @@ func (t *Transactor) acquireSemaphore(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	if t.stopBackgroundAbort != nil {
-		t.stopBackgroundAbort()
-		t.stopBackgroundAbort = nil
+	if t.stopRenewal != nil {
+		t.stopRenewal()
+		t.stopRenewal = nil
 	}
 	return nil
 }
 
-// releaseSemaphore frees t.semaphore. If the last transaction may still be open, it starts a
-// goroutine that ends the transaction.
-//
-// Ending it cannot wait for the next call to Do. The open transaction stops the Consumers from
-// returning records, and a program that receives no records may never call Do again.
+// releaseSemaphore frees t.semaphore, and schedules the background renewal of the epoch.
 func (t *Transactor) releaseSemaphore() {
-	if t.needsInitProducer && t.terminalErr == nil {
-		ctx, cancel := context.WithCancel(context.Background())
-		done := make(chan struct{})
-		t.stopBackgroundAbort = func() { cancel(); <-done }
-		go func() {
-			defer close(done)
-			// Retry only while no node is reachable. After any other error, needsInitProducer stays
-			// set, so the next Do calls initProducer again and reports the error.
-			for errors.Is(t.initProducer(ctx), ErrUnreachable) {
-				if sleep(ctx, retryDelayMax) != nil {
-					return
-				}
-			}
-		}()
+	if t.terminalErr == nil {
+		t.stopRenewal = t.scheduleRenewal()
 	}
 	<-t.semaphore
 }
