@@ -2,7 +2,7 @@
 // is the command reference.
 //
 // Results go to stdout and everything else to stderr. The exit code is 0 for success, 1 for a
-// failure or timeout, 2 for a usage error, 3 if the outcome of an append is unknown, 4 if no node
+// failure or timeout, 2 for a usage error, 3 if the outcome of a change is unknown, 4 if no node
 // is reachable, 5 if authentication or authorization failed, and 10 if a check fails.
 //
 // Closing stdout early, as "| head" does, stops "mrctl read" and "mrctl append --receipt". It does

@@ -61,6 +61,10 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == client.NoLeader {
 		fmt.Fprintln(o.Stderr, "mrctl: run \"mrctl cluster health\" to find out why there is no leader")
 	}
+	if code == cli.ExitOutcomeUnknown {
+		fmt.Fprintln(o.Stderr, "mrctl: check whether the command took effect before you repeat it; "+
+			"\"mrctl cluster health\" shows whether the cluster is available")
+	}
 	if code == cli.ExitUnreachable {
 		fmt.Fprintf(o.Stderr, "mrctl: %s\n", o.ClusterUnreachableHint(cmd))
 	}

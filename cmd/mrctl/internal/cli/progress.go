@@ -54,6 +54,9 @@ func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label strin
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
 		state, done, err := poll(ctx, c)
 		cancel()
+		if err != nil && last != "" {
+			return stoppedWaitingError(label, err)
+		}
 		if err != nil {
 			return err
 		}
@@ -69,8 +72,13 @@ func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label strin
 		}
 		select {
 		case <-cmd.Context().Done():
-			return cmd.Context().Err()
+			return stoppedWaitingError(label, cmd.Context().Err())
 		case <-time.After(progressPollInterval):
 		}
 	}
+}
+
+// stoppedWaitingError reports a failure to watch an operation that the cluster has accepted.
+func stoppedWaitingError(label string, cause error) error {
+	return fmt.Errorf("%s: the cluster has accepted the operation, but mrctl stopped waiting: %w", label, cause)
 }

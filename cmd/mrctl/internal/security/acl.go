@@ -296,7 +296,8 @@ deny before PRINCIPAL as "mrctl acl list" does.
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, nil, rules)
 				if err == nil && resp.GetRemoved() == 0 {
-					err = errors.New("no matching ACL to remove; to see the existing ACLs, run mrctl acl list")
+					err = errors.New("no matching ACL to remove: it never existed, or is already removed, " +
+						"possibly by this command before a lost response; to see the existing ACLs, run mrctl acl list")
 				}
 				if err != nil {
 					return err

@@ -54,6 +54,17 @@ func (u *userChangeResult) print(o *cli.Options, cmd *cobra.Command) error {
 	})
 }
 
+// reportFailure returns err. It first prints a generated password that the cluster may have stored,
+// because the user could otherwise be locked out.
+func (u *userChangeResult) reportFailure(o *cli.Options, cmd *cobra.Command, err error) error {
+	if u.Password == "" || !errors.Is(err, client.OutcomeUnknown) {
+		return err
+	}
+
+	u.statusMessage = "outcome unknown"
+	return errors.Join(err, u.print(o, cmd))
+}
+
 func newUserCreateCommand(o *cli.Options) *cobra.Command {
 	password := passwordSource{options: o}
 	var ifNotExists bool
@@ -121,7 +132,7 @@ func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwor
 		if err := c.CreateUser(ctx, name, password, acls...); ifNotExists && errors.Is(err, client.UserExists) {
 			user = &userChangeResult{Name: name, AlreadyExisted: true, statusMessage: "exists"}
 		} else if err != nil {
-			return err
+			return user.reportFailure(o, cmd, err)
 		}
 		return user.print(o, cmd)
 	})
@@ -157,7 +168,7 @@ you change the password.`,
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.SetPassword(ctx, args[0], password); err != nil {
-					return err
+					return user.reportFailure(o, cmd, err)
 				}
 				return user.print(o, cmd)
 			})
