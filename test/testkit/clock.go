@@ -33,16 +33,22 @@ func WithFakeClock(t *testing.T, test func(t *testing.T)) {
 		test(t)
 		return
 	}
+	WithFakeClockUpTo(t, fakeTimeMax, test)
+}
 
+// WithFakeClockUpTo is like WithFakeClock for a test that waits for up to limit, such as several
+// days. It uses the fake clock even with TEST_REAL_TIME=1.
+func WithFakeClockUpTo(t *testing.T, limit time.Duration, test func(t *testing.T)) {
+	t.Helper()
 	memoryNetworks.Store(t.Name(), memnet.New())
 	defer memoryNetworks.Delete(t.Name())
 
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(fakeStartTime))
 
-		watchdog := time.AfterFunc(fakeTimeMax, func() {
+		watchdog := time.AfterFunc(limit, func() {
 			debug.SetTraceback("all")
-			panic(fmt.Sprintf("%s is still running after %v on the fake clock", t.Name(), fakeTimeMax))
+			panic(fmt.Sprintf("%s is still running after %v on the fake clock", t.Name(), limit))
 		})
 
 		// This cleanup runs last. The clock stops when it returns, so goroutines that exit after a
