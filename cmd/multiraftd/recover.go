@@ -30,6 +30,7 @@ type recoverOptions struct {
 	peerReportPaths  []string
 	lostNodeIDs      []string
 	applyChanges     bool
+	outputFormat     string
 }
 
 func recoverCommand() *cobra.Command {
@@ -39,8 +40,9 @@ func recoverCommand() *cobra.Command {
 		Short: "Recover a cluster whose partitions have permanently lost a majority of their replicas",
 		Long: "Recover a cluster whose partitions have permanently lost a majority of their replicas. Stop all\n" +
 			"nodes first, then run the command on each surviving data directory.\n\n" +
-			"Without --apply, the command changes nothing. It lists the affected partitions and prints the\n" +
-			"next command to run. With --apply, the most recent surviving replica of each affected partition\n" +
+			"Without --apply, the command changes nothing. It lists the affected partitions and the\n" +
+			"transactions that would be aborted, and prints the next command to run.\n\n" +
+			"With --apply, it prints the same lists. The most recent surviving replica of each affected partition\n" +
 			"becomes its only replica. Records stored only on the lost disks are gone, even acknowledged ones.\n\n" +
 			"Do not use this command if every partition still has a majority of its replicas on readable\n" +
 			"disks. Start the nodes with those disks instead, which loses no data.",
@@ -56,29 +58,47 @@ func recoverCommand() *cobra.Command {
 	cmd.Flags().StringSliceVar(&o.peerReportPaths, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
 	cmd.Flags().StringSliceVar(&o.lostNodeIDs, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
 	cmd.Flags().BoolVar(&o.applyChanges, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")
+	cmd.Flags().StringVarP(&o.outputFormat, "output", "o", "text",
+		"output `format`: text or json; with json, the text goes to standard error")
 	cliutil.RequireFlags(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := cliutil.ExpandHomeInPaths(&o.dataDir, &o.reportOutputPath); err != nil {
 			return err
 		}
-		return o.run(cmd.Context(), cmd.OutOrStdout())
+		return o.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 	}
 	return cmd
 }
 
-func (o *recoverOptions) run(ctx context.Context, out io.Writer) error {
+func (o *recoverOptions) run(ctx context.Context, out, stderr io.Writer) error {
+	if o.outputFormat != "text" && o.outputFormat != "json" {
+		return usageErrorf("--output must be text or json, not %q", o.outputFormat)
+	}
+
 	lost, err := parseNodeIDs(o.lostNodeIDs)
 	if err != nil {
 		return err
 	}
 	r := &disasterRecovery{recoverOptions: o, out: out, reportPathByNode: map[raftcore.NodeID]string{}}
-	if err := r.prepareRecoveryPlan(ctx, lost); err != nil || !o.applyChanges {
+	if o.outputFormat == "json" {
+		r.out = stderr
+	}
+
+	if err := r.prepareRecoveryPlan(ctx, lost); err != nil {
 		return err
 	}
-	if err := errors.Join(r.applyRecoveryPlan(), chownContentsToDirOwner(r.dataDir)); err != nil {
-		return err
+
+	if o.applyChanges {
+		r.printLosses()
+		if err := errors.Join(r.applyRecoveryPlan(), chownContentsToDirOwner(r.dataDir)); err != nil {
+			return err
+		}
+		r.printRecoveryResult()
 	}
-	r.printRecoveryResult()
+
+	if o.outputFormat == "json" {
+		return r.printJSON(out)
+	}
 	return nil
 }
 

@@ -95,8 +95,7 @@ func (r *disasterRecovery) survivingPeerAddrs() string {
 // command to run next.
 func (r *disasterRecovery) printRecoveryPlan() {
 	fmt.Fprintf(r.out, "Cluster %s, data directory of node %d. This is a dry run: nothing was changed.\n\n", r.recoveryPlan.ClusterID, r.localRecoveryReport.Node)
-	r.printAffectedRaftGroups()
-	r.printConsumerOffsetResets()
+	r.printLosses()
 	switch {
 	case len(r.recoveryPlan.NodesWithoutReport) > 0:
 		r.printHelpForMissingReports()
@@ -105,6 +104,13 @@ func (r *disasterRecovery) printRecoveryPlan() {
 	default:
 		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n", r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node, r.recoveryPlan.DeclaredLostNodes))
 	}
+}
+
+// printLosses prints everything that the recovery loses, resets or aborts.
+func (r *disasterRecovery) printLosses() {
+	r.printAffectedRaftGroups()
+	r.printConsumerOffsetResets()
+	r.printAbortedTransactions()
 }
 
 func (r *disasterRecovery) printAffectedRaftGroups() {
@@ -123,7 +129,7 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica", g.CorruptReplicaNode, g.SoleVoterNode)
 		}
 		if g.TopicID != 0 {
-			sure, end = fmt.Sprint(g.SurvivingEndOffset), fmt.Sprint(g.EndOffsetAfterRecovery)
+			sure, end = fmt.Sprint(g.IntactEndOffset()), fmt.Sprint(g.EndOffsetAfterRecovery)
 		}
 		if g.EndOffsetBeforeLoss > g.EndOffsetAfterRecovery {
 			lost = fmt.Sprintf("%d to %d", g.EndOffsetAfterRecovery, g.EndOffsetBeforeLoss-1)
@@ -138,9 +144,9 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 	if len(gone) > 0 {
 		without = " without " + formatNodes(gone)
 	}
-	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply would recover%s. %s\n", len(r.recoveryPlan.GroupRecoveries), without, describeIntactRaftGroups(r.recoveryPlan.HealthyGroupCount))
+	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply recovers%s. %s\n", len(r.recoveryPlan.GroupRecoveries), without, describeIntactRaftGroups(r.recoveryPlan.HealthyGroupCount))
 	fmt.Fprint(r.out, "The NEWEST COPY column shows the most recent surviving replica, and NEXT OFFSET is that replica's log end offset.\n"+
-		"Records below the offset in the \"ALL IS THERE BELOW\" column are intact. Acknowledged records at or above that offset may be lost.\n"+
+		"Records below the offset in the \"ALL IS THERE BELOW\" column are intact. Acknowledged records at or above that offset may be lost or aborted.\n"+
 		"The SURELY LOST column lists the offsets that are known to be lost. A \"-\" in that column does not rule out a loss.\n\n")
 }
 
@@ -148,7 +154,7 @@ func describeIntactRaftGroups(groups int) string {
 	if groups == 0 {
 		return "No Raft group has a majority of its replicas left."
 	}
-	return fmt.Sprintf("%d other Raft groups still have a majority of their replicas and are not changed.", groups)
+	return fmt.Sprintf("%d other Raft groups still have a majority of their replicas and keep their logs.", groups)
 }
 
 func (r *disasterRecovery) printConsumerOffsetResets() {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -112,11 +113,19 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 
 	before := hashFiles(t, c.DataDir(1))
 	report := runRecover(ctx, t, c, 0, "--data-dir", c.DataDir(1))
+	runRecover(ctx, t, c, exitUsage, "--data-dir", c.DataDir(1), "-o", "yaml")
+	stdout, err := c.Command(ctx, "multiraftd", "recover", "--data-dir", c.DataDir(1), "-o", "json").Output()
+	if err != nil || !json.Valid(stdout) {
+		t.Errorf("multiraftd recover -o json = %s, %v, want only JSON on standard output", stdout, err)
+	}
 	if after := hashFiles(t, c.DataDir(1)); !maps.Equal(before, after) {
 		t.Error("multiraftd recover without --apply modified the data directory, want it unchanged")
 	}
 	applied := runRecover(ctx, t, c, 0, lastSuggestedCommandArgs(t, report, "recover")...)
 	t.Logf("%s%s", report, applied)
+	if !strings.Contains(applied, "topic orders partition 1") {
+		t.Error("multiraftd recover --apply does not list the recovered partitions, want the preview's table")
+	}
 	must(t, c.Start(1))
 	number := regexp.MustCompile(`Recovery (\S+)`).FindStringSubmatch(applied)[1]
 	appendRoundRobin(ctx, t, cl, "orders", "after", 20)

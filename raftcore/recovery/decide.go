@@ -48,6 +48,11 @@ type Plan struct {
 	GroupRecoveries      []GroupRecovery // Raft groups to recover, sorted by ID (metadata group first)
 	HealthyGroupCount    int             // number of Raft groups that need no recovery
 	ConsumerOffsetResets []OffsetReset   // committed consumer offsets to reset, sorted by coordinator
+	// AbortedTransactions is sorted by transactional ID.
+	AbortedTransactions []AbortedTransaction
+	// NodesWithOldReport lists the nodes whose reports come from an earlier release and omit the
+	// transactions. If there is one, AbortedTransactions and IntactEndOffset may be wrong.
+	NodesWithOldReport []Node
 	// Number of the previous disaster recovery. All surviving nodes took part in that recovery.
 	previousRecoveryNumber RecoveryNumber
 }
@@ -68,11 +73,14 @@ type GroupRecovery struct {
 	// no data.
 	MajoritySurvived bool
 	// These offsets bound the partition's data loss:
-	//   - SurvivingEndOffset: all records below this offset are known to have survived.
+	//   - SurvivingEndOffset: all records below this offset are known to have survived. The
+	//     recovery may still abort some of them: see IntactEndOffset.
 	//   - EndOffsetAfterRecovery: the partition's next offset after the recovery.
 	//   - EndOffsetBeforeLoss: records below this offset are known to have existed. It is 0 if
 	//     there is no evidence of records beyond EndOffsetAfterRecovery.
 	SurvivingEndOffset, EndOffsetAfterRecovery, EndOffsetBeforeLoss raftcore.Offset
+	// firstAbortedOffset is the lowest offset of a record that the recovery aborts, or nil.
+	firstAbortedOffset *int64
 	// transactionAbortCommand is the command that makes a coordinator abort the open transactions
 	// that may have lost data. It is nil if there is no such command for this Raft group.
 	transactionAbortCommand *coordinatorv1.RecoverTransactions
@@ -130,6 +138,7 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	d.planPartitionRecoveries(meta)
 	d.planOffsetResets()
 	d.planTransactionAborts(meta)
+	d.predictAborts(d.reportOf(voter.node))
 	d.planMetadataGroupRecovery(voter)
 	return d.plan, d.assignRecoveryNumber(lost)
 }
@@ -403,10 +412,17 @@ func (d *recoveryPlanner) planMetadataGroupRecovery(newest *survivingReplica) {
 // assignRecoveryNumber sets the plan's RecoveryNumber, which identifies this recovery. It includes
 // a hash of the reports and the lost nodes, so nodes with the same inputs get the same number.
 func (d *recoveryPlanner) assignRecoveryNumber(lost []raftcore.NodeID) error {
+	// Leave out the transactions, so that a node of an earlier release computes the same number.
+	reports := make([]Report, len(d.reports))
+	for i, r := range d.reports {
+		reports[i] = *r
+		reports[i].Transactions = nil
+	}
+
 	inputs, err := json.Marshal(struct {
-		Reports []*Report
+		Reports []Report
 		Lost    []raftcore.NodeID
-	}{d.reports, slices.Sorted(slices.Values(lost))})
+	}{reports, slices.Sorted(slices.Values(lost))})
 	if err != nil {
 		return fmt.Errorf("encode recovery reports: %w", err)
 	}

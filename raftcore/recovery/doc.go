@@ -14,7 +14,7 @@
 // A Raft group's newest replica is the surviving one with the highest last log term, and then the
 // longest log. By leader completeness and log matching, it has every entry that any survivor knows
 // to be committed. All records below the highest offset that a survivor knows to be committed are
-// therefore safe.
+// therefore kept, although their transaction may be aborted.
 //
 // A write that only the lost nodes stored usually leaves no trace. There are two kinds of evidence
 // that records were lost. One is a consumer group's committed offset beyond the end of the log. The
@@ -30,7 +30,9 @@
 // end of the log is reset to that end, whether it is committed or pending in a transaction.
 //
 // An open transaction is aborted if its coordinator, or a Raft group that it wrote to, has lost its
-// majority. A coordinator that has lost its majority also fences all its producers.
+// majority. A coordinator that has lost its majority also fences all its producers. A participant
+// that lacks the result of a transaction aborts it, unless the coordinator still has that result to
+// send. Plan.AbortedTransactions predicts both kinds of abort.
 //
 // The metadata Raft group is recovered whenever another Raft group is, because it must learn of the
 // recovery first. A coordinator is also recovered if it has offsets to reset or transactions to

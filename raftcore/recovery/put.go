@@ -106,6 +106,7 @@ func (p *Plan) newRecoverCommand() *metav1.Command {
 		r := &metav1.Recovered{GroupId: uint64(g.Group), Replica: &metav1.Replica{ReplicaId: uint64(g.SoleVoterReplica), NodeId: uint64(g.SoleVoterNode)}}
 		if g.TopicID != 0 {
 			r.Cut = &metav1.Cut{Recovery: uint64(p.RecoveryNumber), Sure: int64(g.SurvivingEndOffset), End: int64(g.EndOffsetAfterRecovery), Proven: int64(g.EndOffsetBeforeLoss)}
+			r.Cut.FirstAborted = g.firstAbortedOffset
 		}
 		c.Groups = append(c.Groups, r)
 	}

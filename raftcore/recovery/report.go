@@ -23,6 +23,8 @@ type Report struct {
 	// because they may be beyond the end of their partition's surviving log. It omits an offset if
 	// this node's replica of the partition has committed records up to that offset.
 	ConsumerOffsets []CommittedOffset `json:"positions,omitempty"`
+	// Transactions is nil in a report of an earlier release.
+	Transactions *TransactionReport `json:"transactions,omitempty"`
 }
 
 const reportFormatVersion = 1

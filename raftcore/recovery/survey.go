@@ -62,6 +62,8 @@ func BuildReport(kv store.KV, limits partition.Limits) (r *Report, err error) {
 }
 
 func (s *reportBuilder) build() error {
+	s.report.Transactions = newTransactionReport()
+
 	marks, err := store.LoadCorruptMarks(s.view)
 	if err != nil {
 		return err
@@ -112,6 +114,7 @@ func (s *reportBuilder) addReplica(g store.StoredReplica) error {
 		r.addTransactions(c.Transactions().All())
 	}
 	s.report.Replicas = append(s.report.Replicas, *r)
+	s.report.Transactions.addReplica(g.Group, m)
 	s.committedEndByGroup[g.Group] = r.CommittedEndOffset
 	switch m := m.(type) {
 	case *metadata.StateMachine:

@@ -63,7 +63,12 @@ func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.Des
 		}
 		resp.Topic, resp.Partition = topic.GetName(), partition
 		for _, c := range t.Meta.Cuts(g) {
-			resp.Lost = append(resp.Lost, &multiraftv1.LostRange{Recovery: c.GetRecovery(), SureOffset: c.GetSure(), EndOffset: c.GetEnd(), ProvenOffset: c.GetProven()})
+			intactEnd := c.GetSure()
+			if c.FirstAborted != nil {
+				intactEnd = min(intactEnd, c.GetFirstAborted())
+			}
+
+			resp.Lost = append(resp.Lost, &multiraftv1.LostRange{Recovery: c.GetRecovery(), SureOffset: intactEnd, EndOffset: c.GetEnd(), ProvenOffset: c.GetProven()})
 		}
 	}
 	nodes := replicaNodes(t, g)
