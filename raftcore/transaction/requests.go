@@ -177,7 +177,7 @@ func (r *DescribeRequest) executeOn(c *Coordinator) {
 			states = append(states, c.state.byID[id])
 		}
 		for _, t := range states {
-			if t = c.withConfirmationsApplied(t); t != nil && (r.Filter == nil || r.Filter(t)) {
+			if t = c.reportedState(t); t != nil && (r.Filter == nil || r.Filter(t)) {
 				copies = append(copies, proto.CloneOf(t))
 			}
 		}

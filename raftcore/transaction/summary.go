@@ -1,7 +1,12 @@
 package transaction
 
 import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // State is the state of a transactional ID, named as in Kafka.
@@ -64,6 +69,24 @@ func Summarize(t *coordinatorv1.TransactionalState) Summary {
 	return s
 }
 
+// reportedState returns t as it is listed and described. t is not modified, and may be nil.
+//
+// An ended transaction counts as complete if only partitions of deleted topics lack its result.
+// The coordinator keeps that result for an undelete, but no client waits for it.
+func (c *Coordinator) reportedState(t *coordinatorv1.TransactionalState) *coordinatorv1.TransactionalState {
+	isRunning := func(g uint64) bool { return c.cfg.Cluster.GroupStatus(raftcore.GroupID(g)) == GroupRunning }
+	isComplete := func(e *coordinatorv1.Transaction) bool {
+		return !slices.ContainsFunc(e.GetParticipants(), isRunning)
+	}
+
+	t = c.withConfirmationsApplied(t)
+	if slices.ContainsFunc(t.GetEnding(), isComplete) {
+		t = proto.CloneOf(t)
+		t.Ending = slices.DeleteFunc(t.Ending, isComplete)
+	}
+	return t
+}
+
 // ListRequest asks for the summaries of all transactional IDs of a coordinator, in no particular
 // order. It is cheaper for the replica's goroutine than a DescribeRequest for all transactional
 // IDs.
@@ -84,7 +107,7 @@ func (r *ListRequest) executeOn(c *Coordinator) {
 		}
 		var selected []Summary
 		for _, t := range c.state.byID { // the reply has no particular order
-			if s := Summarize(c.withConfirmationsApplied(t)); r.Filter(s) {
+			if s := Summarize(c.reportedState(t)); r.Filter(s) {
 				selected = append(selected, s)
 			}
 		}
