@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/recordshift"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -83,7 +84,13 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		if m.NewOffset, err = c.resolveOffset(ctx, p.TopicID, m, to); err != nil {
 			return nil, err
 		}
-		p.RecordsSkipped, p.RecordsRedelivered = p.RecordsSkipped+max(m.OffsetChange(), 0), p.RecordsRedelivered+max(-m.OffsetChange(), 0)
+
+		change := m.OffsetChange()
+		if to.kind == atRelativeOffset && (0 < to.value && to.value < change || change < to.value && to.value < 0) {
+			change = to.value // the other offsets hold no records
+		}
+		p.RecordsSkipped += max(change, 0)
+		p.RecordsRedelivered += max(-change, 0)
 		p.PartitionResets = append(p.PartitionResets, m)
 	}
 	return &pageToRender{templateName: "reset", title: "Reset offsets of " + p.Group, templateData: p}, nil
@@ -104,9 +111,7 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 		if m.CommittedOffset == nil {
 			return m.StartOffset, nil
 		}
-		// Clamp the relative offset to the partition's range before adding it, because the sum
-		// could overflow.
-		return *m.CommittedOffset + min(max(to.value, m.StartOffset-*m.CommittedOffset), m.EndOffset-*m.CommittedOffset), nil
+		return c.shiftOffset(ctx, topic, m, to.value)
 	}
 	found := m.EndOffset
 	if m.StartOffset == m.EndOffset {
@@ -115,6 +120,21 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 	_, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &m.EndOffset, MaxBytes: 1, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.value}},
 		func(r *storedRecord) bool { found = r.Offset; return false })
 	return found, err
+}
+
+// shiftOffset moves the committed offset in m by a number of records.
+func (c *Console) shiftOffset(ctx context.Context, topic uint64, m offsetReset, records int64) (int64, error) {
+	scan := func(from, to int64, visit func(int64) bool) error {
+		req := &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &to}
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: from}
+
+		_, err := c.scanRecords(ctx, req, func(r *storedRecord) bool { return visit(r.Offset) })
+		return err
+	}
+
+	partition := recordshift.Partition{Start: m.StartOffset, End: m.EndOffset, Scan: scan}
+	offset, err := partition.Shift(*m.CommittedOffset, records)
+	return min(max(offset, m.StartOffset), m.EndOffset), err
 }
 
 // serveOffsetResetCommit commits the offsets that serveOffsetResetPreview has previewed.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/recordshift"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -41,8 +41,9 @@ group resumes from 15 minutes ago.
 
 A number with a sign is relative to each partition's committed offset: --to +5 skips
 five records, and --to -5 reads five records again. A partition without a committed
-offset is then set to its oldest record. On a compacted topic, the number counts
-offsets, including those whose records were removed.`,
+offset is then set to its oldest record. Transaction markers, aborted records and records
+removed by compaction do not count. mrctl reads the records to count them, so a large
+number may need a longer --timeout.`,
 		Example: cli.FormatExamples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
@@ -166,7 +167,7 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n", r.topic, p.GetPartition(), start)
 		return start, nil
 	case to.IsRelative:
-		return r.clampToReadableRange(p, saturatingAdd(*committed, to.OffsetOrDelta)), nil
+		return r.shiftOffset(ctx, c, p, *committed)
 	case to.Position == client.Start():
 		return start, nil
 	case to.Position == client.End():
@@ -196,15 +197,35 @@ func (r *resetOptions) clampToReadableRange(p *multiraftv1.PartitionInfo, offset
 	return within
 }
 
-// saturatingAdd returns a+b, or the nearest int64 if the sum overflows.
-func saturatingAdd(a, b int64) int64 {
-	switch {
-	case b > 0 && a > math.MaxInt64-b:
-		return math.MaxInt64
-	case b < 0 && a < math.MinInt64-b:
-		return math.MinInt64
+// shiftOffset moves a committed offset by the number of records in --to.
+func (r *resetOptions) shiftOffset(
+	ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed int64,
+) (int64, error) {
+	scan := func(from, to int64, visit func(int64) bool) error {
+		cfg := client.ReadConfig{Partition: p.GetPartition(), From: client.Offset(from), To: client.Offset(to)}
+		reader, err := c.NewReader(ctx, r.topic, cfg)
+		if err != nil {
+			return err
+		}
+
+		for {
+			record, err := reader.Next(ctx)
+			if errors.Is(err, io.EOF) {
+				return reader.Close()
+			}
+			if err != nil || !visit(record.Offset) {
+				return errors.Join(err, reader.Close())
+			}
+		}
 	}
-	return a + b
+
+	partition := recordshift.Partition{Start: p.GetLogStart(), End: p.CommittedEnd(), Scan: scan}
+	offset, err := partition.Shift(committed, r.target.OffsetOrDelta)
+	if err != nil {
+		return 0, fmt.Errorf("cannot count the records of %s/%d from offset %d: %w; "+
+			"to reset without reading records, pass an offset to --to", r.topic, p.GetPartition(), committed, err)
+	}
+	return r.clampToReadableRange(p, offset), nil
 }
 
 func groupInUseError(group string) error {

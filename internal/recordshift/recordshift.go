@@ -1,0 +1,76 @@
+package recordshift
+
+import "math"
+
+// Partition is the readable part of a partition: the offsets in [Start, End).
+type Partition struct {
+	Start, End int64
+	// Scan calls visit with the offset of each record in [from, to), in order, until visit returns
+	// false.
+	Scan func(from, to int64, visit func(offset int64) bool) error
+}
+
+// Shift returns the offset at which a consumer at the given offset skips that many records, or
+// reads them again if the number is negative. Each offset outside the partition's range counts as
+// a record. The result can be outside that range too, so the caller must clamp it.
+func (p Partition) Shift(offset, records int64) (int64, error) {
+	// Gaps can only move the result further than this.
+	target := saturatingAdd(offset, records)
+	if records == 0 || target <= p.Start || target >= p.End {
+		return target, nil
+	}
+
+	offset = min(max(offset, p.Start), p.End)
+	if records > 0 {
+		return p.skip(offset, target-offset)
+	}
+	return p.rewind(offset, offset-target)
+}
+
+// skip returns the offset that follows the given positive number of records.
+func (p Partition) skip(offset, records int64) (int64, error) {
+	err := p.Scan(offset, p.End, func(o int64) bool {
+		offset = o + 1
+		records--
+		return records > 0
+	})
+
+	if records > 0 {
+		return saturatingAdd(p.End, records), err
+	}
+	return offset, err
+}
+
+// rewind counts the records before offset in windows of doubling size, because a partition can
+// only be read forward.
+func (p Partition) rewind(offset, records int64) (int64, error) {
+	for window := records; offset > p.Start; window = saturatingAdd(window, window) {
+		from := max(offset-window, p.Start)
+		err := p.Scan(from, offset, func(int64) bool {
+			records--
+			return true
+		})
+		if err != nil {
+			return 0, err
+		}
+
+		if records <= 0 {
+			// The window has -records more records than needed. Find the record after those.
+			next, err := p.skip(from, 1-records)
+			return next - 1, err
+		}
+		offset = from
+	}
+	return p.Start - records, nil
+}
+
+// saturatingAdd returns a+b, or the nearest int64 if the sum overflows.
+func saturatingAdd(a, b int64) int64 {
+	switch {
+	case b > 0 && a > math.MaxInt64-b:
+		return math.MaxInt64
+	case b < 0 && a < math.MinInt64-b:
+		return math.MinInt64
+	}
+	return a + b
+}

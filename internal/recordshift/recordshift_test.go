@@ -1,0 +1,57 @@
+package recordshift
+
+import (
+	"errors"
+	"testing"
+)
+
+// Shift must agree with stepping one offset at a time, for every arrangement of gaps in 8 offsets.
+func TestShiftCountsRecords(t *testing.T) {
+	const start, end = 3, 11
+	clamp := func(o int64) int64 { return min(max(o, start), end) }
+
+	for gaps := range 1 << (end - start) {
+		isRecord := func(o int64) bool { return o < start || o >= end || gaps>>(o-start)&1 == 0 }
+		p := Partition{start, end, func(from, to int64, visit func(int64) bool) error {
+			for o := from; o < to; o++ {
+				if isRecord(o) && !visit(o) {
+					break
+				}
+			}
+			return nil
+		}}
+
+		for offset := range int64(end + 3) {
+			for records := int64(-end); records <= end; records++ {
+				want := offset
+				for left := records; left > 0; want++ {
+					if isRecord(want) {
+						left--
+					}
+				}
+				for left := records; left < 0; want-- {
+					if isRecord(want - 1) {
+						left++
+					}
+				}
+
+				got, err := p.Shift(offset, records)
+				if err != nil || clamp(got) != clamp(want) {
+					t.Fatalf("Shift(%d, %d) with gaps %08b = %d, %v, want %d", offset, records, gaps, got, err, want)
+				}
+			}
+		}
+	}
+}
+
+func TestShiftReturnsReadError(t *testing.T) {
+	want := errors.New("no leader")
+	p := Partition{0, 10, func(int64, int64, func(int64) bool) error { return want }}
+
+	for _, records := range []int64{-1, 1} {
+		_, err := p.Shift(5, records)
+		if !errors.Is(err, want) {
+			t.Errorf("Shift(5, %d) returned error %v, want %v", records, err, want)
+		}
+	}
+}
