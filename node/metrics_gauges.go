@@ -267,8 +267,14 @@ var gaugeDefinitions = []gaugeDefinition{
 	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupMemberCount) })},
 
 	{"quota_owed_seconds", "Seconds until a user who exceeded a quota is no longer throttled, assuming that the user sends no more requests. Reported for the 100 most throttled users.", throttledUserLabels, collectThrottledUsers},
-	{"consumer_lag_records", "Highest lag of the consumer group on any partition of the topic, in records. Reported by the consumer group's coordinator.", consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.Records) })},
-	{"consumer_lag_seconds", "Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet committed; 0 if there is no lag. Updated every 10 s.", consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return l.Age.Seconds() })},
+	{"consumer_lag_records", "Highest lag of the consumer group on any partition of the topic, in records, up to the last stable offset. Reported by the consumer group's coordinator.", consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.Records) })},
+	{"consumer_lag_seconds", "Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet committed; 0 if there is no lag below the last stable offset. Updated every 10 s.", consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return l.Age.Seconds() })},
+	{"consumer_lag_with_open_transactions_records",
+		"Total lag in records: like multiraft_consumer_lag_records, but up to the high watermark.",
+		consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.TotalRecords) })},
+	{"consumer_lag_with_open_transactions_seconds",
+		"Total lag in seconds: like multiraft_consumer_lag_seconds, but up to the high watermark.",
+		consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return l.TotalAge.Seconds() })},
 	{"consumer_groups_without_lag", "Consumer groups whose multiraft_consumer_lag_* metrics are missing or incomplete because this node, their coordinator, reached a limit. A node computes lag for at most 50,000 committed offsets, active consumer groups first. It exports at most 1,000 series per lag metric, in name order.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
 		return float64(countGroupsMissingLagMetrics(s.nodeMetrics.grpcServices.ConsumerLag()))
 	})},

@@ -24,6 +24,9 @@ var constantMetrics = []string{"build_info", "tls_certificate_expires_timestamp_
 // metricsTestedElsewhere maps a metric to the file and name of the test that covers it. It lists
 // the metrics that are too hard or slow to trigger in TestEveryMetricChangesInSomeScenario.
 var metricsTestedElsewhere = map[string]string{
+	"consumer_lag_with_open_transactions_records": "../cmd/mrctl/consumer_transactions_test.go TestLagIncludesOpenTransaction",
+	"consumer_lag_with_open_transactions_seconds": "../cmd/mrctl/consumer_transactions_test.go TestLagIncludesOpenTransaction",
+
 	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestWriteStallIsCounted",
 	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
 	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestReclaimedRangeIsCounted",

@@ -29,13 +29,13 @@ func TestConsumerListAndDescribe(t *testing.T) {
 	}
 	c.cluster.SetConsumerGroup(sampleConsumerGroup())
 	for args, want := range map[string]string{
-		"consumer list":                     "GROUP STATE MEMBERS COORDINATOR LAG-SECONDS billing stable 1 1 61",
-		"consumer list -o json":             `[{"group":"billing","state":"stable","members":1,"coordinator":1,"lag_seconds":61}]`,
+		"consumer list":                     "GROUP STATE MEMBERS COORDINATOR LAG-SECONDS CAUSE billing stable 1 1 61 -",
+		"consumer list -o json":             `[{"group":"billing","state":"stable","members":1,"coordinator":1,"lag_seconds":61,"total_lag_seconds":null,"cause":""}]`,
 		"consumer describe billing":         "biller-1 - biller 10.0.0.7 1",
 		"consumer describe billing ":        "TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG LAG-SECONDS CAUSE MEMBER-ID orders 0 7 9 2 61 no_member - orders 1 - - - - - biller-1 What: nobody reads it Why: nobody is there Try: start somebody",
 		"consumer describe billing -o json": `{"id":"biller-1","instance":"","client_id":"biller","host":"10.0.0.7","partitions":[{"topic":"orders","partition":1}]}`,
-		"consumer describe billing  -o json": `"partitions":[{"topic":"orders","partition":0,"committed":7,"end":9,"lag":2,"lag_seconds":61,"cause":"no_member","member":"","catches_up_seconds":null},` +
-			`{"topic":"orders","partition":1,"committed":null,"end":null,"lag":null,"lag_seconds":null,"cause":"","member":"biller-1","catches_up_seconds":null}],"notes":[{"what":`,
+		"consumer describe billing  -o json": `"partitions":[{"topic":"orders","partition":0,"committed":7,"end":9,"lag":2,"lag_seconds":61,"cause":"no_member","member":"","catches_up_seconds":null,"high_watermark":null,"total_lag":null,"total_lag_seconds":null},` +
+			`{"topic":"orders","partition":1,"committed":null,"end":null,"lag":null,"lag_seconds":null,"cause":"","member":"biller-1","catches_up_seconds":null,"high_watermark":null,"total_lag":null,"total_lag_seconds":null}],"notes":[{"what":`,
 	} {
 		if out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " "); !strings.Contains(out, want) {
 			t.Errorf("mrctl %s printed %q, want it to contain %q", args, out, want)

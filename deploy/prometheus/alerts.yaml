@@ -142,12 +142,16 @@ groups:
           description: "See docs/errors.md for the meaning of each error reason and whether clients retry."
 
       - alert: MultiraftdConsumersBehind
-        expr: max by (consumer_group, topic) (multiraft_consumer_lag_seconds > 900 and deriv(multiraft_consumer_lag_seconds[10m]) > 0)
+        # Nodes of earlier releases export only the second metric.
+        expr: >-
+          max by (consumer_group, topic) (
+          (multiraft_consumer_lag_with_open_transactions_seconds > 900 and deriv(multiraft_consumer_lag_with_open_transactions_seconds[10m]) > 0)
+          or (multiraft_consumer_lag_seconds > 900 and deriv(multiraft_consumer_lag_seconds[10m]) > 0))
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}, and the lag is growing"
-          description: "Run mrctl consumer describe {{ $labels.consumer_group }} for the likely cause and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
+          description: "Run mrctl consumer describe {{ $labels.consumer_group }} for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
       - alert: MultiraftdCertificateExpires
         expr: multiraft_tls_certificate_expires_timestamp_seconds > 0 and multiraft_tls_certificate_expires_timestamp_seconds < time() + 14 * 86400

@@ -141,7 +141,21 @@ tests:
           - exp_labels: {consumer_group: billing, topic: orders, severity: warning}
             exp_annotations:
               summary: "Consumer group billing lags by 34m 0s on topic orders, and the lag is growing"
-              description: "Run mrctl consumer describe billing for the likely cause and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
+              description: "Run mrctl consumer describe billing for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
+
+  - name: ConsumersBehind fires for a consumer group that waits for an open transaction.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_consumer_lag_seconds{consumer_group="billing", topic="orders"}', values: "0x70"}
+      - {series: 'multiraft_consumer_lag_with_open_transactions_seconds{consumer_group="billing", topic="orders"}', values: "0x10 0+60x60"}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: MultiraftdConsumersBehind
+        exp_alerts:
+          - exp_labels: {consumer_group: billing, topic: orders, severity: warning}
+            exp_annotations:
+              summary: "Consumer group billing lags by 34m 0s on topic orders, and the lag is growing"
+              description: "Run mrctl consumer describe billing for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
   - name: CertificateExpires fires 14 days before expiry and ignores addresses without TLS.
     interval: 1m

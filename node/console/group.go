@@ -37,6 +37,11 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	g := consumerGroupPage{DescribeConsumerGroupResponse: resp, StateName: consumerGroupStateNames[resp.GetState()], CanModify: v.hasDataAndAdminAccess, OffsetsWereReset: r.FormValue("done") != ""}
 	var all []consumerPosition
 	for _, p := range resp.GetPositions() {
+		// Show the total lag, which includes open transactions. An older coordinator omits it.
+		if p.TotalLag != nil {
+			p.End, p.Lag, p.LagMs = p.HighWatermark, p.TotalLag, p.TotalLagMs
+		}
+
 		all = append(all, consumerPosition{p})
 		g.TotalLag += p.GetLag()
 		if !slices.Contains(g.Topics, p.GetTopic()) {

@@ -41,7 +41,11 @@ func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) 
 	}
 	s := &consumerLags{Groups: resp.GetGroups(), byTopic: map[string][]consumerGroupLag{}}
 	for _, g := range s.Groups {
+		// Show the total lag, which includes open transactions. An older coordinator omits it.
+		g.LagMs = cmp.Or(g.TotalLagMs, g.LagMs)
 		for _, t := range g.GetBehind() {
+			t.Lag = max(t.GetLag(), t.GetTotalLag())
+			t.LagMs = max(t.GetLagMs(), t.GetTotalLagMs())
 			s.byTopic[t.GetTopic()] = append(s.byTopic[t.GetTopic()], consumerGroupLag{g.GetGroup(), t})
 		}
 		slices.SortFunc(g.GetBehind(), func(a, b *multiraftv1.TopicLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
@@ -75,6 +79,8 @@ var lagCauseTexts = map[multiraftv1.LagCause]string{
 	multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING: "the consumer fetches records but does not commit offsets",
 	multiraftv1.LagCause_LAG_CAUSE_SLOW:           "the consumer is too slow",
 	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "consumers keep joining and leaving the consumer group",
+
+	multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION: "an open transaction holds back records",
 }
 
 // consumerGroupStateNames holds the display name of each consumer group state.

@@ -68,14 +68,12 @@ func (s *ConsumerGroups) listGroupsOfCoordinator(ctx context.Context, coordinato
 			all, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]coordinator.GroupDescription, error)) coordinator.Request {
 				return &coordinator.ListGroupsRequest{Reply: reply}
 			})
-			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.lagTracker.LagMillisByGroup()
+			resp := &multiraftv1.ListConsumerGroupsResponse{}
 			for _, d := range all {
 				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{Group: d.Group, State: consumerGroupStateToAPI[d.State],
-					Members: uint32(len(d.Members) + len(d.ServerAssignedMembers)), Coordinator: uint64(s.backend.Node()), LagMs: ages[d.Group]})
+					Members: uint32(len(d.Members) + len(d.ServerAssignedMembers)), Coordinator: uint64(s.backend.Node())})
 			}
-			if byTopic {
-				s.lagTracker.AddLaggingTopics(resp.GetGroups())
-			}
+			s.lagTracker.AddLag(resp.GetGroups(), byTopic)
 			return resp, err
 		})
 }

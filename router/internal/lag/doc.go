@@ -8,7 +8,8 @@
 //
 // In a partition with transactions, lag is measured from the first record that a consumer would
 // receive, up to the last stable offset. Transaction markers and aborted records before that record
-// are not lag.
+// are not lag. The total lag adds the offsets from there up to the high watermark, which an open
+// transaction holds back.
 //
 // The fetch and append handlers call [RecordFetch] and [RecordTracedAppend]. With that information,
 // the trace of a sampled append also gets spans for its consumers' fetches and offset commits.

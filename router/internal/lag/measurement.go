@@ -64,6 +64,30 @@ func (st *Measurement) computeLag() {
 	st.Position.LagMs = &millis
 }
 
+// computeTotalLag adds the records that an open transaction holds back to the result of computeLag.
+func (st *Measurement) computeTotalLag() {
+	a, p := st.LeaderResponse, st.Position
+	if a == nil {
+		return
+	}
+
+	p.HighWatermark = new(a.GetEnd() + a.GetHeldBack())
+	p.TotalLag = new(p.GetLag() + a.GetHeldBack())
+
+	switch {
+	case !st.waitsForTransaction():
+		p.TotalLagMs = p.LagMs
+	case a.GetHeldBackTimeMs() != 0 && st.leaderRespondedAtMillis != 0:
+		p.TotalLagMs = new(max(0, st.leaderRespondedAtMillis-a.GetHeldBackTimeMs()))
+	}
+}
+
+// waitsForTransaction reports whether an open transaction holds back the consumer group's next
+// record.
+func (st *Measurement) waitsForTransaction() bool {
+	return st.Position.GetLag() == 0 && st.LeaderResponse.GetHeldBack() > 0
+}
+
 // toSample converts the measurement to a lag history sample. The parameter is the time since the
 // Tracker was created.
 func (st *Measurement) toSample(at time.Duration) lagSample {

@@ -77,7 +77,14 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	case seen:
 		next = last.initialFetchOffset
 	}
-	return a, m.measureLagFromOffset(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
+	err := m.measureLagFromOffset(h, st, min(max(next, st.LogStart), st.HighWatermark), q, a)
+
+	a.HeldBack = int64(st.HighWatermark) - a.GetEnd()
+	if a.GetHeldBack() > 0 && a.GetNext() == a.GetEnd() {
+		// A transaction begins in a partition with its first write, so no record has to be read.
+		a.HeldBackTimeMs = st.OldestTransaction.GetTimeMs()
+	}
+	return a, err
 }
 
 // measureLagFromOffset measures the lag of a consumer group that will next read at the given

@@ -89,6 +89,7 @@ func (mon *Monitor) MeasureConsumerGroups(ctx context.Context, groups []*multira
 	mon.queryNodes(ctx, mon.queriesForFollowers(all))
 	for _, st := range all {
 		st.computeLag()
+		st.computeTotalLag()
 		mon.tracker.diagnoseLagCause(st)
 	}
 	mon.tracker.propagateSlowConsumerCause(all)

@@ -45,8 +45,10 @@ func lagFindingsOf(g *multiraftv1.DescribeConsumerGroupResponse, include func(*m
 			continue
 		}
 		i := slices.IndexFunc(all, func(b *lagFinding) bool {
+			coversAllMembers := b.cause == multiraftv1.LagCause_LAG_CAUSE_UNSETTLED ||
+				b.cause == multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION
 			return b.topic == p.GetTopic() && b.cause == p.GetCause() &&
-				(b.cause == multiraftv1.LagCause_LAG_CAUSE_UNSETTLED || b.member.GetMemberId() == p.GetMemberId())
+				(coversAllMembers || b.member.GetMemberId() == p.GetMemberId())
 		})
 		if i < 0 {
 			i = len(all)
@@ -90,8 +92,8 @@ func findMember(g *multiraftv1.DescribeConsumerGroupResponse, id string) *multir
 
 func (b *lagFinding) addPartition(p *multiraftv1.ConsumerPosition) {
 	b.partitions = append(b.partitions, p.GetPartition())
-	b.lagRecords += p.GetLag()
-	b.oldestRecordAge = max(b.oldestRecordAge, time.Duration(p.GetLagMs())*time.Millisecond)
+	b.lagRecords += max(p.GetLag(), p.GetTotalLag())
+	b.oldestRecordAge = max(b.oldestRecordAge, totalLagAge(p))
 	switch {
 	case p.CatchesUpMs == nil:
 		b.catchUpTime = 0
@@ -127,6 +129,15 @@ func (b *lagFinding) addHealthNote(to *health.FindingList) {
 		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: members keep joining and leaving", group, age, topic),
 			withLag(fmt.Sprintf("%d members joined the consumer group within a few minutes, each staying less than a minute", memberChurnThreshold)),
 			fmt.Sprintf("check the logs of the consumer (%s) and its host for crashes or out-of-memory kills. Also check for slow processing: a consumer that takes too long on a record is removed from its group", consumer))
+	case multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION:
+		why := "read_committed consumers cannot read them until the transaction ends"
+		if len(g.GetMembers()) == 0 {
+			why += ". The consumer group also has no members"
+		}
+		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: an open transaction holds back records",
+			group, age, topic), withLag(why),
+			"if the consumers use read_uncommitted, check that they are running. "+
+				"Otherwise find the transaction and check its producer: mrctl txn list")
 	case multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		why := "records arrive faster than the consumer reads them, so it will not catch up"
 		if b.catchUpTime > 0 {
@@ -189,12 +200,14 @@ func (w *Tracker) HealthNotes() (notes []*multiraftv1.HealthReason, omittedCount
 // shouldReportLag reports whether a consumer group's lag on a partition is serious enough for the
 // health report.
 func shouldReportLag(p *multiraftv1.ConsumerPosition) bool {
-	age, catchesUp := time.Duration(p.GetLagMs())*time.Millisecond, time.Duration(p.GetCatchesUpMs())*time.Millisecond
+	age, catchesUp := totalLagAge(p), time.Duration(p.GetCatchesUpMs())*time.Millisecond
 	switch {
 	case age < reportedLagMin:
 		return false
 	case p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
 		return time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < partitionAbandonTimeout
+	case p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION:
+		return !isNoLongerConsumed(p)
 	case p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_SLOW:
 		return p.CatchesUpMs == nil || catchesUp > catchUpTimeMax
 	}

@@ -152,9 +152,10 @@ func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 	// The position in topic "another" has had no consumer and no commit for 48 hours, so lagByTopic
 	// must omit it.
 	old.Lag, other.Topic = &more, "another"
+	old.TotalLag = new(int64(150))
 	got := lagByTopic(newTestConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
-	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, causeSlow}) {
-		t.Errorf("lagByTopic() = %+v, want only group billing on topic orders: 100 records, 2h, slow", got)
+	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, 150, 2 * time.Hour, causeSlow}) {
+		t.Errorf("lagByTopic() = %+v, want only group billing on topic orders: 100 of 150 records, 2h, slow", got)
 	}
 	alone := newTestConsumerGroup(other)
 	alone.Members = nil

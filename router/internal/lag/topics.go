@@ -8,13 +8,16 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// TopicLag is a consumer group's lag on a topic. Records and Age are each the maximum over the
+// TopicLag is a consumer group's lag on a topic. Each number is the maximum over the
 // topic's partitions.
 type TopicLag struct {
 	Group, Topic string
 	Records      int64
 	Age          time.Duration
-	cause        multiraftv1.LagCause // cause of the lag on the partition with the largest Age
+	// TotalRecords and TotalAge include the records that an open transaction holds back.
+	TotalRecords int64
+	TotalAge     time.Duration
+	cause        multiraftv1.LagCause // cause of the lag on the partition with the largest TotalAge
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates,
@@ -29,36 +32,41 @@ func (w *Tracker) ConsumerLag() (all []TopicLag, skippedGroups int) {
 	return all, skippedGroups
 }
 
-// LagMillisByGroup returns the age of each consumer group's oldest uncommitted record, in
-// milliseconds.
-func (w *Tracker) LagMillisByGroup() map[string]*int64 {
-	ages := map[string]*int64{}
-	groups, _ := w.latestMeasuredGroups()
+// AddLag adds the latest measured lag to the summaries of consumer groups. If byTopic is set, it
+// also lists the topics on which each consumer group is lagging.
+func (w *Tracker) AddLag(groups []*multiraftv1.ConsumerGroupSummary, byTopic bool) {
+	measured, _ := w.latestMeasuredGroups()
+	byName := map[string]*multiraftv1.DescribeConsumerGroupResponse{}
+	for _, g := range measured {
+		byName[g.GetGroup()] = g
+	}
+
 	for _, g := range groups {
-		for _, t := range lagByTopic(g) {
-			if age := t.Age.Milliseconds(); ages[t.Group] == nil || *ages[t.Group] < age {
-				ages[t.Group] = &age
+		for _, t := range lagByTopic(byName[g.GetGroup()]) {
+			g.LagMs = new(max(g.GetLagMs(), t.Age.Milliseconds()))
+			if total := t.TotalAge.Milliseconds(); total >= g.GetTotalLagMs() {
+				g.TotalLagMs = &total
+				g.Cause = t.cause
+			}
+
+			if byTopic && t.TotalAge > 0 {
+				g.Behind = append(g.Behind, &multiraftv1.TopicLag{
+					Topic:      t.Topic,
+					Lag:        t.Records,
+					LagMs:      t.Age.Milliseconds(),
+					TotalLag:   t.TotalRecords,
+					TotalLagMs: t.TotalAge.Milliseconds(),
+					Cause:      t.cause,
+				})
 			}
 		}
 	}
-	return ages
 }
 
-// AddLaggingTopics adds to each consumer group's summary the topics on which that consumer group is
-// lagging.
-func (w *Tracker) AddLaggingTopics(groups []*multiraftv1.ConsumerGroupSummary) {
-	behind := map[string][]*multiraftv1.TopicLag{}
-	measured, _ := w.latestMeasuredGroups()
-	for _, g := range measured {
-		for _, t := range lagByTopic(g) {
-			if t.Age > 0 {
-				behind[t.Group] = append(behind[t.Group], &multiraftv1.TopicLag{Topic: t.Topic, Lag: t.Records, LagMs: t.Age.Milliseconds(), Cause: t.cause})
-			}
-		}
-	}
-	for _, g := range groups {
-		g.Behind = behind[g.GetGroup()]
-	}
+// totalLagAge returns the age of the oldest record that a consumer group has not committed, even
+// if an open transaction holds that record back.
+func totalLagAge(p *multiraftv1.ConsumerPosition) time.Duration {
+	return time.Duration(max(p.GetLagMs(), p.GetTotalLagMs())) * time.Millisecond
 }
 
 // latestMeasuredGroups returns the consumer groups with their most recently measured lag, and the
@@ -80,9 +88,11 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 			all = append(all, TopicLag{Group: g.GetGroup(), Topic: p.GetTopic()})
 		}
 		t := &all[len(all)-1]
-		if age := time.Duration(p.GetLagMs()) * time.Millisecond; age >= t.Age {
-			t.Age, t.cause = age, p.GetCause()
+		if age := totalLagAge(p); age >= t.TotalAge {
+			t.TotalAge, t.cause = age, p.GetCause()
 		}
+		t.TotalRecords = max(t.TotalRecords, p.GetTotalLag())
+		t.Age = max(t.Age, time.Duration(p.GetLagMs())*time.Millisecond)
 		t.Records = max(t.Records, p.GetLag())
 	}
 	return all

@@ -60,13 +60,15 @@ func (w *Tracker) useCachedAppendTime(st *Measurement) {
 // diagnoseLagCause sets the likely cause of the lag in st.Position.
 func (w *Tracker) diagnoseLagCause(st *Measurement) {
 	p, now := st.Position, time.Since(w.createdAt)
-	if p.GetLagMs() < (acceptableLagIntervalsMax * w.measurementInterval).Milliseconds() {
+	if totalLagAge(p) < acceptableLagIntervalsMax*w.measurementInterval {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	h := w.histories[st.key]
 	switch {
+	case st.waitsForTransaction():
+		p.Cause = multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION
 	case h != nil && h.hasMemberChurn(now, w.measurementInterval):
 		p.Cause = multiraftv1.LagCause_LAG_CAUSE_UNSETTLED
 	case p.GetMemberId() == "" && st.hasNoConsumer(w.measurementInterval):

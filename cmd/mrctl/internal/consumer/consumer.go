@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -39,6 +40,9 @@ type consumerGroupSummary struct {
 	// LagSeconds is the consumer group's lag, in seconds, on the partition where it lags most. The
 	// value was measured within the last few seconds. It is null if unknown.
 	LagSeconds *int64 `json:"lag_seconds"`
+	// TotalLagSeconds also counts the records that an open transaction holds back.
+	TotalLagSeconds *int64 `json:"total_lag_seconds"`
+	LagCause        string `json:"cause"`
 }
 
 func newListCommand(o *cli.Options) *cobra.Command {
@@ -58,12 +62,22 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				}
 				lines := make([]consumerGroupSummary, 0, len(groups))
 				for _, g := range groups {
-					lines = append(lines, consumerGroupSummary{g.GetGroup(), groupStateName(g.GetState()), g.GetMembers(), g.GetCoordinator(), millisToSeconds(g.LagMs)})
+					lines = append(lines, consumerGroupSummary{
+						Group:             g.GetGroup(),
+						State:             groupStateName(g.GetState()),
+						MemberCount:       g.GetMembers(),
+						CoordinatorNodeID: g.GetCoordinator(),
+						LagSeconds:        millisToSeconds(g.LagMs),
+						TotalLagSeconds:   millisToSeconds(g.TotalLagMs),
+						LagCause:          lagCauseName(g.GetCause()),
+					})
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
-					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS")
+					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS\tCAUSE")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", quote.Printable(l.Group), l.State, l.MemberCount, l.CoordinatorNodeID, formatOrDash(l.LagSeconds))
+						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n",
+							quote.Printable(l.Group), l.State, l.MemberCount, l.CoordinatorNodeID,
+							formatOrDash(cmp.Or(l.TotalLagSeconds, l.LagSeconds)), output.DashIfEmpty(l.LagCause))
 					}
 				})
 			})
@@ -108,14 +122,20 @@ type partitionLag struct {
 	// LagSeconds is the age of the oldest record after the committed offset, or 0 if there is no
 	// such record.
 	LagSeconds *int64 `json:"lag_seconds"`
-	// LagCause is the reason for the lag: no_member, not_fetching, not_committing, slow or
-	// unsettled (frequent rebalances). It is empty if the consumer group keeps up.
+	// LagCause is the reason for the lag: no_member, not_fetching, not_committing, slow,
+	// open_transaction or unsettled (frequent rebalances). It is empty if the consumer group keeps up.
 	LagCause string `json:"cause"`
 	MemberID string `json:"member"` // ID of the assigned member; empty if unassigned
 
 	// EstimatedCatchUpSeconds is the estimated time until a slow consumer reaches the end of the
 	// partition. It is null if the lag is not shrinking.
 	EstimatedCatchUpSeconds *int64 `json:"catches_up_seconds"`
+
+	// LogEndOffset, LagRecords and LagSeconds stop at an open transaction, and these fields do not.
+	// They are null if the coordinator runs an earlier release.
+	HighWatermark   *int64 `json:"high_watermark"`
+	TotalLagRecords *int64 `json:"total_lag"`
+	TotalLagSeconds *int64 `json:"total_lag_seconds"`
 }
 
 func newDescribeCommand(o *cli.Options) *cobra.Command {
@@ -126,8 +146,9 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 
 LAG is the number of records after the committed offset. On a compacted topic it is an
 upper bound, because it includes removed records. LAG-SECONDS is how long the oldest of
-those records has been waiting. If the consumer group is not keeping up, the output
-includes the likely cause and a suggested fix.`,
+those records has been waiting. Both include the records that an open transaction holds
+back. If the consumer group is not keeping up, the output includes the likely cause and
+a suggested fix.`,
 		Example: cli.FormatExamples("mrctl consumer describe billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -155,7 +176,8 @@ func newConsumerGroupDescription(g *multiraftv1.DescribeConsumerGroupResponse) *
 	}
 	for _, p := range g.GetPositions() {
 		d.Partitions = append(d.Partitions, partitionLag{Topic: p.GetTopic(), Partition: p.GetPartition(), CommittedOffset: p.Committed, LogEndOffset: p.End, LagRecords: p.Lag,
-			LagSeconds: millisToSeconds(p.LagMs), LagCause: lagCauseName(p.GetCause()), MemberID: p.GetMemberId(), EstimatedCatchUpSeconds: millisToSeconds(p.CatchesUpMs)})
+			LagSeconds: millisToSeconds(p.LagMs), LagCause: lagCauseName(p.GetCause()), MemberID: p.GetMemberId(), EstimatedCatchUpSeconds: millisToSeconds(p.CatchesUpMs),
+			HighWatermark: p.HighWatermark, TotalLagRecords: p.TotalLag, TotalLagSeconds: millisToSeconds(p.TotalLagMs)})
 	}
 	return d
 }
@@ -188,8 +210,19 @@ func (d *consumerGroupDescription) writeText(w io.Writer) {
 	if len(d.Partitions) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")
 	}
+
+	var heldBack int64
 	for _, p := range d.Partitions {
+		if p.TotalLagRecords != nil && p.LagRecords != nil {
+			heldBack += *p.TotalLagRecords - *p.LagRecords
+			p.LogEndOffset, p.LagRecords, p.LagSeconds = p.HighWatermark, p.TotalLagRecords, p.TotalLagSeconds
+		}
+
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatOrDash(p.CommittedOffset), formatOrDash(p.LogEndOffset), formatOrDash(p.LagRecords), formatOrDash(p.LagSeconds), output.DashIfEmpty(p.LagCause), output.DashIfEmpty(p.MemberID))
+	}
+
+	if heldBack > 0 {
+		fmt.Fprintf(w, "\nRecords that an open transaction holds back from read_committed consumers: %d\n", heldBack)
 	}
 	output.WriteHealthReasons(w, d.Notes)
 }
