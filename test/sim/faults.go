@@ -94,6 +94,7 @@ const (
 	keyedPartitionFullyRead
 	recordsHeldBackByLag
 	diskSpaceReclaimed
+	writePendingAtDrainEnd
 	transactionMessageDelayed
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
@@ -122,7 +123,7 @@ var faultNames = [numFaultKinds]string{
 	"compaction passes", "superseded records removed", "tombstones expired", "stale compaction commands", "topics fully compacted",
 	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets", "compacted partitions read to the end",
 	"backlogs followed by records within the minimum lag", "clusters that reclaimed space on small disks",
-	"transaction messages delayed",
+	"writes pending when a drain ended", "transaction messages delayed",
 	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator", "zombie producers fenced", "producer IDs that ran out of epochs",
 	"requests rejected on an old connection", "aborted records omitted from reads", "compacted records omitted from transactional reads",
 	"automatic moves to another rack", "automatic moves to even out replica counts", "metadata voters spread over racks", "automatic moves off a full disk",

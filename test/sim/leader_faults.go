@@ -63,6 +63,7 @@ func (lf *leaderFaultInjector) stopGracefully(n *node) {
 	n.stopping = true
 	sim.eventLoop.scheduleAfter(sim.randomDuration(10*time.Millisecond, 2*electionTimeout), func() {
 		if n.stillRunning(incarnation) {
+			sim.outcomeChecker.endDrain(n)
 			n.crash()
 			n.restartLater(2 * electionTimeout)
 			sim.faultInjector.notifyPeersOfExit(n)

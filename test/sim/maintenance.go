@@ -8,7 +8,6 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 	"github.com/multiraftd/multiraftd/transport"
 )
@@ -230,7 +229,7 @@ func (sc *maintenanceScenario) sendCommitProbe(g raftcore.GroupID, onResult func
 
 func proposeOnNode(n *node, g raftcore.GroupID, payload []byte, onResult func(actors.ProposeResult)) {
 	reply := metadataProposalCallback{n, n.incarnation, onResult}
-	n.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Propose{Payload: payload, Reply: reply}})
+	n.dispatchRequest(g, &actors.Propose{Payload: payload, Reply: reply})
 }
 
 // checkAllRaftGroupsCommit checks that every Raft group commits a new entry after the action.

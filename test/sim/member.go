@@ -10,7 +10,6 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
 // consumerMember is a simulated member of a consumer group. This file implements Kafka's classic
@@ -96,7 +95,7 @@ func (m *consumerMember) callCoordinator(timeout time.Duration, request func(rep
 			}
 			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { end(err) })
 		})
-		to.routerCore.Dispatch(dispatch.Routed{Group: m.group.coordinatorRaftGroup, Msg: &actors.ConsumerGroupRequest{Request: r}})
+		to.dispatchRequest(m.group.coordinatorRaftGroup, &actors.ConsumerGroupRequest{Request: r})
 	})
 }
 

@@ -206,6 +206,7 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 		if at, data, err = store.ReadEntryData(v, s.Group, generation, m.appliedIndex+1); err == nil {
 			applied := m.apply(at, data)
 			sim.compaction.onEntryApplied(n, s.Group, applied)
+			sim.outcomeChecker.onEntryApplied(s.Group, m.stateMachine, applied)
 			sim.transactions.onEntryApplied(s.Group, applied)
 			sim.rebalanceDriver.onEntryApplied(m, applied)
 			sim.aclChecker.onEntryApplied(s.Group, data)

@@ -312,6 +312,7 @@ func (n *node) exit(err error) {
 		n.sim.failf("fail-stop", "node %d fails without an injected fault: %v", n.id, err)
 	}
 	n.sim.logf("node %d exits: %v", n.id, err)
+	n.sim.outcomeChecker.endDrain(n)
 	n.crash()
 	n.restartLater(2 * time.Second)
 }

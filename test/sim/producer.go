@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/history"
 )
 
@@ -194,7 +193,7 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 		}
 		call.node, call.incarnation, call.arrivedAt = to, incarnation, sim.eventLoop.now
 		to.pendingRequests[call] = true
-		to.routerCore.Dispatch(dispatch.Routed{Group: p.partition.group, Msg: &actors.Propose{Payload: b.payload, FirstSentAgoMillis: ago, Reply: call}})
+		to.dispatchRequest(p.partition.group, &actors.Propose{Payload: b.payload, FirstSentAgoMillis: ago, Reply: call})
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
 // simulation is one simulated cluster with its clients, derived from a seed. It runs in one
@@ -86,6 +85,7 @@ type simulation struct {
 	stateMachineChecker stateMachineChecker
 	diskSpaceChecker    diskSpaceChecker
 	recordChecker       recordChecker
+	outcomeChecker      outcomeChecker
 	livenessChecker     livenessChecker
 }
 
@@ -163,6 +163,7 @@ func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	sim.stateMachineChecker = stateMachineChecker{sim: sim, referenceByGroup: map[raftcore.GroupID]*referenceStateMachine{}}
 	sim.recordChecker = recordChecker{sim: sim, partitionByGroup: map[raftcore.GroupID]*observedPartition{}}
 	sim.diskSpaceChecker = diskSpaceChecker{sim: sim}
+	sim.outcomeChecker = newOutcomeChecker(sim)
 	sim.livenessChecker = livenessChecker{sim: sim}
 	return sim
 }
@@ -295,7 +296,7 @@ func (sim *simulation) proposeMetadata(from *node, c *metav1.Command, onResult f
 	data, incarnation := marshalCommand(c), to.incarnation
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if to.stillRunning(incarnation) {
-			to.routerCore.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Propose{Payload: data, Reply: metadataProposalCallback{to, incarnation, onResult}}})
+			to.dispatchRequest(raftcore.MetadataGroup, &actors.Propose{Payload: data, Reply: metadataProposalCallback{to, incarnation, onResult}})
 		}
 	})
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/compacted"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 	"github.com/multiraftd/multiraftd/test/sim/transactional"
@@ -368,5 +367,5 @@ func (n nodeIncarnation) String() string  { return n.node.String() }
 func (n nodeIncarnation) IsRunning() bool { return n.node.stillRunning(n.incarnation) }
 
 func (n nodeIncarnation) Dispatch(g raftcore.GroupID, msg any) {
-	n.node.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: msg})
+	n.node.dispatchRequest(g, msg)
 }

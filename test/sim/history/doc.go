@@ -20,6 +20,9 @@
 // with the third-party Porcupine checker. The two share only appendLogMatcher, and tests compare
 // their results.
 //
+// Writes is a separate check for all kinds of writes, including transaction commands, offset commits
+// and metadata commands: an attempt that fails with a definite error must have no effect.
+//
 // # Event order
 //
 // The simulator is one goroutine, so events are recorded in the order in which they happen, even at

@@ -11,6 +11,7 @@ const (
 	RulePhantomRecord      = "invented"        // the log holds a record that no client appended
 	RuleTornBatch          = "torn"            // only part of a batch is stored
 	RuleFailedAppendStored = "stored-failed"   // a definitely failed append is in the log
+	RuleFailedWriteApplied = "applied-failed"  // a definitely failed write has taken effect
 	RuleStoredTwice        = "stored-twice"    // a batch is stored more often than it was appended
 	RuleFalseDuplicate     = "not-a-duplicate" // a batch reported as a duplicate is not in the log
 	RuleSequenceOutOfOrder = "producer-order"  // a producer's batches are out of sequence order
