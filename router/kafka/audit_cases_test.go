@@ -27,6 +27,7 @@ var nonAdminRequests = map[string]string{
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
 		ListConfigResources DescribeCluster DescribeLogDirs DescribeQuorum DescribeTopicPartitions ListPartitionReassignments
 		DescribeClientQuotas DescribeUserSCRAMCredentials ConsumerGroupHeartbeat ConsumerGroupDescribe
+		AlterReplicaLogDirs CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
 		AddPartitionsToTxn AddOffsetsToTxn EndTxn TxnOffsetCommit DescribeProducers ListTransactions DescribeTransactions`,
 	"POST": `/append /v1/topics/{topic}/records`,
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -232,11 +231,8 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 	free, total := h.broker.DiskBytes()
 	self, _ := h.broker.Table().Meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	dir.Dir, dir.TotalBytes, dir.UsableBytes = h.dataDir, int64(total), int64(free)
+	dir.Dir, dir.TotalBytes, dir.UsableBytes = logDirName(h.dataDir), int64(total), int64(free)
 	dir.IsCordoned = self.GetState() == metav1.NodeState_NODE_STATE_DRAINING
-	if absolute, err := filepath.Abs(h.dataDir); err == nil && h.dataDir != "" {
-		dir.Dir = absolute
-	}
 	requested := map[string][]int32{}
 	for _, t := range req.Topics {
 		requested[t.Topic] = append(requested[t.Topic], t.Partitions...)

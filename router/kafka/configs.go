@@ -5,22 +5,26 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // configHandler describes and alters the configs of topics and brokers.
 type configHandler struct {
-	broker           *broker.Direct
-	authorizer       *authorizer
-	metadataLookup   *metadataLookup
-	autoCreateTopics bool
+	broker         *broker.Direct
+	authorizer     *authorizer
+	metadataLookup *metadataLookup
+	serverConfig   *Config
 }
 
 // repeatedResourcesMax limits how many entries of a DescribeConfigs request may repeat an earlier
@@ -181,10 +185,28 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 	node := strconv.FormatUint(h.broker.Node(), 10)
 	add("node.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
 	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
-	add("auto.create.topics.enable", strconv.FormatBool(h.autoCreateTopics), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
+	add("auto.create.topics.enable", strconv.FormatBool(h.serverConfig.AutoCreateTopics), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
 	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig, "Whether topics can be deleted. Always true.")
 	add("num.partitions", strconv.Itoa(topicdefaults.PartitionCount), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
 	add("default.replication.factor", strconv.Itoa(int(h.metadataLookup.defaultReplicationFactor())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
+	add("transaction.max.timeout.ms", strconv.Itoa(transaction.TimeoutMillisMax), kmsg.ConfigTypeInt,
+		kmsg.ConfigSourceDefaultConfig, "The longest transaction timeout that a producer may request.")
+	add("offsets.retention.minutes", strconv.Itoa(coordinator.OffsetRetentionMillis/60_000), kmsg.ConfigTypeInt,
+		kmsg.ConfigSourceDefaultConfig, "How long a consumer group without members keeps its committed offsets.")
+
+	self, _ := h.broker.Table().Meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
+	add("log.dirs", logDirName(h.serverConfig.DataDir), kmsg.ConfigTypeList,
+		kmsg.ConfigSourceStaticBrokerConfig, "The data directory of this broker (--data-dir).")
+	add("advertised.listeners", h.formatListeners(self.GetKafkaAddrs()), kmsg.ConfigTypeList,
+		kmsg.ConfigSourceStaticBrokerConfig, "The addresses at which clients reach this broker (--advertise-kafka).")
+	add("broker.rack", self.GetRack(), kmsg.ConfigTypeString,
+		kmsg.ConfigSourceStaticBrokerConfig, "The rack of this broker (--rack).")
+	if self.GetRack() == "" {
+		rack := &all[len(all)-1]
+		rack.Value, rack.ConfigSynonyms = nil, nil
+		rack.Source, rack.IsDefault = kmsg.ConfigSourceDefaultConfig, true
+	}
+
 	t := h.broker.TopicProperties(nil, h.metadataLookup.defaultReplicationFactor())
 	for i := range settings.KafkaTopicSettings {
 		if s := &settings.KafkaTopicSettings[i]; s.BrokerSettingName != "" {
@@ -192,6 +214,21 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		}
 	}
 	return all
+}
+
+// formatListeners returns addrs in the syntax of advertised.listeners. Listeners have no names, so
+// each is labeled with its transport. Every listener also accepts SASL.
+func (h *configHandler) formatListeners(addrs []string) string {
+	prefix := "PLAINTEXT://"
+	if h.serverConfig.TLS != nil {
+		prefix = "SSL://"
+	}
+
+	var listeners []string
+	for _, addr := range addrs {
+		listeners = append(listeners, prefix+addr)
+	}
+	return strings.Join(listeners, ",")
 }
 
 // topicConfigs returns the DescribeConfigs entries of a topic, sorted by name.

@@ -197,7 +197,7 @@ func newListener(s *Server, addrIndex int) *listener {
 		recordHandler:      recordHandler{broker: b, authorizer: auth, metadataLookup: cat, replicaSelector: broker.NewReplicaSelector(b)},
 		groupHandler:       groupHandler{broker: b, authorizer: auth, metadataLookup: cat},
 		topicHandler:       topicHandler{broker: b, authorizer: auth, metadataLookup: cat, logger: s.Logger},
-		configHandler:      configHandler{broker: b, authorizer: auth, metadataLookup: cat, autoCreateTopics: s.AutoCreateTopics},
+		configHandler:      configHandler{broker: b, authorizer: auth, metadataLookup: cat, serverConfig: &s.Config},
 		placementHandler:   placementHandler{broker: b, authorizer: auth, metadataLookup: cat},
 		securityHandler:    securityHandler{broker: b, authorizer: auth},
 		transactionHandler: transactionHandler{broker: b, authorizer: auth},

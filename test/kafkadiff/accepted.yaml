@@ -21,17 +21,26 @@
 # The default run fails if a case that is not intermittent matches nothing.
 
 - reason: >-
-    Share groups, Streams groups, delegation tokens and the requests that manage
-    Kafka's controllers, features and log directories are not supported.
+    Share groups, Streams groups and the requests that manage Kafka's controllers and features
+    are not supported.
   cases:
     - request: ApiVersions
       versions: 0+
       field: >-
         ApiKeys[*Share* | StreamsGroup* |
-        *DelegationToken | AddRaftVoter | RemoveRaftVoter | UnregisterBroker | UnregisterController |
-        UpdateFeatures | AlterReplicaLogDirs]
+        AddRaftVoter | RemoveRaftVoter | UnregisterBroker | UnregisterController |
+        UpdateFeatures]
       kafka: present
       multiraftd: absent
+
+- reason: >-
+    Delegation tokens are not supported, so these requests always get `DELEGATION_TOKEN_AUTH_DISABLED`.
+    Kafka returns another error to a client that has not authenticated.
+  cases:
+    - {request: CreateDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
+    - {request: RenewDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
+    - {request: ExpireDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
+    - {request: DescribeDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
 
 - reason: The only features are `group.version` at level 1 and `transaction.version` at level 2. They cannot be disabled.
   cases:
@@ -64,6 +73,12 @@
     - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*].ProducerEpoch", kafka: "1", multiraftd: "0", when: transactions v2}
     - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*].ProducerEpoch", kafka: "2", multiraftd: "1", when: transactions v2}
     - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*].ProducerEpoch", kafka: "3", multiraftd: "2", when: transactions v2}
+
+- reason: A search by time, or for the largest timestamp, skips transaction markers. Kafka can return the offset of a marker.
+  cases:
+    - {request: ListOffsets, versions: 1+, field: "Topics[*].Partitions[*].Offset", kafka: "1", multiraftd: "-1 | 0", when: marker time}
+    - {request: ListOffsets, versions: 1+, field: "Topics[*].Partitions[*].Timestamp", kafka: "now", multiraftd: "-1 | 1700000000001", when: marker time}
+    - {request: ListOffsets, versions: 1+, field: "Topics[*].Partitions[*].LeaderEpoch", kafka: "current", multiraftd: "-1", when: marker time}
 
 - reason: A transaction writes no marker to a partition in which it has no records, whereas Kafka's marker takes an offset.
   cases:
@@ -258,11 +273,6 @@
   cases:
     - {request: Metadata, versions: 0+, field: "Topics[auto*].ErrorCode", kafka: UNKNOWN_TOPIC_OR_PARTITION, multiraftd: NONE}
 
-- reason: The cluster chooses the nodes for new topics and partitions, and rejects manual replica assignments.
-  cases:
-    - {request: CreateTopics, versions: 0+, field: "Topics[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REPLICA_ASSIGNMENT, when: 'ReplicaAssignment:\['}
-    - {request: CreatePartitions, versions: 0+, field: "Topics[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REPLICA_ASSIGNMENT, when: 'Assignment:\['}
-
 - reason: A topic has at most 1,000 partitions.
   cases:
     - {request: CreateTopics, versions: 0+, field: "Topics[*].ErrorCode", kafka: NONE, multiraftd: INVALID_PARTITIONS, when: "NumPartitions:1001 "}
@@ -328,6 +338,17 @@
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[*].ReadOnly", kafka: "false", multiraftd: "true"}
     - {request: AlterConfigs, versions: 0+, field: "Resources[BROKER*].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
     - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[BROKER*].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
+
+- reason: >-
+    `advertised.listeners` labels each address `PLAINTEXT` or `SSL`, even if clients use SASL there.
+    `log.dirs` is the data directory. `transaction.max.timeout.ms` is 1 hour instead of 15 minutes.
+  cases:
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[advertised.listeners].Value", kafka: "PLAINTEXT://*", multiraftd: "PLAINTEXT://*"}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[advertised.listeners].ConfigSynonyms[0].Value", kafka: "PLAINTEXT://*", multiraftd: "PLAINTEXT://*"}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[log.dirs].Value", kafka: "/*", multiraftd: "/*"}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[log.dirs].ConfigSynonyms[0].Value", kafka: "/*", multiraftd: "/*"}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[transaction.max.timeout.ms].Value", kafka: "900000", multiraftd: "3600000"}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[transaction.max.timeout.ms].ConfigSynonyms[0].Value", kafka: "900000", multiraftd: "3600000"}
 
 - reason: Consumer groups and broker loggers have no settings, and client metrics are not supported.
   cases:

@@ -13,6 +13,7 @@ import (
 // has finished the previous transaction in the background.
 var transactionScenarios = slices.Concat([]scriptSpec{
 	{name: "scenario/transactions/versions", run: transactionVersionsScenario},
+	{name: "scenario/transactions/marker-time", run: markerTimeScenario},
 	{name: "scenario/transactions/arguments", run: transactionArgumentsScenario, hasIndependentRequests: true},
 }, transactionScenariosOf("v1", transactionV1), transactionScenariosOf("v2", transactionV2))
 
@@ -42,6 +43,20 @@ func transactionVersionsScenario(s *script) {
 			s.annotateNextRequest("fenced")
 			p.send(req)
 		}
+	}
+}
+
+// markerTimeScenario searches by time in a partition whose newest timestamp is that of a marker.
+func markerTimeScenario(s *script) {
+	t := s.topics.create("a", 1)
+	p := newTransactionalProducer(s, transactionV2, t)
+	p.write(0)
+	p.endTransaction(true)
+	awaitLastStableOffset(s, t, 0, 2)
+
+	for _, timestamp := range []int64{baseTimestamp + 1_000_000, maxTimestampOffset} {
+		s.annotateNextRequest("marker time")
+		s.send(s.routeToLeader(), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, timestamp))
 	}
 }
 
