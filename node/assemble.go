@@ -117,6 +117,7 @@ func (n *Node) actorDependencies() Parts {
 		CacheBytes: n.memoryBudget.partitionEntryCacheBytes, Recent: n.entryCache, CommitBytesMax: n.memoryBudget.memtableBytes / writeBatchesPerMemtable, RetentionTicks: n.cfg.retentionCheckTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
+			c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
 			c.Cleaner.BytesPerSecond, c.Cleaner.KeyMapBytes = int64(n.cfg.CompactionBytesPerSecond), n.memoryBudget.compactionKeyMapBytes
 		},
 		ActorCounters: &n.counters.actors, CoreCounters: &n.counters.raftCore, RouterCounters: &n.counters.router,

@@ -172,6 +172,9 @@ type Config struct {
 	// use the Go client or Kafka's "consumer" rebalance protocol. Use the same value on all nodes,
 	// from 6 seconds to 30 minutes. The default is 45 seconds.
 	ConsumerSessionTimeout time.Duration
+	// ProducerExpiry is how long a partition keeps the deduplication state of an idle producer. Use
+	// the same value on all nodes, at least 1 second. The default is 7 days.
+	ProducerExpiry time.Duration
 	// Version is the build version that the node reports. The default is "devel".
 	Version string
 	// StartSettings is text that describes how the node was started, such as its flags. It must not
@@ -254,6 +257,9 @@ func (c *Config) Validate() error {
 	}
 	if t := c.ConsumerSessionTimeout; t != 0 && (t < consumerSessionTimeoutMin || t > consumerSessionTimeoutMax) {
 		reportProblem("Config.ConsumerSessionTimeout %v is out of range: the timeout must be between %v and %v", t, consumerSessionTimeoutMin, consumerSessionTimeoutMax)
+	}
+	if t := c.ProducerExpiry; t != 0 && t < time.Second {
+		reportProblem("--producer-expiry %v is out of range: producer state must be kept for at least 1s", t)
 	}
 	if n := c.RecordBytesMax; n < 0 || n > configurableRecordBytesMax {
 		reportProblem("--record-bytes-max %d is out of range: the maximum record size must be between 1 and %d bytes", n, configurableRecordBytesMax)

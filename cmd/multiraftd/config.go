@@ -193,6 +193,12 @@ func (e mergedSettings) applyDurationSettings(cfg *node.Config, bad func(string,
 	if cfg.ElectionTimeout, err = cliutil.ParseDuration(e.Text("election-timeout")); err != nil {
 		bad("%s %q: want a duration such as 1s", e.flagNameWithSource("election-timeout"), e.Text("election-timeout"))
 	}
+
+	expiry := e.Text("producer-expiry")
+	cfg.ProducerExpiry, err = cliutil.ParseDuration(expiry)
+	if err != nil || cfg.ProducerExpiry <= 0 {
+		bad("%s %q: want a positive duration such as 7d", e.flagNameWithSource("producer-expiry"), expiry)
+	}
 }
 
 // applySizeSettings sets the record size limit and the rate limits in cfg. It calls bad for each

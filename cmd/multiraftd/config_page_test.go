@@ -65,7 +65,7 @@ var configDocSections = []struct{ title, settings string }{
 	{"Listeners", "client-addr advertise-client peer-addr advertise-peer http-addr"},
 	{"Kafka protocol", "kafka-addr advertise-kafka kafka-auto-create"},
 	{"Replication and failover", "election-timeout replace-after rebalance-after snapshot-rate shutdown-wait on-storage-failure"},
-	{"Resource limits", "memory record-bytes-max client-connections-max compaction-rate"},
+	{"Resource limits", "memory record-bytes-max client-connections-max compaction-rate producer-expiry"},
 	{"Logging and tracing", "log-level log-format otlp-endpoint trace-ratio"},
 	{"TLS", "client-tls-cert client-tls-key client-tls-ca peer-tls-cert peer-tls-key peer-tls-ca tls-optional insecure"},
 	{"Authentication and authorization", "authorization admins user password-file audit-log http-open metrics-open"},

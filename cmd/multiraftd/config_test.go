@@ -37,6 +37,20 @@ func TestConfigNodeIDMustBeDecimal(t *testing.T) {
 	}
 }
 
+func TestConfigParsesProducerExpiry(t *testing.T) {
+	cfg, err := configSources{file: []byte(minimalConfig)}.load(t)
+	if err != nil || cfg.ProducerExpiry.Hours() != 7*24 {
+		t.Errorf("load() = producer expiry %v, %v, want 7 days", cfg.ProducerExpiry, err)
+	}
+
+	for _, value := range []string{"0", "-1h", "10ms", "soon"} {
+		_, err := configSources{file: []byte(minimalConfig), args: []string{"--producer-expiry", value}}.load(t)
+		if err == nil || !strings.Contains(err.Error(), "--producer-expiry") {
+			t.Errorf("load(--producer-expiry %s) = %v, want an error that names the flag", value, err)
+		}
+	}
+}
+
 func TestConfigParsesCompactionRate(t *testing.T) {
 	for line, want := range map[string]int{"": 32 << 20, "compaction-rate: 5MiB\n": 5 << 20} { // iteration order does not matter
 		cfg, err := configSources{file: []byte(minimalConfig + line)}.load(t)

@@ -131,6 +131,13 @@ var allSettings = []settingDefinition{
 		docsDescription: "The limit covers all partitions that the node leads. Compacted records are replicated, " +
 			"so followers receive and write them too. Raise the rate if compaction falls behind, and " +
 			"lower it if compaction slows down clients. See [Log compaction](compaction.md)."},
+	{name: "producer-expiry", defaultValue: "7d",
+		flagUsage: "how long a partition keeps the deduplication state of an idle producer",
+		docsDescription: "This setting corresponds to Kafka's `producer.id.expiration.ms`. Use the same value on " +
+			"all nodes. A batch that is retried after its producer's state has expired can be stored " +
+			"twice, so keep the value above the producers' `delivery.timeout.ms`. Values from `1s` to " +
+			"`15m` are meant for tests: they also shorten the 15 minutes for which a partition always " +
+			"keeps producer state."},
 	{name: "client-connections-max", defaultValue: "0",
 		flagUsage: "maximum connections to --client-addr; 0 derives the limit from memory and the open file limit",
 		docsDescription: "If the value is 0, the node allows one connection per MiB of memory, up to half of " +

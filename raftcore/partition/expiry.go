@@ -73,7 +73,8 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 		//   - The sessions that an earlier command expired are still being deleted.
 		return f, false
 	}
-	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > sessionIdleMillisMax+sessionIdleMillisMax/limitOvershootDivisor {
+	overdueMillis := m.limits.ExpiryMillis + m.limits.ExpiryMillis/limitOvershootDivisor
+	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > overdueMillis {
 		f.ExpireSessionsBefore = m.sessionExpiryCutoffOffset(idleBefore)
 	}
 	if f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore); m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows && m.producerSessions.dedupTrimNextSlot == 0 {
@@ -90,7 +91,7 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raftcore.Offset {
 	before, s := m.state.sessionExpiryCutoff, m.producerSessions.leastRecentlyUsed()
 	excess := m.producerSessions.len() - m.limits.Sessions + m.limits.Sessions/limitOvershootDivisor
-	for n := 0; n < expiryCommandSessionsMax && s != nil && s.lastBatch.offset < idleBefore && (n < excess || m.sessionAgeMillis(s) > sessionIdleMillisMax); n++ {
+	for n := 0; n < expiryCommandSessionsMax && s != nil && s.lastBatch.offset < idleBefore && (n < excess || m.sessionAgeMillis(s) > m.limits.ExpiryMillis); n++ {
 		before, s = s.lastBatch.offset+1, m.producerSessions.nextInLRU(s)
 	}
 	return before

@@ -113,6 +113,20 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 1, 1), producerBatch(2, 1, 1)), "unknown producer -1", "accepted 4")
 }
 
+func TestExpiryUsesConfiguredAge(t *testing.T) {
+	w := newFixtureWithConfig(t, Limits{ExpiryMillis: 10_000}, raftcore.Version3)
+	if got := w.machine.ProducerIdleMillis(); got != 10_000 {
+		t.Errorf("ProducerIdleMillis() = %d, want the expiry of 10000", got)
+	}
+
+	w.applyRaftEntry(1000, producerBatch(1, 0, 1))
+	w.applyRaftEntry(20_000, producerBatch(2, 0, 1))
+	w.applyProducerExpiryIfDue(2)
+
+	outcomes := w.applyRaftEntry(20_001, producerBatch(1, 1, 1), producerBatch(2, 1, 1))
+	expectOutcomes(t, outcomes, "unknown producer -1", "accepted 2")
+}
+
 func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	for id := range int64(3) {
