@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench compare compare-kafka compare-kafka-fsync compare-kafka-programs compare-restarts compare-compaction compare-transactions compare-nats compare-others power-cut test-compare soak chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -178,6 +178,40 @@ test-kafka-diff: build bin/kafka/server ## compare responses with those of Apach
 	@test/tools/need java=default-jre-headless
 	go build -o bin/kafka/diff ./test/kafkadiff
 	@exec bin/kafka/diff $(if $(SHORT),-short) $(if $(SEQUENCES),-sequences $(SEQUENCES)) $(if $(SEED),-seed $(SEED)) $(ARGS)
+
+test-survival: build survival-drivers ## check that seven Kafka clients survive what they survive on Apache Kafka (10 minutes; SHORT=1 for 1; ARGS='-h')
+	go build -o bin/survival/runner ./test/kafka/survival
+	@exec bin/survival/runner $(if $(SHORT),-systems multiraftd -events restart) $(ARGS)
+
+# Each driver's rule also runs the linter and the type checker of its language, so that `make lint`
+# needs only Go.
+DRIVERS := test/tools/kafka/survival
+survival-drivers: bin/survival/go bin/survival/java/Driver.class bin/survival/python/checked bin/survival/node/checked
+
+bin/survival/go: test/tools/kafka/goclients/go.mod $(wildcard test/tools/kafka/goclients/survival/*)
+	go -C $(<D) vet ./survival
+	go -C $(<D) build -o $(CURDIR)/$@ ./survival
+
+bin/survival/java/Driver.class: $(DRIVERS)/java/Driver.java bin/kafka/server
+	@test/tools/need javac=default-jdk-headless
+	javac -Xlint:all -Werror -proc:none -cp 'bin/kafka/server/*' -d $(@D) $<
+
+bin/survival/python/checked: $(wildcard $(DRIVERS)/python/*)
+	@python3 -c 'import ensurepip' 2>/dev/null || test/tools/need /usr/share/doc/python3-venv=python3-venv
+	python3 -m venv $(@D)
+	$(@D)/bin/pip install -q --disable-pip-version-check -r $(<D)/requirements.txt
+	cp $^ $(@D)
+	cd $(@D) && bin/ruff check *.py && bin/ruff format --check *.py && bin/mypy *.py
+	@touch $@
+
+bin/survival/node/checked: $(wildcard $(DRIVERS)/node/*)
+	@test/tools/need node=nodejs npm=npm
+	@mkdir -p $(@D)
+	cp $^ $(@D)
+	@# An npm package contains Go source. This file keeps it out of this module's ./... pattern.
+	@echo 'module ignored' > $(@D)/go.mod
+	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund && npm run --silent lint
+	@touch $@
 
 # The test suites of third-party Kafka clients. Each suite is compiled from the client's own
 # package, in a separate Go module.

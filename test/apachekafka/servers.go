@@ -41,6 +41,7 @@ type Servers struct {
 	ControllerAddrs []string // controller listener address of each server
 	Settings        []string // additional properties, as name=value
 	SASLBrokerAddrs []string // address of each server's second broker listener, SASL_PLAINTEXT
+	Racks           []string // rack of each server
 	JVMOptions      []string // JVM options to use instead of those in Kafka's start scripts
 
 	// TLS changes the broker listeners to SSL and SASL_SSL, and so also encrypts replication.
@@ -96,6 +97,9 @@ func (s *Servers) propertiesFileContent(i int) string {
 	protocol, settings := "PLAINTEXT", s.Settings
 	if s.TLS {
 		protocol, settings = "SSL", slices.Concat([]string{"security.inter.broker.protocol=SSL"}, settings)
+	}
+	if s.Racks != nil {
+		settings = slices.Concat(settings, []string{"broker.rack=" + s.Racks[i]})
 	}
 	brokerListeners := protocol + "://" + s.BrokerAddrs[i]
 	if s.SASLBrokerAddrs != nil {

@@ -156,6 +156,7 @@ var importRules = []importRule{
 	{packagePattern: "test/trial", allowedImports: "test/localcluster"},
 	{packagePattern: "test/bench", allowedImports: "test/localcluster test/trial"},
 	{packagePattern: "test/apachekafka", allowedImports: "test/localcluster"},
+	{packagePattern: "test/kafka/survival", allowedImports: "test/apachekafka test/localcluster"},
 	{packagePattern: "test/kafkadiff", allowedImports: "test/apachekafka test/localcluster"},
 	{packagePattern: "test/peers", allowedImports: "test/apachekafka test/localcluster test/trial"},
 	{packagePattern: "test/kafkabench", allowedImports: "test/apachekafka test/localcluster test/trial"},
@@ -199,7 +200,7 @@ var dependencyRules = []dependencyRule{
 	{restrictedImports: "go.opentelemetry.io/otel/...", allowedImporters: "node/...", appliesToTests: true,
 		reason: "other packages use a narrow tracer interface, which the simulator omits"},
 	// The listed packages under test/ use franz-go as a third-party client.
-	{restrictedImports: "github.com/twmb/franz-go/...", allowedImporters: "router/kafka/... proto/consumerprotocol test/apps/harness test/chaos test/compactionbench test/idle test/kafkabench test/kafkacomparison test/kafkadiff test/soak test/transactionbench",
+	{restrictedImports: "github.com/twmb/franz-go/...", allowedImporters: "router/kafka/... proto/consumerprotocol test/apps/harness test/chaos test/compactionbench test/idle test/kafka/survival test/kafkabench test/kafkacomparison test/kafkadiff test/soak test/transactionbench",
 		reason: "the rest must not know Kafka's requests and codes"},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",
 		reason: "programs that back up to directories must not link the S3 client"},

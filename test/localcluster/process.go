@@ -42,6 +42,12 @@ func (p *Process) wait() {
 // Kill sends SIGKILL and waits for the exit. It returns the time just before the signal.
 func (p *Process) Kill() (time.Time, error) { return p.signalAndWait(syscall.SIGKILL) }
 
+// Stop sends SIGTERM and waits for the exit.
+func (p *Process) Stop() error {
+	_, err := p.signalAndWait(syscall.SIGTERM)
+	return err
+}
+
 // KillAll simulates a power cut: it sends SIGKILL to all processes, and only then waits for them.
 func KillAll(processes ...*Process) error {
 	var errs []error

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"maps"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// resultsFile holds the published runs. The path is relative to the root of the repository.
+const resultsFile = "test/kafka/survival/testdata/results.txt"
+
+type options struct {
+	binDir, logDir           string
+	systems, events, clients []string
+	rounds, parallel         int
+	update                   bool
+}
+
+func main() {
+	o := options{systems: []string{systemMultiraftd, systemKafka}, clients: clients}
+	for _, e := range events {
+		o.events = append(o.events, e.name)
+	}
+
+	subsetFlag("systems", &o.systems)
+	subsetFlag("events", &o.events)
+	subsetFlag("clients", &o.clients)
+	flag.StringVar(&o.binDir, "bin", "bin", "`directory` of the servers and drivers")
+	flag.StringVar(&o.logDir, "logs", "bin/survival/run", "`directory` for the logs and results of this run")
+	flag.IntVar(&o.rounds, "rounds", 1, "runs of each event; every run counts")
+	flag.IntVar(&o.parallel, "parallel", 1, "events in progress at the same time, each on its own cluster")
+	flag.BoolVar(&o.update, "update", false, "replace the published results of the cells that ran, and the manual's table")
+	flag.Parse()
+
+	if err := run(o); err != nil {
+		fmt.Fprintln(os.Stderr, "survival:", err)
+		os.Exit(1)
+	}
+}
+
+// subsetFlag defines a flag that selects some of the initial values of list.
+func subsetFlag(name string, list *[]string) {
+	all := *list
+	flag.Func(name, "comma-separated `list` (default "+strings.Join(all, ",")+")", func(value string) error {
+		*list = slices.Compact(slices.Sorted(strings.SplitSeq(value, ",")))
+		for _, item := range *list {
+			if !slices.Contains(all, item) {
+				return fmt.Errorf("unknown name %q", item)
+			}
+		}
+		return nil
+	})
+}
+
+func run(o options) error {
+	if o.rounds < 1 || o.parallel < 1 || flag.NArg() > 0 {
+		return errors.New("want only flags, and -rounds and -parallel of at least 1")
+	}
+
+	published, err := loadResults(resultsFile)
+	if err != nil {
+		return err
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	got, err := runTrials(ctx, o)
+	err = errors.Join(err, got.save(filepath.Join(o.logDir, "results.txt")))
+
+	if o.update && err == nil {
+		maps.Copy(published.versions, got.versions)
+		maps.Copy(published.cells, got.cells)
+		err = errors.Join(published.save(resultsFile), updatePage(published))
+	} else {
+		published.add(got)
+	}
+
+	if worse := got.regressions(published); worse != nil {
+		return errors.Join(err, fmt.Errorf("%d cells failed:\n%s", len(worse), strings.Join(worse, "\n")))
+	}
+	if err == nil {
+		fmt.Printf("survival: %d cells ran, and none is worse than on Kafka\n", len(got.cells))
+	}
+	return err
+}
+
+func planTrials(o options) []*trial {
+	var trials []*trial
+	for round := 1; round <= o.rounds; round++ {
+		for _, e := range events {
+			if !slices.Contains(o.events, e.name) {
+				continue
+			}
+
+			for _, system := range o.systems {
+				name := fmt.Sprintf("%s-%s-%d", system, e.name, round)
+				config := clusterConfig{binDir: o.binDir, dir: filepath.Join(o.logDir, name), producerExpiry: e.producerExpiry}
+				logger := log.New(os.Stdout, name+": ", log.Ltime|log.Lmsgprefix)
+				trials = append(trials, &trial{clusterConfig: config, system: system, event: e, log: logger})
+			}
+		}
+	}
+	return trials
+}
+
+// runTrials starts the next trial while an earlier one still waits for stopped clients.
+func runTrials(ctx context.Context, o options) (*results, error) {
+	trials := planTrials(o)
+	perTrial := make([]*results, len(trials))
+	errs := make([]error, len(trials))
+
+	var running sync.WaitGroup
+	slots := make(chan struct{}, o.parallel)
+	for i, t := range trials {
+		slots <- struct{}{}
+		if ctx.Err() != nil {
+			break
+		}
+
+		running.Go(func() {
+			release := sync.OnceFunc(func() { <-slots })
+			defer release()
+
+			perTrial[i], errs[i] = t.run(ctx, o.clients, release)
+			if errs[i] != nil {
+				t.log.Println(errs[i])
+				errs[i] = fmt.Errorf("%s: %w", t.dir, errs[i])
+			}
+		})
+	}
+	running.Wait()
+
+	all := newResults()
+	for _, r := range perTrial {
+		if r != nil {
+			all.add(r)
+		}
+	}
+	return all, errors.Join(append(errs, ctx.Err())...)
+}

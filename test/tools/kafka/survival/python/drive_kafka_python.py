@@ -1,0 +1,66 @@
+"""Drives kafka-python."""
+
+import time
+
+import kafka
+from kafka.errors import KafkaError
+from kafka.structs import OffsetAndMetadata, TopicPartition
+
+from protocol import ERROR_PAUSE_SECONDS, INPUT_TOPIC, PARTITIONS, SEEDS, SEND_GAP_SECONDS, report, serve
+
+
+class Producer:
+    def __init__(self, name: str, timeout_ms: int | None) -> None:
+        config = {"transactional_id": name, "transaction_timeout_ms": timeout_ms} if timeout_ms else {}
+        self.name = name
+        self.client = kafka.KafkaProducer(
+            bootstrap_servers=SEEDS.split(","), client_id=name, enable_idempotence=True, **config
+        )
+        if timeout_ms:
+            self.client.init_transactions()
+
+    def begin(self) -> None:
+        self.client.begin_transaction()
+
+    def send(self, numbers: list[str]) -> None:
+        results = []
+        for number in numbers:
+            result = self.client.send(self.name, number.encode(), partition=int(number) % PARTITIONS)
+            result.add_callback(self.on_acknowledged, number)
+            results.append(result)
+            time.sleep(SEND_GAP_SECONDS)
+
+        for result in results:
+            result.get()
+
+    def on_acknowledged(self, number: str, _metadata: object) -> None:
+        report(self.name, "record", number)
+
+    def send_offset(self, offset: int) -> None:
+        offsets = {TopicPartition(INPUT_TOPIC, 0): OffsetAndMetadata(offset, "", -1)}
+        self.client.send_offsets_to_transaction(offsets, self.name)
+
+    def commit(self) -> None:
+        self.client.commit_transaction()
+
+    def abort(self) -> None:
+        self.client.abort_transaction()
+
+
+def consume(name: str, rack: str) -> None:
+    consumer = kafka.KafkaConsumer(
+        INPUT_TOPIC, bootstrap_servers=SEEDS.split(","), group_id=name, auto_offset_reset="earliest", client_rack=rack
+    )
+
+    while True:
+        try:
+            for records in consumer.poll(timeout_ms=1000).values():
+                for record in records:
+                    report(name, "record", record.value.decode())
+        except KafkaError as error:
+            report(name, "warning", repr(error))
+            time.sleep(ERROR_PAUSE_SECONDS)
+
+
+if __name__ == "__main__":
+    serve(kafka.__version__, Producer, consume)
