@@ -64,6 +64,9 @@ type Result struct {
 	Manifest *Manifest         // the new manifest; [Manifest.Latest] selects its newest restore point
 	Added    map[uint64]Amount // what this call to Backup copied, by topic ID
 	Notes    []string          // warnings to show to the user
+	// Holdback describes what the backup lacks because transactions stayed open for longer than
+	// Options.Timeout. It is nil if nothing was held back.
+	Holdback *Holdback
 }
 
 // Amount is a number of records and their size in bytes.
@@ -73,7 +76,7 @@ type Amount struct{ Records, Bytes int64 }
 // it fails, it removes the files that it wrote and leaves any existing backup unchanged.
 //
 // The error can match [ErrNotEmpty], [ErrOtherCluster], [ErrRetired], [ErrShorter], [ErrStalled],
-// [ErrChanged], [ErrOpenTransaction] or a [client.Reason].
+// [ErrChanged] or a [client.Reason].
 func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	if o.Progress == nil {
 		o.Progress = &Progress{}
@@ -123,6 +126,10 @@ type backupRun struct {
 	clusterVersion     uint32
 	committedOffsets   committedOffsetSnapshot
 	restorePointTopics []Topic // topics of the restore point that this run creates
+
+	unselectedTopics   []uint64 // IDs of the cluster's topics that Options.Topics omits
+	unstablePartitions map[topicPartition]BlockedPartition
+	history            offsetHistory
 }
 
 func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool, error) {
@@ -141,6 +148,11 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	m.Version = m.requiredFormatVersion()
 	var installed bool
 	err = b.destination.trackWriteIO(func() (err error) {
+		err = b.storeHistory(ctx, m)
+		if err != nil {
+			return err
+		}
+
 		installed, err = b.destination.commitManifest(ctx, m)
 		return err
 	})
@@ -168,7 +180,7 @@ func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 	if err := b.readUsersAndACLs(ctx, m); err != nil {
 		return nil, err
 	}
-	if err := b.readCommittedOffsets(ctx); err != nil {
+	if err := b.loadHistory(ctx); err != nil {
 		return nil, err
 	}
 	if err := b.awaitOpenTransactions(ctx, chosen); err != nil {
@@ -200,6 +212,7 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 	if b.hasRestorePoints || !b.destination.isLocked() || m.hasRecopiedPartition() {
 		expired = append(expired, b.destination.orphanedFiles(m)...)
 	}
+	expired = append(expired, b.obsoleteHistoryFiles(m)...)
 	err := b.destination.trackWriteIO(func() error {
 		var errs []error
 		for _, name := range expired {
@@ -225,7 +238,7 @@ func cancellationCause(ctx context.Context, err error) error {
 
 // prepareManifestAndTopics returns the initial version of the new manifest, and the topics to copy.
 // The manifest starts as a copy of the previous one, updated with the current configuration of
-// those topics.
+// those topics. It also reads the committed offsets.
 func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
@@ -238,7 +251,17 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 	if err != nil {
 		return nil, nil, err
 	}
-	topics, err := b.client.ListTopics(callCtx)
+
+	// Read the offsets first, so that the list includes every topic and partition with records that
+	// were committed with them.
+	err = b.readCommittedOffsets(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	listCtx, cancelList := withTimeout(ctx, b.options.Timeout)
+	defer cancelList()
+	topics, err := b.client.ListTopics(listCtx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -290,6 +313,13 @@ func (b *backupRun) selectTopics(topics []*multiraftv1.TopicSummary) ([]*multira
 		}
 		chosen = append(chosen, topics[i])
 	}
+
+	for _, t := range topics {
+		if !slices.Contains(chosen, t) {
+			b.unselectedTopics = append(b.unselectedTopics, t.GetTopicId())
+		}
+	}
+
 	return chosen, nil
 }
 

@@ -20,12 +20,16 @@ type partitionCopyJob struct {
 	topic            *Topic
 	oldManifestEntry *Partition // the partition's manifest entry from the previous backup
 	newManifestEntry Partition  // the manifest entry including the new segments
-	logStartOffset   int64      // log start offset in the cluster
+	logStartOffset   int64      // log start offset in the cluster; rewindOffsets can lower it
 	// disasterRecoveryNumber identifies the cluster's latest disaster recovery, as of the time when
 	// the records in oldManifestEntry were checked against the cluster. Recoveries are numbered in
 	// ascending order.
 	disasterRecoveryNumber uint64
 	topicDeleted           bool // whether the topic was deleted during the backup
+}
+
+func (c *partitionCopyJob) key() topicPartition {
+	return topicPartition{c.topic.ID, c.oldManifestEntry.Partition}
 }
 
 // copyAllPartitions copies the partitions of the chosen topics and records the result in m.
@@ -83,6 +87,7 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 			}
 		}
 	}
+	b.holdBackOffsets(m, copies, deleted)
 	b.keepUnselectedTopics(copies)
 	for _, c := range copies {
 		if deleted[c.topic.ID] == "" {
@@ -113,7 +118,8 @@ func (b *backupRun) keepUnselectedTopics(copies []partitionCopyJob) {
 		return
 	}
 	for _, t := range b.oldManifest.Latest().Topics {
-		if slices.ContainsFunc(copies, func(c partitionCopyJob) bool { return c.topic.ID == t.ID }) {
+		isReplaced := func(c partitionCopyJob) bool { return c.topic.ID == t.ID || c.topic.Name == t.Name }
+		if slices.ContainsFunc(copies, isReplaced) {
 			continue
 		}
 		t.Partitions = slices.Clone(t.Partitions)
@@ -141,7 +147,12 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 	part := c.newManifestEntry.withOffsetRange(start, c.newManifestEntry.End)
 	part.Segments, part.Positions = nil, c.newManifestEntry.Positions
 	for i := range part.Positions {
-		part.Positions[i].Offset = max(part.Positions[i].Offset, start)
+		at := &part.Positions[i]
+		if at.Offset < start && b.result.Holdback != nil {
+			warnings := &b.committedOffsets.offsetBeforeStartWarnings
+			*warnings = append(*warnings, describeMovedOffset(at.Group, c.topic, part.Partition, at.Offset, start))
+		}
+		at.Offset = max(at.Offset, start)
 	}
 	b.restorePointTopics[at].Partitions = append(b.restorePointTopics[at].Partitions, part)
 	c.newManifestEntry.Positions = nil

@@ -18,6 +18,7 @@
 //	manifest.json                                        describes the backup; written last
 //	topic-7/00003-00000000000000001200.batches           topic ID, partition, first offset
 //	topic-7/00003-00000000000000001200-1a2b3c4d.batches  the same, with a suffix unique to a run
+//	offsets-0123456789abcdef.json                        committed offsets for a later run
 //	unfinished                                           marks a first backup in progress
 //
 // A segment file is a sequence of Kafka record batches (format 2) in offset order, as stored in
@@ -72,8 +73,12 @@
 // # Transactions
 //
 // A backup holds only committed records, without the transactional flag. Markers and aborted records
-// become gaps. After it has read the committed offsets, Backup waits for the transactions that are
-// open, so that it never holds the offsets of a transaction without its records.
+// become gaps. A run must not store the offsets of a transaction without its records. It therefore
+// reads the committed offsets, then lists the topics, and then notes their high watermarks. The
+// offsets are safe to store once every partition has been copied up to its noted high watermark.
+//
+// If an open transaction prevents that for longer than Options.Timeout, the run stores the safe
+// offsets of an earlier run, saves its own for a later run, and reports a [Holdback].
 //
 // A restored partition ends at its last record. A committed offset in the gap after that record is
 // lowered to the partition's end, where it still means that every record has been consumed.

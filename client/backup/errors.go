@@ -23,8 +23,8 @@ var (
 	// ErrRetired means that retention deleted records, or tombstones expired, before they were
 	// backed up.
 	ErrRetired = errors.New("retention deleted records before they were backed up")
-	// ErrOpenTransaction means that a transaction that was open when the backup started did not end
-	// within Options.Timeout.
+	// ErrOpenTransaction is no longer returned, and remains for compatibility. Result.Holdback
+	// reports the transactions that did not end within Options.Timeout.
 	ErrOpenTransaction = errors.New("timed out waiting for an open transaction")
 )
 

@@ -125,7 +125,7 @@ func (p *committedOffsetSnapshot) clampedOffsets(t *Topic, copied *Partition) []
 		at := &all[i]
 		was := at.Offset
 		at.Offset = min(max(was, copied.Start), copied.End)
-		text := fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)", quote.Printable(at.Group), t.Name, copied.Partition, was, at.Offset)
+		text := describeMovedOffset(at.Group, t, copied.Partition, was, at.Offset)
 		switch {
 		case was > copied.End+copied.TrailingGap:
 			p.offsetPastEndWarnings = append(p.offsetPastEndWarnings, text)
@@ -134,6 +134,11 @@ func (p *committedOffsetSnapshot) clampedOffsets(t *Topic, copied *Partition) []
 		}
 	}
 	return all
+}
+
+func describeMovedOffset(group string, t *Topic, partition uint32, from, to int64) string {
+	return fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)",
+		quote.Printable(group), t.Name, partition, from, to)
 }
 
 func (b *backupRun) warnAboutClampedOffsets() {

@@ -101,10 +101,27 @@ func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restore
 	if r.options.Note == nil {
 		r.options.Note = func(string) {}
 	}
+	r.warnAboutHoldback(ctx)
 	if err := r.selectStateToRestore(ctx); err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
 	return r.run(ctx)
+}
+
+// warnAboutHoldback repeats the latest run's warnings about open transactions. A restore does not
+// need the file that holds them, so a failure to read it is only a warning too.
+func (r *restoreRun) warnAboutHoldback(ctx context.Context) {
+	held, err := LoadHoldback(ctx, r.backupLocation, r.manifest)
+	if err != nil {
+		r.options.Note(fmt.Sprintf("cannot check whether open transactions held back data: %v", err))
+	}
+	if held == nil || !r.options.Until.IsZero() && r.options.Until.Before(held.CompleteAt) {
+		return
+	}
+
+	for _, warning := range held.Warnings() {
+		r.options.Note(warning)
+	}
 }
 
 // selectStateToRestore sets r.manifest to the state that is to be restored. That is the state at

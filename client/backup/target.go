@@ -131,14 +131,15 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 // isBackupFile reports whether name is the name of a file that a backup writes.
 func isBackupFile(name string) bool {
 	name = strings.TrimSuffix(name, partialFileSuffix)
-	return name == unfinishedBackupFileName || name == manifestName || segmentPathPattern.MatchString(name)
+	return name == unfinishedBackupFileName || name == manifestName || segmentPathPattern.MatchString(name) ||
+		historyNamePattern.MatchString(name)
 }
 
 // orphanedFiles returns the files that interrupted backups have left behind: backup files that
 // manifest m does not list. It omits recent files, because a concurrent backup may still be using
 // them.
 func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
-	known := map[string]bool{manifestName: true}
+	known := map[string]bool{manifestName: true, historyName(m): true}
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
 			for _, g := range p.allCopies() {

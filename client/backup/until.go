@@ -32,6 +32,8 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 //   - the topics that were created after the earlier point
 //   - the committed offsets, capped at the end of the restored records
 //
+// If the restore drops records of transactions, the earlier point supplies the committed offsets.
+//
 // Compaction may have removed records that a partition still held at time t. Such a partition comes
 // from the earlier point instead. If there is no earlier point, the error is ErrCompacted.
 //
@@ -63,6 +65,13 @@ func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []stri
 		return nil, nil, a.restoreTimeCompactedError(ctx, t, compacted, u.isTopicSelected)
 	} else if compacted != "" {
 		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, so some partitions of these topics are restored as they were at the last backup before it (%s): %s", before.Ended.Format(time.RFC3339), compacted))
+	}
+	if u.dropsTransactionalRecords(view, after) {
+		groups := u.useEarlierOffsets(view, before)
+		if len(groups) > 0 {
+			notes = append(notes, "transactions wrote records after the requested time, so these consumer groups "+
+				"resume at their offsets in the last backup before it, or else at the start: "+formatNames(groups))
+		}
 	}
 	if len(u.topicsWithoutAppendTimes) > 0 {
 		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", formatTruncatedList(sortedKeys(u.topicsWithoutAppendTimes))))
@@ -170,13 +179,17 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 			return err
 		}
 		positions := p.Positions
-		if end < p.Horizon {
+		switch {
+		case end < p.Horizon:
 			*p = u.partitionAtEarlierPoint(todo[i].topic, p, before)
-		} else {
+		case end == p.End && u.isTopicSelected(todo[i].topic):
+			*p = p.withOffsetRange(p.Start, end)
+			err = u.addLateRecords(ctx, todo[i].topic, p)
+		default:
 			*p = p.withOffsetRange(p.Start, end)
 		}
 		p.Positions = capCommittedOffsets(positions, p.End)
-		return nil
+		return err
 	})
 }
 

@@ -69,10 +69,16 @@ func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, pr
 		return nil, nil, err
 	}
 	s, err := a.verifyTopics(ctx, topics)
-	if err == nil {
-		problems = s.problems
+	if err != nil {
+		return a.manifest, nil, err
 	}
-	return a.manifest, problems, err
+
+	_, err = readHistory(ctx, p, a.manifest)
+	if errors.Is(err, ErrDamaged) {
+		return a.manifest, append(s.problems[:min(len(s.problems), reportedProblemsMax-1)], err), nil
+	}
+
+	return a.manifest, s.problems, err
 }
 
 // verifyResult is the result of reading and checking a backup's segments.

@@ -391,8 +391,10 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	p.beginTransaction("open")
 	o := p.backupOptions()["incremental"]
 	o.Timeout = 2 * time.Second
-	if _, err := backup.Backup(p.ctx, p.goClient, o); !errors.Is(err, backup.ErrOpenTransaction) || !strings.Contains(err.Error(), p.name+"/0") {
-		p.t.Fatalf("Backup() during an open transaction = %v, want ErrOpenTransaction naming the partition", err)
+	result, err := backup.Backup(p.ctx, p.goClient, o)
+	must(p.t, err)
+	if result.Holdback == nil || !strings.Contains(strings.Join(result.Notes, "\n"), p.name+"/0") {
+		p.t.Fatalf("Backup() during an open transaction = %+v, want a warning that names the partition", result)
 	}
 	o.Timeout, o.Progress = 0, new(backup.Progress)
 	done := make(chan error, 1)

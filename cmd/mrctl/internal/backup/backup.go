@@ -39,7 +39,10 @@ you pass --incremental, --keep or --every, the destination must be new or empty.
 
 Records that arrive in a partition after mrctl starts copying that partition are not
 included. If a backup fails or is interrupted, mrctl removes the partial files and
-leaves any earlier backup unchanged.`
+leaves any earlier backup unchanged.
+
+If a transaction stays open for longer than --timeout, mrctl copies its partitions up to
+that transaction, stores the committed offsets of an earlier run, and prints a warning.`
 
 // NewCommand returns the "mrctl backup" command.
 func NewCommand(o *cli.Options) *cobra.Command {
@@ -159,6 +162,7 @@ type backupRunJSON struct {
 	Topics         []topicIncrementJSON `json:"topics"`
 	Warnings       []string             `json:"notes"`
 	ElapsedSeconds float64              `json:"seconds,omitempty"`
+	Holdback       *backup.Holdback     `json:"held_back,omitempty"`
 }
 
 type topicIncrementJSON struct {
@@ -169,6 +173,7 @@ type topicIncrementJSON struct {
 
 func newBackupRunJSON(dir string, res *backup.Result) *backupRunJSON {
 	v := &backupRunJSON{backupSummaryJSON: newBackupSummaryJSON(dir, res.Manifest), Topics: []topicIncrementJSON{}, Warnings: output.EmptyIfNil(res.Notes)}
+	v.Holdback = res.Holdback
 	for _, t := range v.backupSummaryJSON.Topics {
 		added := res.Added[t.ID]
 		v.Topics = append(v.Topics, topicIncrementJSON{t, added.Records, added.Bytes})
@@ -274,12 +279,14 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			held, heldErr := backup.LoadHoldback(cmd.Context(), place, all)
 			m := all.Latest()
 			shown := struct {
 				*backup.Manifest
-				ConsumerGroups int            `json:"consumer_groups"`
-				Points         []backup.Point `json:"points,omitempty"`
-			}{m, len(m.ConsumerGroups()), all.Points}
+				ConsumerGroups int              `json:"consumer_groups"`
+				Points         []backup.Point   `json:"points,omitempty"`
+				Holdback       *backup.Holdback `json:"held_back,omitempty"`
+			}{m, len(m.ConsumerGroups()), all.Points, held}
 			removeCredentials(m, shown.Points)
 			err = o.PrintJSONOrText(cmd.OutOrStdout(), shown, func(w io.Writer) {
 				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster, m.ID, m.Began.Format(time.RFC3339),
@@ -301,15 +308,38 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 					}
 				}
 			})
-			if old := time.Since(m.Began); err == nil && age > 0 && old > age {
-				fmt.Fprintf(cmd.ErrOrStderr(), "mrctl: the latest backup is older than --max-age: it started %v ago, at %s\n", old.Round(time.Second), formatUTC(m.Began))
-				err = cli.ErrCheckFailed
+			if err != nil || heldErr != nil {
+				return errors.Join(err, heldErr)
 			}
-			return err
+
+			for _, warning := range held.Warnings() {
+				fmt.Fprintln(cmd.ErrOrStderr(), warning)
+			}
+			return checkBackupAge(cmd.ErrOrStderr(), m.Began, held, age)
 		},
 	}
-	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if the latest backup is older than this `duration`, such as 2h")
+	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if the latest backup, "+
+		"or data that open transactions held back, is older than this `duration`, such as 2h")
 	return cmd
+}
+
+// checkBackupAge implements --max-age, which is 0 if it is not set. Runs succeed while a
+// transaction is open, so the start of the latest run alone would hide that data is missing.
+func checkBackupAge(out io.Writer, began time.Time, held *backup.Holdback, maxAge time.Duration) error {
+	switch {
+	case maxAge <= 0:
+		return nil
+	case time.Since(began) > maxAge:
+		fmt.Fprintf(out, "mrctl: the latest backup is older than --max-age: it started %v ago, at %s\n",
+			time.Since(began).Round(time.Second), formatUTC(began))
+	case held != nil && time.Since(held.CompleteAt) > maxAge:
+		fmt.Fprintln(out, "mrctl: no backup run within --max-age is complete, because transactions were open; "+
+			"find them with mrctl txn list")
+	default:
+		return nil
+	}
+
+	return cli.ErrCheckFailed
 }
 
 // removeCredentials removes the users' SCRAM credentials from a manifest and its restore points

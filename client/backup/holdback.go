@@ -1,0 +1,212 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+)
+
+// Holdback describes the data that a backup lacks because transactions were open.
+type Holdback struct {
+	// Partitions lists the partitions that were copied only up to an open transaction.
+	Partitions []BlockedPartition `json:"partitions"`
+	// CompleteAt is the start of an earlier run whose records are all in the backup by now. The
+	// committed offsets come from that run. It is zero if there is no such run.
+	CompleteAt time.Time `json:"complete_at,omitzero"`
+	// Groups lists the consumer groups whose offsets in the backup are lower than in the cluster.
+	Groups []string `json:"consumer_groups,omitempty"`
+	// GroupsAtStart lists the Groups that are stored at the start of a partition, because no
+	// earlier run has a usable offset for them.
+	GroupsAtStart []string `json:"consumer_groups_at_start,omitempty"`
+}
+
+// BlockedPartition is a partition whose offsets [End, HighWatermark) could not be copied, because
+// an open transaction starts at End.
+type BlockedPartition struct {
+	Topic         string `json:"topic"`
+	TopicID       uint64 `json:"topic_id"`
+	Partition     uint32 `json:"partition"`
+	End           int64  `json:"end_offset"`
+	HighWatermark int64  `json:"high_watermark"`
+	// TransactionalIDs names the transactions that were open in the partition, oldest first. It
+	// omits the IDs that the user may not describe.
+	TransactionalIDs []string `json:"transactional_ids,omitempty"`
+}
+
+func (p *BlockedPartition) key() topicPartition { return topicPartition{p.TopicID, p.Partition} }
+
+// Warnings describes h for the user. It returns nil if h is nil.
+func (h *Holdback) Warnings() []string {
+	if h == nil {
+		return nil
+	}
+
+	var partitions []string
+	for _, p := range h.Partitions {
+		text := fmt.Sprintf("%s/%d offsets %d to %d", quote.Printable(p.Topic), p.Partition, p.End, p.HighWatermark-1)
+		if len(p.TransactionalIDs) > 0 {
+			text += " (transactional ID " + formatNames(p.TransactionalIDs) + ")"
+		}
+		partitions = append(partitions, text)
+	}
+	warnings := []string{"open transactions kept these records out of the backup: " + formatTruncatedList(partitions)}
+
+	if len(h.Groups) > 0 && !h.CompleteAt.IsZero() {
+		warnings = append(warnings, fmt.Sprintf("to match its records, the backup has the committed offsets of %s "+
+			"for these consumer groups: %s", h.CompleteAt.Format(time.RFC3339), formatNames(h.Groups)))
+	}
+	if len(h.GroupsAtStart) > 0 {
+		warnings = append(warnings, "the backup has no committed offset that matches its records for these consumer "+
+			"groups, so after a restore they read some or all partitions from the start: "+formatNames(h.GroupsAtStart))
+	}
+
+	return warnings
+}
+
+// formatNames is formatTruncatedList for names that clients chose.
+func formatNames(names []string) string {
+	printable := make([]string, len(names))
+	for i, name := range names {
+		printable[i] = quote.Printable(name)
+	}
+
+	return formatTruncatedList(printable)
+}
+
+// holdBackOffsets chooses the committed offsets that match the copied records, and updates
+// b.history. It ignores the topics in deleted.
+//
+// Committed transactions can lie behind an open one, and the cluster does not record which consumer
+// groups they belonged to. One blocked partition therefore holds back all consumer groups.
+func (b *backupRun) holdBackOffsets(m *Manifest, copies []partitionCopyJob, deleted map[uint64]string) {
+	if b.clusterVersion < transactionsMinClusterVersion {
+		return
+	}
+
+	blocked := b.findBlockedPartitions(copies, deleted)
+	current := offsetCheckpoint{Began: m.Began, Blocked: blocked, UnselectedTopics: b.unselectedTopics}
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			key := topicPartition{t.ID, p.Partition}
+			current.addOffsets(key, b.committedOffsets.offsetsByPartition[key])
+		}
+	}
+
+	usable := b.history.advance(current)
+	if len(blocked) == 0 {
+		b.history.Holdback = nil
+		b.warnAboutUnselectedTopics(&current)
+		return
+	}
+
+	held := &Holdback{Partitions: blocked, CompleteAt: usable.Began}
+	earlier := usable.offsetsByPartition()
+	previous := b.previousRun()
+	for i := range copies {
+		c := &copies[i]
+		if deleted[c.topic.ID] == "" {
+			c.rewindOffsets(held, earlier[c.key()], previous.partitionByKey(c.key()).Start)
+		}
+	}
+
+	held.Groups = slices.Compact(slices.Sorted(slices.Values(held.Groups)))
+	held.GroupsAtStart = slices.Compact(slices.Sorted(slices.Values(held.GroupsAtStart)))
+	b.history.Holdback = held
+	b.result.Holdback = held
+	b.result.Notes = append(b.result.Notes, held.Warnings()...)
+}
+
+// findBlockedPartitions returns the partitions whose copy ends below the high watermark that was
+// noted after the committed offsets were read.
+func (b *backupRun) findBlockedPartitions(copies []partitionCopyJob, deleted map[uint64]string) []BlockedPartition {
+	var blocked []BlockedPartition
+	for _, c := range copies {
+		p, ok := b.unstablePartitions[c.key()]
+		p.End = c.newManifestEntry.End + c.newManifestEntry.TrailingGap
+		if ok && p.End < p.HighWatermark && deleted[c.topic.ID] == "" {
+			blocked = append(blocked, p)
+		}
+	}
+
+	// A partition stays blocked until a run copies its topic again.
+	if b.history.Holdback != nil {
+		for _, p := range b.history.Holdback.Partitions {
+			if slices.Contains(b.unselectedTopics, p.TopicID) {
+				blocked = append(blocked, p)
+			}
+		}
+	}
+
+	return blocked
+}
+
+// rewindOffsets replaces the partition's committed offsets with the earlier ones, and adds the
+// affected consumer groups to held. start is the partition's start offset at the previous run.
+func (c *partitionCopyJob) rewindOffsets(held *Holdback, earlier []Position, start int64) {
+	positions := c.backupRun.committedOffsets.offsetsByPartition[c.key()]
+	for i, current := range positions {
+		rewound, found := earlierPosition(current, earlier, start)
+		if rewound.Offset == current.Offset {
+			continue
+		}
+
+		positions[i] = rewound
+		held.Groups = append(held.Groups, current.Group)
+		if !found {
+			held.GroupsAtStart = append(held.GroupsAtStart, current.Group)
+		}
+
+		// The consumer group must read this input again after a restore, so the restore point keeps
+		// it even if the cluster has deleted it.
+		c.logStartOffset = min(c.logStartOffset, rewound.Offset)
+	}
+}
+
+// earlierPosition returns the position in earlier of current's consumer group. If the consumer
+// group is new or has been reset to a lower offset, it returns a position at start, and false.
+// Without any position, a consumer with auto.offset.reset=latest would skip the whole partition.
+func earlierPosition(current Position, earlier []Position, start int64) (_ Position, found bool) {
+	i := slices.IndexFunc(earlier, func(p Position) bool { return p.Group == current.Group })
+	if i >= 0 && earlier[i].Offset <= current.Offset {
+		return earlier[i], true
+	}
+
+	return Position{Group: current.Group, Offset: min(start, current.Offset)}, false
+}
+
+// warnAboutUnselectedTopics warns if the run stores new offsets beside older copies of other
+// topics.
+func (b *backupRun) warnAboutUnselectedTopics(current *offsetCheckpoint) {
+	var names []string
+	for _, t := range b.previousRun().Topics {
+		if slices.Contains(b.unselectedTopics, t.ID) {
+			names = append(names, t.Name)
+		}
+	}
+
+	if len(names) > 0 && len(current.Offsets) > 0 {
+		b.addWarning("these topics were not selected, so the backup can lack records that consumers wrote to them "+
+			"before committing the new offsets: %s", formatTruncatedList(names))
+	}
+}
+
+// previousRun returns the state at the previous run, which is empty for a new backup.
+func (b *backupRun) previousRun() *Manifest {
+	if b.oldManifest == nil {
+		return &Manifest{}
+	}
+
+	return b.oldManifest.Latest()
+}
+
+// partitionByKey returns a partition of m, or the zero Partition if m lacks it.
+func (m *Manifest) partitionByKey(key topicPartition) Partition {
+	t, ok := m.topicByID(key.topicID)
+	if !ok || int(key.partition) >= len(t.Partitions) {
+		return Partition{}
+	}
+
+	return t.Partitions[key.partition]
+}
