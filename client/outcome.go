@@ -66,6 +66,8 @@ func recordAttempt(
 		// No handler has received the request.
 	case e.mayHaveBeenStored(), isCoordinatorShutdown(method, e):
 		outcome.mayHaveTakenEffect = true
+	case e.Metadata["applied"] == "true": // earlier releases send this with NoLeader for AlterTopic
+		outcome.mayHaveTakenEffect = true
 	case e.Reason == conclusiveReasons[method]:
 		outcome.mayHaveTakenEffect = false
 	}
@@ -128,6 +130,9 @@ func newUnknownOutcome(op, message string, cause error) *Error {
 func wrapAsUnknownOutcome(op, message string, cause error) *Error {
 	e := newUnknownOutcome(op, message, cause)
 	e.lastAttemptErr = cause
+	if last, ok := errors.AsType[*Error](cause); ok {
+		e.Metadata = last.Metadata
+	}
 	return e
 }
 

@@ -33,6 +33,7 @@ func TestOutcomeOfFailedCalls(t *testing.T) {
 			"abort-refused":   testAbortFindsCommit,
 			"operator-abort":  testOperatorAbortOnStoppingOldNode,
 			"admin":           testChangeWithLostResponse,
+			"alter":           testUnconfirmedAlterOnOldNode,
 			"no-effect":       testErrorsWithoutEffect,
 			"delete":          testRetriedDeletions,
 			"compacted":       testFailedCheckOfCreatedTopic,
@@ -151,6 +152,21 @@ func testChangeWithLostResponse(f *transactionFixture) {
 		if !errors.Is(err, client.OutcomeUnknown) || errors.Is(err, client.LoginFailed) {
 			f.t.Errorf("%s with a rejected retry = %v, want only OutcomeUnknown", name, err)
 		}
+	}
+}
+
+// A node of an earlier release returns NoLeader for a change that some partitions have not confirmed.
+func testUnconfirmedAlterOnOldNode(f *transactionFixture) {
+	st, err := status.New(codes.Unavailable, "unconfirmed").WithDetails(&errdetails.ErrorInfo{
+		Domain: "multiraft", Reason: string(client.NoLeader), Metadata: map[string]string{"applied": "true"},
+	})
+	testkit.Must(f.t, err)
+
+	c := f.newClient(f.replaceResponse("AlterTopic", st.Err(), st.Err()))
+	_, _, err = c.AlterTopic(f.shortContext(), f.name, client.RetentionChange{Age: new(time.Hour)})
+	e, ok := errors.AsType[*client.Error](err)
+	if !ok || e.Reason != client.OutcomeUnknown || e.Metadata["applied"] != "true" {
+		f.t.Errorf("AlterTopic() = %v, want OutcomeUnknown with the metadata applied=true", err)
 	}
 }
 
