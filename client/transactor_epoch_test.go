@@ -1,0 +1,90 @@
+package client_test
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/client"
+	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+// An idle Transactor keeps its transactional ID. A producer whose ID has expired cannot get it back,
+// because that producer may have been fenced before the expiry.
+func TestTransactionalIDExpiry(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClockUpTo(t, 8*24*time.Hour+time.Hour, func(t *testing.T) {
+		cluster := nodes.Start(t, 1)
+		f := &transactionFixture{t, t.Context(), cluster, cluster.Client(client.Config{}), "idle"}
+		_, _, err := f.client.CreateTopic(f.ctx, f.name, 1, 1)
+		testkit.Must(t, err)
+
+		// A rejection makes a Transactor retry rarely, which keeps the simulated days cheap.
+		var isDown, isCutOff atomic.Bool
+		denied := f.nodeError(client.NotAllowed, "denied")
+		rejectWhile := func(condition *atomic.Bool) func(func() error) error {
+			return func(send func() error) error {
+				if condition.Load() {
+					return denied
+				}
+				return send()
+			}
+		}
+		idle := f.newTransactor(onRPC("EndTransaction", rejectWhile(&isDown)))
+
+		// A node of an earlier release would accept a second InitTransactions.
+		var hasStarted atomic.Bool
+		fenced, err := f.newClient(
+			onRPC("EndTransaction", rejectWhile(&isCutOff)), onRPC("InitTransactions", rejectWhile(&hasStarted)),
+		).NewTransactor(f.ctx, "expiring", client.TransactorConfig{})
+		testkit.Must(t, err)
+		defer fenced.Close()
+		hasStarted.Store(true)
+		isCutOff.Store(true)
+
+		req := &v1.InitTransactionsRequest{TransactionalId: "expiring", TimeoutMs: 1000}
+		successor, err := v1.NewTransactionServiceClient(f.dial()).InitTransactions(f.ctx, req)
+		testkit.Must(t, err)
+
+		for range 2 {
+			isDown.Store(true)
+			cluster.Stop(1)
+			time.Sleep(4 * 24 * time.Hour)
+
+			cluster.Start(1)
+			isDown.Store(false)
+			time.Sleep(2 * time.Minute)
+		}
+		testkit.Eventually(t, "the transactional ID has expired", func() error {
+			if _, err := f.client.DescribeTransaction(f.ctx, "expiring"); !errors.Is(err, client.UnknownTransactionalID) {
+				return fmt.Errorf("DescribeTransaction() = %v, want UnknownTransactionalID", err)
+			}
+			return nil
+		})
+
+		f.ctx = testkit.Context(t)
+		isCutOff.Store(false)
+		wantOutcome(t, "Do() after 8 idle days", idle.Do(f.ctx, f.appendInTransaction), nil, false)
+		wantOutcome(t, "Do() with an expired ID", fenced.Do(f.ctx, f.appendInTransaction), client.ProducerFenced, false)
+
+		// The Go client of an earlier release sends this request by itself.
+		req.Producer = successor.GetProducer()
+		_, err = v1.NewTransactionServiceClient(f.dial()).InitTransactions(f.ctx, req)
+		if status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("InitTransactions(expired producer) = %v, want PRODUCER_FENCED", err)
+		}
+
+		restarted, err := f.client.NewTransactor(f.ctx, "expiring", client.TransactorConfig{})
+		testkit.Must(t, err)
+		defer restarted.Close()
+		wantOutcome(t, "Do() of a new Transactor", restarted.Do(f.ctx, f.appendInTransaction), nil, false)
+	})
+}
