@@ -33,6 +33,7 @@ func newClient(addrs []string, options ...kgo.Opt) (*kgo.Client, error) {
 		kgo.MetadataMinAge(pollInterval),
 		kgo.RetryBackoffFn(func(int) time.Duration { return pollInterval }),
 		kgo.UnknownTopicRetries(-1),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), // Some clients need plugins for Snappy.
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 

@@ -27,7 +27,7 @@ var (
 )
 
 const (
-	roundPause = 400 * time.Millisecond
+	roundPause = time.Second
 	// abortEvery makes a producer in roleBusy abort one in this many transactions on purpose.
 	abortEvery = 4
 	// sendsPerPartition is the number of records that an idempotent producer sends to each

@@ -76,8 +76,6 @@ func run(o options) error {
 	defer stop()
 
 	got, err := runTrials(ctx, o)
-	err = errors.Join(err, got.save(filepath.Join(o.logDir, "results.txt")))
-
 	if o.update && err == nil {
 		maps.Copy(published.versions, got.versions)
 		maps.Copy(published.cells, got.cells)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -299,7 +300,7 @@ func (t *trial) waitForRecovery(ctx context.Context) (map[*cell]string, error) {
 
 	deadline := time.Now().Add(recoveryTimeMax)
 	for len(pending) > 0 && time.Now().Before(deadline) && ctx.Err() == nil {
-		sleep(ctx, pollInterval)
+		sleep(ctx, roundPause)
 		for c := range pending { // The order does not matter.
 			switch err := t.checkProgress(ctx, c, latest); {
 			case err == nil:
@@ -343,5 +344,5 @@ func (t *trial) audit(ctx context.Context, stopped map[*cell]string) (*results, 
 	}
 
 	t.log.Println("finished; the logs are in", t.dir)
-	return all, nil
+	return all, all.save(filepath.Join(t.dir, "results.txt"))
 }
