@@ -59,9 +59,16 @@ func (lf *leaderFaultInjector) stopGracefully(n *node) {
 		}
 	}
 	sim.recordFault(gracefulStop, "node %d stops gracefully while leading %d groups", n.id, led)
-	incarnation := n.incarnation
+	n.stopAfterDrain(sim.randomDuration(10*time.Millisecond, 2*electionTimeout))
+}
+
+// stopAfterDrain lets the node serve its pending requests for the given time. The node then fails
+// the remaining requests, exits, and restarts later.
+func (n *node) stopAfterDrain(drain time.Duration) {
+	sim, incarnation := n.sim, n.incarnation
 	n.stopping = true
-	sim.eventLoop.scheduleAfter(sim.randomDuration(10*time.Millisecond, 2*electionTimeout), func() {
+
+	sim.eventLoop.scheduleAfter(drain, func() {
 		if n.stillRunning(incarnation) {
 			sim.outcomeChecker.endDrain(n)
 			n.crash()

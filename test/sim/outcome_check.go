@@ -25,14 +25,6 @@ type outcomeChecker struct {
 	sim     *simulation
 	writes  history.Writes[writeKey]
 	pending []*pendingWrite
-	// countedProposals keeps a log that is replayed after a disaster recovery from counting twice.
-	countedProposals map[proposalID]bool
-}
-
-type proposalID struct {
-	group  raftcore.GroupID
-	origin raftcore.Origin
-	seq    uint64
 }
 
 // writeKey identifies a write both in a request and in the Raft log.
@@ -66,7 +58,7 @@ type pendingWrite struct {
 }
 
 func newOutcomeChecker(sim *simulation) outcomeChecker {
-	return outcomeChecker{sim: sim, writes: history.Writes[writeKey]{}, countedProposals: map[proposalID]bool{}}
+	return outcomeChecker{sim: sim, writes: history.Writes[writeKey]{}}
 }
 
 // dispatchRequest passes a client's request to the node's replica of Raft group g.
@@ -178,9 +170,7 @@ func (c *outcomeChecker) onEntryApplied(g raftcore.GroupID, m actors.Machine, a 
 	}
 
 	for i, payload := range a.Entry.Payloads {
-		id := proposalID{g, a.Entry.Origin, a.Entry.FirstSeq + uint64(i)}
-		if a.Outcomes[i].Verdict == raftcore.Accepted && !c.countedProposals[id] {
-			c.countedProposals[id] = true
+		if a.Outcomes[i].Verdict == raftcore.Accepted {
 			c.report(c.writes.RecordEffect(keyOfPayload(g, m, payload)))
 		}
 	}

@@ -368,4 +368,20 @@ func (n nodeIncarnation) IsRunning() bool { return n.node.stillRunning(n.incarna
 
 func (n nodeIncarnation) Dispatch(g raftcore.GroupID, msg any) {
 	n.node.dispatchRequest(g, msg)
+	n.node.sim.transactions.maybeStopDuringEnd(n.node, msg)
+}
+
+// maybeStopDuringEnd sometimes stops a node that has just received an EndTxn request, in a quarter
+// of the seeds. The drain is so short that the request is often still pending at its end.
+func (sc *transactionScenario) maybeStopDuringEnd(n *node, msg any) {
+	m, ok := msg.(*actors.TransactionRequest)
+	if !ok || sc.sim.seed%4 != 3 || !sc.sim.faultInjector.enabled || n.stopping || n.paused {
+		return
+	}
+
+	_, isEnd := m.Request.(*transaction.EndRequest)
+	if isEnd && sc.rnd.IntN(8) == 0 {
+		sc.sim.recordFault(gracefulStop, "node %d stops while it ends a transaction", n.id)
+		n.stopAfterDrain(sc.sim.randomDuration(0, 10*time.Millisecond))
+	}
 }
