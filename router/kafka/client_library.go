@@ -23,11 +23,18 @@ const (
 	kafkaPythonLibrary
 )
 
-// identifyClientLibrary records which Kafka client library sent an ApiVersions request. It ignores
-// other requests.
+// identifyClientLibrary records which Kafka client library sent a request.
+//
+// Without a software name, it recognizes the default client IDs of two libraries that send several
+// batches at a time. franz-go before 1.21 sends its name only on its first connection to a broker,
+// and librdkafka sends none if it predates Kafka 2.4.
 func (c *conn) identifyClientLibrary(r kmsg.Request) {
 	if req, ok := r.(*kmsg.ApiVersionsRequest); ok && req.ClientSoftwareName != "" {
 		c.identifiedLibrary.Store(uint32(libraryNamed(req.ClientSoftwareName, req.ClientSoftwareVersion)))
+	}
+
+	if c.clientLibrary() == unnamedLibrary && (c.clientID == "kgo" || c.clientID == "rdkafka") {
+		c.identifiedLibrary.Store(uint32(libraryNamed(c.clientID, "")))
 	}
 }
 

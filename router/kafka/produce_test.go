@@ -114,7 +114,7 @@ func TestProduce(t *testing.T) {
 			"TopicID": testProduceByTopicID, "Acks": testProduceAcks, "LogStart": testProduceLogStart, "InvalidBatches": testProduceInvalidBatches,
 			"Transactional": testProduceTransactional, "RepeatedPartition": testProduceRepeatedPartition,
 			"UnknownProducer": testProduceUnknownProducer, "LibrdkafkaResend": testProduceLibrdkafkaResend,
-			"ContinuedSequence": testProduceContinuedSequence,
+			"ContinuedSequence": testProduceContinuedSequence, "PipelinedSequence": testProducePipelinedSequence,
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				c := *shared
@@ -247,6 +247,37 @@ func testProduceContinuedSequence(t *testing.T, c *cluster, topic string) {
 		// An earlier batch was never stored, so it must not be acknowledged as a duplicate.
 		produce(6, "OUT_OF_ORDER_SEQUENCE_NUMBER -1 0")
 	}
+}
+
+// A client without a software name may send several batches at a time. A batch must not overtake an
+// earlier one that has failed but has no response yet.
+func testProducePipelinedSequence(t *testing.T, c *cluster, topic string) {
+	batch := func(producer int64, sequence int32) []byte {
+		return encodeProducerBatch(t, recordbatch.Producer{ID: producer, Sequence: sequence}, "v")
+	}
+	corrupt := batch(1, 7)
+	corrupt[len(corrupt)-1]++
+
+	// A long poll of the empty partition delays the responses until both batches have arrived.
+	poll := &kmsg.FetchRequest{Version: 4, ReplicaID: -1, MaxWaitMillis: 1000, MinBytes: 1, MaxBytes: 1024}
+	poll.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{{Partition: 1}}}}
+	w := c.dialAsLibrary("")
+	for _, req := range []kmsg.Request{poll, produceRequestFor(topic, corrupt), produceRequestFor(topic, batch(1, 8))} {
+		w.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
+	}
+
+	w.readResponse()
+	for _, want := range []string{"CORRUPT_MESSAGE -1 -1", "NOT_LEADER_FOR_PARTITION -1 -1"} {
+		resp := &kmsg.ProduceResponse{Version: 12}
+		must(t, resp.ReadFrom(w.readResponse()[5:]))
+		wantProduceResults(t, resp, want)
+	}
+
+	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, batch(1, 7))), "OK 0 0")
+	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, batch(1, 8))), "OK 1 0")
+
+	// The connection is idle again, so another producer's first attempt succeeds.
+	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, batch(2, 7))), "OK 2 0")
 }
 
 // A partition that has no state for a librdkafka producer must accept the producer's oldest

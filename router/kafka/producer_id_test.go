@@ -94,6 +94,29 @@ func TestIdentifyClientLibrary(t *testing.T) {
 	}
 }
 
+func TestIdentifyClientLibraryByClientID(t *testing.T) {
+	t.Parallel()
+	for _, x := range []struct {
+		name, clientID string
+		want           clientLibrary
+	}{
+		{"", "kgo", franzGoLibrary},
+		{"", "rdkafka", librdkafkaLibrary},
+		{"", "kafkajs", unnamedLibrary},
+		{"sarama", "kgo", saramaLibrary},
+	} {
+		c := conn{clientID: x.clientID}
+		if x.name != "" {
+			c.identifyClientLibrary(&kmsg.ApiVersionsRequest{ClientSoftwareName: x.name})
+		}
+		c.identifyClientLibrary(&kmsg.ProduceRequest{})
+
+		if got := c.clientLibrary(); got != x.want {
+			t.Errorf("library for software name %q and client ID %q = %d, want %d", x.name, x.clientID, got, x.want)
+		}
+	}
+}
+
 func TestTransactionsBeforeUpgradeFailWithoutRetries(t *testing.T) {
 	t.Parallel()
 	for library, want := range map[clientLibrary]*kerr.Error{ // order does not matter

@@ -28,7 +28,7 @@ func TestTransactionRequests(t *testing.T) {
 		for name, test := range map[string]func(*txnProducer){ // order does not matter
 			"Init": testTxnInit, "AddPartitions": testTxnAddPartitions, "Produce": testTxnProduce, "End": testTxnEnd, "Fencing": testTxnFencing,
 			"Offsets": testTxnOffsets, "OffsetErrors": testTxnOffsetErrors, "DelayedRequests": testTxnDelayedRequests,
-			"Timeout": testTxnCommitAfterTimeout, "Recreated": testTxnRecreatedTopic,
+			"Timeout": testTxnCommitAfterTimeout, "Recreated": testTxnRecreatedTopic, "Purged": testTxnPurgedTopic,
 			"Reads": testTxnReads, "OnlyAborted": testTxnFetchOnlyAborted, "LongPoll": testTxnLongPoll, "Session": testTxnFetchSession,
 		} {
 			for protocol := 1; protocol <= 2; protocol++ {
@@ -161,6 +161,22 @@ func testTxnRecreatedTopic(p *txnProducer) {
 	if !p.usesProtocolV2 {
 		p.sendAndWantErrors(p.produceRequest(1, "not added"), kerr.TransactionAbortable)
 	}
+	p.endTransaction(true)
+
+	p.awaitLastStableOffset(2)
+	wantText(p.t, fmt.Sprint(p.readTopic(p.name, 2)), "[new]")
+}
+
+// The transaction also continues if the old topic is deleted permanently, which removes its name
+// from the metadata.
+func testTxnPurgedTopic(p *txnProducer) {
+	p = p.withLibrary(1, "")
+	p.write(0, "old")
+	_, err := p.goClient.DeleteTopicNow(p.ctx, p.name)
+	must(p.t, err)
+	p.createTopicWithLeaders(p.name, 2)
+
+	p.sendAndWantErrors(p.produceRequest(0, "new"), nil)
 	p.endTransaction(true)
 
 	p.awaitLastStableOffset(2)
