@@ -57,11 +57,11 @@ func TestTransactionalIDExpiry(t *testing.T) {
 		for range 2 {
 			isDown.Store(true)
 			cluster.Stop(1)
-			time.Sleep(4 * 24 * time.Hour)
+			testkit.AdvanceClock(t, 4*24*time.Hour)
 
 			cluster.Start(1)
 			isDown.Store(false)
-			time.Sleep(2 * time.Minute)
+			testkit.AdvanceClock(t, 2*time.Minute)
 		}
 		testkit.Eventually(t, "the transactional ID has expired", func() error {
 			if _, err := f.client.DescribeTransaction(f.ctx, "expiring"); !errors.Is(err, client.UnknownTransactionalID) {
