@@ -195,3 +195,22 @@ func TestOutcomeOfFailedSecondStep(t *testing.T) {
 		wantReason(t, err, reason.OutcomeUnknown)
 	})
 }
+
+// A committed move succeeds even if the topic is not in the forwarding node's metadata.
+func TestOutcomeOfMoveWithoutLocalTopic(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
+		leader := c.nodes[1].core.Leader(raftcore.MetadataGroup).Node
+		other := c.nodes[leader%3+1]
+		testkit.Eventually(t, "all nodes are known", func() bool { return len(other.core.Table().Meta.Nodes()) == 3 })
+
+		withoutTopic := other.core.Table()
+		c.nodes[leader].createTopic(ctx, "t", 1, 3)
+		other.interceptingCore.frozenTable.Store(withoutTopic)
+
+		must(t, other.services.Direct(0).Move(ctx, "t", 0, []uint64{3, 2, 1}))
+	})
+}

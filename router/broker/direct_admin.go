@@ -226,11 +226,13 @@ func (d *Direct) Move(ctx context.Context, topic string, partition int32, nodes 
 	if err != nil {
 		return err
 	}
+
+	// The move is committed, so a failed lookup only means that there is no partition to wait for.
 	g, err := d.broker.PlacementAdmin.lookupPartitionRaftGroup(topic, uint32(partition))
 	if err == nil {
 		d.broker.PlacementAdmin.awaitMoveApplied(ctx, g, resp.GetTargetId())
 	}
-	return err
+	return nil
 }
 
 // RecordBytes returns the size of a partition's records on this node, or false if the partition has
