@@ -30,9 +30,22 @@ func (c *Client) Describe(ctx context.Context, topic string, linearizable bool, 
 
 // ListTopics lists all topics, sorted by name.
 func (c *Client) ListTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, error) {
+	return c.listTopics(ctx, &multiraftv1.ListTopicsRequest{})
+}
+
+// ListTopicsFromLeader is like [Client.ListTopics], but does not accept the list of a node that has
+// lost contact with the metadata leader. It retries until the leader responds or ctx ends. Nodes
+// whose build predates cluster version 9 treat it as ListTopics.
+func (c *Client) ListTopicsFromLeader(ctx context.Context) ([]*multiraftv1.TopicSummary, error) {
+	return c.listTopics(ctx, &multiraftv1.ListTopicsRequest{RequireLeader: true})
+}
+
+func (c *Client) listTopics(
+	ctx context.Context, req *multiraftv1.ListTopicsRequest,
+) ([]*multiraftv1.TopicSummary, error) {
 	var resp *multiraftv1.ListTopicsResponse
 	err := c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "list topics", attemptTimeout: rpcAttemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		resp, err = multiraftv1.NewAdminServiceClient(conn).ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
+		resp, err = multiraftv1.NewAdminServiceClient(conn).ListTopics(ctx, req)
 		return err
 	}})
 	return resp.GetTopics(), err

@@ -155,7 +155,7 @@ func (f *transactionBackupFixture) historyFiles() []string {
 // restore restores the backup to a new cluster. It returns a client and the values in "out".
 func (f *transactionBackupFixture) restore(until time.Time) (c *client.Client, values []string) {
 	c = openClient(f.T, client.Config{Addrs: clientAddrs(startCluster(f.T, 1))})
-	_, err := backup.Restore(f.ctx, c, backup.RestoreOptions{Dir: f.options.Dir, Until: until})
+	_, err := backup.Restore(f.ctx, c, backup.RestoreOptions{Dir: f.options.Dir, Until: until, RewindConsumers: true})
 	must(f, err)
 
 	r, err := c.NewReader(f.ctx, "out", client.ReadConfig{})
@@ -250,8 +250,11 @@ func TestBackupTxnTopicFilter(t *testing.T) {
 		}
 		f.wantOffsets("g=1")
 
+		// The blocked topic must not freeze the offsets of runs that omit it.
+		f.wantOffsets("g=2", "in")
+		f.wantOffsets("g=1")
+
 		commit()
-		f.wantOffsets("g=1", "in")
 		f.wantOffsets("g=2")
 	})
 }
@@ -425,6 +428,29 @@ func TestBackupTxnConcurrentCopiers(t *testing.T) {
 		_, values := checkRestore(runs[2].Ended)
 		if !slices.Contains(values, "long-2") || slices.Contains(values, "long-3") {
 			f.Errorf("Restore(end of run 2) = %q, want long-2, which run 3 copied, and not long-3", values)
+		}
+	})
+}
+
+// A transaction must not move an unrelated consumer group unless the user asks for that.
+func TestBackupTxnUntilKeepsOffsets(t *testing.T) {
+	withTransactionBackup(t, func(f *transactionBackupFixture) {
+		f.commitOffset("g", 5)
+		until := time.Now().Add(2 * time.Second).Truncate(time.Second)
+		testkit.Eventually(f.T, "the restore time has passed", func() bool { return time.Since(until) > time.Second })
+		f.begin("late", "out", 1)()
+		f.backUp()
+
+		var notes string
+		c := openClient(f.T, client.Config{Addrs: clientAddrs(startCluster(f.T, 1))})
+		options := backup.RestoreOptions{Dir: f.options.Dir, Until: until, Note: func(n string) { notes += n }}
+		_, err := backup.Restore(f.ctx, c, options)
+		must(f, err)
+
+		desc, err := c.DescribeConsumerGroup(f.ctx, "g")
+		must(f, err)
+		if got := desc.GetPositions()[0].GetCommitted(); got != 5 || !strings.Contains(notes, "--rewind-consumers") {
+			f.Errorf("Restore() = offset %d with the notes %q, want 5 and a warning", got, notes)
 		}
 	})
 }

@@ -22,6 +22,8 @@ const (
 	// copyTriesMax limits the attempts to copy one partition. A copy starts over if retention
 	// deletes records, or compaction removes a tombstone, before they have been copied.
 	copyTriesMax = 5
+	// metadataLeaderTimeout limits the wait for the metadata leader's list of topics.
+	metadataLeaderTimeout = 15 * time.Second
 )
 
 // Options configures [Backup].
@@ -259,12 +261,15 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
-	listCtx, cancelList := withTimeout(ctx, b.options.Timeout)
-	defer cancelList()
-	topics, err := b.client.ListTopics(listCtx)
+	topics, mayBeStale, err := b.listTopics(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
+	if mayBeStale {
+		b.addWarning("the metadata leader did not list the topics, so the backup can lack new topics and " +
+			"partitions, including records that were committed with the stored offsets")
+	}
+
 	chosen, err := b.selectTopics(topics)
 	if err != nil {
 		return nil, nil, err
@@ -276,6 +281,31 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 	}
 	b.warnAboutDeletedTopics(topics)
 	return m, chosen, nil
+}
+
+// listTopics returns the metadata leader's list of topics. It falls back to any node's list,
+// because a cluster whose metadata has lost its quorum must still be able to make a backup.
+func (b *backupRun) listTopics(ctx context.Context) (topics []*multiraftv1.TopicSummary, mayBeStale bool, err error) {
+	defer b.progress.progressEventCount.Add(1)
+
+	timeout := metadataLeaderTimeout
+	if b.options.Timeout > 0 {
+		timeout = min(timeout, b.options.Timeout)
+	}
+	leaderCtx, cancelLeader := context.WithTimeout(ctx, timeout)
+	defer cancelLeader()
+
+	topics, err = b.client.ListTopicsFromLeader(leaderCtx)
+	if err == nil {
+		return topics, false, nil
+	}
+
+	b.progress.progressEventCount.Add(1)
+	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
+	defer cancel()
+
+	topics, err = b.client.ListTopics(callCtx)
+	return topics, true, err
 }
 
 func (b *backupRun) newManifest(cluster string) (*Manifest, error) {

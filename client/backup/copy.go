@@ -69,9 +69,7 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 // isTopicDeleted confirms an UnknownTopic error by checking the cluster's topic list. The error
 // alone is not enough to skip a topic, because it may come from a node with stale metadata.
 func (b *backupRun) isTopicDeleted(ctx context.Context, id uint64) bool {
-	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
-	defer cancel()
-	topics, err := b.client.ListTopics(callCtx)
+	topics, _, err := b.listTopics(ctx)
 	return err == nil && !slices.ContainsFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetTopicId() == id })
 }
 

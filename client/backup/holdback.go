@@ -94,10 +94,11 @@ func (b *backupRun) holdBackOffsets(m *Manifest, copies []partitionCopyJob, dele
 		}
 	}
 
+	b.warnAboutUnselectedTopics(&current)
+
 	usable := b.history.advance(current)
 	if len(blocked) == 0 {
 		b.history.Holdback = nil
-		b.warnAboutUnselectedTopics(&current)
 		return
 	}
 
@@ -127,15 +128,6 @@ func (b *backupRun) findBlockedPartitions(copies []partitionCopyJob, deleted map
 		p.End = c.newManifestEntry.End + c.newManifestEntry.TrailingGap
 		if ok && p.End < p.HighWatermark && deleted[c.topic.ID] == "" {
 			blocked = append(blocked, p)
-		}
-	}
-
-	// A partition stays blocked until a run copies its topic again.
-	if b.history.Holdback != nil {
-		for _, p := range b.history.Holdback.Partitions {
-			if slices.Contains(b.unselectedTopics, p.TopicID) {
-				blocked = append(blocked, p)
-			}
 		}
 	}
 

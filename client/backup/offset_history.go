@@ -15,9 +15,12 @@ import (
 )
 
 const (
-	// checkpointsMax limits an offsetHistory. It must leave space for two usable checkpoints, the
+	// fullCheckpointsMax is how many checkpoints of all topics a run with fewer topics preserves:
+	// the usable one and the oldest waiting one.
+	fullCheckpointsMax = 2
+	// checkpointsMax limits an offsetHistory. It adds space for the run's own usable checkpoint, its
 	// oldest waiting one and the newest.
-	checkpointsMax  = 4
+	checkpointsMax  = fullCheckpointsMax + 3
 	historyBytesMax = checkpointsMax * manifestBytesMax
 )
 
@@ -71,8 +74,8 @@ func (c *offsetCheckpoint) offsetsByPartition() map[topicPartition][]Position {
 	return all
 }
 
-// advance adds the current run's checkpoint, and returns the newest checkpoint whose records are
-// all in the backup. It returns the zero value if there is none.
+// advance adds the current run's checkpoint, and returns the newest checkpoint whose records in
+// the run's topics are all in the backup. It returns the zero value if there is none.
 func (h *offsetHistory) advance(current offsetCheckpoint) (usable offsetCheckpoint) {
 	// Only the partitions that are blocked now can lack records of an earlier checkpoint.
 	blockedAt := map[topicPartition]int64{}
@@ -85,20 +88,27 @@ func (h *offsetHistory) advance(current offsetCheckpoint) (usable offsetCheckpoi
 		end, ok := blockedAt[p.key()]
 		return ok && end < p.HighWatermark
 	}
+	isUnselected := func(p BlockedPartition) bool { return slices.Contains(current.UnselectedTopics, p.TopicID) }
 
 	var kept []offsetCheckpoint
 	for _, c := range append(h.Checkpoints, current) {
 		switch {
 		case slices.ContainsFunc(c.UnselectedTopics, func(id uint64) bool { return blockedTopics[id] }):
 			// The records that this checkpoint needs are unknown.
+		case slices.ContainsFunc(c.Blocked, isUnselected):
+			// Only a later run with more topics can complete this checkpoint.
+			if len(kept) < fullCheckpointsMax {
+				kept = append(kept, c)
+			}
 		case slices.ContainsFunc(c.Blocked, isMissing):
 			// Evict the newest checkpoint. Evicting the oldest would freeze the offsets if every
 			// transaction outlasts checkpointsMax runs.
 			kept = append(kept[:min(len(kept), checkpointsMax-1)], c)
-		case len(c.UnselectedTopics) > 0 && len(kept) > 0 && len(kept[0].UnselectedTopics) == 0:
-			// A later run with more topics may need the checkpoint that covers all topics.
+		case isPartial(c):
+			// A later run with more topics may need the checkpoints that cover all topics.
 			usable = c
-			kept = append(kept[:1], c)
+			kept = slices.DeleteFunc(kept, isPartial)
+			kept = append(kept[:min(len(kept), fullCheckpointsMax)], c)
 		default:
 			usable = c
 			kept = []offsetCheckpoint{c}
@@ -109,10 +119,10 @@ func (h *offsetHistory) advance(current offsetCheckpoint) (usable offsetCheckpoi
 	return usable
 }
 
+func isPartial(c offsetCheckpoint) bool { return len(c.UnselectedTopics) > 0 }
+
 // needsFile reports whether the next run needs more than the manifest m.
 func (h *offsetHistory) needsFile(m *Manifest) bool {
-	isPartial := func(c offsetCheckpoint) bool { return len(c.UnselectedTopics) > 0 }
-
 	return h.Holdback != nil || slices.ContainsFunc(h.Checkpoints, isPartial) && len(m.Latest().ConsumerGroups()) > 0
 }
 

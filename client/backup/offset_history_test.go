@@ -27,6 +27,25 @@ func TestHistoryAdvancesWhileBlocked(t *testing.T) {
 	}
 }
 
+// Runs of all topics alternate with runs that omit the blocked topic. Both kinds must advance.
+func TestHistoryAdvancesWithTopicFilter(t *testing.T) {
+	const runsPerTransaction = 10
+
+	var h offsetHistory
+	for run := int64(1); run < 10*runsPerTransaction; run++ {
+		began, end := time.Unix(run, 0), max(0, run-runsPerTransaction)
+		blocked := []BlockedPartition{{TopicID: 1, End: end, HighWatermark: run}}
+		full := h.advance(offsetCheckpoint{Began: began, Blocked: blocked})
+		partial := h.advance(offsetCheckpoint{Began: began, UnselectedTopics: []uint64{1}})
+
+		got := max(0, full.Began.Unix())
+		if got > end || got < end-runsPerTransaction || !partial.Began.Equal(began) {
+			t.Fatalf("advance(run %d) = runs %d and %d, want %d to %d, and %[1]d",
+				run, got, partial.Began.Unix(), end-runsPerTransaction, end)
+		}
+	}
+}
+
 // The cluster has deleted the input that a held-back consumer group must read again. The restore
 // point must keep as much of it as the backup has, and warn about the rest.
 func TestHoldbackKeepsDeletedInput(t *testing.T) {

@@ -29,6 +29,10 @@ type RestoreOptions struct {
 	// Until limits the restore to records that the cluster stored before this time. The zero value
 	// restores the latest backup in full. See also [ErrTooEarly] and [ErrCompacted].
 	Until time.Time
+	// RewindConsumers takes the committed offsets from the last backup run before Until instead of
+	// the first one after it, so that no application skips input whose output was dropped. A consumer
+	// group without an offset in that run resumes at the start. It has no effect without Until.
+	RewindConsumers bool
 	// Topics lists the topics to restore. The default is all topics in the backup.
 	Topics []string
 	// As restores the topic under a different name. Exactly one topic must be selected.
@@ -131,7 +135,7 @@ func (r *restoreRun) selectStateToRestore(ctx context.Context) error {
 		r.manifest = r.manifest.Latest()
 		return nil
 	}
-	view, notes, err := r.manifestAt(ctx, r.options.Until, r.options.Topics)
+	view, notes, err := r.manifestAt(ctx, &r.options)
 	if err != nil {
 		return err
 	}

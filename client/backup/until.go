@@ -20,8 +20,8 @@ import (
 // backed up the batch.
 func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.StoredAt(i.LeaderEpoch) }
 
-// manifestAt returns a manifest that describes the cluster at time t. It combines the last restore
-// point before t (the earlier point) with the first one after t (the later point).
+// manifestAt returns a manifest that describes the cluster at time t, which is o.Until. It combines
+// the last restore point before t (the earlier point) with the first one after t (the later point).
 //
 // The earlier point supplies the topics, topic configs, users and ACLs. A restore therefore undoes
 // any deletion or change made after that point.
@@ -32,13 +32,12 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 //   - the topics that were created after the earlier point
 //   - the committed offsets, capped at the end of the restored records
 //
-// If the restore drops records of transactions, the earlier point supplies the committed offsets.
+// If o.RewindConsumers is set, the earlier point supplies the committed offsets.
 //
 // Compaction may have removed records that a partition still held at time t. Such a partition comes
 // from the earlier point instead. If there is no earlier point, the error is ErrCompacted.
-//
-// names selects the topics that will be restored; an empty list selects all.
-func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []string) (view *Manifest, notes []string, err error) {
+func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view *Manifest, notes []string, err error) {
+	t, names := o.Until, o.Topics
 	m := a.manifest
 	before, after := (*Manifest)(nil), m
 	if len(m.Points) > 0 {
@@ -66,12 +65,20 @@ func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []stri
 	} else if compacted != "" {
 		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, so some partitions of these topics are restored as they were at the last backup before it (%s): %s", before.Ended.Format(time.RFC3339), compacted))
 	}
-	if u.dropsTransactionalRecords(view, after) {
+	if o.RewindConsumers {
 		groups := u.useEarlierOffsets(view, before)
 		if len(groups) > 0 {
-			notes = append(notes, "transactions wrote records after the requested time, so these consumer groups "+
-				"resume at their offsets in the last backup before it, or else at the start: "+formatNames(groups))
+			notes = append(notes, "these consumer groups resume at their offsets in the last backup before the "+
+				"requested time, or else at the start: "+formatNames(groups))
 		}
+	} else if !o.NoConsumers && len(view.ConsumerGroups()) > 0 && u.dropsTransactionalRecords(view, after) {
+		notes = append(notes, "the restore may drop records of transactions whose committed offsets it keeps, so an "+
+			"application can skip input; reset its consumer group before you start it, or restore with "+
+			"--rewind-consumers")
+	}
+	if u.lateRecordsErr != nil {
+		notes = append(notes, fmt.Sprintf("cannot check whether a later backup has more records from before the "+
+			"requested time: %v", u.lateRecordsErr))
 	}
 	if len(u.topicsWithoutAppendTimes) > 0 {
 		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", formatTruncatedList(sortedKeys(u.topicsWithoutAppendTimes))))
@@ -86,6 +93,8 @@ type pointInTimeResolver struct {
 	isTopicSelected func(*Topic) bool
 
 	mu sync.Mutex
+	// lateRecordsErr describes a corrupt segment that addLateRecords could not search.
+	lateRecordsErr error
 	// topicsWithoutAppendTimes holds the topics whose batches lack the time when they were stored.
 	topicsWithoutAppendTimes map[string]bool
 	// topicsTooCompactedToRestore holds the selected topics that cannot be restored to the

@@ -145,3 +145,29 @@ func TestRestoreWarnsIfTimeIsAfterLastBackup(t *testing.T) {
 	}
 	to.wantSameRecords("a", 0, r, "a")
 }
+
+// The second run has records with old timestamps and no append times, and then loses its segment.
+// Neither may affect a restore to a time before the first run.
+func TestRestoreToTimeIgnoresLaterRuns(t *testing.T) {
+	from, p := newFixture(t), newInMemoryBackupLocation()
+	from.cluster.CreateTopic("a", 1)
+	for range 2 {
+		_, err := from.client.AppendOnce(from.ctx(), "a", 0, client.Record{TimestampMillis: baseTime.UnixMilli()})
+		from.must(err)
+		from.backupWithRestorePoints(p, 10)
+	}
+	setRestorePointTimes(t, p, 30, 60)
+
+	to := newFixture(t)
+	to.restoreFrom(p, baseTime.Add(time.Minute))
+	if n := len(to.storedRecords("a", 0)); n != 1 {
+		t.Errorf("Restore() stored %d records, want 1", n)
+	}
+
+	lost := mustVerifyLocation(t, p).Topics[0].Partitions[0].Segments[1].File
+	delete(p.files, lost)
+	_, notes := newFixture(t).restoreFrom(p, baseTime.Add(time.Minute))
+	if !strings.Contains(strings.Join(notes, " "), lost) {
+		t.Errorf("Restore() notes = %q, want one about %s", notes, lost)
+	}
+}

@@ -3,6 +3,8 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io"
 	"slices"
 )
 
@@ -24,7 +26,15 @@ func (u *pointInTimeResolver) addLateRecords(ctx context.Context, t *Topic, p *P
 		}
 
 		added := generation.withOffsetRange(p.End, later.End)
-		end, err := u.findOffsetAtRestoreTime(ctx, t, &added)
+		end, err := u.findEndOfLateRecords(ctx, t, &added)
+		if errors.Is(err, ErrDamaged) {
+			// Corruption in a later run must not prevent the restore of an earlier one.
+			u.mu.Lock()
+			u.lateRecordsErr = err
+			u.mu.Unlock()
+
+			return nil
+		}
 		if err != nil || end <= p.End || end < later.Horizon {
 			return err
 		}
@@ -36,6 +46,27 @@ func (u *pointInTimeResolver) addLateRecords(ctx context.Context, t *Topic, p *P
 	}
 
 	return nil
+}
+
+// findEndOfLateRecords returns the offset after the last record of added that was stored before the
+// restore time. It requires append times, because a producer can give a new record an old timestamp.
+func (u *pointInTimeResolver) findEndOfLateRecords(ctx context.Context, t *Topic, added *Partition) (int64, error) {
+	src := u.newPartitionReader(t, added)
+	_, info, err := src.nextBatch(ctx)
+	if errors.Is(err, io.EOF) {
+		return added.Start, nil
+	}
+	err = errors.Join(err, src.close())
+	if err != nil {
+		return 0, err
+	}
+
+	storedAt, ok := leaderAppendTime(info)
+	if !ok || !storedAt.Before(u.restoreTime) {
+		return added.Start, nil
+	}
+
+	return u.findOffsetAtRestoreTime(ctx, t, added)
 }
 
 // dropsTransactionalRecords reports whether view lacks records of the later restore point in a

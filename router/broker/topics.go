@@ -168,7 +168,8 @@ func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless 
 	}
 }
 
-// ListTopics lists all topics. It uses the local metadata if the metadata leader is unreachable.
+// ListTopics lists all topics. It uses the local metadata if the metadata leader is unreachable,
+// unless req requires the leader.
 func (s *TopicAdmin) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
 	if err := s.callTracker.BeginCall(); err != nil {
 		return nil, err
@@ -176,16 +177,33 @@ func (s *TopicAdmin) ListTopics(ctx context.Context, req *multiraftv1.ListTopics
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
+
+	if req.GetRequireLeader() {
+		return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostSafeToRetry, req,
+			func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTopicsResponse, error) {
+				_, err := s.proposer.linearizableLogBounds(ctx, false, raftcore.MetadataGroup)
+				if err != nil {
+					return nil, err
+				}
+
+				return s.listLocalTopics(), nil
+			})
+	}
+
 	if resp, ok := queryMetadataLeader[multiraftv1.ListTopicsResponse](ctx, s.routeFinder, req); ok {
 		return resp, nil
 	}
+	return s.listLocalTopics(), nil
+}
+
+func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 	resp := &multiraftv1.ListTopicsResponse{}
 	for _, t := range s.backend.Table().Meta.TopicsByName() {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
 			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())), Replicas: t.GetReplicas(),
 			Retention: retentionToAPI(t.GetConfig()), Settings: toAPISettings(t.GetConfig().GetSettings()), Compacting: t.GetConfig().GetCompacting()})
 	}
-	return resp, nil
+	return resp
 }
 
 // AddPartitions increases a topic's partition count and waits until the new partitions have

@@ -2288,9 +2288,13 @@ func (x *CreateTopicResponse) GetFirstOffsets() []int64 {
 	return nil
 }
 
-// ListTopicsRequest has no fields.
+// ListTopicsRequest selects the source of the list.
 type ListTopicsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, the metadata leader responds after it has confirmed its leadership, or the request
+	// fails. Otherwise a node that cannot reach the leader uses its own metadata, which may be stale.
+	// Builds that predate cluster version 9 ignore this field.
+	RequireLeader bool `protobuf:"varint,1,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2323,6 +2327,13 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
 	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ListTopicsRequest) GetRequireLeader() bool {
+	if x != nil {
+		return x.RequireLeader
+	}
+	return false
 }
 
 // TopicSummary describes one topic in a list.
@@ -6266,8 +6277,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x13CreateTopicResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12#\n" +
-	"\rfirst_offsets\x18\x03 \x03(\x03R\ffirstOffsets\"\x13\n" +
-	"\x11ListTopicsRequest\"\x88\x02\n" +
+	"\rfirst_offsets\x18\x03 \x03(\x03R\ffirstOffsets\":\n" +
+	"\x11ListTopicsRequest\x12%\n" +
+	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\x88\x02\n" +
 	"\fTopicSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +

@@ -61,6 +61,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--as requires exactly one --topic"))
 			case f.Changed("as") && r.As == "":
 				return cli.UsageError(errors.New("--as must not be empty"))
+			case r.RewindConsumers && !f.Changed("until"):
+				return cli.UsageError(errors.New("--rewind-consumers requires --until"))
 			case f.Changed("replicas") && r.Replicas == 0:
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
@@ -96,6 +98,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	f := cmd.Flags()
 	s3.bind(f)
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
+	f.BoolVar(&r.RewindConsumers, "rewind-consumers", false,
+		"with --until, take the committed offsets from the last backup before that time")
 	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. On other clusters, or with --topic, the default is \"none\"")
 	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
