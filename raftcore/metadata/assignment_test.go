@@ -50,7 +50,7 @@ func TestAssignmentSurvivesRestart(t *testing.T) {
 
 		w.reopenStateMachine()
 		if got := dumpState(w.machine.state); got != state || !slices.Equal(w.machine.nodeLoads, loads) {
-			t.Fatalf("state after command %d and a restart = %s%v, want %s%v", i, got, w.machine.nodeLoads, state, loads)
+			t.Fatalf("state reloaded after command %d = %s%v, want %s%v", i, got, w.machine.nodeLoads, state, loads)
 		}
 	}
 

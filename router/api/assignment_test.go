@@ -27,7 +27,9 @@ func TestAssignmentVersionAndConcurrency(t *testing.T) {
 			}
 		}
 		brokers := []*broker.Direct{c.nodes[1].services.Direct(0), c.nodes[2].services.Direct(0)}
-		onOwnNode := func(d *broker.Direct) broker.Assignments { return broker.Assignments{{Nodes: []uint64{d.Node()}}} }
+		onOwnNode := func(d *broker.Direct) broker.Assignments {
+			return broker.Assignments{{Nodes: []uint64{d.Node()}}}
+		}
 
 		raise(raftcore.Version8)
 		must(t, brokers[0].CreateTopic(ctx, "grown", 1, 1, nil, nil))

@@ -64,12 +64,13 @@ func TestAssignmentOnePartitionPerBroker(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 3)
-		req := assignedTopicRequest("t", [][]int32{{3}, {1}, {2}},
-			"cleanup.policy", "delete", "segment.ms", "43200000", "retention.ms", "86400000", "min.insync.replicas", "1")
+		req := assignedTopicRequest("t", [][]int32{{3}, {1}, {2}}, "cleanup.policy", "delete",
+			"segment.ms", "43200000", "retention.ms", "86400000", "min.insync.replicas", "1")
 		for _, req.ValidateOnly = range []bool{true, false} {
 			got := c.wantCreateTopicsResult(2, req, nil)[0]
 			if got.NumPartitions != 3 || got.ReplicationFactor != 1 {
-				t.Errorf("CreateTopics = %d partitions, %d replicas, want 3, 1", got.NumPartitions, got.ReplicationFactor)
+				t.Errorf("CreateTopics = %d partitions, %d replicas, want 3, 1",
+					got.NumPartitions, got.ReplicationFactor)
 			}
 		}
 
