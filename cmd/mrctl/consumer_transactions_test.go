@@ -26,7 +26,7 @@ type transactionFixture struct {
 func withTransactionFixture(t *testing.T, test func(*transactionFixture)) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		cluster := nodes.Start(t, 1)
 		producer, err := kgo.NewClient(kgo.SeedBrokers(cluster.Configs[1].KafkaAddrs...),
 			kgo.Dialer(testkit.NetworkOf(t).DialContext), kgo.DefaultProduceTopic("t"),
@@ -50,7 +50,7 @@ func (f *transactionFixture) begin(records int) {
 // end ends the transaction, and advances the fake clock past the next lag measurement.
 func (f *transactionFixture) end(result kgo.TransactionEndTry) {
 	testkit.Must(f.t, f.producer.EndTransaction(f.t.Context(), result))
-	time.Sleep(15 * time.Second)
+	testkit.AdvanceClock(f.t, 15*time.Second)
 }
 
 // mrctl runs a command, whose output must match the patterns.
@@ -101,7 +101,7 @@ func TestLagIncludesOpenTransaction(t *testing.T) {
 		f.begin(5)
 		f.mrctl("consumer describe blocked", `t 0 1 7 5 0 - -`, `open transaction holds back .*: 5$`)
 
-		time.Sleep(11 * time.Minute)
+		testkit.AdvanceClock(f.t, 11*time.Minute)
 		const cause = "an open transaction holds back records"
 		f.mrctl("consumer describe blocked", `t 0 1 7 5 6\d\d open_transaction`, cause, "also has no members")
 		f.mrctl("consumer describe stopped", `t 0 0 7 7 6\d\d no_member`)
@@ -152,7 +152,7 @@ func TestTxnOfDeletedTopicIsComplete(t *testing.T) {
 		f.mrctl("txn describe id", "STATE CompleteCommit")
 
 		f.mrctl("topic undelete t")
-		time.Sleep(15 * time.Second)
+		testkit.AdvanceClock(f.t, 15*time.Second)
 		f.mrctl("read t", "^v$")
 	})
 }

@@ -34,7 +34,7 @@ const previewPartitions, previewTransactions = 10, 60
 func TestRecoverPreviewMatchesAborts(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 
@@ -130,7 +130,7 @@ func (f *previewFixture) commit(requests []*kmsg.EndTxnRequest) (committed int) 
 	}
 
 	// Let the participants store the results and check for orphaned transactions.
-	time.Sleep(30 * time.Second)
+	testkit.AdvanceClock(f.t, 30*time.Second)
 	return committed
 }
 
