@@ -3,12 +3,10 @@
 import { createRequire } from "node:module";
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { setTimeout as sleep } from "node:timers/promises";
 import kafkajs from "kafkajs";
 
 const PARTITIONS = 3;
 const INPUT_TOPIC = "input";
-const SEND_GAP_MILLIS = 3;
 
 /** @type {Map<string, import("kafkajs").Producer>} */
 const producers = new Map();
@@ -62,29 +60,19 @@ const commands = {
     transactions.set(name, await find(producers, name).transaction());
   },
 
-  // KafkaJS has no send queue, so the application batches its records itself.
+  // Each call of send() has one partition, and each partition has one call in progress. Otherwise
+  // the retries of KafkaJS lose records on any broker. See docs/client-survival.md.
   async send(name, numbers) {
     const sender = transactions.get(name) ?? find(producers, name);
-    /** @type {unknown[]} */
-    const errors = [];
-    const results = [];
+    const sends = Array.from({ length: PARTITIONS }, async (_, partition) => {
+      for (const value of numbers.filter((number) => Number(number) % PARTITIONS === partition)) {
+        await sender.send({ topic: name, messages: [{ value, partition }] });
+        report(name, "record", value);
+      }
+    });
 
-    for (let first = 0; first < numbers.length; first += PARTITIONS) {
-      const batch = numbers.slice(first, first + PARTITIONS);
-      const messages = batch.map((value) => ({ value, partition: Number(value) % PARTITIONS }));
-      const result = sender.send({ topic: name, messages }).then(
-        () => batch.forEach((number) => report(name, "record", number)),
-        (error) => errors.push(error),
-      );
-
-      results.push(result);
-      await (transactions.has(name) ? result : sleep(SEND_GAP_MILLIS));
-    }
-
-    await Promise.all(results);
-    if (errors.length > 0) {
-      throw errors[0];
-    }
+    await Promise.allSettled(sends);
+    await Promise.all(sends);
   },
 
   offset(name, [offset]) {
