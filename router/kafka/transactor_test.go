@@ -387,10 +387,13 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 
 	f.wantNextValue(k, "c")
 	var successor *client.Transactor
-	beforeLosingResponse = func() { successor = f.newTransactor(f.goClient, client.TransactorConfig{}) }
 	// The commit succeeds, but its response is lost and a new producer fences the retry. The client
 	// therefore cannot learn the outcome.
-	f.wantTransactionError(f.runTransaction(t, "c", nil), client.OutcomeUnknown)
+	f.wantTransactionError(t.Do(f.ctx, func(tx *client.Tx) error {
+		// Set the hook only now, because the Transactor first repeats the previous commit.
+		beforeLosingResponse = func() { successor = f.newTransactor(f.goClient, client.TransactorConfig{}) }
+		return f.write(tx, "c")
+	}), client.OutcomeUnknown)
 	f.wantTransactionError(f.runTransaction(t, "zombie", nil), client.ProducerFenced)
 	f.wantCommitted(successor, "a", "b", "c")
 }
