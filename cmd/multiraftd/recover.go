@@ -179,6 +179,12 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 			reports, r.reportPathByNode[other.Node] = append(reports, other), file
 			continue
 		}
+
+		// A report of an earlier release has no transactions, so compare only its other fields.
+		if other.Transactions == nil {
+			other.Transactions = r.localRecoveryReport.Transactions
+		}
+
 		otherJSON, err := json.Marshal(other)
 		if err != nil {
 			return nil, err
