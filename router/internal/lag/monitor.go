@@ -96,7 +96,7 @@ func (mon *Monitor) MeasureConsumerGroups(ctx context.Context, groups []*multira
 	for _, g := range groups {
 		// Notes beyond the limit can be dropped silently, because the response also has the lag
 		// cause of each partition.
-		g.Notes, _ = findingsToHealthNotes(lagFindingsOf(g, func(*multiraftv1.ConsumerPosition) bool { return true }))
+		g.Notes, _ = findingsToHealthNotes(lagFindingsOf(g, needsAttention))
 	}
 	return all
 }

@@ -197,6 +197,12 @@ func (w *Tracker) HealthNotes() (notes []*multiraftv1.HealthReason, omittedCount
 	return findingsToHealthNotes(all)
 }
 
+// needsAttention reports whether the description of a consumer group has a note for the cause of a
+// partition's lag. Healthy stream processors keep their transactions open for minutes.
+func needsAttention(p *multiraftv1.ConsumerPosition) bool {
+	return p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION || totalLagAge(p) >= reportedLagMin
+}
+
 // shouldReportLag reports whether a consumer group's lag on a partition is serious enough for the
 // health report.
 func shouldReportLag(p *multiraftv1.ConsumerPosition) bool {
