@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
@@ -101,7 +102,11 @@ func TestLagIncludesOpenTransaction(t *testing.T) {
 		f.begin(5)
 		f.mrctl("consumer describe blocked", `t 0 1 7 5 0 - -`, `open transaction holds back .*: 5$`)
 
-		testkit.AdvanceClock(f.t, 11*time.Minute)
+		// Stream processors keep transactions open for minutes, which must not raise a warning.
+		testkit.AdvanceClock(f.t, 5*time.Minute)
+		f.mrctl("consumer describe blocked -o json", `"cause":"open_transaction"`, `"notes":\[\]`)
+
+		testkit.AdvanceClock(f.t, 6*time.Minute)
 		const cause = "an open transaction holds back records"
 		f.mrctl("consumer describe blocked", `t 0 1 7 5 6\d\d open_transaction`, cause, "also has no members")
 		f.mrctl("consumer describe stopped", `t 0 0 7 7 6\d\d no_member`)
@@ -141,6 +146,19 @@ func TestRelativeResetCountsRecords(t *testing.T) {
 		}
 		f.get("/reset?group=g&topic=t&to=%2B3", "skip <b>3</b> records")
 	})
+}
+
+func TestResetDryRunNeedsNoReadPermission(t *testing.T) {
+	c := startCluster(t, 1)
+	c.cluster.CreateTopic("t", 1)
+	c.mustRun("a\nb\nc\n", "append", "t")
+	c.mustRun("", strings.Fields("consumer reset g --topic t --to 0")...)
+	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.Denied })
+
+	out := c.mustRun("", strings.Fields("consumer reset g --topic t --to +2 --dry-run -o json")...)
+	if !strings.Contains(out, `"committed":2`) {
+		t.Errorf("mrctl consumer reset --to +2 --dry-run printed %q, want offset 2", out)
+	}
 }
 
 func TestTxnOfDeletedTopicIsComplete(t *testing.T) {

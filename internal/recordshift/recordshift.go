@@ -2,6 +2,10 @@ package recordshift
 
 import "math"
 
+// countedRecordsMax is the largest shift that reads records. A larger one counts offsets, so that
+// it does not download much of the partition.
+const countedRecordsMax = 1000
+
 // Partition is the readable part of a partition: the offsets in [Start, End).
 type Partition struct {
 	Start, End int64
@@ -13,10 +17,13 @@ type Partition struct {
 // Shift returns the offset at which a consumer at the given offset skips that many records, or
 // reads them again if the number is negative. Each offset outside the partition's range counts as
 // a record. The result can be outside that range too, so the caller must clamp it.
+//
+// A shift by more than countedRecordsMax counts every offset as a record.
 func (p Partition) Shift(offset, records int64) (int64, error) {
 	// Gaps can only move the result further than this.
 	target := saturatingAdd(offset, records)
-	if records == 0 || target <= p.Start || target >= p.End {
+	isLarge := records > countedRecordsMax || records < -countedRecordsMax
+	if isLarge || records == 0 || target <= p.Start || target >= p.End {
 		return target, nil
 	}
 
@@ -27,18 +34,23 @@ func (p Partition) Shift(offset, records int64) (int64, error) {
 	return p.rewind(offset, offset-target)
 }
 
-// skip returns the offset that follows the given positive number of records.
+// skip returns the offset that follows the given positive number of records. It reads in windows
+// of doubling size, so that the node sends few records beyond those.
 func (p Partition) skip(offset, records int64) (int64, error) {
-	err := p.Scan(offset, p.End, func(o int64) bool {
-		offset = o + 1
-		records--
-		return records > 0
-	})
+	for window := records; offset < p.End; window = saturatingAdd(window, window) {
+		to := min(saturatingAdd(offset, window), p.End)
+		err := p.Scan(offset, to, func(o int64) bool {
+			offset = o + 1
+			records--
+			return records > 0
+		})
+		if err != nil || records == 0 {
+			return offset, err
+		}
 
-	if records > 0 {
-		return saturatingAdd(p.End, records), err
+		offset = to
 	}
-	return offset, err
+	return saturatingAdd(p.End, records), nil
 }
 
 // rewind counts the records before offset in windows of doubling size, because a partition can

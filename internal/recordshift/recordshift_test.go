@@ -55,3 +55,25 @@ func TestShiftReturnsReadError(t *testing.T) {
 		}
 	}
 }
+
+// A node sends the whole requested range without waiting for visit, so the ranges are the cost.
+func TestShiftLimitsReads(t *testing.T) {
+	const offset = 1 << 20
+
+	for records, wantMax := range map[int64]int64{1: 1, -1: 2, 1000: 1000, 1001: 0, -1001: 0} {
+		var requested int64
+		p := Partition{0, 2 * offset, func(from, to int64, visit func(int64) bool) error {
+			requested += to - from
+			for from < to && visit(from) {
+				from++
+			}
+			return nil
+		}}
+
+		got, err := p.Shift(offset, records)
+		if err != nil || got != offset+records || requested > wantMax {
+			t.Errorf("Shift(%d, %d) = %d, %v and requested %d offsets, want %d and at most %d offsets",
+				offset, records, got, err, requested, offset+records, wantMax)
+		}
+	}
+}

@@ -42,8 +42,8 @@ group resumes from 15 minutes ago.
 A number with a sign is relative to each partition's committed offset: --to +5 skips
 five records, and --to -5 reads five records again. A partition without a committed
 offset is then set to its oldest record. Transaction markers, aborted records and records
-removed by compaction do not count. mrctl reads the records to count them, so a large
-number may need a longer --timeout.`,
+removed by compaction do not count. A number above 1000 counts offsets instead, which
+includes all of those.`,
 		Example: cli.FormatExamples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
@@ -221,6 +221,12 @@ func (r *resetOptions) shiftOffset(
 
 	partition := recordshift.Partition{Start: p.GetLogStart(), End: p.CommittedEnd(), Scan: scan}
 	offset, err := partition.Shift(committed, r.target.OffsetOrDelta)
+	if r.dryRun && errors.Is(err, client.NotAllowed) {
+		// Only the reset itself requires the permission to read the topic.
+		fmt.Fprintf(r.Stderr, "%s/%d: counting offsets instead of records, so the reset may move further: %v\n",
+			r.topic, p.GetPartition(), err)
+		return committed + r.target.OffsetOrDelta, nil // Shift reads only if this sum is in range
+	}
 	if err != nil {
 		return 0, fmt.Errorf("cannot count the records of %s/%d from offset %d: %w; "+
 			"to reset without reading records, pass an offset to --to", r.topic, p.GetPartition(), committed, err)
