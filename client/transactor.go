@@ -73,7 +73,7 @@ type Transactor struct {
 // the same ID, and aborts its open transaction. Give each instance of a program its own ID, and keep
 // the ID across restarts. ctx limits only this call.
 //
-// Until it is closed, the Transactor keeps the ID from expiring, even if it runs no transactions.
+// Until it is closed or garbage collected, even an idle Transactor keeps the ID from expiring.
 //
 // NewTransactor fails with [UpgradeIncomplete] before cluster version 8.
 func (c *Client) NewTransactor(ctx context.Context, id string, cfg TransactorConfig) (*Transactor, error) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"time"
+	"weak"
 
 	"google.golang.org/grpc/codes"
 
@@ -15,7 +16,7 @@ import (
 // This file keeps a Transactor's producer epoch current.
 //
 // Only NewTransactor calls InitTransactions. Once a transactional ID has expired, the coordinator
-// cannot distinguish its last owner from a fenced instance, and a node of an earlier release would
+// cannot distinguish its last owner from a fenced instance, and InitTransactions would
 // give the ID to either. Every later epoch therefore comes from EndTransaction, which never creates
 // or takes over an ID. An idle Transactor renews its epoch regularly, so its ID does not expire.
 
@@ -101,7 +102,10 @@ func (t *Transactor) renewEpoch(ctx context.Context) (wasCommitted bool, err err
 // from returning records, and a program that receives no records may never call Do again.
 func (t *Transactor) scheduleRenewal() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	renewal := &epochRenewal{transactor: t}
+	renewal := &epochRenewal{transactor: weak.Make(t)}
+	if !time.Now().Before(t.renewEpochAt) {
+		renewal.pinned = t
+	}
 
 	renewal.mu.Lock()
 	defer renewal.mu.Unlock()
@@ -117,23 +121,28 @@ func (t *Transactor) scheduleRenewal() (stop func()) {
 
 // epochRenewal uses a timer, so that an idle Transactor needs no goroutine.
 type epochRenewal struct {
-	transactor *Transactor
-	mu         sync.Mutex // held while run uses the Transactor
+	// transactor is weak, so that the ID of a Transactor that is dropped without Close can expire.
+	transactor weak.Pointer[Transactor]
+	pinned     *Transactor // prevents garbage collection while a transaction may still be open
+	mu         sync.Mutex  // held while run uses the Transactor
 	timer      *time.Timer
 }
 
 func (r *epochRenewal) run(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if ctx.Err() != nil {
+
+	t := r.transactor.Value()
+	if t == nil || ctx.Err() != nil {
 		return
 	}
 
 	// After an error the renewal stays due, so the next Do repeats it and reports the error.
-	_, err := r.transactor.renewEpoch(ctx)
+	_, err := t.renewEpoch(ctx)
 	switch {
-	case r.transactor.terminalErr != nil, errors.Is(err, ErrClosed):
+	case t.terminalErr != nil, errors.Is(err, ErrClosed):
 	case err == nil:
+		r.pinned = nil
 		r.timer.Reset(epochRenewalInterval)
 	case errors.Is(err, ErrUnreachable):
 		r.timer.Reset(retryDelayMax)

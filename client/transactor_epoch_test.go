@@ -3,12 +3,10 @@ package client_test
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/client"
 	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -16,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// An idle Transactor keeps its transactional ID. A producer whose ID has expired cannot get it back,
-// because that producer may have been fenced before the expiry.
+// An idle Transactor keeps its transactional ID. A Transactor whose ID has expired does not take it
+// back, because it may have been fenced before the expiry.
 func TestTransactionalIDExpiry(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -40,7 +38,7 @@ func TestTransactionalIDExpiry(t *testing.T) {
 		}
 		idle := f.newTransactor(onRPC("EndTransaction", rejectWhile(&isDown)))
 
-		// A node of an earlier release would accept a second InitTransactions.
+		// The node would accept a second InitTransactions.
 		var hasStarted atomic.Bool
 		fenced, err := f.newClient(
 			onRPC("EndTransaction", rejectWhile(&isCutOff)), onRPC("InitTransactions", rejectWhile(&hasStarted)),
@@ -75,16 +73,42 @@ func TestTransactionalIDExpiry(t *testing.T) {
 		wantOutcome(t, "Do() after 8 idle days", idle.Do(f.ctx, f.appendInTransaction), nil, false)
 		wantOutcome(t, "Do() with an expired ID", fenced.Do(f.ctx, f.appendInTransaction), client.ProducerFenced, false)
 
-		// The Go client of an earlier release sends this request by itself.
+		// The Go client of an earlier release sends this request to continue after 7 idle days.
 		req.Producer = successor.GetProducer()
 		_, err = v1.NewTransactionServiceClient(f.dial()).InitTransactions(f.ctx, req)
-		if status.Code(err) != codes.FailedPrecondition {
-			t.Errorf("InitTransactions(expired producer) = %v, want PRODUCER_FENCED", err)
+		if err != nil {
+			t.Errorf("InitTransactions(expired producer) = %v, want nil", err)
 		}
 
 		restarted, err := f.client.NewTransactor(f.ctx, "expiring", client.TransactorConfig{})
 		testkit.Must(t, err)
 		defer restarted.Close()
 		wantOutcome(t, "Do() of a new Transactor", restarted.Do(f.ctx, f.appendInTransaction), nil, false)
+	})
+}
+
+// A program that drops a Transactor without Close must not keep its transactional ID for ever.
+func TestTransactorDroppedWithoutClose(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClockUpTo(t, 8*time.Hour, func(t *testing.T) {
+		cluster := nodes.Start(t, 1)
+		f := &transactionFixture{t: t, cluster: cluster}
+		var renewals atomic.Int64
+		c := f.newClient(onRPC("EndTransaction", func(func() error) error {
+			renewals.Add(1)
+			return f.nodeError(client.NotAllowed, "denied")
+		}))
+		_, _, err := c.CreateTopic(t.Context(), "t", 1, 1) // waits until the cluster is ready
+		testkit.Must(t, err)
+		_, err = c.NewTransactor(t.Context(), "dropped", client.TransactorConfig{})
+		testkit.Must(t, err)
+
+		cluster.Stop(1)
+		runtime.GC()
+		testkit.AdvanceClock(t, 7*time.Hour)
+		if n := renewals.Load(); n != 0 {
+			t.Errorf("renewal attempts = %d, want 0", n)
+		}
 	})
 }

@@ -26,9 +26,6 @@ type InitRequest struct {
 	// Producer is the current ID and epoch of a producer that re-initializes to get a new epoch
 	// (KIP-360). It is NoProducer for a new producer.
 	Producer Producer
-	// RequiresExistingID makes the request fail with ErrFenced if the transactional ID has expired.
-	// Otherwise Producer gets the ID back, as in Kafka, even if it was fenced before the expiry.
-	RequiresExistingID bool
 	// SpareProducerID is an unused producer ID that the coordinator may assign. If it is nil and
 	// the coordinator needs one, the request fails with ErrNeedsProducerID.
 	SpareProducerID *int64
@@ -105,8 +102,6 @@ func (r *InitRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 	case r.TimeoutMillis <= 0 || int64(r.TimeoutMillis) > c.cfg.Limits.TimeoutMillis:
 		r.Refuse(ErrInvalidTimeout)
-	case c.state.byID[r.ID] == nil && r.RequiresExistingID:
-		r.refuseIfExpired(c)
 	case c.state.byID[r.ID] == nil && len(c.state.byID) >= c.cfg.Limits.IDs:
 		c.cfg.Counters.RejectedByLimit.Add(1)
 		r.Refuse(ErrTooManyIDs)
@@ -115,24 +110,6 @@ func (r *InitRequest) executeOn(c *Coordinator) {
 		op := &coordinatorv1.TransactionCommand_Init_{Init: &coordinatorv1.TransactionCommand_Init{TimeoutMs: r.TimeoutMillis, Producer: r.Producer.Proto()}}
 		c.proposeAndReply(&coordinatorv1.TransactionCommand{Id: r.ID, SpareProducerId: r.SpareProducerID, Operation: op}, true, r.Reply)
 	}
-}
-
-// refuseIfExpired rejects r, unless the leader's state was out of date.
-//
-// The state machine needs no such check. An existing producer's request first comes without a spare
-// producer ID, so it cannot recreate an ID whose expiry precedes it in the log. It fails with
-// ErrNeedsProducerID instead, and its second attempt arrives here.
-func (r *InitRequest) refuseIfExpired(c *Coordinator) {
-	c.afterConfirmingLeadership(func(err error) {
-		switch {
-		case err != nil:
-			r.Refuse(err)
-		case c.state.byID[r.ID] == nil:
-			r.Refuse(ErrFenced)
-		default:
-			r.executeOn(c)
-		}
-	})
 }
 
 func (r *AddRequest) executeOn(c *Coordinator) {

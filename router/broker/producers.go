@@ -85,14 +85,7 @@ type TransactionalProducers struct {
 // with that ID.
 func (s *TransactionalProducers) InitTransactions(ctx context.Context, req *multiraftv1.InitTransactionsRequest) (*multiraftv1.InitTransactionsResponse, error) {
 	return runTransactionalRequest(ctx, s, req, req.GetTransactionalId(), func(ctx context.Context, p transaction.Producer) (*multiraftv1.InitTransactionsResponse, error) {
-		next, err := s.localTransactions.Init(ctx, transaction.InitRequest{
-			ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(),
-			Producer: p, RequiresExistingID: p != transaction.NoProducer,
-		})
-		if errors.Is(err, transaction.ErrFenced) {
-			return nil, reason.Errorf(reason.ProducerFenced,
-				"the producer is fenced: another producer has started with the transactional ID, or the ID has expired")
-		}
+		next, err := s.localTransactions.Init(ctx, transaction.InitRequest{ID: req.GetTransactionalId(), TimeoutMillis: req.GetTimeoutMs(), Producer: p})
 		if errors.Is(err, transaction.ErrInvalidTimeout) {
 			return nil, reason.InvalidField("timeout_ms", "%v", err)
 		}
