@@ -167,6 +167,26 @@ func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.Acc
 	return resp, err
 }
 
+// RemoveRules is like [Client.ChangeRules] with no ACLs to add, but a count of 0 proves that no ACL
+// matched. If a response is lost and the retry finds no matching ACL, the error is [OutcomeUnknown].
+func (c *Client) RemoveRules(
+	ctx context.Context, rules []*multiraftv1.AccessRule,
+) (resp *multiraftv1.ChangeRulesResponse, err error) {
+	const op = "change ACLs"
+	var isCountUnknown bool
+	err = c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+		resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Remove: rules})
+		isCountUnknown = resp.GetRemoved() == 0 && outcomeOf(ctx).mayHaveTakenEffect
+		return err
+	})
+
+	if err == nil && isCountUnknown {
+		return nil, newUnknownOutcome(op, "no matching ACL exists now; "+
+			"an earlier attempt of this request may have removed it, but its response was lost", nil)
+	}
+	return resp, err
+}
+
 // normalizeACLHosts returns a copy of the given ACLs, prepared for sending to the cluster. It sets
 // HostIsRange if an ACL's host is a CIDR range, and converts a single IP address to its canonical
 // form.

@@ -163,8 +163,8 @@ func (k *Consumer) All(ctx context.Context) iter.Seq2[Consumed, error] {
 // Commit marks all records returned so far as processed, including the latest one, and waits until
 // their offsets are committed. It returns [ConsumerReplaced] if this member was removed from the
 // consumer group. In that case the records since the last confirmed commit may be redelivered to
-// the members that now own their partitions. If ctx ends or no node is reachable, the error matches
-// [OutcomeUnknown], and the Consumer keeps trying.
+// the members that now own their partitions. If ctx ends, the error matches [OutcomeUnknown].
+// After that error or [ErrUnreachable], the Consumer keeps trying to commit the offsets.
 //
 // Commit fails for a Consumer from [Transactor.NewConsumer].
 func (k *Consumer) Commit(ctx context.Context) error {

@@ -164,11 +164,8 @@ func (m *consumerGroupMember) commitErrorToReport(err error) error {
 			Message: "this member timed out and was removed from the consumer group; records since the last commit may be redelivered"}
 	}
 
-	switch {
-	case !m.wasRemovedBeforeCommit && len(m.assignment.uncommittedOffsets()) == 0:
+	if !m.wasRemovedBeforeCommit && len(m.assignment.uncommittedOffsets()) == 0 {
 		return nil // at most the heartbeat has failed, and Consumer.Next reports a permanent failure
-	case errors.Is(err, ErrUnreachable):
-		return m.pendingCommitError(lastAttemptError(err))
 	}
 	return err
 }

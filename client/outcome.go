@@ -62,8 +62,7 @@ func recordAttempt(
 
 	e := errorFromStatus(method, err)
 	switch {
-	case e.isUnreachable() && node.Addr == nil, e.Code == codes.Unimplemented:
-		// No handler has received the request.
+	case reachedNoHandler(method, e, node.Addr != nil):
 	case e.mayHaveBeenStored(), isCoordinatorShutdown(method, e):
 		outcome.mayHaveTakenEffect = true
 	case e.Metadata["applied"] == "true": // earlier releases send this with NoLeader for AlterTopic
@@ -72,6 +71,21 @@ func recordAttempt(
 		outcome.mayHaveTakenEffect = false
 	}
 	return err
+}
+
+// reachedNoHandler reports whether an attempt failed with e before a node could execute it.
+func reachedNoHandler(method string, e *Error, hadConnection bool) bool {
+	switch {
+	case e.Code == codes.Unimplemented:
+		return true
+	case e.isUnreachable():
+		// A TLS listener rejects a plaintext call without a Reason. Every release keeps these words.
+		return !hadConnection || strings.Contains(e.Message, "the client speaks plaintext")
+	case method == multiraftv1.LogService_AppendOnce_FullMethodName,
+		method == multiraftv1.TransactionService_EndTransaction_FullMethodName:
+		return false // as in every release, any timeout of these calls is an unknown outcome
+	}
+	return e.Reason == "" && !hadConnection
 }
 
 // queryPrefixes are the beginnings of the names of read-only RPCs.

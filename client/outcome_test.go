@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"net"
 	"path"
 	"sync/atomic"
 	"testing"
@@ -38,6 +39,8 @@ func TestOutcomeOfFailedCalls(t *testing.T) {
 			"delete":          testRetriedDeletions,
 			"compacted":       testFailedCheckOfCreatedTopic,
 			"consumer-commit": testConsumerCommitOutcome,
+			"no-connection":   testChangeWithoutConnection,
+			"unsent-commit":   testUnsentConsumerCommit,
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				f := &transactionFixture{t, testkit.Context(t), cluster, c, name}
@@ -242,4 +245,31 @@ func testConsumerCommitOutcome(f *transactionFixture) {
 	deniesHeartbeats.Store(true)
 	wantOutcome(f.t, "Commit() before a denied heartbeat", consumeAndCommit(f.ctx), nil, false)
 	wantOutcome(f.t, "Close()", k.Close(), client.NotAllowed, false)
+}
+
+// Connecting to a host that drops packets ends with a timeout, and not with a refusal.
+func testChangeWithoutConnection(f *transactionFixture) {
+	hang := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	})
+	c, err := client.Open(client.Config{Addrs: []string{"127.0.0.1:1"}, DialOptions: []grpc.DialOption{hang}})
+	testkit.Must(f.t, err)
+
+	err = c.AbortTransaction(f.shortContext(), f.name)
+	wantOutcome(f.t, "AbortTransaction()", err, context.DeadlineExceeded, false)
+	testkit.Must(f.t, c.Close())
+}
+
+func testUnsentConsumerCommit(f *transactionFixture) {
+	refuse := grpc.WithChainUnaryInterceptor(onRPC("CommitOffsets", func(func() error) error { return errConnection }))
+	c := f.cluster.Client(client.Config{UnreachableTimeout: time.Second, DialOptions: []grpc.DialOption{refuse}})
+	f.appendOutsideTransaction()
+	k, err := c.NewConsumer(f.ctx, f.name, []string{f.name}, client.ConsumerConfig{})
+	testkit.Must(f.t, err)
+	_, err = k.Next(f.ctx)
+	testkit.Must(f.t, err)
+
+	wantOutcome(f.t, "Commit()", k.Commit(f.ctx), client.ErrUnreachable, false)
+	wantOutcome(f.t, "Close()", k.Close(), client.ErrUnreachable, false)
 }

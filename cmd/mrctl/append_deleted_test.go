@@ -26,6 +26,7 @@ func (e *endlessReader) Read(p []byte) (int, error) {
 	return copy(p, "line\n"), nil
 }
 
+// An unacknowledged record can reappear when the topic is undeleted.
 func TestAppendReportsDeletedTopic(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
@@ -38,8 +39,24 @@ func TestAppendReportsDeletedTopic(t *testing.T) {
 			return clienttest.None
 		})
 		stdin := &endlessReader{t: t, onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
-		if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
-			t.Errorf("append during topic deletion = %+v, want ExitFailed with UNKNOWN_TOPIC and no 'closed' error", r)
+		r := c.run(stdin, "append", "t", "--batch-bytes", "20")
+		if r.exitCode != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
+			t.Errorf("append during topic deletion = %+v, want ExitOutcomeUnknown with UNKNOWN_TOPIC", r)
+		}
+	})
+}
+
+// The outcome is known if the nodes respond to every batch.
+func TestAppendToDeletedTopicFails(t *testing.T) {
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 3)
+		c.cluster.CreateTopic("t", 32)
+
+		stdin := &endlessReader{t: t, onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
+		r := c.run(stdin, "append", "t", "--batch-bytes", "20")
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
+			t.Errorf("append during topic deletion = %+v, want ExitFailed with UNKNOWN_TOPIC", r)
 		}
 	})
 }

@@ -143,6 +143,8 @@ func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, connLo
 func translateRemoteError(n raftcore.NodeID, f *rpcError) *rpcError {
 	switch f.reason {
 	case reason.Stopping:
+		// Keep the words "is shutting down". The Go client searches for them, because a stopping
+		// coordinator of an earlier release may have proposed the request.
 		return rpcErrorf(reason.NoLeader, "the leader, node %d, is shutting down", n)
 	case reason.WrongCluster:
 		return rpcErrorf(reason.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)

@@ -351,6 +351,9 @@ func (t *ackTracker) handleAck(ack client.Ack) {
 		}
 	}
 	if err != nil && errorTakesPrecedence(err, t.err) {
+		if errors.Is(t.err, client.UnknownTopic) {
+			err = errors.Join(t.err, err)
+		}
 		t.err = err
 		t.cancelAppend(err)
 	}
@@ -358,12 +361,9 @@ func (t *ackTracker) handleAck(ack client.Ack) {
 
 // errorTakesPrecedence reports whether err should replace current as the error that the command
 // reports. The first error normally wins, but an OutcomeUnknown error replaces it, because scripts
-// need to know that records may have been stored.
-//
-// An UnknownTopic error is never replaced. It means that the topic was deleted, so none of the
-// records is stored.
+// need to know that records may have been stored. Even a deleted topic can be undeleted.
 func errorTakesPrecedence(err, current error) bool {
-	return current == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(current, client.OutcomeUnknown) && !errors.Is(current, client.UnknownTopic)
+	return current == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(current, client.OutcomeUnknown)
 }
 
 func (t *ackTracker) printReceipt(r client.Receipt) error {

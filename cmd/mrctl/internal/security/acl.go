@@ -294,10 +294,9 @@ deny before PRINCIPAL as "mrctl acl list" does.
 				return err
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-				resp, err := c.ChangeRules(ctx, nil, rules)
+				resp, err := c.RemoveRules(ctx, rules)
 				if err == nil && resp.GetRemoved() == 0 {
-					err = errors.New("no matching ACL to remove: it never existed, or is already removed, " +
-						"possibly by this command before a lost response; to see the existing ACLs, run mrctl acl list")
+					err = errors.New("no matching ACL to remove; to see the existing ACLs, run mrctl acl list")
 				}
 				if err != nil {
 					return err
