@@ -44,7 +44,7 @@ type raftGroupNodeKey struct {
 //   - It counts transfers requested in the last minute as done, so that stale reports cannot make
 //     it move too many leaders.
 //   - It gives no leaders to nodes that are draining, stopping, down, recently recovered or out of
-//     disk space.
+//     disk space, or whose disk has stalled in the last minute.
 //   - It moves leaders off nodes without a Kafka address, unless no node has one.
 //   - It keeps the leader of a pinned partition on the first replica, whatever the leader counts.
 func (l *leaderPlanner) balanceLeaders() {
@@ -62,6 +62,9 @@ func (l *leaderPlanner) balanceLeaders() {
 		rep := c.recentNodeReport(id)
 		if rep == nil {
 			return
+		}
+		if c.nowTicks < c.nodeReports[id].stallExpiryTick {
+			continue
 		}
 		if !l.isDraining(id) && !slices.Contains(c.latestClusterTick.StoppingNodes, id) && !slices.Contains(c.latestClusterTick.PossiblyDownNodes, id) && !rep.GetDiskFull() {
 			leaders[id] = 0
@@ -226,7 +229,10 @@ func (l *leaderPlanner) successorOn(id raftcore.GroupID, to raftcore.NodeID) (ra
 		return 0, false
 	}
 
-	if _, corrupt := c.corruptReplicas[replicaKey{id, g.Current[i].ID}]; corrupt {
+	key := replicaKey{id, g.Current[i].ID}
+	_, corrupt := c.corruptReplicas[key]
+	_, failed := c.failedReplicas[key]
+	if corrupt || failed {
 		return 0, false
 	}
 

@@ -92,6 +92,8 @@ type replicaKey struct {
 type nodeReport struct {
 	receivedTick int
 	report       *raftv1.NodeReport
+	// stallExpiryTick is one minute after the node last reported a stalled disk, or 0.
+	stallExpiryTick int
 }
 
 // groupLeaderReport is the latest status of a Raft group, as reported by the group's leader.
@@ -230,7 +232,15 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 	if c.metadataLeaderTerm == 0 {
 		return
 	}
-	c.nodeReports[from] = &nodeReport{c.nowTicks, rep}
+
+	latest := &nodeReport{receivedTick: c.nowTicks, report: rep}
+	if rep.GetDiskStalled() {
+		latest.stallExpiryTick = c.nowTicks + c.cfg.MinuteTicks
+	} else if previous := c.nodeReports[from]; previous != nil {
+		latest.stallExpiryTick = previous.stallExpiryTick
+	}
+	c.nodeReports[from] = latest
+
 	for _, g := range rep.GetLed() {
 		id := raftcore.GroupID(g.GetGroupId())
 		before := c.leaderReports[id]
