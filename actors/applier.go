@@ -95,7 +95,8 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 		panic("cannot apply a Raft entry: its index does not follow the last applied index")
 	}
 	a.appliedState.AppliedEntriesHash = raftcore.AddEntryToLogHash(a.appliedState.AppliedEntriesHash, at, int32(e.GetType()), e.GetData())
-	a.appliedState.AppliedIndex, a.appliedState.AppliedTerm = at.Index, at.Term
+	a.appliedState.AppliedIndex = at.Index
+	a.appliedState.AppliedTerm = at.Term
 	a.cfg.Counters.Applied.Add(1)
 	a.truncationDelay.appliedBytes += int64(len(e.GetData()))
 	if a.traces.tracedEntries != nil {
@@ -132,7 +133,8 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 // the state machine uses the highest one that it has applied so far.
 func (a *applier) applyAtClusterVersion(e *raftcore.Entry, at raftcore.Position, b *store.Batch) []raftcore.Outcome {
 	if e.Version > a.appliedState.ClusterVersion {
-		a.appliedState.ClusterVersion, a.appliedState.StateMachineHash = e.Version, 0
+		a.appliedState.ClusterVersion = e.Version
+		a.appliedState.StateMachineHash = 0
 	}
 	e.Version = a.appliedState.ClusterVersion
 	before := len(b.Ops())
@@ -149,7 +151,9 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 		a.cfg.Counters.Undecodable.Add(1)
 		return
 	}
-	a.appliedState.ConfState, a.appliedState.Members, a.membersChanged = cs, members, true
+	a.appliedState.ConfState = cs
+	a.appliedState.Members = members
+	a.membersChanged = true
 	a.traces.endConfChangeSpan(cs)
 	a.appliedState.LastAssignmentID = a.raftCore.MembershipTargetID()
 	clear(a.nonMemberPeers)

@@ -145,8 +145,10 @@ func (b *Backlog) recordThroughput(bytes int, startMillis int64) {
 		return
 	}
 	b.throughputWindowBytes += int64(bytes)
-	if b.throughputWindowMillis += b.nowMillis() - startMillis; b.throughputWindowMillis >= throughputWindowMillisMin {
+	b.throughputWindowMillis += b.nowMillis() - startMillis
+	if b.throughputWindowMillis >= throughputWindowMillisMin {
 		b.bytesPerSecond.Store(b.throughputWindowBytes * 1000 / b.throughputWindowMillis)
-		b.throughputWindowBytes, b.throughputWindowMillis = 0, 0
+		b.throughputWindowBytes = 0
+		b.throughputWindowMillis = 0
 	}
 }

@@ -20,7 +20,10 @@ const (
 // newFollowerFixture returns a fixture whose replica does not campaign at startup.
 func newFollowerFixture(t *testing.T, b *Backlog) *fixture {
 	t.Helper()
-	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Campaign, c.Backlog = false, b })
+	r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
+		c.Campaign = false
+		c.Backlog = b
+	})
 	r.runUntilIdle()
 	return r
 }
@@ -152,7 +155,10 @@ func (k *commitRecordingKV) Commit(b *store.Batch, sync bool) error {
 
 func TestLogWriterBatchesAllQueuedWrites(t *testing.T) {
 	kv := &commitRecordingKV{}
-	r := newFixture(t, func(k store.KV) store.KV { kv.KV = k; return kv })
+	r := newFixture(t, func(k store.KV) store.KV {
+		kv.KV = k
+		return kv
+	})
 	r.dispatcher.runUntilIdle()
 	kv.keysPerCommit = nil
 	const many = 5000
@@ -167,10 +173,14 @@ func TestLogWriterBatchesAllQueuedWrites(t *testing.T) {
 
 func TestLogWriterCommitsVotesFirst(t *testing.T) {
 	kv := &commitRecordingKV{}
-	r := newFixture(t, func(k store.KV) store.KV { kv.KV = k; return kv })
+	r := newFixture(t, func(k store.KV) store.KV {
+		kv.KV = k
+		return kv
+	})
 	r.dispatcher.runUntilIdle()
 	kv.keysPerCommit = nil
-	one, two := actor.NewPID("here", "one"), actor.NewPID("here", "two")
+	one := actor.NewPID("here", "one")
+	two := actor.NewPID("here", "two")
 	large := func(key string, of *actor.PID) *WriteRequest {
 		w := newTestWrite(key, true, of, nil)
 		w.Batch.Set([]byte(key), make([]byte, commitBytesMaxDefault))

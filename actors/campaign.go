@@ -62,7 +62,8 @@ func (c *campaigner) ticksToPassToRaft(ticks int) int {
 	if ticks == 0 || !c.cfg.Backlog.Overloaded() || isMetadataLeader {
 		return min(ticks, 1)
 	}
-	if c.ticksIgnoredInOverload++; c.ticksIgnoredInOverload < overloadTickSlowdown {
+	c.ticksIgnoredInOverload++
+	if c.ticksIgnoredInOverload < overloadTickSlowdown {
 		return 0
 	}
 	c.ticksIgnoredInOverload = 0
@@ -164,7 +165,8 @@ func (c *campaigner) campaignInsteadOfCandidate(candidate uint64) {
 	switch {
 	case !ok:
 	case c.campaignAttemptsLeft == 0:
-		c.campaignAttemptsLeft, c.ticksUntilCampaign = 1, rank*campaignStaggerTicks
+		c.campaignAttemptsLeft = 1
+		c.ticksUntilCampaign = rank * campaignStaggerTicks
 	default:
 		c.ticksUntilCampaign = min(c.ticksUntilCampaign-1, rank*campaignStaggerTicks)
 	}
@@ -190,8 +192,11 @@ func (c *campaigner) onNodeExited(n raftcore.NodeID, delayTicks int) {
 		return
 	}
 	c.cfg.Counters.LeadersGone.Add(1)
-	if rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(), uint64(c.log.Replica()), uint64(leader)); ok {
-		c.campaignAttemptsLeft, c.ticksUntilCampaign, c.exitedLeader = earlyCampaignAttemptsMax, delayTicks+rank*campaignStaggerTicks, leader
+	rank, ok := positionInCampaignOrder(c.cfg.Group, c.appliedState.ConfState.GetVoters(), uint64(c.log.Replica()), uint64(leader))
+	if ok {
+		c.campaignAttemptsLeft = earlyCampaignAttemptsMax
+		c.ticksUntilCampaign = delayTicks + rank*campaignStaggerTicks
+		c.exitedLeader = leader
 	}
 }
 

@@ -42,7 +42,8 @@ func TestCampaignOrderDiffersByRaftGroup(t *testing.T) {
 			if !ok || turn < 0 || turn > 3 || turns[turn] {
 				t.Fatalf("positionInCampaignOrder(group %d, voter %d) = %d, %v, want a unique position from 0 to 3", g, self, turn, ok)
 			}
-			if turns[turn] = true; turn == 0 {
+			turns[turn] = true
+			if turn == 0 {
 				first[self]++
 			}
 		}

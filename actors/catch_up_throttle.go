@@ -71,7 +71,8 @@ func (t *catchUpThrottle) endReservation() {
 
 // isNeededForQuorum reports whether the voters on the other running nodes are no majority.
 func (m *sharedState) isNeededForQuorum() bool {
-	voters, running := m.cfg.Board.Load().Voters, 0
+	voters := m.cfg.Board.Load().Voters
+	running := 0
 	for _, n := range voters {
 		if n != m.cfg.Node && (m.cfg.Gone == nil || !m.cfg.Gone(n)) {
 			running++

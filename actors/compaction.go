@@ -142,12 +142,14 @@ type compactionScheduler struct {
 // election timeout, which is more often than retention is checked. A busy partition can grow by
 // hundreds of megabytes between two retention checks.
 func (c *compactionScheduler) advanceTicks(ticks int) {
-	if c.ticksUntilJobCheck -= ticks; c.ticksUntilJobCheck > 0 {
+	c.ticksUntilJobCheck -= ticks
+	if c.ticksUntilJobCheck > 0 {
 		return
 	}
 	c.ticksUntilJobCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
 	if c.job != nil && c.job.finished.Load() {
-		c.compactionInProgress, c.commandsAwaitingSettings = false, nil
+		c.compactionInProgress = false
+		c.commandsAwaitingSettings = nil
 	}
 	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.commandsInFlight != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
@@ -156,7 +158,8 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 	if !ok {
 		return
 	}
-	s, now := records.Summary(), c.timeFromVoterClocks()
+	s := records.Summary()
+	now := c.timeFromVoterClocks()
 	isClean := s.DirtyStart() == s.HighWatermark && !records.HasTombstonesToExpire()
 	if isClean || !now.Agreed || !c.needsNewJob(s.RowBytes, now.Millis) {
 		return
@@ -179,7 +182,9 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 func (c *compactionScheduler) cancelJob() {
 	if c.job != nil {
 		c.job.Cancel()
-		c.job, c.compactionInProgress, c.commandsAwaitingSettings = nil, false, nil
+		c.job = nil
+		c.compactionInProgress = false
+		c.commandsAwaitingSettings = nil
 	}
 }
 
@@ -192,7 +197,8 @@ func (c *compactionScheduler) setPolicy(p compaction.Policy) {
 
 func (c *compactionScheduler) propose(m *ProposeCompaction) {
 	if m.Job == c.job {
-		c.commandsAwaitingSettings, c.compactionInProgress = m, true
+		c.commandsAwaitingSettings = m
+		c.compactionInProgress = true
 		c.proposeIfSettingsConfirmed()
 	}
 }
@@ -211,7 +217,11 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 		c.cancelJob()
 		return
 	}
-	c.commandsInFlight, c.completedCommandCount, c.acceptedCommandCount, c.lastCommandIndex, c.commandsAwaitingSettings = m, 0, 0, 0, nil
+	c.commandsInFlight = m
+	c.completedCommandCount = 0
+	c.acceptedCommandCount = 0
+	c.lastCommandIndex = 0
+	c.commandsAwaitingSettings = nil
 	for _, payload := range m.Payloads {
 		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: payload, Reply: c, Term: c.leaderTerm, isCompactionCommand: true})
 	}
@@ -221,7 +231,8 @@ func (c *compactionScheduler) proposeIfSettingsConfirmed() {
 func (c *compactionScheduler) OnProposalResult(res ProposeResult) {
 	switch v := res.Outcome.Verdict; {
 	case res.Err == nil && v == raftcore.Accepted:
-		c.acceptedCommandCount, c.lastCommandIndex = c.acceptedCommandCount+1, res.EntryPosition.Index
+		c.acceptedCommandCount = c.acceptedCommandCount + 1
+		c.lastCommandIndex = res.EntryPosition.Index
 	case res.Err == nil && v == raftcore.Refused:
 		c.lastCommandIndex = res.EntryPosition.Index
 	case errors.Is(res.Err, ErrOverloaded): // the leader was overloaded; the cleaner will retry

@@ -151,7 +151,8 @@ func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 // log entries to be repaired.
 func (b *Board) ShowRepair(r RepairStatus) {
 	s := *b.latestStatus.Load()
-	s.Damage, s.Repair = r.File, r.State
+	s.Damage = r.File
+	s.Repair = r.State
 	b.publish(&s)
 }
 

@@ -13,7 +13,10 @@ import (
 // corrupt. Its entry cache is disabled, so it must read them from the store.
 func newCorruptLeader(t *testing.T, configure func(*ReplicaConfig)) *fixture {
 	var kv *rot.KV
-	r := newFixtureWith(t, func(under store.KV) store.KV { kv = rot.Wrap(under); return kv }, func(c *ReplicaConfig) {
+	r := newFixtureWith(t, func(under store.KV) store.KV {
+		kv = rot.Wrap(under)
+		return kv
+	}, func(c *ReplicaConfig) {
 		c.CacheBytes = 1
 		configure(c)
 	})
@@ -53,7 +56,8 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 	r := newCorruptLeader(t, func(*ReplicaConfig) {})
 	r.queueForReplica(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &CorruptionDetected{&store.CorruptionError{Group: testGroupID, File: rot.CorruptFileName}})
 	r.runUntilIdle()
-	if st := r.status(); len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Standing().Corrupt {
+	st := r.status()
+	if len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Standing().Corrupt {
 		t.Fatalf("after CorruptionDetected, panics = %v, status = %+v, want a running replica that reports the corrupt file", r.panics, st)
 	}
 	wantAppendSucceeds(t, r)
@@ -64,7 +68,8 @@ func TestRepairStatusIsPublished(t *testing.T) {
 	r.runUntilIdle()
 	for _, want := range []RepairStatus{{testGroupID, Repairing, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()}, {testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration()}, {Group: testGroupID}} {
 		r.queueForReplica(&want)
-		if r.runUntilIdle(); r.status().Repair != want.State || r.status().Damage != want.File {
+		r.runUntilIdle()
+		if r.status().Repair != want.State || r.status().Damage != want.File {
 			t.Errorf("status after RepairStatus %+v = %+v, want the same repair state and file", want, r.status())
 		}
 	}
@@ -76,7 +81,8 @@ func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
 	r := newFixture(t, nil)
 	r.runUntilIdle()
 	r.queueForReplica(&RepairStatus{testGroupID, RepairStalled, rot.CorruptFileName, r.replicaActor.log.KeyGeneration() + 1})
-	if r.runUntilIdle(); r.status().Repair != NoRepair || r.status().Damage != "" {
+	r.runUntilIdle()
+	if r.status().Repair != NoRepair || r.status().Damage != "" {
 		t.Errorf("status after a RepairStatus of another generation = %+v, want no repair and no corruption", r.status())
 	}
 }

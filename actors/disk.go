@@ -72,7 +72,8 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 	if len(done.Responses) > 0 {
 		w.CompletionMessage = done
 		d.pendingWrites++
-		done.proposalCount, d.metrics.proposalsAwaitingLogWrite = d.metrics.proposalsAwaitingLogWrite, 0
+		done.proposalCount = d.metrics.proposalsAwaitingLogWrite
+		d.metrics.proposalsAwaitingLogWrite = 0
 	}
 	d.submitWriteUnlessEmpty(w, done)
 	return answered
@@ -134,7 +135,8 @@ func (d *diskWriteTracker) shutdown() { d.catchUp.endReservation() }
 // the same data.
 func (d *diskWriteTracker) updateStallTicks(ticks int) {
 	before := d.stallTicks
-	if d.stallTicks += ticks; d.cfg.Backlog != nil {
+	d.stallTicks += ticks
+	if d.cfg.Backlog != nil {
 		d.stallTicks = min(d.stallTicks, d.cfg.Backlog.Stalled())
 	}
 	if d.stallTicks < before {
@@ -222,7 +224,8 @@ func (a *fsyncBarrier) registerPendingFsync(w *WriteRequest) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.submittedWriteCount++
-	w.fsyncBarrier, w.fsyncBarrierSeq = a, a.submittedWriteCount
+	w.fsyncBarrier = a
+	w.fsyncBarrierSeq = a.submittedWriteCount
 }
 
 // popUnblockedWrite is called after the write w has become durable. It returns the next request
@@ -267,7 +270,8 @@ type heldResponseSender struct {
 func (o *heldResponseSender) sendResponses(ctx actor.SenderContext, w *WriteRequest) {
 	for _, out := range w.PeerResponses {
 		if w.traceState != nil {
-			if contexts := append(out.traceContexts, o.tracing.startResponseSpans(w.traceState, out.Envelope)...); contexts != nil {
+			contexts := append(out.traceContexts, o.tracing.startResponseSpans(w.traceState, out.Envelope)...)
+			if contexts != nil {
 				o.tracing.Carrier.Carry(out.Node, out.Envelope, contexts)
 				continue
 			}

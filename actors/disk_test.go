@@ -44,7 +44,8 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	log.recordWriteQueued()
 	beats := func(ticks int, others bool) (n int) {
 		for range ticks {
-			if log.Tick(); others {
+			log.Tick()
+			if others {
 				log.recordWritesFinished(0)
 			}
 			n += countMessagesOfType(r.tickAndCollectMessages(1), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT)
@@ -58,12 +59,16 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 		t.Fatalf("while other writes complete: %d heartbeats in %d ticks, %d leader transfers, stalled %v, want 2 per tick, 0, false", n, both/2, r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 	progress := uint64(0)
-	log.Progress = func() uint64 { progress++; return progress }
+	log.Progress = func() uint64 {
+		progress++
+		return progress
+	}
 	if n := beats(5*ElectionTicksDefault, false); n != both {
 		t.Fatalf("leader sent %d heartbeats while the disk made progress on other work, want %d", n, both)
 	}
 	log.Progress = nil
-	if beats(ElectionTicksDefault+1, false); !r.status().Stalled || r.counters.StallHandovers.Load() != 1 {
+	beats(ElectionTicksDefault+1, false)
+	if !r.status().Stalled || r.counters.StallHandovers.Load() != 1 {
 		t.Fatalf("after an election timeout without disk progress: %d leader transfers, stalled %v, want 1, true", r.counters.StallHandovers.Load(), r.status().Stalled)
 	}
 }
@@ -126,8 +131,12 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		"a leader":           {raftcore.Version7, lead, false},
 		"before the version": {raftcore.Version6, follow, false},
 	} {
-		kv, gate := &coldFlagRecordingKV{valueSuffix: payload}, NewVersionGate(c.version, nil)
-		r := newFixtureWith(t, func(mem store.KV) store.KV { kv.KV = mem; return kv }, func(cfg *ReplicaConfig) { cfg.Gate = gate })
+		kv := &coldFlagRecordingKV{valueSuffix: payload}
+		gate := NewVersionGate(c.version, nil)
+		r := newFixtureWith(t, func(mem store.KV) store.KV {
+			kv.KV = mem
+			return kv
+		}, func(cfg *ReplicaConfig) { cfg.Gate = gate })
 		c.append(r)
 		r.runUntilIdle()
 		if len(kv.coldFlags) != 1 || kv.coldFlags[0] != c.cold || gate.Version() != c.version {

@@ -111,7 +111,8 @@ type failingKV struct {
 }
 
 func (k *failingKV) Commit(b *store.Batch, sync bool) error {
-	if k.commitsBeforeFailure--; k.commitsBeforeFailure < 0 {
+	k.commitsBeforeFailure--
+	if k.commitsBeforeFailure < 0 {
 		return k.injectFailure()
 	}
 	return k.KV.Commit(b, sync)
@@ -188,7 +189,8 @@ func (r *fixture) runUntilIdle() []sentMessage {
 // replica 1 by default.
 func newInboundMessages(from raftcore.NodeID, envs ...*raftv1.Envelope) *InboundMessages {
 	for _, e := range envs {
-		e.GroupId, e.FromReplica = uint64(testGroupID), uint64(from)
+		e.GroupId = uint64(testGroupID)
+		e.FromReplica = uint64(from)
 		if e.ToReplica == 0 {
 			e.ToReplica = 1
 		}
@@ -259,7 +261,8 @@ func (r *proposalResult) OnProposalResult(res ProposeResult) {
 	if r.completed {
 		r.t.Error("OnProposalResult was called twice, want once")
 	}
-	r.completed, r.ProposeResult = true, res
+	r.completed = true
+	r.ProposeResult = res
 }
 
 func newProposals(t testing.TB, payloads ...string) ([]any, []*proposalResult) {

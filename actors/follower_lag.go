@@ -86,7 +86,8 @@ func (t *followerLagTracker) onRaftMessage(m *raftpb.Message) {
 	if kind == raftpb.MsgApp && t.reconnectWaitTicksLeft > 0 {
 		// Only an append carries the leader's real commit index. A heartbeat's commit index is
 		// capped at the last entry that this follower has acknowledged.
-		t.appliedIndexNeededForSync, t.reconnectWaitTicksLeft = max(t.appliedIndexNeededForSync, raftcore.Index(m.GetCommit())), 0
+		t.appliedIndexNeededForSync = max(t.appliedIndexNeededForSync, raftcore.Index(m.GetCommit()))
+		t.reconnectWaitTicksLeft = 0
 	}
 }
 
@@ -97,7 +98,8 @@ func (t *followerLagTracker) recordLostLeaderContact() {
 func (t *followerLagTracker) onLagNotice(m FollowerLagNotice) {
 	t.termNeededForSync = max(t.termNeededForSync, m.Term)
 	if m.Commit != 0 && m.Term == t.lastLeaderMessageTerm {
-		t.appliedIndexNeededForSync, t.reconnectWaitTicksLeft = m.Commit, 0
+		t.appliedIndexNeededForSync = m.Commit
+		t.reconnectWaitTicksLeft = 0
 	}
 }
 
@@ -121,7 +123,8 @@ func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
 	// Reset the counters that track lost contact. Heartbeats and ticks normally reset them, but a
 	// quiesced follower gets neither.
 	if quiesced {
-		t.ticksSinceLeaderMessage, t.reconnectWaitTicksLeft = 0, 0
+		t.ticksSinceLeaderMessage = 0
+		t.reconnectWaitTicksLeft = 0
 	}
 	if st.Role != raftcore.Follower || st.Leader == 0 || st.Term != t.lastLeaderMessageTerm || t.ticksSinceLeaderMessage >= t.cfg.ElectionTicks {
 		t.recordLostLeaderContact()
@@ -133,17 +136,21 @@ func (t *followerLagTracker) isInSync(st raftcore.Status, quiesced bool) bool {
 
 func (t *followerLagTracker) advanceTicks(ticks int) {
 	if t.leaderTerm != 0 {
-		t.lastTermAsLeader, t.newTermAnnouncementsLeft = t.leaderTerm, newTermAnnouncementsMax
+		t.lastTermAsLeader = t.leaderTerm
+		t.newTermAnnouncementsLeft = newTermAnnouncementsMax
 	} else if t.newTermAnnouncementsLeft == newTermAnnouncementsMax {
 		t.announceNewTerm()
 	}
 	t.ticksSinceLeaderMessage += ticks
 	t.reconnectWaitTicksLeft = max(0, t.reconnectWaitTicksLeft-ticks)
-	if t.ticksSinceLagCheck += ticks; t.ticksSinceLagCheck < t.cfg.ElectionTicks {
+	t.ticksSinceLagCheck += ticks
+	if t.ticksSinceLagCheck < t.cfg.ElectionTicks {
 		return
 	}
 	st := t.raftCore.Status()
-	t.ticksSinceLagCheck, t.commitAtPreviousCheck, t.commitAtLastCheck = 0, t.commitAtLastCheck, st.Commit
+	t.ticksSinceLagCheck = 0
+	t.commitAtPreviousCheck = t.commitAtLastCheck
+	t.commitAtLastCheck = st.Commit
 	if t.leaderTerm != 0 {
 		t.notifyLaggingVoters(t.commitAtPreviousCheck)
 		return

@@ -92,7 +92,8 @@ func TestQuiescedFollowerOnOneWayLinkIsOutOfSync(t *testing.T) {
 		g := newGroupWithInSyncFollowers(t, true)
 		g.tickUntil("all are quiesced", g.allQuiesced)
 		g.nodes[3].dropsIncoming = func(*raftv1.Envelope) bool { return true }
-		g.downNodes[3], g.dropControlMessagesTo[3] = true, true
+		g.downNodes[3] = true
+		g.dropControlMessagesTo[3] = true
 		g.propose("two")
 		g.tickUntil("the leader quiesces", func() bool { return g.nodes[1].status().Quiet })
 		g.wantInSync(false, true, true)
@@ -154,15 +155,19 @@ func (w *countingWatcher) ReplicaChanged(visible bool) {
 func TestIdleFollowerStaysInSyncWithoutMessages(t *testing.T) {
 	g := newGroupWithInSyncFollowers(t, true)
 	g.tickUntil("all are quiesced", g.allQuiesced)
-	watcher, before, follower := &countingWatcher{}, g.sentMessageCount, g.nodes[3]
+	watcher := &countingWatcher{}
+	before := g.sentMessageCount
+	follower := g.nodes[3]
 	follower.publishedStatus.Watch(&Watch{Watcher: watcher})
 	g.tick(3 * retentionCheckTicksDefault)
-	if g.wantInSync(false, true, true); g.sentMessageCount != before || watcher.visibleChanges != 0 || !g.allQuiesced() {
+	g.wantInSync(false, true, true)
+	if g.sentMessageCount != before || watcher.visibleChanges != 0 || !g.allQuiesced() {
 		t.Fatalf("idle group sent %d messages and %d notifications, want none and all replicas quiesced", g.sentMessageCount-before, watcher.visibleChanges)
 	}
 	follower.queueForReplica(&FollowerLagNotice{Term: follower.status().Term, Commit: follower.status().Commit + 1})
 	g.runUntilIdle()
-	if g.wantInSync(false, true, false); watcher.visibleChanges != 1 || !g.allQuiesced() {
+	g.wantInSync(false, true, false)
+	if watcher.visibleChanges != 1 || !g.allQuiesced() {
 		t.Errorf("after FollowerLagNotice: %d watcher notifications, quiesced %v, want 1, true", watcher.visibleChanges, g.allQuiesced())
 	}
 }

@@ -53,7 +53,8 @@ func TestVersionGateBlocksOldBuildsBeforeWrite(t *testing.T) {
 	var closed []raftcore.Version
 	r, gate := newClusterVersion2Fixture(t, func(v raftcore.Version) error {
 		closed = append(closed, v)
-		if last := r.publishedStatus.Load().Last; len(r.stateMachine.payloads) != 1 || storedVersion(t, r.kv) != raftcore.Version2 {
+		last := r.publishedStatus.Load().Last
+		if len(r.stateMachine.payloads) != 1 || storedVersion(t, r.kv) != raftcore.Version2 {
 			t.Errorf("older builds were blocked with %v applied and last index %d, want 1 payload and the store still at version 2", r.stateMachine.payloads, last)
 		}
 		return nil

@@ -214,7 +214,8 @@ func (c *groupCoordinator) advanceTicks(ticks int) {
 	}
 	c.detectProcessPause()
 	c.activeCoordinator.AdvanceClock(c.ticksToMillis(ticks))
-	if c.ticksUntilExpiryCheck -= ticks; c.ticksUntilExpiryCheck > 0 {
+	c.ticksUntilExpiryCheck -= ticks
+	if c.ticksUntilExpiryCheck > 0 {
 		return
 	}
 	c.ticksUntilExpiryCheck = offsetExpiryCheckMinutes * c.cfg.MinuteTicks
@@ -230,7 +231,8 @@ func (c *groupCoordinator) fillStatus(s *Status) {
 		return
 	}
 	groups, members, rebalances := c.activeCoordinator.GroupStats()
-	s.ConsumerGroups, s.Consumers = groups, members
+	s.ConsumerGroups = groups
+	s.Consumers = members
 	c.cfg.Counters.Rebalances.Add(uint64(rebalances - c.rebalancesAlreadyCounted))
 	c.rebalancesAlreadyCounted = rebalances
 }

@@ -28,7 +28,8 @@ func (a *replyRecorder) offsetCommitRequest() *ConsumerGroupRequest {
 }
 
 func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
-	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r := newCoordinatorFixture(t)
+	got := &replyRecorder{}
 	r.electAsLeader()
 	r.queueForReplica(got.offsetCommitRequest())
 	out := r.runUntilIdle()
@@ -43,7 +44,8 @@ func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
 }
 
 func TestCoordinatorNonLeaderRejectsRequests(t *testing.T) {
-	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r := newCoordinatorFixture(t)
+	got := &replyRecorder{}
 	r.dispatcher.runUntilIdle()
 	r.queueForReplica(got.offsetCommitRequest())
 	r.runUntilIdle()
@@ -70,7 +72,8 @@ func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
 }
 
 func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
-	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r := newCoordinatorFixture(t)
+	got := &replyRecorder{}
 	r.electAsLeader()
 	join := &coordinator.JoinRequest{Group: "h", GeneratedMemberID: "a", SessionTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(_ coordinator.JoinResponse, err error) { got.reply(err) }}
@@ -84,12 +87,14 @@ func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 }
 
 func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
-	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r := newCoordinatorFixture(t)
+	got := &replyRecorder{}
 	r.electAsLeader()
 	beat := &ConsumerGroupRequest{Request: &coordinator.HeartbeatRequest{Group: "g", MemberID: "a", Reply: got.reply}}
 	r.nowMillis += 1000
 	r.queueForReplica(beat)
-	if r.runUntilIdle(); len(got.errs) != 1 {
+	r.runUntilIdle()
+	if len(got.errs) != 1 {
 		t.Fatalf("consumer heartbeat responses before the pause = %v, want 1", got.errs)
 	}
 	r.nowMillis += 5000
@@ -99,7 +104,8 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	r.runUntilIdle()
 	surveyed := false
 	r.queueForReplica(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { surveyed = true }}})
-	if r.runUntilIdle(); !surveyed {
+	r.runUntilIdle()
+	if !surveyed {
 		t.Error("GroupOffsetsRequest got no response after the pause, want one without a leadership check")
 	}
 	r.queueForReplica(beat)
@@ -108,23 +114,28 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 		t.Fatalf("consumer heartbeat responses before leadership was confirmed = %v, want only the 1 from before the pause", got.errs)
 	}
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
-	if r.runUntilIdle(); len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
+	r.runUntilIdle()
+	if len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
 		t.Fatalf("consumer heartbeat responses after leadership was confirmed = %v, want 2, the last ErrUnknownMember", got.errs)
 	}
 	r.queueForReplica(beat)
-	if r.runUntilIdle(); len(got.errs) != 3 {
+	r.runUntilIdle()
+	if len(got.errs) != 3 {
 		t.Errorf("consumer heartbeat responses = %v, want 3 without a second leadership check", got.errs)
 	}
 }
 
 func TestConsumerRebalanceBlocksLeaderBalancing(t *testing.T) {
-	r, got := newCoordinatorFixture(t), &replyRecorder{}
+	r := newCoordinatorFixture(t)
+	got := &replyRecorder{}
 	r.electAsLeader()
 	r.queueForReplica(&ConsumerGroupRequest{Request: &coordinator.JoinRequest{Group: "g", GeneratedMemberID: "a", SessionTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(_ coordinator.JoinResponse, err error) { got.reply(err) }}})
 	r.runUntilIdle()
-	balance, stop := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: r.status().Term}), r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
-	if r.runUntilIdle(); !errors.Is(balance.err, coordinator.ErrRebalancing) || stop.completed {
+	balance := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: r.status().Term})
+	stop := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
+	r.runUntilIdle()
+	if !errors.Is(balance.err, coordinator.ErrRebalancing) || stop.completed {
 		t.Errorf("during a consumer rebalance, balancing transfer = %+v, explicit transfer = %+v, want ErrRebalancing and pending", balance, stop)
 	}
 }

@@ -139,7 +139,8 @@ func (g *testRaftGroup) addNode(id raftcore.NodeID, b *store.Batch) *testNode {
 
 func (m *testNode) start() {
 	m.startCount++
-	m.publishedStatus, m.ticks = &Board{}, &TickCount{}
+	m.publishedStatus = &Board{}
+	m.ticks = &TickCount{}
 	opts := []actor.PropsOption{actor.WithDispatcher(m.group.dispatcher), actor.WithGuardian(NewStopAndReportSupervisor(func(_ *actor.PID, reason any) { m.group.panics = append(m.group.panics, reason) }))}
 	m.logWriterPID = m.group.system.Root.Spawn(LogWriterProps(LogWriterConfig{
 		Log: m.kv, Sender: m, OnFailure: func(err error) { m.group.t.Errorf("LogWriter of node %d failed: %v", m.id, err) }, Counters: &m.counters,
@@ -187,7 +188,8 @@ func (m *testNode) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 
 func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	m.group.sentMessageCount++
-	if target := m.group.nodes[to]; target == nil || m.group.isolatedNodes[m.id] || m.group.isolatedNodes[to] || m.group.dropControlMessagesTo[to] {
+	target := m.group.nodes[to]
+	if target == nil || m.group.isolatedNodes[m.id] || m.group.isolatedNodes[to] || m.group.dropControlMessagesTo[to] {
 		return
 	}
 	switch c.GetKind() { // convert control messages to actor messages, as the Router does
@@ -273,7 +275,8 @@ func (a *snapshotChunkResult) OnRPCResponse(u RaftRPCResponse) {
 	if a.completed {
 		panic("a chunk was answered twice")
 	}
-	a.completed, a.RaftRPCResponse = true, u
+	a.completed = true
+	a.RaftRPCResponse = u
 }
 
 // sendNextChunk sends the next chunk and returns the response.
@@ -281,7 +284,8 @@ func (c *snapshotStream) sendNextChunk() RaftRPCResponse {
 	c.group.t.Helper()
 	if c.baseRequest == nil {
 		var err error
-		if c.baseRequest, err = c.source.Open(); err != nil {
+		c.baseRequest, err = c.source.Open()
+		if err != nil {
 			return RaftRPCResponse{Err: err}
 		}
 	}
@@ -291,7 +295,8 @@ func (c *snapshotStream) sendNextChunk() RaftRPCResponse {
 	}
 	a := c.sendChunk(c.offset, data, last)
 	if a.Err == nil && a.Snapshot == nil {
-		c.nextChunk, c.offset = c.nextChunk+1, c.offset+uint64(len(data))
+		c.nextChunk = c.nextChunk + 1
+		c.offset = c.offset + uint64(len(data))
 	}
 	c.sentLastChunk = last
 	return a
@@ -301,8 +306,12 @@ func (c *snapshotStream) sendChunk(offset uint64, data []byte, last bool) RaftRP
 	c.group.t.Helper()
 	from := c.group.nodes[c.from]
 	req := proto.Clone(c.baseRequest).(*raftv1.InstallSnapshotRequest)
-	req.Header.FromNode, req.Header.StartNumber = uint64(c.from), from.startCount
-	req.Offset, req.Data, req.Done, req.Checksum = offset, slices.Clone(data), last, SnapshotChecksum(data)
+	req.Header.FromNode = uint64(c.from)
+	req.Header.StartNumber = from.startCount
+	req.Offset = offset
+	req.Data = slices.Clone(data)
+	req.Done = last
+	req.Checksum = SnapshotChecksum(data)
 	if c.group.modifyChunk != nil {
 		c.group.modifyChunk(c, req)
 	}

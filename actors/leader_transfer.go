@@ -45,7 +45,9 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 	if h.hasPendingWork() {
 		return
 	}
-	h.leaderTransferState.newLeader, h.leaderTransferState.term, h.leaderTransferState.ticksUntilTimeout = to, h.leaderTerm, h.cfg.ElectionTicks/2
+	h.leaderTransferState.newLeader = to
+	h.leaderTransferState.term = h.leaderTerm
+	h.leaderTransferState.ticksUntilTimeout = h.cfg.ElectionTicks / 2
 	h.cfg.Counters.Transfers.Add(1)
 	if h.cfg.Tracing.Tracer != nil {
 		h.traces.startLeaderTransferSpan(to)
@@ -69,7 +71,8 @@ func (h *leaderTransfer) resolveNewLeader(m *TransferLeadership) (raftcore.Repli
 			}
 		}
 	} else if to == 0 {
-		if to = h.leaderTransferState.newLeader; to == 0 {
+		to = h.leaderTransferState.newLeader
+		if to == 0 {
 			to = h.pickSuccessor(m.AvoidNodes)
 		}
 	}
@@ -94,7 +97,8 @@ func (h *leaderTransfer) pickSuccessor(avoid []raftcore.NodeID) raftcore.Replica
 	out := func(n raftcore.NodeID) bool {
 		return slices.Contains(avoid, n) || isTrueForNode(h.cfg.Leaving, n) || isTrueForNode(h.cfg.Silent, n)
 	}
-	if to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return out(n) || isTrueForNode(h.cfg.Returned, n) }); to != 0 {
+	to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return out(n) || isTrueForNode(h.cfg.Returned, n) })
+	if to != 0 {
 		return to
 	}
 	return h.raftCore.BestTransferTarget(out)
@@ -135,7 +139,8 @@ func (h *leaderTransfer) advancePhase() {
 				h.finish(0, ErrNoEligibleNewLeader)
 				return
 			}
-			t.raftTransferStarted, t.ticksUntilTimeout = true, h.cfg.ElectionTicks
+			t.raftTransferStarted = true
+			t.ticksUntilTimeout = h.cfg.ElectionTicks
 		}
 	case st.Leader == t.newLeader:
 		h.finish(h.nodeOf(t.newLeader), nil)

@@ -51,7 +51,8 @@ func (t *appliedEntrySizes) recordAppliedEntries(keep Keep, applied []*raftpb.En
 	for ; len(t.entrySizes)-n > keep.Entries || t.totalBytes > keep.Bytes; n++ {
 		t.totalBytes -= t.entrySizes[n]
 	}
-	t.entrySizes, t.logLimitsExceeded = t.entrySizes[n:], true
+	t.entrySizes = t.entrySizes[n:]
+	t.logLimitsExceeded = true
 }
 
 // highestTruncatableIndex returns the highest index up to which the Raft log may be truncated,
@@ -195,7 +196,9 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 	if !ok || a.leaderTerm == 0 {
 		return to
 	}
-	s, w, slowest := records.Summary(), &a.truncationDelay, to
+	s := records.Summary()
+	w := &a.truncationDelay
+	slowest := to
 	isScarce := a.cfg.Space.IsScarce()
 	for _, p := range a.membershipChanger.memberProgress {
 		// A member without room for a snapshot cannot use the entries, and they enlarge the snapshot.
@@ -209,7 +212,9 @@ func (a *applier) keepEntriesForLaggingMember(to raftcore.Index) raftcore.Index 
 		return to
 	}
 	if slowest >= w.catchUpTargetIndex {
-		w.catchUpTargetIndex, w.waitStartTick, w.appliedBytesAtWaitStart = to, w.nowTicks, w.appliedBytes
+		w.catchUpTargetIndex = to
+		w.waitStartTick = w.nowTicks
+		w.appliedBytesAtWaitStart = w.appliedBytes
 	}
 
 	waitTicksMax := truncationDelayMinutesMax * a.cfg.MinuteTicks

@@ -100,7 +100,8 @@ func (l *LogWriter) Receive(ctx actor.Context) {
 func (l *LogWriter) commitNextBatch(ctx actor.Context) {
 	if l.failed || len(l.queue) == 0 {
 		clear(l.queue)
-		l.queue, l.writesLeftFromLastBatch = l.queue[:0], 0
+		l.queue = l.queue[:0]
+		l.writesLeftFromLastBatch = 0
 		return
 	}
 	if l.queuedBytes > l.cfg.CommitBytesMax {
@@ -161,19 +162,23 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 			err = fmt.Errorf("panic while writing the Raft log: %v", reason)
 		}
 	}()
-	sync, appends, entries := false, uint64(0), 0
+	sync := false
+	appends := uint64(0)
+	entries := 0
 	var fsync *trace.Span
 	for _, w := range ws {
 		if w.traceState != nil {
 			fsync = l.startFsyncSpan(fsync, w.traceState)
 		}
-		if entries += w.entryCount; w.Sync {
+		entries += w.entryCount
+		if w.Sync {
 			sync = true
 			appends++
 		}
 	}
 	c := l.cfg.Counters
-	began, beganMillis := c.nowNanos(), l.cfg.Backlog.nowMillis()
+	began := c.nowNanos()
+	beganMillis := l.cfg.Backlog.nowMillis()
 	if err := l.commitBatchToStore(sync); err != nil {
 		return err
 	}

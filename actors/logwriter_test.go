@@ -19,12 +19,17 @@ func newTestWrite(key string, sync bool, to *actor.PID, done any) *WriteRequest 
 func TestLogWriterSharesFsyncAcrossGroups(t *testing.T) {
 	r := newFixture(t, nil)
 	r.dispatcher.runUntilIdle()
-	commits, syncs, appends := r.counters.Commits.Load(), r.counters.Syncs.Load(), r.counters.SyncedAppends.Load()
+	commits := r.counters.Commits.Load()
+	syncs := r.counters.Syncs.Load()
+	appends := r.counters.SyncedAppends.Load()
 	for _, k := range []string{"a", "b", "c", "d"} {
 		r.system.Root.Send(r.logWriterPID, newTestWrite("test/"+k, k != "d", nil, nil))
 	}
 	r.runUntilIdle()
-	if c, s, a := r.counters.Commits.Load()-commits, r.counters.Syncs.Load()-syncs, r.counters.SyncedAppends.Load()-appends; c != 1 || s != 1 || a != 3 {
+	c := r.counters.Commits.Load() - commits
+	s := r.counters.Syncs.Load() - syncs
+	a := r.counters.SyncedAppends.Load() - appends
+	if c != 1 || s != 1 || a != 3 {
 		t.Fatalf("4 queued writes caused %d commits, %d fsyncs and %d synced appends, want 1, 1 and 3", c, s, a)
 	}
 }

@@ -77,7 +77,8 @@ func (r *Replica) tickWhileQuiesced(ticks int) {
 		// quiesced gets no heartbeats, so it may not know that it lags.
 		r.followerLag.notifyLaggingVoters(r.appliedState.AppliedIndex)
 	}
-	if r.advanceExpiryTimers(ticks); len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
+	r.advanceExpiryTimers(ticks)
+	if len(r.proposer.queuedProposals) > 0 || r.transactions.hasPendingWork() {
 		r.quiescence.wake()
 	}
 }
@@ -194,7 +195,8 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 	if m.wasEmptyWrite {
 		return
 	}
-	r.disk.stallTicks, r.disk.stallTicksBeforeTransfer = 0, r.cfg.ElectionTicks
+	r.disk.stallTicks = 0
+	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
 	if m.IsStateMachineWrite {
 		stored := StoredBounds{LogStart: m.logStart, LastStable: m.lastStable, HighWatermark: m.ReadableEndOffset}
 		r.cfg.Board.watches.endWrite(stored)
@@ -209,7 +211,8 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 // that has ended. Call it after applying committed entries, so that committed proposals are not
 // failed.
 func (r *Replica) updateLeadership() {
-	leading, st := uint64(0), r.raftCore.Status()
+	leading := uint64(0)
+	st := r.raftCore.Status()
 	if st.Role == raftcore.Leader {
 		leading = st.Term
 	}
@@ -223,8 +226,11 @@ func (r *Replica) updateLeadership() {
 	}
 	r.linearizableReads.failReadBatches(r.notLeaderError())
 	r.outgoingSnapshots.cancelTransfersOfOtherTerms(leading)
-	r.metrics.appendsBeingTimed, r.metrics.proposalsAwaitingLogWrite = r.metrics.appendsBeingTimed[:0], 0
-	r.leaderTerm, r.proposer.awaitingVoterClocks, r.proposer.ticksAwaitingVoterClocks = leading, false, 0
+	r.metrics.appendsBeingTimed = r.metrics.appendsBeingTimed[:0]
+	r.metrics.proposalsAwaitingLogWrite = 0
+	r.leaderTerm = leading
+	r.proposer.awaitingVoterClocks = false
+	r.proposer.ticksAwaitingVoterClocks = 0
 	r.quiescence.mustTickBeforeQuiescing = true
 	r.settingsChecker.invalidate()
 	r.compaction.cancelJob()

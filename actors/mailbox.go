@@ -55,7 +55,9 @@ func newBatchingMailbox(batchMessagesMax int) *batchingMailbox {
 
 // RegisterHandlers implements actor.Mailbox.
 func (b *batchingMailbox) RegisterHandlers(i actor.MessageInvoker, d actor.Dispatcher) {
-	b.invoker, b.dispatcher, b.runUntilEmptyFunc = i, d, b.runUntilEmpty
+	b.invoker = i
+	b.dispatcher = d
+	b.runUntilEmptyFunc = b.runUntilEmpty
 }
 
 // Start implements actor.Mailbox.
@@ -121,7 +123,8 @@ func (b *batchingMailbox) deliverQueuedMessages() {
 			i = 0
 			runtime.Gosched()
 		}
-		if msg = b.popSystemMessage(); msg != nil {
+		msg = b.popSystemMessage()
+		if msg != nil {
 			b.handleSystemMessage(msg)
 			continue
 		}
@@ -132,7 +135,8 @@ func (b *batchingMailbox) deliverQueuedMessages() {
 		if b.suspended.Load() {
 			return
 		}
-		if msg = b.nextMessage(); msg == nil {
+		msg = b.nextMessage()
+		if msg == nil {
 			return
 		}
 		b.invoker.InvokeUserMessage(msg)

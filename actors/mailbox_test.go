@@ -13,7 +13,10 @@ func TestMailboxFailsMessagePostedDuringStop(t *testing.T) {
 	var box *batchingMailbox
 	late := &proposalResult{t: t}
 	pid := system.Root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, actor.WithDispatcher(disp),
-		actor.WithMailbox(func() actor.Mailbox { box = &batchingMailbox{}; return box })))
+		actor.WithMailbox(func() actor.Mailbox {
+			box = &batchingMailbox{}
+			return box
+		})))
 	disp.runUntilIdle()
 	system.Root.Stop(pid)
 	disp.runUntilIdle()

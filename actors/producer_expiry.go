@@ -40,7 +40,8 @@ type producerExpiry struct {
 // wall-clock jump cannot expire a producer that is about to retry a batch.
 func (p *producerExpiry) advanceTicks(ticks int) {
 	p.highWatermarkHistory.nowTicks += int64(ticks)
-	if p.ticksUntilExpiryCheck -= ticks; p.ticksUntilExpiryCheck > 0 {
+	p.ticksUntilExpiryCheck -= ticks
+	if p.ticksUntilExpiryCheck > 0 {
 		return
 	}
 	p.ticksUntilExpiryCheck = p.cfg.RetentionTicks
@@ -122,7 +123,9 @@ func (w *watermarkHistory) record(high raftcore.Offset) {
 	}
 	w.samples = append(w.samples, watermarkSample{w.nowTicks, high})
 	for i := 1; i < len(w.samples)-1; {
-		if before, after := w.samples[i-1].tick, w.samples[i+1].tick; after-before <= (w.nowTicks-after)/sampleAgeToSpacingRatio {
+		before := w.samples[i-1].tick
+		after := w.samples[i+1].tick
+		if after-before <= (w.nowTicks-after)/sampleAgeToSpacingRatio {
 			w.samples = slices.Delete(w.samples, i, i+1)
 			continue
 		}

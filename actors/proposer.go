@@ -44,7 +44,8 @@ func (a *proposer) proposeQueued() {
 		a.rejectQueuedProposals(ErrDiskStalled)
 		return
 	}
-	if a.rejectInvalidProposals(); len(a.queuedProposals) == 0 {
+	a.rejectInvalidProposals()
+	if len(a.queuedProposals) == 0 {
 		return
 	}
 	now, ok := a.timestampForNewEntries()
@@ -84,7 +85,8 @@ func (a *proposer) proposeQueued() {
 // estimate, or rejects the proposals if there is none.
 func (a *proposer) timestampForNewEntries() (millis int64, ok bool) {
 	t := a.timeFromVoterClocks()
-	if a.awaitingVoterClocks = !t.Agreed && !t.Final; !a.awaitingVoterClocks {
+	a.awaitingVoterClocks = !t.Agreed && !t.Final
+	if !a.awaitingVoterClocks {
 		a.ticksAwaitingVoterClocks = 0
 		return t.Millis, true
 	}
@@ -120,11 +122,14 @@ func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, ou
 	// Report at least a majority, because the entry is committed. Raft's own count can be lower if
 	// this replica has just lost leadership and no longer tracks its followers.
 	fsynced := max(a.raftCore.CountFsyncedVoters(at.Index), len(a.appliedState.ConfState.GetVoters())/2+1)
-	now, settled, proposed := a.cfg.Counters.nowNanos(), 0, int64(0)
+	now := a.cfg.Counters.nowNanos()
+	settled := 0
+	proposed := int64(0)
 	for i := range outcomes {
 		if w, ok := a.waiters.popAndFailSkippedWaiters(e.FirstSeq + uint64(i)); ok {
 			w.OnProposalResult(ProposeResult{Outcome: outcomes[i], EntryPosition: at, FsyncedReplicas: fsynced, CompletedAtNanos: now})
-			settled, proposed = settled+1, w.proposedAtNanos
+			settled = settled + 1
+			proposed = w.proposedAtNanos
 		}
 	}
 	if a.cfg.Counters.Nanos != nil && settled > 0 {
@@ -209,10 +214,12 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 	size := 0
 	cut := func() {
 		encoded := e.AppendTo(rest)
-		entries, rest = append(entries, encoded), encoded[len(encoded):]
+		entries = append(entries, encoded)
+		rest = encoded[len(encoded):]
 		a.cfg.Counters.EntryAppends.Observe(len(e.Payloads))
 		e.FirstSeq += uint64(len(e.Payloads))
-		e.Payloads, size = e.Payloads[:0], 0
+		e.Payloads = e.Payloads[:0]
+		size = 0
 	}
 	for i, p := range proposals {
 		needsNewEntry := i > 0 && (partition.IsReplacement(p.Payload) || partition.IsReplacement(proposals[i-1].Payload))
@@ -244,7 +251,9 @@ type proposalWaiter struct {
 
 func (q *proposalWaiterQueue) push(seq uint64, r proposalWaiter) {
 	if q.headIndex == len(q.waiters) {
-		q.waiters, q.headIndex, q.firstSeq = q.waiters[:0], 0, seq
+		q.waiters = q.waiters[:0]
+		q.headIndex = 0
+		q.firstSeq = seq
 	}
 	q.waiters = append(q.waiters, r)
 }
@@ -271,11 +280,13 @@ func (q *proposalWaiterQueue) pop() proposalWaiter {
 	q.headIndex++
 	q.firstSeq++
 	if q.headIndex == len(q.waiters) {
-		q.waiters, q.headIndex = q.waiters[:0], 0
+		q.waiters = q.waiters[:0]
+		q.headIndex = 0
 	} else if q.headIndex > 1024 && q.headIndex*2 > len(q.waiters) {
 		n := copy(q.waiters, q.waiters[q.headIndex:])
 		clear(q.waiters[n:])
-		q.waiters, q.headIndex = q.waiters[:n], 0
+		q.waiters = q.waiters[:n]
+		q.headIndex = 0
 	}
 	return r
 }

@@ -29,7 +29,8 @@ func (g *testRaftGroup) allQuiesced() bool {
 
 func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
 	g := newQuiescedGroup(t)
-	before, term := g.sentMessageCount, g.nodes[1].status().Term
+	before := g.sentMessageCount
+	term := g.nodes[1].status().Term
 	g.tick(50 * ElectionTicksDefault)
 	if n := g.sentMessageCount - before; n != 0 || !g.allQuiesced() {
 		t.Fatalf("idle group sent %d messages, quiesced = %v, want 0, true", n, g.allQuiesced())
@@ -89,7 +90,8 @@ func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 	g := newGroupWithQuiescence(t, Keep{}, false)
 	g.delayCommitUpdatesTo[3] = true
 	g.propose("one")
-	m, st := g.nodes[3], g.nodes[1].status()
+	m := g.nodes[3]
+	st := g.nodes[1].status()
 	m.queueForReplica(&LeaderQuiesced{1, st.Term, st.Commit})
 	g.runUntilIdle()
 	before := g.sentMessageCount
@@ -236,7 +238,8 @@ func TestQuiescedLeaderWakesIfMemberIsDown(t *testing.T) {
 
 func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	g := newQuiescedGroup(t)
-	g.downNodes[3], g.isolatedNodes[3] = true, true
+	g.downNodes[3] = true
+	g.isolatedNodes[3] = true
 	g.propose("two") // node 3 misses this entry
 	for _, id := range []raftcore.NodeID{1, 2} {
 		g.nodes[id].queueForReplica(&NodeSuspectedDown{Node: 3})
@@ -269,7 +272,10 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 	g := newQuiescedGroup(t)
 	leader := g.nodes[1]
 	answer := func(h *raftv1.GroupHeartbeat) {
-		h.GroupId, h.FromReplica, h.ToReplica, h.Response = uint64(testGroupID), 2, 1, true
+		h.GroupId = uint64(testGroupID)
+		h.FromReplica = 2
+		h.ToReplica = 1
+		h.Response = true
 		leader.queueForReplica(&InboundMessages{From: 2, Heartbeats: []*raftv1.GroupHeartbeat{h}})
 		g.runUntilIdle()
 	}
@@ -301,7 +307,8 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 func TestQuiesceRequiresQuorum(t *testing.T) {
 	g := newQuiescedGroup(t)
 	for _, id := range []raftcore.NodeID{2, 3} {
-		g.downNodes[id], g.isolatedNodes[id] = true, true
+		g.downNodes[id] = true
+		g.isolatedNodes[id] = true
 		g.nodes[1].queueForReplica(&NodeSuspectedDown{Node: id})
 	}
 	g.tick(6 * ElectionTicksDefault)
@@ -349,7 +356,9 @@ func TestFrequentWakeupsDoNotDelayRetention(t *testing.T) {
 func newQuiescedPartition(t *testing.T) *fixture {
 	t.Helper()
 	r := newPartitionFixture(t, func(c *ReplicaConfig) {
-		c.Retention, c.RetentionTicks, c.GoesQuiet = partition.Retention{Millis: 1000}, 10*testRetentionCheckTicks, true
+		c.Retention = partition.Retention{Millis: 1000}
+		c.RetentionTicks = 10 * testRetentionCheckTicks
+		c.GoesQuiet = true
 	})
 	r.electAsLeader()
 	r.commitPayload(encodeTestBatch(2))

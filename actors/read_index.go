@@ -56,7 +56,8 @@ func (r *readIndexQueue) startReadBatch() {
 // a new request context. Otherwise a late response to an earlier attempt could cause a stale read.
 func (r *readIndexQueue) requestReadIndex(round *readIndexBatch) error {
 	r.lastReadContext++
-	round.readContext, round.ticksSinceAttempt = r.lastReadContext, 0
+	round.readContext = r.lastReadContext
+	round.ticksSinceAttempt = 0
 	round.attempts++
 	return r.raftCore.ReadIndex(round.readContext)
 }
@@ -65,7 +66,8 @@ func (r *readIndexQueue) confirmReadBatches(states []raftcore.ReadState) {
 	for _, s := range states {
 		for i := range r.readBatches {
 			if r.readBatches[i].readContext == s.RequestContext {
-				r.readBatches[i].readIndex, r.readBatches[i].leadershipConfirmed = s.Index, true
+				r.readBatches[i].readIndex = s.Index
+				r.readBatches[i].leadershipConfirmed = true
 			}
 		}
 	}
@@ -113,7 +115,8 @@ func (r *readIndexQueue) advanceTicks(ticks int) {
 		if round.leadershipConfirmed {
 			continue
 		}
-		if round.ticksSinceAttempt += ticks; round.ticksSinceAttempt < r.cfg.ElectionTicks {
+		round.ticksSinceAttempt += ticks
+		if round.ticksSinceAttempt < r.cfg.ElectionTicks {
 			continue
 		}
 		if round.attempts == readAttemptsMax {
@@ -125,7 +128,8 @@ func (r *readIndexQueue) advanceTicks(ticks int) {
 		}
 		if err := r.requestReadIndex(round); err != nil {
 			failReads(round.replies, r.notLeaderError())
-			round.attempts, round.replies = 0, nil
+			round.attempts = 0
+			round.replies = nil
 		}
 	}
 }

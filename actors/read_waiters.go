@@ -118,7 +118,9 @@ func (b *Board) Watch(w *Watch) {
 	if w.active {
 		return
 	}
-	if w.active, w.next = true, l.first; w.next != nil {
+	w.active = true
+	w.next = l.first
+	if w.next != nil {
 		w.next.prev = w
 	}
 	l.first = w
@@ -191,7 +193,8 @@ func (l *watchList) endWrite(b StoredBounds) {
 func (l *watchList) resetBounds(b StoredBounds, incarnation uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.bounds, l.version = b, StoreVersion{incarnation, l.version.changeCount + 1}
+	l.bounds = b
+	l.version = StoreVersion{incarnation, l.version.changeCount + 1}
 	l.notifyAndRemoveAll()
 }
 
@@ -231,6 +234,8 @@ func (l *watchList) remove(w *Watch) {
 	if w.next != nil {
 		w.next.prev = w.prev
 	}
-	w.active, w.prev, w.next = false, nil, nil
+	w.active = false
+	w.prev = nil
+	w.next = nil
 	l.length--
 }

@@ -39,7 +39,9 @@ func TestWatchReportsOneWrite(t *testing.T) {
 	if want := []bool{false, true}; !slices.Equal(firstWatcher.notifications, want) || !slices.Equal(lastWatcher.notifications, want) || canceledWatcher.notifications != nil {
 		t.Errorf("watchers got %v and %v, the canceled watcher %v, want %v for both and none", firstWatcher, lastWatcher, canceledWatcher, want)
 	}
-	if got, want := b.StoredBounds(), (StoredBounds{LastStable: 2, HighWatermark: 2, Current: true}); got != want || b.watches.count() != 0 {
+	got := b.StoredBounds()
+	want := (StoredBounds{LastStable: 2, HighWatermark: 2, Current: true})
+	if got != want || b.watches.count() != 0 {
 		t.Errorf("StoredBounds() = %+v with %d watches, want %+v with none", got, b.watches.count(), want)
 	}
 }

@@ -55,7 +55,9 @@ func (e *leaderTransferResult) OnTransferResult(to raftcore.NodeID, err error) {
 	if e.completed {
 		e.t.Error("OnTransferResult was called twice, want once")
 	}
-	e.completed, e.newLeader, e.err = true, to, err
+	e.completed = true
+	e.newLeader = to
+	e.err = err
 }
 
 func (r *fixture) requestLeaderTransfer(m TransferLeadership) *leaderTransferResult {
@@ -126,7 +128,8 @@ func TestTransferTimeoutKeepsLeader(t *testing.T) {
 	if !end.completed || !errors.Is(end.err, ErrTransferTimeout) {
 		t.Fatalf("leader transfer after an election timeout = %+v, want ErrTransferTimeout", end)
 	}
-	if r.tickAndCollectMessages(2); !held[0].completed || held[0].Err != nil {
+	r.tickAndCollectMessages(2)
+	if !held[0].completed || held[0].Err != nil {
 		t.Fatalf("held append after the transfer timed out = %+v, want success", held[0])
 	}
 }
@@ -158,12 +161,17 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	r = newFixture(t, nil)
 	r.electAsLeader()
 	term := r.status().Term
-	silent, unknown, old := r.requestLeaderTransfer(TransferLeadership{ToNode: 3}), r.requestLeaderTransfer(TransferLeadership{ToNode: 9}), r.requestLeaderTransfer(TransferLeadership{ToNode: 2, Term: term - 1})
+	silent := r.requestLeaderTransfer(TransferLeadership{ToNode: 3})
+	unknown := r.requestLeaderTransfer(TransferLeadership{ToNode: 9})
+	old := r.requestLeaderTransfer(TransferLeadership{ToNode: 2, Term: term - 1})
 	r.runUntilIdle()
 	if !errors.Is(silent.err, ErrNoEligibleNewLeader) || !errors.Is(unknown.err, ErrNoEligibleNewLeader) || !errors.As(old.err, &not) {
 		t.Fatalf("transfer to an unresponsive node = %v, to an unknown node = %v, in an old term = %v, want ErrNoEligibleNewLeader twice, then NotLeaderError", silent.err, unknown.err, old.err)
 	}
-	first, same, other, best := r.requestLeaderTransfer(TransferLeadership{ToNode: 2}), r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: term}), r.requestLeaderTransfer(TransferLeadership{ToNode: 3}), r.requestLeaderTransfer(TransferLeadership{})
+	first := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
+	same := r.requestLeaderTransfer(TransferLeadership{ToReplica: 2, Term: term})
+	other := r.requestLeaderTransfer(TransferLeadership{ToNode: 3})
+	best := r.requestLeaderTransfer(TransferLeadership{})
 	r.runUntilIdle()
 	if !errors.Is(other.err, ErrTransferInProgress) || first.completed || same.completed || best.completed {
 		t.Fatalf("conflicting transfer = %v, compatible transfers = %+v, %+v, %+v, want ErrTransferInProgress and 3 pending", other.err, first, same, best)
@@ -198,7 +206,8 @@ func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 	ms, early := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	app := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	named, best := r.requestLeaderTransfer(TransferLeadership{ToNode: 2}), r.requestLeaderTransfer(TransferLeadership{})
+	named := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
+	best := r.requestLeaderTransfer(TransferLeadership{})
 	ms, late := newProposals(t, "b")
 	r.queueForReplica(ms...)
 	// The rejected transfers must not block appends.
@@ -207,7 +216,8 @@ func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 		t.Fatalf("transfer to unresponsive node 2 = %+v, to any node = %+v, want ErrNoEligibleNewLeader for both", named, best)
 	}
 	r.queueForReplica(newAppendAck(app), newAppendAck(next))
-	if r.runUntilIdle(); !early[0].completed || !late[0].completed || late[0].Err != nil {
+	r.runUntilIdle()
+	if !early[0].completed || !late[0].completed || late[0].Err != nil {
 		t.Fatalf("appends before and after a rejected transfer = %+v, %+v, want both completed, the second without an error", early[0], late[0])
 	}
 }
@@ -222,7 +232,8 @@ func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
 	ms, held := newProposals(t, "a")
 	r.queueForReplica(ms...)
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
-	if r.runUntilIdle(); !errors.Is(end.err, ErrTransferAbandoned) || !held[0].completed || held[0].Err != nil {
+	r.runUntilIdle()
+	if !errors.Is(end.err, ErrTransferAbandoned) || !held[0].completed || held[0].Err != nil {
 		t.Fatalf("after the target went down, transfer = %+v, held append = %+v, want ErrTransferAbandoned and success", end, held[0])
 	}
 }
@@ -265,10 +276,12 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	if !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{4}) || st.Joint || st.FollowedTarget != 1 || st.Waits != raftcore.WaitForLearnerCatchUp || st.WaitsFor != 4 {
 		t.Fatalf("status after SetTargetMembership = %+v, want target 1 waiting for learner 4 to catch up, not joint", st)
 	}
-	if r.tickAndCollectMessages(20); r.counters.Changes.Load() != 1 {
+	r.tickAndCollectMessages(20)
+	if r.counters.Changes.Load() != 1 {
 		t.Fatalf("%d membership changes while the learner is unresponsive, want 1", r.counters.Changes.Load())
 	}
-	if i := slices.IndexFunc(r.status().Progress, func(p raftcore.Progress) bool { return p.Replica == 4 }); i < 0 || r.status().Progress[i].Node != 4 {
+	i := slices.IndexFunc(r.status().Progress, func(p raftcore.Progress) bool { return p.Replica == 4 })
+	if i < 0 || r.status().Progress[i].Node != 4 {
 		t.Fatalf("published progress = %+v, want it to include replica 4 on node 4", r.status().Progress)
 	}
 	r.queueForReplica(newInboundMessages(4, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
@@ -277,10 +290,12 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	if !st.Joint || !slices.Equal(st.VoterIDs, []raftcore.ReplicaID{1, 2, 4}) || !slices.Equal(st.OutgoingIDs, []raftcore.ReplicaID{1, 2, 3}) {
 		t.Fatalf("status after the learner caught up = %+v, want joint voters [1 2 4] and outgoing [1 2 3]", st)
 	}
-	if r.tickAndCollectMessages(3); r.status().Joint || r.counters.Changes.Load() != 3 || r.status().Role != raftcore.Leader {
+	r.tickAndCollectMessages(3)
+	if r.status().Joint || r.counters.Changes.Load() != 3 || r.status().Role != raftcore.Leader {
 		t.Fatalf("%d membership changes with status %+v, want 3 and a leader that has left joint consensus", r.counters.Changes.Load(), r.status())
 	}
-	if r.tickAndCollectMessages(20); r.counters.Changes.Load() != 3 {
+	r.tickAndCollectMessages(20)
+	if r.counters.Changes.Load() != 3 {
 		t.Fatalf("got %d membership changes, want 3: the target is already reached", r.counters.Changes.Load())
 	}
 }
@@ -353,7 +368,8 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 	in := newInboundMessages(8, app)
 	in.From = 5
 	r.queueForReplica(in)
-	if resp := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 5); resp.ToReplica != 8 || resp.Reject {
+	resp := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 5)
+	if resp.ToReplica != 8 || resp.Reject {
 		t.Fatalf("append response to a non-member leader = %v, want an acknowledgment to replica 8", resp)
 	}
 	if st := r.status(); st.Leader != 5 {

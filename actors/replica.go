@@ -102,13 +102,17 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.campaigner.onNodeExited(m.Node, m.CampaignAfterTicks)
 	case *SetTargetMembership:
 		// Stay awake until the next tick, which starts the membership change.
-		r.membershipChanger.targetMembership, r.quiescence.mustTickBeforeQuiescing = m.Target, true
+		r.membershipChanger.targetMembership = m.Target
+		r.quiescence.mustTickBeforeQuiescing = true
 	case *TransferLeadership:
 		r.startLeaderTransfer(m)
 	case *StartCampaign:
-		r.campaigner.campaignAttemptsLeft, r.campaigner.ticksUntilCampaign, r.campaigner.exitedLeader = earlyCampaignAttemptsMax, 0, 0
+		r.campaigner.campaignAttemptsLeft = earlyCampaignAttemptsMax
+		r.campaigner.ticksUntilCampaign = 0
+		r.campaigner.exitedLeader = 0
 	case *LeaderQuiesced:
-		r.quiescence.quiesceRequest, r.quiescence.ticksSinceQuiesceRequest = m, 0
+		r.quiescence.quiesceRequest = m
+		r.quiescence.ticksSinceQuiesceRequest = 0
 		r.followerLag.onLeaderQuiesced(m)
 	case *FollowerLagNotice:
 		r.followerLag.onLagNotice(*m)
@@ -232,7 +236,8 @@ func newReplica(cfg ReplicaConfig) *Replica {
 }
 
 func (r *Replica) openLogAndRaft() (err error) {
-	if r.log, err = store.OpenLog(r.cfg.Log, r.cfg.Group, r.cfg.CacheBytes); err != nil {
+	r.log, err = store.OpenLog(r.cfg.Log, r.cfg.Group, r.cfg.CacheBytes)
+	if err != nil {
 		return err
 	}
 	r.log.SetCacheBudget(r.cfg.Recent)

@@ -32,7 +32,8 @@ type timedAppend struct {
 // Consecutive proposals with the same AdmittedAtNanos share one histogram update.
 func (t *replicaMetrics) recordProposed(proposals []*Propose, nowNanos int64) {
 	t.proposalsAwaitingLogWrite += len(proposals)
-	since, same := int64(0), 0
+	since := int64(0)
+	same := 0
 	for _, p := range proposals {
 		if p.AdmittedAtNanos != since {
 			t.observeQueueTime(nowNanos-since, since, same)
@@ -52,7 +53,8 @@ func (t *replicaMetrics) observeQueueTime(waitedNanos, admittedAtNanos int64, n 
 // startReplicationTimer starts measuring the replication latency of a MsgApp. Only one message per
 // follower is measured at a time.
 func (t *replicaMetrics) startReplicationTimer(m *raftpb.Message) {
-	n, c := len(m.GetEntries()), t.cfg.Counters
+	n := len(m.GetEntries())
+	c := t.cfg.Counters
 	if n == 0 || c.Nanos == nil || m.GetType() != raftpb.MsgApp || t.findTimedAppend(m.GetTo()) >= 0 {
 		return
 	}
@@ -96,7 +98,8 @@ func (t *replicaMetrics) recordRole(st raftcore.Status) {
 	if st.Term > t.term {
 		t.cfg.Counters.TermChanges.Add(1)
 	}
-	t.role, t.term = st.Role, st.Term
+	t.role = st.Role
+	t.term = st.Term
 }
 
 // recordLeaderChange measures how long the replica was without a known leader, by comparing its

@@ -168,7 +168,9 @@ type readEndOffsetResult struct {
 }
 
 func (b *readEndOffsetResult) OnEndOffset(_, high raftcore.Offset, _ uint64, err error) {
-	b.completed, b.highWatermark, b.err = true, high, err
+	b.completed = true
+	b.highWatermark = high
+	b.err = err
 }
 
 func TestConcurrentReadsShareOneReadIndex(t *testing.T) {

@@ -45,7 +45,8 @@ type retentionEnforcer struct {
 // all replicas delete the same records. At most one such entry is in flight. The check runs only
 // every RetentionTicks, so it costs almost nothing.
 func (r *retentionEnforcer) advanceTicks(ticks int) {
-	if r.ticksUntilRetentionCheck -= ticks; r.ticksUntilRetentionCheck > 0 {
+	r.ticksUntilRetentionCheck -= ticks
+	if r.ticksUntilRetentionCheck > 0 {
 		return
 	}
 	r.ticksUntilRetentionCheck = r.cfg.RetentionTicks
@@ -99,7 +100,8 @@ func (r *retentionEnforcer) buildTruncationIfDue(records RecordStateMachine) (t 
 	}()
 	prefix := store.StateMachineKeyPrefix(r.cfg.Group, r.log.KeyGeneration())
 	entries := partition.NewRaftEntrySource(v, r.cfg.Group, r.log.KeyGeneration())
-	if r.oldestRecord, err = partition.LoadOldestRecord(v, prefix, entries); err != nil {
+	r.oldestRecord, err = partition.LoadOldestRecord(v, prefix, entries)
+	if err != nil {
 		return t, false, err
 	}
 	if r.oldestRecord.Offset != start || !keep.Due(r.oldestRecord, records.Bytes(), now) {
@@ -115,7 +117,8 @@ func (r *retentionEnforcer) buildTruncationIfDue(records RecordStateMachine) (t 
 // too early.
 func (r *retentionEnforcer) effectiveRetention() (retention partition.Retention, nowMillis int64) {
 	t := r.timeFromVoterClocks()
-	if retention = r.cfg.Retention.At(t.Millis); !t.Agreed {
+	retention = r.cfg.Retention.At(t.Millis)
+	if !t.Agreed {
 		retention.Millis = 0
 	}
 	return retention, t.Millis

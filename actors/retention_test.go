@@ -84,7 +84,8 @@ func (r *fixture) storedLog() (entries []raftcore.Index, st store.State) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if st, err = store.LoadAppliedState(v, testGroupID, 1); err != nil {
+	st, err = store.LoadAppliedState(v, testGroupID, 1)
+	if err != nil {
 		r.t.Fatal(err)
 	}
 	for i := raftcore.Index(1); i <= r.status().Last; i++ {
@@ -237,7 +238,8 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 		r.system.Root.Send(r.logWriterPID, w)
 	}
 	r.runUntilIdle()
-	if entries, st := r.storedLog(); r.status().FirstIndex != 3 || st.LastTruncated.Index != 2 || !slices.Equal(entries, []raftcore.Index{3, 4}) {
+	entries, st := r.storedLog()
+	if r.status().FirstIndex != 3 || st.LastTruncated.Index != 2 || !slices.Equal(entries, []raftcore.Index{3, 4}) {
 		t.Fatalf("after the state machine write: first index %d, last truncated %+v, entries %v, want 3, index 2, [3 4]", r.status().FirstIndex, st.LastTruncated, entries)
 	}
 }
@@ -287,7 +289,8 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	space := &Space{}
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Space = space })
 	r.dispatcher.runUntilIdle()
-	small, large := encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(1, make([]byte, lowDiskAppendBytesMax))
+	small := encodeTestEntry(1, encodeTestBatch(1))
+	large := encodeTestEntry(1, make([]byte, lowDiskAppendBytesMax))
 	space.Set(DiskSpaceLow)
 	r.replicateFromNode2(5, large)
 	if last := r.status().Last; last != 2 {
@@ -339,7 +342,8 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 							r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
 						}
 					case raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW:
-						if asked++; s.to != 2 {
+						asked++
+						if s.to != 2 {
 							t.Fatalf("leader sent TimeoutNow to node %d, want node 2", s.to)
 						}
 					}
@@ -352,10 +356,12 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 		r.queueForReplica(ms...)
 		r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 		r.runUntilIdle()
-		if pass(9); asked > 0 || r.status().Stalled {
+		pass(9)
+		if asked > 0 || r.status().Stalled {
 			t.Fatalf("phase %d: leader sent TimeoutNow or reported a stall before an election timeout passed", phase)
 		}
-		if pass(3); asked != 1 || r.counters.StallHandovers.Load() != 1 || !r.status().Stalled {
+		pass(3)
+		if asked != 1 || r.counters.StallHandovers.Load() != 1 || !r.status().Stalled {
 			t.Errorf("phase %d: disk stall caused %d TimeoutNow, %d leader transfers, status %+v, want 1, 1 and Stalled", phase, asked, r.counters.StallHandovers.Load(), r.status())
 		}
 	}

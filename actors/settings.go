@@ -79,14 +79,17 @@ func (s *retentionSettingsChecker) checkOrRequestConfirmation() bool {
 }
 
 func (s *retentionSettingsChecker) invalidate() {
-	s.settingsConfirmed, s.requestInFlight = false, false
+	s.settingsConfirmed = false
+	s.requestInFlight = false
 }
 
 // onSettingsConfirmed marks the retention settings as current. A retention check may have been
 // waiting for them, so it also schedules such a check immediately.
 func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 	if s.requestInFlight && requestID == s.requestID {
-		s.settingsConfirmed, s.requestInFlight, s.retention.ticksUntilRetentionCheck = true, false, 0
+		s.settingsConfirmed = true
+		s.requestInFlight = false
+		s.retention.ticksUntilRetentionCheck = 0
 		s.compaction.proposeIfSettingsConfirmed()
 	}
 }

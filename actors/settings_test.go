@@ -98,7 +98,8 @@ func TestSettingsRecheckPausesCompaction(t *testing.T) {
 		var requestID uint64
 		var job *CompactionJob
 		r := newPartitionFixture(t, func(c *ReplicaConfig) {
-			c.Gate, c.Compaction = NewVersionGate(raftcore.LatestSupportedVersion, nil), compaction.Policy{Enabled: true}
+			c.Gate = NewVersionGate(raftcore.LatestSupportedVersion, nil)
+			c.Compaction = compaction.Policy{Enabled: true}
 			c.AskSettings = func(id uint64) { requestID = id }
 			c.Compact = func(j *CompactionJob) { job = j }
 		})

@@ -21,7 +21,8 @@ func TestSnapshotRestartsToFreeDiskSpace(t *testing.T) {
 	c := g.awaitSnapshot()
 	c.sendNextChunk()
 	view := &spaceRetainingView{View: c.source.storeView}
-	c.source.storeView, c.source.diskSpace = view, &Space{}
+	c.source.storeView = view
+	c.source.diskSpace = &Space{}
 	for _, step := range []struct {
 		level SpaceLevel
 		keeps bool

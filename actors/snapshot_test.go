@@ -46,7 +46,8 @@ func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 	g.t.Helper()
 	g.propose("more")
 	g.tickUntil(fmt.Sprintf("node %d is caught up", id), func() bool {
-		a, b := g.nodes[1].status(), g.nodes[id].status()
+		a := g.nodes[1].status()
+		b := g.nodes[id].status()
 		return a.Applied == b.Applied && a.Hash == b.Hash && b.Leader == 1
 	})
 	if want, got := g.nodes[1].stateMachine.payloads, g.nodes[id].stateMachine.payloads; !slices.Equal(want, got) {
@@ -71,8 +72,10 @@ func (m *testNode) wantOnlyOneDataCopy(want uint64) {
 		m.group.t.Fatalf("CurrentKeyGeneration() = %d, %v, want %d", gen, err, want)
 	}
 	for _, other := range []uint64{gen - 1, gen + 1} {
-		lo, hi := store.StateMachineKeyPrefix(testGroupID, other), store.StateMachineKeyPrefix(testGroupID, other)
-		lo[len(lo)-1], hi[len(hi)-1] = 0, 255
+		lo := store.StateMachineKeyPrefix(testGroupID, other)
+		hi := store.StateMachineKeyPrefix(testGroupID, other)
+		lo[len(lo)-1] = 0
+		hi[len(hi)-1] = 255
 		if err := v.Scan(lo, hi, false, func(key, _ []byte) bool {
 			m.group.t.Errorf("key %x of generation %d is still stored, want only generation %d", key, other, gen)
 			return true
@@ -96,7 +99,8 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	if !resp.GetSuccess() || resp.GetMatchIndex() != c.baseRequest.GetLastIncludedIndex() || c.nextChunk < 2 {
 		t.Fatalf("snapshot response = %v at chunk %d, want success with match index %d at chunk 2 or later", resp, c.nextChunk, c.baseRequest.GetLastIncludedIndex())
 	}
-	if after := g.nodes[3].status(); after.Applied <= before.Applied || after.Commit < raftcore.Index(resp.GetMatchIndex()) {
+	after := g.nodes[3].status()
+	if after.Applied <= before.Applied || after.Commit < raftcore.Index(resp.GetMatchIndex()) {
 		t.Fatalf("want the snapshot to advance the applied index and commit index %d:\nbefore %+v\nafter  %+v", resp.GetMatchIndex(), before, after)
 	}
 	g.wantCaughtUp(3)
@@ -146,7 +150,8 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, offset := range map[string]uint64{"a chunk that came before": where - uint64(len(data)), "one too far": where + 1} {
-		if a := c.sendChunk(offset, data, false); a.Err != nil || a.Snapshot == nil || a.Snapshot.GetSuccess() || a.Snapshot.GetNextOffset() != where {
+		a := c.sendChunk(offset, data, false)
+		if a.Err != nil || a.Snapshot == nil || a.Snapshot.GetSuccess() || a.Snapshot.GetNextOffset() != where {
 			t.Fatalf("out-of-order snapshot chunk (%s) = %+v, want a rejection with next offset %d", name, a, where)
 		}
 	}
@@ -225,9 +230,15 @@ func TestSnapshotInvalidRequestStoresNothing(t *testing.T) {
 		spoil func(*raftv1.InstallSnapshotRequest)
 		want  raftcore.Reason
 	}{
-		"for another replica":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.ToReplica = 2 }, raftcore.ReasonWrongRecipient},
-		"from an unknown peer":       {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 9, 9 }, raftcore.ReasonWrongSenderNode},
-		"from another node's":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 2, 2 }, raftcore.ReasonWrongSenderNode},
+		"for another replica": {func(r *raftv1.InstallSnapshotRequest) { r.Header.ToReplica = 2 }, raftcore.ReasonWrongRecipient},
+		"from an unknown peer": {func(r *raftv1.InstallSnapshotRequest) {
+			r.Header.FromReplica = 9
+			r.LeaderId = 9
+		}, raftcore.ReasonWrongSenderNode},
+		"from another node's": {func(r *raftv1.InstallSnapshotRequest) {
+			r.Header.FromReplica = 2
+			r.LeaderId = 2
+		}, raftcore.ReasonWrongSenderNode},
 		"a leader by another name":   {func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 2 }, raftcore.ReasonSenderIDMismatch},
 		"term 0":                     {func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 }, raftcore.ReasonInvalidTerm},
 		"a term that kills a group":  {func(r *raftv1.InstallSnapshotRequest) { r.Term = 1 << 60 }, raftcore.ReasonInvalidTerm},
@@ -314,7 +325,8 @@ func TestPartialSnapshotDeletedOnRestart(t *testing.T) {
 	if a.Err != nil || a.Snapshot == nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
 		t.Fatalf("snapshot chunk after the follower restarted = %+v, want a rejection with next offset 0", a)
 	}
-	c.nextChunk, c.offset = 0, 0
+	c.nextChunk = 0
+	c.offset = 0
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("snapshot resent from offset 0 = %v, want success", resp)
 	}
@@ -422,7 +434,8 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if kept := int(s.State.AppliedIndex - s.State.LastTruncated.Index); kept < row.want || kept > row.want+row.want/4+1 {
+			kept := int(s.State.AppliedIndex - s.State.LastTruncated.Index)
+			if kept < row.want || kept > row.want+row.want/4+1 {
 				t.Errorf("with limits %+v, node %d keeps %d entries, want %d to %d", row.keep, id, kept, row.want, row.want+row.want/4+1)
 			}
 			if err := v.Close(); err != nil {

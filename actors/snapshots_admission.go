@@ -163,6 +163,7 @@ func (m *sharedState) estimateStoredBytes() uint64 {
 		recordBytes = records.Bytes()
 	}
 
-	first, last := m.firstStoredIndex(), m.appliedState.AppliedIndex
+	first := m.firstStoredIndex()
+	last := m.appliedState.AppliedIndex
 	return diskspace.ReplicaBytes(recordBytes, m.log.DeadBytes(), uint64(first), uint64(last))
 }

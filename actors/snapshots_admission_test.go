@@ -40,7 +40,8 @@ func (g *testRaftGroup) wantSnapshotInstalled() {
 	g.wantCaughtUp(3)
 	g.tick(1)
 
-	reserved, views := g.nodes[3].space.incomingSnapshots.unwrittenBytes, g.nodes[1].space.snapshotsBeingSent.Load()
+	reserved := g.nodes[3].space.incomingSnapshots.unwrittenBytes
+	views := g.nodes[1].space.snapshotsBeingSent.Load()
 	if refusals := g.nodes[1].status().SnapshotRefusals; reserved != 0 || views != 0 || len(refusals) != 0 {
 		g.t.Errorf("%d bytes reserved, %d views open and refusals %v, want none", reserved, views, refusals)
 	}
@@ -210,7 +211,8 @@ func TestSnapshotRetriesReuseSizes(t *testing.T) {
 
 	for retry := 1; retry <= sizeReusesMax+1; retry++ {
 		refusal := g.wantSnapshotRefused()
-		leader, follower := refusal.GetSnapshotBytes() > first.GetSnapshotBytes(), refusal.GetReplaceable()
+		leader := refusal.GetSnapshotBytes() > first.GetSnapshotBytes()
+		follower := refusal.GetReplaceable()
 		if want := retry > sizeReusesMax; leader != want || follower != want {
 			t.Fatalf("retry %d: leader measured: %t, follower measured: %t, want %t", retry, leader, follower, want)
 		}

@@ -77,7 +77,8 @@ func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) sna
 func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 	req := u.Snapshot
 	var err error
-	if u.raftMessage, err = s.raftCore.FromInstallSnapshot(u.From, req); err == nil {
+	u.raftMessage, err = s.raftCore.FromInstallSnapshot(u.From, req)
+	if err == nil {
 		err = checkChunk(req)
 	}
 	if err != nil {
@@ -206,7 +207,8 @@ func (s *snapshotReceiver) advanceTicks(ticks int) {
 	if s.incoming == nil {
 		return
 	}
-	if s.incoming.idleTicks += ticks; s.incoming.idleTicks >= snapshotIdleElectionTimeouts*s.cfg.ElectionTicks {
+	s.incoming.idleTicks += ticks
+	if s.incoming.idleTicks >= snapshotIdleElectionTimeouts*s.cfg.ElectionTicks {
 		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk", "group", s.cfg.Group, "snapshot", s.incoming.key.snapshotID)
 		s.discardIncomingSnapshot()
 	}
@@ -228,7 +230,8 @@ func (s *snapshotReceiver) onSnapshotInstalled(m *raftpb.Message) {
 	at := m.GetSnapshot().GetMetadata()
 	s.traces.startSnapshotInstallSpan(s.incoming)
 	s.incoming.releaseSpace()
-	s.incoming, s.reloadingSnapshot = nil, true
+	s.incoming = nil
+	s.reloadingSnapshot = true
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
 	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot", "group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.KeyGeneration())
 }

@@ -113,7 +113,8 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	s.storeView = view
 	s.diskSpace.BeginSnapshotSend()
 
-	if s.content, err = store.OpenSnapshot(s.storeView, s.group); err != nil {
+	s.content, err = store.OpenSnapshot(s.storeView, s.group)
+	if err != nil {
 		return nil, err
 	}
 	if s.content.SourceReplica != s.fromReplica {
@@ -279,16 +280,19 @@ func (o *outgoingSnapshots) advanceTicks(ticks int) {
 	for i := len(o.transfers) - 1; i >= 0 && ticks > 0; i-- {
 		s := o.transfers[i]
 		if s.ticksUntilRetry > 0 {
-			if s.ticksUntilRetry -= ticks; s.ticksUntilRetry <= 0 {
+			s.ticksUntilRetry -= ticks
+			if s.ticksUntilRetry <= 0 {
 				o.reportResultToRaft(i, false)
 			}
 			continue
 		}
 		if n := s.source.chunksRead.Load(); n != s.chunksAtLastCheck {
-			s.chunksAtLastCheck, s.idleTicks = n, 0
+			s.chunksAtLastCheck = n
+			s.idleTicks = 0
 			continue
 		}
-		if s.idleTicks += ticks; s.idleTicks >= snapshotIdleElectionTimeouts*o.cfg.ElectionTicks {
+		s.idleTicks += ticks
+		if s.idleTicks >= snapshotIdleElectionTimeouts*o.cfg.ElectionTicks {
 			o.cfg.Logger.Warn("aborted a snapshot transfer to a follower: timed out without progress", "group", o.cfg.Group, "to", s.source.toReplica, "snapshot", s.source.snapshotID)
 			s.source.cancelled.Store(true)
 			o.reportResultToRaft(i, false)

@@ -56,7 +56,8 @@ func (o *outgoingSnapshots) refusingReplicas() (ids []raftcore.ReplicaID) {
 // recordRefusal records that the transfer s was refused, and schedules the next attempt.
 func (o *outgoingSnapshots) recordRefusal(s *outgoingSnapshot, refusal *raftv1.SnapshotRefusal) {
 	r := o.refusalOf(s.source.toReplica)
-	r.snapshotBytes, r.missingBytes = refusal.GetSnapshotBytes(), refusal.GetMissingBytes()
+	r.snapshotBytes = refusal.GetSnapshotBytes()
+	r.missingBytes = refusal.GetMissingBytes()
 	r.size = s.source.size
 	r.count++
 	r.replaceableCount++

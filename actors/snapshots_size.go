@@ -26,7 +26,8 @@ func (c *cachedSize) get(estimatedBytes uint64, measure func() (store.StoredSize
 		c.reusesLeft--
 	} else {
 		c.measured, err = measure()
-		c.estimatedBytes, c.reusesLeft = estimatedBytes, sizeReusesMax
+		c.estimatedBytes = estimatedBytes
+		c.reusesLeft = sizeReusesMax
 	}
 
 	size := c.measured

@@ -42,7 +42,8 @@ type Space struct {
 // Update publishes a measurement of the disk, and returns the resulting level. Returning to a
 // better level requires more free space than the threshold, so that the level does not flap.
 func (s *Space) Update(free, total uint64) SpaceLevel {
-	thresholds, was := diskspace.ThresholdsFor(total), s.Level()
+	thresholds := diskspace.ThresholdsFor(total)
+	was := s.Level()
 
 	level := DiskSpaceEnough
 	switch {

@@ -136,7 +136,10 @@ func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeI
 	// Clear the corruption fields, because a Status with Failure and Damage but no Repair means
 	// that the replica is permanently disabled. Board.Mark sets Damage again once that is recorded
 	// on disk.
-	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair
+	s.Leader = 0
+	s.Failure = reason
+	s.Damage = ""
+	s.Repair = NoRepair
 	s.InSync = false
 	b.publish(&s)
 }
@@ -150,15 +153,23 @@ func (r *Replica) publishStatus() {
 		Role: st.Role, Term: st.Term, Leader: r.nodeOf(st.Leader),
 		Last: st.LastIndex, Commit: st.Commit, Applied: r.appliedState.AppliedIndex, AppliedTerm: r.appliedState.AppliedTerm, Hash: r.appliedState.AppliedEntriesHash,
 	}
-	s.Version, s.MachineHash = r.appliedState.ClusterVersion, r.appliedState.StateMachineHash
+	s.Version = r.appliedState.ClusterVersion
+	s.MachineHash = r.appliedState.StateMachineHash
 	offsets := r.partitionSummary()
-	s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd = offsets.LogStart, offsets.LastStable, offsets.HighWatermark, offsets.CleanEnd
+	s.LogStart = offsets.LogStart
+	s.LastStable = offsets.LastStable
+	s.HighWatermark = offsets.HighWatermark
+	s.CleanEnd = offsets.CleanEnd
 	repair := r.repairStatus()
-	if s.Damage, s.Repair = repair.File, repair.State; r.corruption != nil {
-		s.Damage, s.Repair = r.corruption.File, NoRepair
+	s.Damage = repair.File
+	s.Repair = repair.State
+	if r.corruption != nil {
+		s.Damage = r.corruption.File
+		s.Repair = NoRepair
 	}
 	s.FirstStoredIndex = r.firstStoredIndex()
-	s.FirstIndex, s.Stalled = r.appliedState.LastTruncated.Index+1, r.disk.stallTicks >= r.cfg.ElectionTicks
+	s.FirstIndex = r.appliedState.LastTruncated.Index + 1
+	s.Stalled = r.disk.stallTicks >= r.cfg.ElectionTicks
 	if records, ok := r.stateMachine.(RecordStateMachine); ok {
 		s.Bytes = records.Bytes()
 		s.DeadBytes = r.log.DeadBytes()
@@ -167,19 +178,23 @@ func (r *Replica) publishStatus() {
 		s.LogTimeMillis = records.LogTimeMillis()
 	}
 	if r.fatalErr != nil {
-		s.Failure, s.Leader = r.fatalErr.Error(), 0
+		s.Failure = r.fatalErr.Error()
+		s.Leader = 0
 	}
 	s.FollowedTarget, s.Told, s.Quiet = r.appliedState.LastAssignmentID, r.raftCore.MajorityKnowsConfChangeCommitted(), r.quiescence.quiesced
 	r.fillMembership(&s, last)
 	s.Target = r.membershipChanger.targetMembership.ID
 	r.membershipChanger.updateProgressOfNewLeader()
 	s.SnapshotRefusals = r.outgoingSnapshots.refusals
-	s.Progress, s.Waits, s.WaitsFor = r.membershipChanger.memberProgress, r.membershipChanger.lastMembershipStep.WaitReason, r.membershipChanger.lastMembershipStep.LaggingLearner
+	s.Progress = r.membershipChanger.memberProgress
+	s.Waits = r.membershipChanger.lastMembershipStep.WaitReason
+	s.WaitsFor = r.membershipChanger.lastMembershipStep.LaggingLearner
 	if r.leaderTransfer.hasPendingWork() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.leaderTransferState.newLeader)
 	}
 	s.InSync = r.followerLag.isInSync(st, r.quiescence.quiesced) && !s.Stalled && s.Damage == ""
-	if s.LastLeader = s.Leader; s.Leader == 0 && last != nil {
+	s.LastLeader = s.Leader
+	if s.Leader == 0 && last != nil {
 		s.LastLeader = last.LastLeader
 	}
 	s.ledForElectionTimeout = r.membershipChanger.ticksAsLeader >= r.cfg.ElectionTicks
@@ -219,14 +234,20 @@ func (s *Status) equal(o *Status) bool {
 // logs a change of this replica's role.
 func (r *Replica) fillMembership(s, last *Status) {
 	if last != nil && !r.membersChanged {
-		s.Voters, s.Learners, s.Joint = last.Voters, last.Learners, last.Joint
-		s.VoterIDs, s.LearnerIDs, s.OutgoingIDs = last.VoterIDs, last.LearnerIDs, last.OutgoingIDs
+		s.Voters = last.Voters
+		s.Learners = last.Learners
+		s.Joint = last.Joint
+		s.VoterIDs = last.VoterIDs
+		s.LearnerIDs = last.LearnerIDs
+		s.OutgoingIDs = last.OutgoingIDs
 		return
 	}
 	r.membersChanged = false
 	conf := r.appliedState.ConfState
 	s.Voters, s.Learners = r.nodesOf(conf.GetVoters()), r.nodesOf(conf.GetLearners())
-	s.VoterIDs, s.LearnerIDs, s.OutgoingIDs = replicaIDs(conf.GetVoters()), replicaIDs(conf.GetLearners()), replicaIDs(conf.GetVotersOutgoing())
+	s.VoterIDs = replicaIDs(conf.GetVoters())
+	s.LearnerIDs = replicaIDs(conf.GetLearners())
+	s.OutgoingIDs = replicaIDs(conf.GetVotersOutgoing())
 	s.Joint = len(s.OutgoingIDs) > 0
 	if last == nil {
 		return

@@ -10,8 +10,13 @@ import (
 func TestStatusSummaryChangesAreRecorded(t *testing.T) {
 	b := &Board{Changes: &Changes{}}
 	leader := Status{Group: 7, Role: raftcore.Leader, Term: 2}
-	moved, next, stalled := leader, leader, leader
-	moved.Commit, next.Term, stalled.Term, stalled.Stalled = 9, 3, 3, true
+	moved := leader
+	next := leader
+	stalled := leader
+	moved.Commit = 9
+	next.Term = 3
+	stalled.Term = 3
+	stalled.Stalled = true
 	for _, step := range []struct {
 		what  string
 		show  func()

@@ -22,7 +22,10 @@ func readHistogram(c *Counters, name, value string) (found measure.Reading) {
 func newFixtureWithMetricsClock(t *testing.T) *fixture {
 	r := newFixture(t, nil)
 	now := int64(0)
-	r.counters.Nanos = func() int64 { now += 1e6; return now }
+	r.counters.Nanos = func() int64 {
+		now += 1e6
+		return now
+	}
 	return r
 }
 
@@ -53,7 +56,8 @@ func (r *fixture) tickAndAckAll(ticks int, ms ...any) {
 			switch s.env.GetType() {
 			case raftv1.MessageType_MESSAGE_TYPE_APPEND:
 				in := newAppendAck(s.env)
-				in.From, in.Envelopes[0].FromReplica = s.to, uint64(s.to)
+				in.From = s.to
+				in.Envelopes[0].FromReplica = uint64(s.to)
 				r.queueForReplica(in)
 			case raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
 				r.queueForReplica(newInboundMessages(s.to, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.GetTerm(), Context: s.env.GetContext()}))

@@ -53,11 +53,13 @@ func TestAppendWaitsForVoterClocks(t *testing.T) {
 			if res.completed == c.waits {
 				t.Fatalf("append before any tick = %+v, want completed = %t", res, !c.waits)
 			}
-			if r.tickWithFollowerAcks(c.ticks - 1); res.completed == c.waits {
+			r.tickWithFollowerAcks(c.ticks - 1)
+			if res.completed == c.waits {
 				t.Fatalf("append after %d ticks = %+v, want completed = %t", c.ticks-1, res, !c.waits)
 			}
 			now = c.laterTime
-			if r.tickWithFollowerAcks(min(c.ticks, 1)); !res.completed || !errors.Is(res.Err, c.err) {
+			r.tickWithFollowerAcks(min(c.ticks, 1))
+			if !res.completed || !errors.Is(res.Err, c.err) {
 				t.Fatalf("append after %d ticks = %+v, want it completed with error %v", c.ticks, res, c.err)
 			}
 			if again := r.proposeTestBatch(); c.waits && (!again.completed || !errors.Is(again.Err, c.err)) {
@@ -72,12 +74,14 @@ func TestRetentionByAgeNeedsClockAgreement(t *testing.T) {
 	r := newVoterTimeFixture(t, &now)
 	r.commitPayload(encodeTestBatch(1))
 	for _, now = range []Time{{}, {Millis: 1 << 40, Known: true}, {Millis: 1 << 40, Known: true, Final: true}} {
-		if r.tickWithFollowerAcks(3 * testRetentionCheckTicks); r.status().LogStart != 0 {
+		r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
+		if r.status().LogStart != 0 {
 			t.Errorf("log start = %d without clock agreement (%+v), want 0", r.status().LogStart, now)
 		}
 	}
 	now.Agreed = true
-	if r.tickWithFollowerAcks(3 * testRetentionCheckTicks); r.status().LogStart != 1 {
+	r.tickWithFollowerAcks(3 * testRetentionCheckTicks)
+	if r.status().LogStart != 1 {
 		t.Errorf("log start = %d after the clocks agree, want 1", r.status().LogStart)
 	}
 }

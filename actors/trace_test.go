@@ -120,7 +120,8 @@ func TestTraceEndsIfFollowerNeverAcks(t *testing.T) {
 		r.queueForReplica(ticksPending{}, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term}))
 		r.runUntilIdle()
 	}
-	if f := rec.failuresOf(trace.SpanReplicate); !slices.Contains(f, errNotAcknowledged.Error()) || !slices.Contains(f, "") {
+	f := rec.failuresOf(trace.SpanReplicate)
+	if !slices.Contains(f, errNotAcknowledged.Error()) || !slices.Contains(f, "") {
 		t.Errorf("errors of replicate spans = %q, want both a success and errNotAcknowledged", f)
 	}
 	if r.replicaActor.traces.tracedEntries != nil {

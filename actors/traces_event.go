@@ -49,7 +49,8 @@ type voteSpan struct {
 // startVoteSpan starts a span if m is a vote or pre-vote request of a traced election. It returns
 // the context to send with m.
 func (t *eventTraces) startVoteSpan(m *raftpb.Message) []trace.Carried {
-	e, kind := t.election, m.GetType()
+	e := t.election
+	kind := m.GetType()
 	if e == nil || kind != raftpb.MsgVote && kind != raftpb.MsgPreVote {
 		return nil
 	}
@@ -71,7 +72,8 @@ func (t *eventTraces) updateElectionTrace(effects *raftcore.Effects) {
 		}
 		t.wonElectionTraceID = ""
 		var parent trace.Context
-		if i := slices.IndexFunc(t.writes.incomingWrites, func(a incomingWriteTrace) bool { return a.index == 0 }); i >= 0 && st.Role == raftcore.Candidate {
+		i := slices.IndexFunc(t.writes.incomingWrites, func(a incomingWriteTrace) bool { return a.index == 0 })
+		if i >= 0 && st.Role == raftcore.Candidate {
 			// A traced message, not a timeout, has started this election. That is a leadership
 			// transfer, so continue the transfer's trace.
 			parent = t.writes.incomingWrites[i].parent
@@ -156,7 +158,8 @@ func (t *eventTraces) startConfChangeSpan(change *raftpb.ConfChangeV2) {
 		if t.replicaMove == nil || t.replicaMove.targetMembershipID != t.membershipChanger.targetMembership.ID {
 			t.endReplicaMoveSpan(errLeaderChangedDuringMove)
 			s := t.cfg.Tracing.startSpan(trace.SpanMove, parent)
-			s.Context, s.Parent = parent, [8]byte{}
+			s.Context = parent
+			s.Parent = [8]byte{}
 			t.replicaMove = &replicaMoveTrace{t.membershipChanger.targetMembership.ID, s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)), trace.Number(trace.AttrTarget, t.membershipChanger.targetMembership.ID))}
 		}
 	}

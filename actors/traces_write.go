@@ -325,7 +325,8 @@ func (e *tracedEntry) endSpans(cause error) {
 
 // traceIDLogArgs returns log arguments with the trace IDs of the sampled writes in m.
 func (t *writeTraces) traceIDLogArgs(m *raftpb.Message) (args []any) {
-	first, last := m.GetIndex()+1, m.GetIndex()+uint64(len(m.GetEntries()))
+	first := m.GetIndex() + 1
+	last := m.GetIndex() + uint64(len(m.GetEntries()))
 	for _, a := range t.incomingWrites {
 		if i := uint64(a.index); i >= first && i <= last || i == 0 && len(m.GetEntries()) == 0 {
 			args = append(args, "trace_id", a.parent.ID())

@@ -91,7 +91,8 @@ func (t Tracing) startResponseSpans(w *writeRequestTrace, env *raftv1.Envelope) 
 	upTo := uint64(0)
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
-		if upTo = env.GetIndex(); env.GetReject() {
+		upTo = env.GetIndex()
+		if env.GetReject() {
 			return nil
 		}
 	case raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE:
@@ -237,7 +238,8 @@ func (t *traces) failOpenSpans(cause error) {
 	for _, e := range t.tracedEntries {
 		e.endSpans(cause)
 	}
-	t.pendingProposals, t.tracedEntries = nil, nil
+	t.pendingProposals = nil
+	t.tracedEntries = nil
 	t.confChangeSpan.Fail(cause)
 	t.confChangeSpan.End()
 	t.confChangeSpan = nil

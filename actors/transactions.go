@@ -105,7 +105,8 @@ func failTransactionRequest(msg any, err error) {
 }
 
 func (t *transactionLeader) serve(msg any) {
-	if t.activate(); t.participant == nil {
+	t.activate()
+	if t.participant == nil {
 		failTransactionRequest(msg, t.notLeaderError())
 		return
 	}
@@ -137,7 +138,8 @@ type tracedWriteReply struct {
 // OnProposalResult implements ProposeReply.
 func (r tracedWriteReply) OnProposalResult(res ProposeResult) {
 	rejection, _ := res.Outcome.Value.(error)
-	if r.span.Fail(cmp.Or(res.Err, rejection)); res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
+	r.span.Fail(cmp.Or(res.Err, rejection))
+	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
 		r.span.Set(trace.Number(trace.AttrOffset, int64(res.Outcome.Offset)))
 	}
 	r.span.End()
@@ -146,7 +148,8 @@ func (r tracedWriteReply) OnProposalResult(res ProposeResult) {
 
 func (t *transactionLeader) admitTransactionalAppend(m *Propose) {
 	observer, isObserved := m.Reply.(CoordinatorWaitObserver)
-	if isObserved = isObserved && t.participant.MustWaitForCoordinator(*m.Transaction); isObserved {
+	isObserved = isObserved && t.participant.MustWaitForCoordinator(*m.Transaction)
+	if isObserved {
 		if err := observer.BeginCoordinatorWait(); err != nil {
 			m.reject(err)
 			return
@@ -273,7 +276,10 @@ func (t *transactionLeader) deactivate(err error) {
 		failTransactionRequest(m, err)
 	}
 	t.traces.Shutdown(err)
-	t.coordinator, t.participant, t.traces, t.messagesAwaitingActivation = nil, nil, nil, nil
+	t.coordinator = nil
+	t.participant = nil
+	t.traces = nil
+	t.messagesAwaitingActivation = nil
 }
 
 // ProposeCoordinatorCommand implements transaction.Replica.
@@ -362,14 +368,16 @@ func (t *transactionLeader) advanceExpiryTimers(ticks int) {
 	if t.coordinator != nil {
 		t.coordinator.AdvanceClock(t.ticksToMillis(ticks))
 		t.traces.DropFinishedTransactions()
-		if t.ticksUntilTxnIDExpiry -= ticks; t.ticksUntilTxnIDExpiry <= 0 {
+		t.ticksUntilTxnIDExpiry -= ticks
+		if t.ticksUntilTxnIDExpiry <= 0 {
 			t.ticksUntilTxnIDExpiry = t.cfg.MinuteTicks
 			if now := t.timeFromVoterClocks(); now.Agreed {
 				t.coordinator.ExpireIDs(now.Millis)
 			}
 		}
 	}
-	if t.ticksUntilOrphanedTxnCheck -= ticks; t.ticksUntilOrphanedTxnCheck > 0 {
+	t.ticksUntilOrphanedTxnCheck -= ticks
+	if t.ticksUntilOrphanedTxnCheck > 0 {
 		return
 	}
 	t.ticksUntilOrphanedTxnCheck = t.cfg.RetentionTicks

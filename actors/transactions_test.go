@@ -42,7 +42,10 @@ func (a *appendWaitRecorder) BeginCoordinatorWait() error {
 
 func newTransactionFixture(t *testing.T, v raftcore.Version) (*fixture, *fakeTransactionCluster) {
 	cluster := new(fakeTransactionCluster)
-	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Gate, c.TransactionCluster = NewVersionGate(v, nil), cluster })
+	r := newPartitionFixture(t, func(c *ReplicaConfig) {
+		c.Gate = NewVersionGate(v, nil)
+		c.TransactionCluster = cluster
+	})
 	r.electAsLeader()
 	return r, cluster
 }
@@ -61,8 +64,10 @@ func (r *fixture) queueTransactionalAppend(waitErr error) *appendWaitRecorder {
 
 func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 	r, cluster := newTransactionFixture(t, raftcore.Version8)
-	refused, a := r.queueTransactionalAppend(ErrOverloaded), r.queueTransactionalAppend(nil)
-	if r.runUntilIdle(); !errors.Is(refused.Err, ErrOverloaded) || !a.isWaiting || a.completed || len(cluster.sentMessages) != 1 {
+	refused := r.queueTransactionalAppend(ErrOverloaded)
+	a := r.queueTransactionalAppend(nil)
+	r.runUntilIdle()
+	if !errors.Is(refused.Err, ErrOverloaded) || !a.isWaiting || a.completed || len(cluster.sentMessages) != 1 {
 		t.Fatalf("transactional appends = %+v and %+v, coordinator requests = %v, want ErrOverloaded, a waiting append and 1 request", refused, a, cluster.sentMessages)
 	}
 	request := cluster.sentMessages[0].GetBeginRequest()
@@ -71,7 +76,8 @@ func TestTransactionalAppendAwaitsCoordinator(t *testing.T) {
 		BeginResponse: &coordinatorv1.TransactionMessage_BeginResponse{Request: request, Begin: begin}}}})
 	r.queueForReplica(newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.runUntilIdle()
-	if s := r.status(); a.isWaiting || !a.completed || a.Err != nil || s.HighWatermark != 1 || s.LastStable != 0 || s.OldestTransaction.GetCommand().GetId() != "id" {
+	s := r.status()
+	if a.isWaiting || !a.completed || a.Err != nil || s.HighWatermark != 1 || s.LastStable != 0 || s.OldestTransaction.GetCommand().GetId() != "id" {
 		t.Errorf("append after BeginResponse = %+v with status %+v, want 1 record in an open transaction", a, s)
 	}
 }
@@ -81,7 +87,8 @@ func TestTransactionalAppendFailsOnStepDown(t *testing.T) {
 	a := r.queueTransactionalAppend(nil)
 	r.runUntilIdle()
 	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
-	if r.runUntilIdle(); !a.completed || a.Err == nil {
+	r.runUntilIdle()
+	if !a.completed || a.Err == nil {
 		t.Errorf("transactional append after a step-down = %+v, want an error", a)
 	}
 }
@@ -89,7 +96,8 @@ func TestTransactionalAppendFailsOnStepDown(t *testing.T) {
 func TestTransactionalAppendNeedsVersion8(t *testing.T) {
 	r, cluster := newTransactionFixture(t, raftcore.Version7)
 	a := r.queueTransactionalAppend(nil)
-	if r.runUntilIdle(); !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sentMessages) > 0 {
+	r.runUntilIdle()
+	if !errors.Is(a.Err, transaction.ErrNotEnabled) || len(cluster.sentMessages) > 0 {
 		t.Errorf("transactional append at version 7 = %v and sent %v, want ErrNotEnabled and no messages", a.Err, cluster.sentMessages)
 	}
 }

@@ -21,7 +21,8 @@ func (u *raftRPCResult) OnRPCResponse(a RaftRPCResponse) {
 	if u.completed {
 		u.t.Error("OnRPCResponse was called twice, want once")
 	}
-	u.completed, u.RaftRPCResponse = true, a
+	u.completed = true
+	u.RaftRPCResponse = a
 }
 
 func newRPCHeader(from uint64) *raftv1.Header {
@@ -53,7 +54,8 @@ func TestVoteRPCResponseWaitsForFsync(t *testing.T) {
 	if res.Err != nil || !res.Vote.GetVoteGranted() || res.Vote.GetTerm() != 7 {
 		t.Fatalf("RequestVote(term 7) = %+v, want the vote granted in term 7", res.RaftRPCResponse)
 	}
-	again, other := r.requestVote(2, 7), r.requestVote(3, 7)
+	again := r.requestVote(2, 7)
+	other := r.requestVote(3, 7)
 	r.runUntilIdle()
 	if !again.Vote.GetVoteGranted() || other.Vote.GetVoteGranted() || other.Vote.GetTerm() != 7 {
 		t.Fatalf("RequestVote = %+v for node 2 again and %+v for node 3, want granted, and rejected in term 7", again.Vote, other.Vote)

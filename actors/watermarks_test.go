@@ -16,7 +16,8 @@ func TestWatermarkHistoryStaysAccurateAndSmall(t *testing.T) {
 			continue
 		}
 		for _, ago := range []raftcore.Offset{0, 1, 15, 60, 7 * 24 * 60, m} {
-			got, want := w.highWatermarkTicksAgo(int64(ago)*minute), max(0, m-ago)
+			got := w.highWatermarkTicksAgo(int64(ago) * minute)
+			want := max(0, m-ago)
 			if got > want || got < want-ago/sampleAgeToSpacingRatio-1 {
 				t.Fatalf("minute %d: high watermark %d minutes ago = %d, want %d to %d", m, ago, got, want-ago/sampleAgeToSpacingRatio-1, want)
 			}

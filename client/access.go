@@ -27,7 +27,8 @@ func Allow(user, operation, resource string) *multiraftv1.AccessRule {
 	kind, name, _ := strings.Cut(resource, ":")
 	r := &multiraftv1.AccessRule{Principal: "User:" + user, Operation: operation, Kind: kind, Name: name}
 	if begin, ok := strings.CutSuffix(name, "*"); ok && begin != "" {
-		r.Name, r.Prefixed = begin, true
+		r.Name = begin
+		r.Prefixed = true
 	}
 	return r
 }
@@ -157,7 +158,8 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 // host name. It is [UpgradeIncomplete] if an ACL names a CIDR range or a transactional ID and the
 // cluster version is below 8.
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
-	if add, err = normalizeACLHosts(ctx, c, "change ACLs", add); err != nil {
+	add, err = normalizeACLHosts(ctx, c, "change ACLs", add)
+	if err != nil {
 		return nil, err
 	}
 	err = c.rpcClient.callAccessService(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {

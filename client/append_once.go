@@ -39,7 +39,8 @@ func (a *unaryAppender) lookupTopicAndAppend(ctx context.Context, topic string, 
 	if err != nil {
 		return Receipt{}, false, err
 	}
-	if r, err = a.appendToKnownTopic(ctx, desc, partition, records); err != nil {
+	r, err = a.appendToKnownTopic(ctx, desc, partition, records)
+	if err != nil {
 		a.evictCachedTopic(topic)
 	}
 	return r, cached, err
@@ -97,7 +98,8 @@ func (a *unaryAppender) lookupTopic(ctx context.Context, topic string) (desc *mu
 	if desc != nil {
 		return desc, true, nil
 	}
-	if desc, err = a.client.Describe(ctx, topic, false); err != nil {
+	desc, err = a.client.Describe(ctx, topic, false)
+	if err != nil {
 		return nil, false, err
 	}
 	a.client.mu.Lock()

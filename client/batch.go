@@ -144,7 +144,8 @@ func (b *batch) saveTraceparent(headers []Header) {
 			continue
 		}
 		if _, d := trace.Parse(string(h.Value)); d == trace.Sampled || d == trace.Dropped {
-			b.traceparentFromRecords, b.traceparentSampled = string(h.Value), d == trace.Sampled
+			b.traceparentFromRecords = string(h.Value)
+			b.traceparentSampled = d == trace.Sampled
 		}
 	}
 }
@@ -153,7 +154,8 @@ func (b *batch) saveTraceparent(headers []Header) {
 func (b *batch) assignSequenceNumber(p recordbatch.Producer) (err error) {
 	if b.encodedWithoutSequence != nil {
 		recordbatch.SetProducer(b.encodedWithoutSequence, p)
-		b.encodedWithSequence, b.encodedWithoutSequence = b.encodedWithoutSequence, nil
+		b.encodedWithSequence = b.encodedWithoutSequence
+		b.encodedWithoutSequence = nil
 		return nil
 	}
 	b.encodedWithSequence, err = b.builder.Batch(p)
@@ -165,7 +167,8 @@ func (b *batch) assignSequenceNumber(p recordbatch.Producer) (err error) {
 // ones. Call it only if no node has stored b. It copies the encoded bytes, because a failed stream
 // may still be reading the old slice.
 func (b *batch) clearSequenceNumber() {
-	b.encodedWithoutSequence, b.encodedWithSequence = slices.Clone(b.encodedWithSequence), nil
+	b.encodedWithoutSequence = slices.Clone(b.encodedWithSequence)
+	b.encodedWithSequence = nil
 }
 
 // millisSinceFirstSend returns how long ago b was first sent, or nil if no attempt can have stored
@@ -184,8 +187,12 @@ func (b *batch) millisSinceFirstSend(now time.Time) *uint64 {
 }
 
 func (b *batch) complete(r Receipt, err error) {
-	b.ack.Receipt, b.ack.Err, b.completed = r, err, true
-	b.builder, b.encodedWithoutSequence, b.encodedWithSequence = recordbatch.Builder{}, nil, nil
+	b.ack.Receipt = r
+	b.ack.Err = err
+	b.completed = true
+	b.builder = recordbatch.Builder{}
+	b.encodedWithoutSequence = nil
+	b.encodedWithSequence = nil
 	if b.span != nil {
 		endAppendSpan(b.span, r, err)
 	}

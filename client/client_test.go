@@ -127,7 +127,8 @@ func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 				return clienttest.None
 			})
 			receipt, err := c.AppendOnce(testContext(t), "t", 0, Record{Value: []byte("x")})
-			if unknown := fault >= clienttest.UnknownStored; errors.Is(err, OutcomeUnknown) != unknown || unknown && calls != 1 {
+			unknown := fault >= clienttest.UnknownStored
+			if errors.Is(err, OutcomeUnknown) != unknown || unknown && calls != 1 {
 				t.Errorf("fault %d: AppendOnce() = %v after %d attempts, want OutcomeUnknown = %v and no retry of an unknown outcome", fault, err, calls, unknown)
 			}
 			records, rerr := cluster.Records("t", 0)
@@ -144,13 +145,15 @@ func TestErrorClassification(t *testing.T) {
 		t.Errorf("errorFromStatus(Unavailable) = %+v, want ErrUnreachable, retriable and possibly stored", plain)
 	}
 	refused := &Error{Op: "append", Code: codes.Unavailable, Reason: NotLeader, Metadata: map[string]string{"leader_id": "3", "leader_addr": "c:1"}}
-	if node, addr := refused.leaderHint(); node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.mayHaveBeenStored() {
+	node, addr := refused.leaderHint()
+	if node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.mayHaveBeenStored() {
 		t.Errorf("NotLeader error has leader hint %d, %q, want 3, \"c:1\", and neither ErrUnreachable nor possibly stored", node, addr)
 	}
 	if !errors.Is(fmt.Errorf("x: %w", refused), NotLeader) || errors.Is(refused, NoLeader) {
 		t.Error("errors.Is misclassified a NotLeader error, want it to match NotLeader when wrapped and not NoLeader")
 	}
-	if late := errorFromStatus("read", context.DeadlineExceeded); late.Code != codes.DeadlineExceeded || !late.retriable() {
+	late := errorFromStatus("read", context.DeadlineExceeded)
+	if late.Code != codes.DeadlineExceeded || !late.retriable() {
 		t.Errorf("errorFromStatus(context.DeadlineExceeded) = %+v, want a retriable DeadlineExceeded", late)
 	}
 }

@@ -65,7 +65,8 @@ func (b *clusterBinding) withClusterID(ctx context.Context) (_ context.Context, 
 // the latest recovery that the node knows of. The method remembers the highest number seen, and
 // treats a node with a lower number as stale.
 func (b *clusterBinding) nodeMissedDisasterRecovery(header metadata.MD) bool {
-	id, known := header.Get(clusterIDHeader), b.clusterID.Load()
+	id := header.Get(clusterIDHeader)
+	known := b.clusterID.Load()
 	if len(id) == 0 || known == nil || id[0] != *known {
 		return false
 	}

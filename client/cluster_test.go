@@ -274,7 +274,8 @@ func TestClientRejectsNodeThatMissedRecovery(t *testing.T) {
 			accepted bool
 		}{{0, true}, {7, true}, {0, false}, {6, false}, {7, true}, {8, true}, {7, false}} {
 			cluster.SetRecovery(tt.recovery)
-			if _, err := c.ClusterStatus(t.Context()); (err == nil) != tt.accepted || err != nil && !errors.Is(err, WrongCluster) {
+			_, err := c.ClusterStatus(t.Context())
+			if (err == nil) != tt.accepted || err != nil && !errors.Is(err, WrongCluster) {
 				t.Errorf("ClusterStatus() from a node at recovery %d = %v, want accepted = %v (WrongCluster if rejected)", tt.recovery, err, tt.accepted)
 			}
 		}

@@ -89,7 +89,8 @@ func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]by
 	for len(c.pendingBatches) > 0 {
 		b := c.pendingBatches[0]
 		c.pendingBatches[0] = nil
-		if c.pendingBatches = c.pendingBatches[1:]; b.completed {
+		c.pendingBatches = c.pendingBatches[1:]
+		if b.completed {
 			// The batch failed while it was waiting for compression.
 			continue
 		}
@@ -118,7 +119,10 @@ func (c *compressor) storeCompressionResult(b *batch, raw []byte, err error) {
 	case err != nil:
 		b.complete(Receipt{}, err)
 	default:
-		b.isAlreadyEncoded, b.encodedWithoutSequence, b.builder, b.requestTraceparent = true, raw, recordbatch.Builder{}, b.traceparentFromRecords
+		b.isAlreadyEncoded = true
+		b.encodedWithoutSequence = raw
+		b.builder = recordbatch.Builder{}
+		b.requestTraceparent = b.traceparentFromRecords
 	}
 	c.producer.sendAndScheduleQueue(b.queue, time.Now())
 }

@@ -69,7 +69,8 @@ func (w *appendRecorder) countRetries(t *testing.T) (n int) {
 		}
 		p := recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence}
 		if was, ok := first[p]; ok {
-			if n++; !bytes.Equal(was, it.GetBatch()) {
+			n++
+			if !bytes.Equal(was, it.GetBatch()) {
 				t.Errorf("batch with sequence %d was resent with different bytes, want identical bytes", p.Sequence)
 			}
 		}
@@ -137,9 +138,11 @@ func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 			t.Fatal("Compresses() = false on a cluster that supports compression, want true")
 		}
 		cluster.SetPlainOnly(true)
-		refusals, enough := 0, make(chan struct{})
+		refusals := 0
+		enough := make(chan struct{})
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-			if refusals++; refusals == 3 {
+			refusals++
+			if refusals == 3 {
 				close(enough)
 			}
 			return clienttest.None
@@ -201,7 +204,8 @@ func TestCompressedBatchKeepsTraceparent(t *testing.T) {
 	c, sent := openRecordingClient(t, cluster)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd, Linger: time.Hour})
 	for _, header := range []string{"no context", not, sampled} {
-		if _, err := p.Append(testContext(t), 0, Record{Value: []byte(strings.Repeat("v", 1000)), Headers: []Header{{Key: traceparentKey, Value: []byte(header)}}}); err != nil {
+		_, err := p.Append(testContext(t), 0, Record{Value: []byte(strings.Repeat("v", 1000)), Headers: []Header{{Key: traceparentKey, Value: []byte(header)}}})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

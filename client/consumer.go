@@ -118,8 +118,10 @@ func (k *Consumer) nextBufferedRecord() (Consumed, bool) {
 	if len(k.bufferedRecords) == 0 {
 		return Consumed{}, false
 	}
-	s, r := k.currentBatch.partition, k.bufferedRecords[0]
-	if k.bufferedRecords = k.bufferedRecords[1:]; !k.member.assignment.markRecordInProgress(s, r.Offset+1) {
+	s := k.currentBatch.partition
+	r := k.bufferedRecords[0]
+	k.bufferedRecords = k.bufferedRecords[1:]
+	if !k.member.assignment.markRecordInProgress(s, r.Offset+1) {
 		k.bufferedRecords = nil
 		return Consumed{}, false
 	}
@@ -130,7 +132,8 @@ func (k *Consumer) nextBufferedRecord() (Consumed, bool) {
 // instead of a batch. io.EOF marks the partition as fully read, and any other error fails the
 // Consumer.
 func (k *Consumer) decodeCurrentBatch() {
-	s, err := k.currentBatch.partition, k.currentBatch.err
+	s := k.currentBatch.partition
+	err := k.currentBatch.err
 	if err == nil && k.currentBatch.batch == nil {
 		k.member.assignment.markGapProcessed(s, k.currentBatch.firstOffset)
 	} else if err == nil {

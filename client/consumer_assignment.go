@@ -76,7 +76,8 @@ func (a *consumerAssignment) markRecordInProgress(s *assignedPartition, nextOffs
 	if a.isTransactional {
 		s.joinTransaction(nextOffset - 1)
 	}
-	a.currentRecordPartition, a.offsetAfterCurrentRecord = s, nextOffset
+	a.currentRecordPartition = s
+	a.offsetAfterCurrentRecord = nextOffset
 	return true
 }
 
@@ -90,7 +91,8 @@ func (a *consumerAssignment) markRecordProcessed() (revoked bool) {
 	if s == nil {
 		return false
 	}
-	s.nextOffsetToProcess, a.currentRecordPartition = a.offsetAfterCurrentRecord, nil
+	s.nextOffsetToProcess = a.offsetAfterCurrentRecord
+	a.currentRecordPartition = nil
 	return s.isRevoked
 }
 
@@ -184,7 +186,8 @@ func (a *consumerAssignment) releaseRevokedPartitions() (owned []*multiraftv1.Pa
 		t := topics[s.topicID]
 		if t == nil {
 			t = &multiraftv1.PartitionsOfTopic{TopicId: s.topicID}
-			topics[s.topicID], owned = t, append(owned, t)
+			topics[s.topicID] = t
+			owned = append(owned, t)
 		}
 		t.Partitions = append(t.Partitions, s.partition)
 	}
@@ -203,7 +206,8 @@ func (a *consumerAssignment) applyAssignment(topics []*multiraftv1.PartitionsOfT
 	for _, t := range topics {
 		for _, p := range t.GetPartitions() {
 			key := topicPartition{t.GetTopicId(), p}
-			if assigned[key] = true; a.partitions[key] == nil {
+			assigned[key] = true
+			if a.partitions[key] == nil {
 				added[key] = &assignedPartition{topicPartition: key, topic: t.GetTopic(), nextOffsetToProcess: -1, committedOffset: -1, cancelFetch: func() {}}
 			}
 		}
@@ -232,7 +236,8 @@ func (a *consumerAssignment) setInitialOffsets(added map[topicPartition]*assigne
 	}
 	for _, p := range committed {
 		if s := added[topicPartition{p.GetTopicId(), p.GetPartition()}]; s != nil {
-			s.nextOffsetToProcess, s.committedOffset = p.GetCommitted(), p.GetCommitted()
+			s.nextOffsetToProcess = p.GetCommitted()
+			s.committedOffset = p.GetCommitted()
 		}
 	}
 }
@@ -243,7 +248,8 @@ func (a *consumerAssignment) setInitialOffsets(added map[topicPartition]*assigne
 func (a *consumerAssignment) setFetchCancelFunc(s *assignedPartition, stop context.CancelFunc) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if s.cancelFetch = stop; s.isRevoked {
+	s.cancelFetch = stop
+	if s.isRevoked {
 		stop()
 	}
 }

@@ -65,7 +65,8 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 		if errors.Is(c.err, UnknownTopic) || errors.Is(c.err, UnknownPartition) {
 			// Either the node does not know the partition yet, or the topic was deleted and the
 			// coordinator will revoke the partition. Retry in both cases.
-			r.terminalErr, c.err = nil, sleep(ctx, retryDelayMax)
+			r.terminalErr = nil
+			c.err = sleep(ctx, retryDelayMax)
 			if c.err == nil {
 				continue
 			}
@@ -87,18 +88,21 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *Reader) fetchResult {
 	c := fetchResult{partition: s}
 	if !r.startOffsetKnown {
-		if c.err = r.awaitStartOffset(ctx); c.err != nil {
+		c.err = r.awaitStartOffset(ctx)
+		if c.err != nil {
 			return c
 		}
 		f.assignment.setStartOffset(s, r.nextOffset)
 		if f.onStartOffsetKnown != nil {
-			if c.err = f.onStartOffsetKnown(ctx, s); c.err != nil {
+			c.err = f.onStartOffsetKnown(ctx, s)
+			if c.err != nil {
 				return c
 			}
 		}
 	}
 	c.batch, c.firstOffset, c.err = r.nextRawBatch(ctx)
-	if c.endOffset = r.endOffset; c.err != nil {
+	c.endOffset = r.endOffset
+	if c.err != nil {
 		c.firstOffset = min(r.nextOffset, r.endOffset)
 	}
 	return c

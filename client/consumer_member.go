@@ -252,7 +252,9 @@ func (m *consumerGroupMember) startFetch(s *assignedPartition) {
 		// If a partition was created after the Consumer joined, the map returns an end offset of 0,
 		// so none of the partition's records are read.
 		if end := m.endOffsetsAtJoin[s.topicPartition]; end >= 0 {
-			cfg.To, cfg.EndMayMove, s.isReadToEnd = Offset(end), true, s.nextOffsetToProcess >= end
+			cfg.To = Offset(end)
+			cfg.EndMayMove = true
+			s.isReadToEnd = s.nextOffsetToProcess >= end
 		}
 	}
 	ctx, stop := context.WithCancel(m.ctx)
@@ -287,7 +289,8 @@ func (m *consumerGroupMember) stopIfAllPartitionsRead(ctx context.Context, inter
 func (m *consumerGroupMember) trackPartitionWait(isWaiting bool, now time.Time) {
 	switch {
 	case !isWaiting:
-		m.partitionWaitStartedAt, m.hasLoggedPartitionWait = time.Time{}, false
+		m.partitionWaitStartedAt = time.Time{}
+		m.hasLoggedPartitionWait = false
 	case m.partitionWaitStartedAt.IsZero():
 		m.partitionWaitStartedAt = now
 	case !m.hasLoggedPartitionWait && now.Sub(m.partitionWaitStartedAt) > outageLogDelay:

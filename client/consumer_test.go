@@ -114,7 +114,8 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 			}
 			closeConsumer(t, k)
 		}
-		if d, err := c.DescribeConsumerGroup(testContext(t), "g"); err != nil || len(d.GetMembers()) != 0 || d.GetPositions()[0].GetCommitted() != next {
+		d, err := c.DescribeConsumerGroup(testContext(t), "g")
+		if err != nil || len(d.GetMembers()) != 0 || d.GetPositions()[0].GetCommitted() != next {
 			t.Errorf("DescribeConsumerGroup() = %v, %v, want no members and committed offset %d", d, err, next)
 		}
 	})
@@ -297,7 +298,8 @@ func TestConsumerRetriesUnknownTopic(t *testing.T) {
 		cluster, c := startClusterWithRecords(t, 1, 10)
 		left := unknownTopicTriesMax + 2 // more UnknownTopic errors than a plain Reader retries
 		cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-			if left--; call.Read && left >= 0 {
+			left--
+			if call.Read && left >= 0 {
 				return clienttest.Behind
 			}
 			return clienttest.None
@@ -374,7 +376,8 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 			return err
 		}
 		impatient := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lost)}})
-		if _, err := impatient.NewConsumer(ctx, "g", []string{"t"}, ConsumerConfig{}); !errors.Is(err, context.Canceled) {
+		_, err := impatient.NewConsumer(ctx, "g", []string{"t"}, ConsumerConfig{})
+		if !errors.Is(err, context.Canceled) {
 			t.Fatalf("NewConsumer() canceled while joining = %v, want context.Canceled", err)
 		}
 		awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return len(d.GetMembers()) == 0 })

@@ -41,7 +41,8 @@ type consumerTransactionState struct {
 // of s in that transaction. It does nothing if s is already in the transaction.
 func (s *assignedPartition) joinTransaction(offset int64) {
 	if !s.inTransaction {
-		s.inTransaction, s.transactionStartOffset = true, offset
+		s.inTransaction = true
+		s.transactionStartOffset = offset
 	}
 }
 
@@ -126,12 +127,14 @@ func (m *consumerGroupMember) endTransaction(committed bool) {
 func (a *consumerAssignment) endTransaction(committed bool) (canRelease bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.currentRecordPartition, a.hasLostPartitions = nil, false
+	a.currentRecordPartition = nil
+	a.hasLostPartitions = false
 	for _, s := range a.partitions { // the order of partitions does not matter
 		if !s.inTransaction {
 			continue
 		}
-		if s.inTransaction = false; committed {
+		s.inTransaction = false
+		if committed {
 			s.committedOffset = s.transactionCommitOffset
 		} else {
 			a.rewindPartition(s)
@@ -148,9 +151,11 @@ func (a *consumerAssignment) rewindPartition(s *assignedPartition) {
 	if s.committedOffset < 0 {
 		a.resumeOffsets[s.topicPartition] = s.transactionStartOffset
 	}
-	s.isRevoked, s.isRevokedForReread = true, true
+	s.isRevoked = true
+	s.isRevokedForReread = true
 	s.cancelFetch()
 	if a.hasNoMoreRecords {
-		a.hasNoMoreRecords, a.endOfRecords = false, make(chan struct{})
+		a.hasNoMoreRecords = false
+		a.endOfRecords = make(chan struct{})
 	}
 }

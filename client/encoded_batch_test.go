@@ -35,7 +35,8 @@ func TestNextBatchResumesAfterFaults(t *testing.T) {
 		want := cluster.Batches("t", 0)
 		calls := 0
 		cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-			if calls++; call.Read && calls%3 == 0 {
+			calls++
+			if call.Read && calls%3 == 0 {
 				return clienttest.BreakBefore
 			}
 			return clienttest.None
@@ -226,7 +227,8 @@ func TestAppendBatchRejectsInvalidInput(t *testing.T) {
 
 func TestCreateTopicDedupesByRequestID(t *testing.T) {
 	cluster, c := startCluster(t, 1)
-	one, two := [RequestIDBytes]byte{1}, [RequestIDBytes]byte{2}
+	one := [RequestIDBytes]byte{1}
+	two := [RequestIDBytes]byte{2}
 	create := func(request [RequestIDBytes]byte) (uint64, error) {
 		id, _, err := c.CreateTopicAs(testContext(t), request, "t", 2, 1, Retention{})
 		return id, err

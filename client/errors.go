@@ -281,7 +281,8 @@ func errorFromStatus(op string, err error) *Error {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
 			if d.GetDomain() == errorDomain {
-				e.Reason, e.Metadata = Reason(d.GetReason()), d.GetMetadata()
+				e.Reason = Reason(d.GetReason())
+				e.Metadata = d.GetMetadata()
 			}
 		case *errdetails.RetryInfo:
 			e.RetryAfter = d.GetRetryDelay().AsDuration()

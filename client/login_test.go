@@ -34,7 +34,8 @@ func TestCredentialsSentWithEveryCall(t *testing.T) {
 		wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
 		for name, other := range map[string]*Client{"no credentials": anonymous, "wrong password": openClientAs(t, cluster, "ada", "b")} {
 			began := time.Now()
-			if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > rpcAttemptTimeout {
+			_, err := other.ListTopics(testContext(t))
+			if !errors.Is(err, LoginFailed) || time.Since(began) > rpcAttemptTimeout {
 				t.Errorf("%s: ListTopics() = %v after %v, want LoginFailed within %v", name, err, time.Since(began), rpcAttemptTimeout)
 			}
 		}
@@ -49,7 +50,8 @@ func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 			cluster.CreateTopic("t", 1)
 			cluster.SetLogin("ada", "one")
 			c := openClientAs(t, cluster, "ada", "one")
-			p, r := newTestProducer(t, c, "t", ProducerConfig{Unary: unary}), newTestReader(t, c, ReadConfig{Follow: true})
+			p := newTestProducer(t, c, "t", ProducerConfig{Unary: unary})
+			r := newTestReader(t, c, ReadConfig{Follow: true})
 			appendNumberedRecords(t, p, 0, 10)
 			wantReadRange(t, r, 0, 10)
 			cluster.SetLogin("ada", "two")
@@ -77,7 +79,8 @@ func TestAuthDenialFailsEveryRecord(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cluster, c := startCluster(t, 3)
 		cluster.CreateTopic("t", 1)
-		p, r := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100}), newTestReader(t, c, ReadConfig{})
+		p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100})
+		r := newTestReader(t, c, ReadConfig{})
 		appendNumberedRecords(t, p, 0, 10)
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.Denied })
 		var tickets []Ticket
@@ -89,7 +92,8 @@ func TestAuthDenialFailsEveryRecord(t *testing.T) {
 			tickets = append(tickets, ticket)
 		}
 		for i, ticket := range tickets {
-			if _, err := ticket.Wait(testContext(t)); !errors.Is(err, NotAllowed) || !strings.Contains(err.Error(), "may not write") {
+			_, err := ticket.Wait(testContext(t))
+			if !errors.Is(err, NotAllowed) || !strings.Contains(err.Error(), "may not write") {
 				t.Fatalf("Wait() for denied record %d = %v, want NotAllowed containing \"may not write\"", i, err)
 			}
 		}
@@ -114,7 +118,8 @@ func TestAuthDenialIsRetriedBriefly(t *testing.T) {
 		late := func() func(clienttest.Call) clienttest.Fault {
 			refusals := 0
 			return func(clienttest.Call) clienttest.Fault {
-				if refusals++; refusals <= accessDeniedTriesMax {
+				refusals++
+				if refusals <= accessDeniedTriesMax {
 					return clienttest.Denied
 				}
 				return clienttest.None

@@ -67,7 +67,8 @@ func (q *partitionQueue) closeOpenBatch(now time.Time) {
 		return
 	}
 	b := q.openBatch
-	q.openBatch, q.flushRequested = nil, false
+	q.openBatch = nil
+	q.flushRequested = false
 	q.enqueue(b, now)
 }
 
@@ -142,7 +143,8 @@ func (q *partitionQueue) clearInFlight(b *batch) {
 func (q *partitionQueue) handleAck(b *batch, r Receipt) {
 	q.clearInFlight(b)
 	b.complete(r, nil)
-	q.consecutiveFailures, q.lastErr = 0, nil
+	q.consecutiveFailures = 0
+	q.lastErr = nil
 }
 
 // handleError handles a node's error for b. It either schedules a retry or fails b.
@@ -226,7 +228,8 @@ func (q *partitionQueue) setLeader(leader, term uint64, now time.Time) {
 	}
 	q.leaderNodeID = leader
 	if term > q.leaderTerm {
-		q.leaderTerm, q.backoffUntil = term, now
+		q.leaderTerm = term
+		q.backoffUntil = now
 	}
 }
 
@@ -235,7 +238,8 @@ func (q *partitionQueue) setLeader(leader, term uint64, now time.Time) {
 // is the first failure and means that the node is shutting down: the queue then retries on another
 // node.
 func (q *partitionQueue) pauseForRetry(e *Error, now time.Time) {
-	q.pausedAfterError, q.lastErr = true, e
+	q.pausedAfterError = true
+	q.lastErr = e
 	if e.Reason == Stopping && q.consecutiveFailures == 0 {
 		q.retryOnOtherNode = true
 		return
@@ -247,7 +251,10 @@ func (q *partitionQueue) pauseForRetry(e *Error, now time.Time) {
 }
 
 func (q *partitionQueue) markSequenceGap(noSentBatchStored bool) {
-	q.pausedAfterError, q.hasSequenceGap, q.canResendAllBatches, q.needsProducerID = true, true, noSentBatchStored, true
+	q.pausedAfterError = true
+	q.hasSequenceGap = true
+	q.canResendAllBatches = noSentBatchStored
+	q.needsProducerID = true
 }
 
 // resumeAfterError lets q send again after an error, once no batch is in flight.
@@ -262,7 +269,9 @@ func (q *partitionQueue) resumeAfterError() {
 		q.retryOnOtherNode = false
 		q.consecutiveFailures++
 	}
-	q.pausedAfterError, q.hasSequenceGap, q.canResendAllBatches = false, false, false
+	q.pausedAfterError = false
+	q.hasSequenceGap = false
+	q.canResendAllBatches = false
 }
 
 // clearSequenceNumbers removes the producer ID and sequence numbers from the pending batches, so
@@ -278,7 +287,8 @@ func (q *partitionQueue) clearSequenceNumbers() {
 			b.complete(Receipt{}, unknownOutcomeError(q.lastErr))
 			continue
 		}
-		b.mayHaveBeenStored, b.firstSentAt = false, time.Time{}
+		b.mayHaveBeenStored = false
+		b.firstSentAt = time.Time{}
 		b.clearSequenceNumber()
 	}
 }
@@ -299,7 +309,8 @@ func (q *partitionQueue) canRenewProducerID() bool {
 }
 
 func (q *partitionQueue) renewProducerID(p recordbatch.Producer) {
-	q.producerIDAndSequence, q.needsProducerID = p, false
+	q.producerIDAndSequence = p
+	q.needsProducerID = false
 }
 
 // failAllBatches fails all batches with cause. A batch that may have been stored gets
@@ -317,8 +328,17 @@ func (q *partitionQueue) failAllBatches(cause error) {
 		b.inFlightSender = nil
 		b.complete(Receipt{}, batchErrorToReport(b, cause))
 	}
-	q.openBatch, q.inFlightBatchCount, q.flushRequested, q.pausedAfterError, q.hasSequenceGap, q.retryOnOtherNode = nil, 0, false, false, false, false
-	q.consecutiveFailures, q.backoffUntil, q.lastErr, q.fatalErr, q.needsProducerID = 0, time.Time{}, nil, nil, true
+	q.openBatch = nil
+	q.inFlightBatchCount = 0
+	q.flushRequested = false
+	q.pausedAfterError = false
+	q.hasSequenceGap = false
+	q.retryOnOtherNode = false
+	q.consecutiveFailures = 0
+	q.backoffUntil = time.Time{}
+	q.lastErr = nil
+	q.fatalErr = nil
+	q.needsProducerID = true
 }
 
 // popCompletedBatches removes and returns the completed batches at the front of q, in order.

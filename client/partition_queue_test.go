@@ -202,7 +202,8 @@ func TestQueueFailsOldestBatchOnSequenceGap(t *testing.T) {
 	qt.queue.renewProducerID(recordbatch.Producer{ID: 8})
 	again := qt.markSendableBatchesSent()
 	qt.wantCount("sent with the new producer ID", len(again), 1)
-	if info, err := recordbatch.ParseHeader(again[0].encodedWithSequence); err != nil || info.ProducerID != 8 || info.BaseSequence != 0 {
+	info, err := recordbatch.ParseHeader(again[0].encodedWithSequence)
+	if err != nil || info.ProducerID != 8 || info.BaseSequence != 0 {
 		t.Fatalf("ParseHeader(resent batch) = %+v, %v, want producer ID 8, base sequence 0", info, err)
 	}
 }
@@ -282,7 +283,8 @@ func TestQueueUnsentBatchFailsAsUnreachable(t *testing.T) {
 	qt.markSendableBatchesSent()
 	qt.queue.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable, requestNotSent: true}, qt.now)
 	qt.queue.failAllBatches(errors.Join(ErrTimedOut, qt.queue.lastErr))
-	if err := qt.queue.popCompletedBatches(qt.now)[0].ack.Err; !errors.Is(err, ErrUnreachable) || !errors.Is(err, ErrTimedOut) {
+	err := qt.queue.popCompletedBatches(qt.now)[0].ack.Err
+	if !errors.Is(err, ErrUnreachable) || !errors.Is(err, ErrTimedOut) {
 		t.Fatalf("unsent batch completed with %v, want both ErrUnreachable and ErrTimedOut", err)
 	}
 }

@@ -168,7 +168,8 @@ func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordba
 	// Once set, clusterAcceptsCompression stays set. A later response that reports no support for
 	// compression can only come from a node with stale metadata.
 	p.clusterAcceptsCompression = p.clusterAcceptsCompression || desc.GetTakesCompressed()
-	p.nextMetadataRefreshAt, p.requestIDAtLastRefresh = time.Now().Add(metadataRefreshInterval), p.lastRequestID
+	p.nextMetadataRefreshAt = time.Now().Add(metadataRefreshInterval)
+	p.requestIDAtLastRefresh = p.lastRequestID
 }
 
 func (c *rpcClient) newProducerID(ctx context.Context) (recordbatch.Producer, error) {
@@ -258,7 +259,8 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	if info.LogAppendTime && !p.keepsLogAppendTime {
 		// ToCreateTime also decompresses the batch. Compress it again, so that it does not exceed
 		// the topic's size limit.
-		if encoded, err = recordbatch.ToCreateTime(encoded); err == nil {
+		encoded, err = recordbatch.ToCreateTime(encoded)
+		if err == nil {
 			encoded, err = recordbatch.Compress(encoded, recordbatch.Codec(info.Compression))
 		}
 	}
@@ -276,7 +278,10 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	now := time.Now()
 	q := p.partitionQueues[partition]
 	b := newBatch(q, now)
-	b.isAlreadyEncoded, b.encodedWithoutSequence, b.reservedBufferBytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
+	b.isAlreadyEncoded = true
+	b.encodedWithoutSequence = slices.Clone(encoded)
+	b.reservedBufferBytes = len(encoded)
+	b.ack.Records = info.Count
 	q.enqueue(b, now)
 	p.sendAndScheduleQueue(q, now)
 	return Ticket{batch: b}, nil

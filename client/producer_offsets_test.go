@@ -13,7 +13,8 @@ func TestProducerKeepOffsets(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cluster, c := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
-		ctx, cfg := testContext(t), ProducerConfig{KeepOffsets: true}
+		ctx := testContext(t)
+		cfg := ProducerConfig{KeepOffsets: true}
 		if _, err := c.NewProducer(ctx, "t", cfg); !errors.Is(err, UpgradeIncomplete) {
 			t.Fatalf("NewProducer(KeepOffsets) on an old cluster = %v, want UpgradeIncomplete", err)
 		}

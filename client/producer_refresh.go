@@ -95,7 +95,8 @@ func (r *metadataRefresher) failBatchesIfFatal(err error, now time.Time) {
 	refusal.Op = "append"
 	for _, q := range r.producer.partitionQueues {
 		if !q.isIdle() {
-			q.pausedAfterError, q.fatalErr = true, &refusal
+			q.pausedAfterError = true
+			q.fatalErr = &refusal
 			r.producer.sendAndScheduleQueue(q, now)
 		}
 	}

@@ -234,7 +234,8 @@ func (p *Producer) handleSenderFailure(sender appendSender, e *Error) {
 		p.untrackInFlightBatches(q, sender)
 		q.handleSenderFailure(sender, e, now)
 		if q.inFlightSender == sender {
-			q.inFlightSender, q.leaderNodeID = nil, 0
+			q.inFlightSender = nil
+			q.leaderNodeID = 0
 		}
 		p.sendAndScheduleQueue(q, now)
 	}

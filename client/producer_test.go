@@ -206,7 +206,8 @@ func TestProducerRetriesDiskFull(t *testing.T) {
 		cluster.CreateTopic("t", 1)
 		refusals := 0
 		cluster.SetFault(func(clienttest.Call) clienttest.Fault {
-			if refusals++; refusals > 3 {
+			refusals++
+			if refusals > 3 {
 				return clienttest.None
 			}
 			return clienttest.DiskFull

@@ -97,8 +97,10 @@ type readRedirectState struct {
 // followRedirect makes the Reader open its next stream on node, to which it has been redirected.
 // After too many redirects in a row, the Reader declines further ones for a while.
 func (s *readRedirectState) followRedirect(node *multiraftv1.NodeAddress, now time.Time) {
-	s.targetReplica, s.redirectedAt = node, now
-	if s.consecutiveRedirects++; s.consecutiveRedirects > consecutiveRedirectsMax {
+	s.targetReplica = node
+	s.redirectedAt = now
+	s.consecutiveRedirects++
+	if s.consecutiveRedirects > consecutiveRedirectsMax {
 		s.postponeRedirects(now)
 	}
 }
@@ -115,7 +117,8 @@ func (s *readRedirectState) abandonTargetReplica(now time.Time) {
 
 func (s *readRedirectState) postponeRedirects(now time.Time) {
 	s.redirectBackoff = min(max(2*s.redirectBackoff, redirectDelayMin), redirectDelayMax)
-	s.backoffUntil, s.consecutiveRedirects = now.Add(s.redirectBackoff), 0
+	s.backoffUntil = now.Add(s.redirectBackoff)
+	s.consecutiveRedirects = 0
 }
 
 // remainingBackoffMillis returns for how many more milliseconds the Reader declines redirects to
@@ -189,7 +192,8 @@ func (p *nodeProber) watchStream(streamCtx context.Context, conn *grpc.ClientCon
 		stop()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if probe.streamCount--; probe.streamCount == 0 {
+		probe.streamCount--
+		if probe.streamCount == 0 {
 			probe.cancel()
 		}
 	})

@@ -84,7 +84,8 @@ type observedReadStream struct {
 }
 
 func (s *observedReadStream) SendMsg(m any) error {
-	f, req := s.fixture, m.(*multiraftv1.ReadRequest)
+	f := s.fixture
+	req := m.(*multiraftv1.ReadRequest)
 	f.mu.Lock()
 	f.requests = append(f.requests, req)
 	if f.skipRedirectDelays {
@@ -101,7 +102,8 @@ func (s *observedReadStream) RecvMsg(m any) error {
 	f := s.fixture
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if s.batchResponseCount++; s.node == 3 && f.failAfterResponses > 0 && s.batchResponseCount > f.failAfterResponses {
+	s.batchResponseCount++
+	if s.node == 3 && f.failAfterResponses > 0 && s.batchResponseCount > f.failAfterResponses {
 		return status.Error(codes.Unavailable, "connection broken")
 	}
 	f.servingNodeIDs = slices.Compact(append(f.servingNodeIDs, s.node))
@@ -137,7 +139,8 @@ func TestRackReaderUsesReplicaInRack(t *testing.T) {
 				wantReadRange(t, newTestReader(t, f.client, ReadConfig{}), 0, rackTestRecordCount)
 				wantReadRange(t, newTestReader(t, f.client, ReadConfig{From: Offset(17), To: Offset(42)}), 17, 42)
 				f.wantServingNodes(t, tt.wantSource)
-				if log := f.log.String(); !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
+				log := f.log.String()
+				if !strings.Contains(log, tt.wantWarning) || strings.Count(log, "\n") != min(len(tt.wantWarning), 1) {
 					t.Errorf("client log = %q, want only the warning %q, once (no output if empty)", log, tt.wantWarning)
 				}
 			})
@@ -253,7 +256,8 @@ func TestRackReaderResumesOnLeader(t *testing.T) {
 func TestRackReaderRetriesFollowerAfterDelay(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		f := newRackFixture(t, "c")
-		f.failAfterResponses, f.skipRedirectDelays = 1, true
+		f.failAfterResponses = 1
+		f.skipRedirectDelays = true
 		wantReadRange(t, newTestReader(t, f.client, ReadConfig{ResponseBytes: 1}), 0, rackTestRecordCount)
 		f.wantServingNodes(t, 3)
 		if want := 2 * f.cluster.Batches("t", 0); len(f.requests) != want {
@@ -264,7 +268,8 @@ func TestRackReaderRetriesFollowerAfterDelay(t *testing.T) {
 
 func TestRedirectDelayBacksOff(t *testing.T) {
 	var s readRedirectState
-	now, node := time.Unix(1000, 0), &multiraftv1.NodeAddress{NodeId: 3}
+	now := time.Unix(1000, 0)
+	node := &multiraftv1.NodeAddress{NodeId: 3}
 	wantDelay := func(millis uint32) {
 		t.Helper()
 		if got := s.remainingBackoffMillis(now); got != millis {

@@ -205,7 +205,8 @@ func (r *Reader) Compaction() *multiraftv1.CompactionProgress { return r.compact
 func (r *Reader) NextBatch(ctx context.Context) ([]byte, error) {
 	var whole []byte
 	err := r.forEachBatchUntil(ctx, func(batch []byte) (taken bool, err error) {
-		if taken, err = r.advancePastBatch(batch); taken {
+		taken, err = r.advancePastBatch(batch)
+		if taken {
 			clearTransactionalFlag(batch)
 			whole, err = r.decompressUnlessRawRequested(batch)
 		}
@@ -281,7 +282,9 @@ func (r *Reader) Bounds() (logStart, highWatermark int64) { return r.logStartOff
 func (r *Reader) Close() error {
 	r.disconnect()
 	r.terminalErr = ErrClosed
-	r.bufferedRecords, r.undecodedBatches, r.nextRecordIndex = nil, nil, 0
+	r.bufferedRecords = nil
+	r.undecodedBatches = nil
+	r.nextRecordIndex = 0
 	return nil
 }
 
@@ -343,7 +346,9 @@ func (r *Reader) decodeIntoRecordBuffer(batch []byte) error {
 	}
 	from := r.nextOffset
 	r.advanceTo(records[len(records)-1].Offset + 1)
-	r.bufferedRecords, r.nextRecordIndex, r.hasReadRecords = records[countRecordsBeforeOffset(records, from):countRecordsBeforeOffset(records, r.nextOffset)], 0, true
+	r.bufferedRecords = records[countRecordsBeforeOffset(records, from):countRecordsBeforeOffset(records, r.nextOffset)]
+	r.nextRecordIndex = 0
+	r.hasReadRecords = true
 	return nil
 }
 
@@ -371,7 +376,8 @@ func (r *Reader) advancePastBatch(batch []byte) (hasUnread bool, err error) {
 		return false, r.offsetGapError(info.BaseOffset)
 	}
 	if end := info.EndOffset(); end > r.nextOffset {
-		r.nextOffset, r.hasReadRecords = end, true
+		r.nextOffset = end
+		r.hasReadRecords = true
 		return true, nil
 	}
 	return false, nil

@@ -54,7 +54,8 @@ func TestConsumerCommitSkipsOffsetGapAtEnd(t *testing.T) {
 		s := &assignedPartition{nextOffsetToProcess: 3, isRevoked: revoked}
 		k := &Consumer{member: &consumerGroupMember{assignment: &consumerAssignment{}}}
 		k.currentBatch = new(fetcher).fetchNextBatch(t.Context(), s, newScriptedReader(&multiraftv1.ReadResponse{FromOffset: new(int64(0)), NextOffset: 12}))
-		if k.decodeCurrentBatch(); !s.isReadToEnd || s.nextOffsetToProcess != want {
+		k.decodeCurrentBatch()
+		if !s.isReadToEnd || s.nextOffsetToProcess != want {
 			t.Errorf("partition after a response without records = %+v, want isReadToEnd and nextOffsetToProcess %d", s, want)
 		}
 	}

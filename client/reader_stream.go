@@ -30,8 +30,11 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 		r.redirect.receivedRedirect = resp.Redirect
 		return nil
 	}
-	r.consecutiveFailures, r.redirect.consecutiveRedirects = 0, 0
-	r.undecodedBatches, r.logStartOffset, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
+	r.consecutiveFailures = 0
+	r.redirect.consecutiveRedirects = 0
+	r.undecodedBatches = resp.GetBatches()
+	r.logStartOffset = resp.GetLogStart()
+	r.highWatermark = resp.GetHighWatermark()
 	if resp.FromOffset == nil {
 		return nil
 	}
@@ -40,7 +43,8 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 		r.disconnect()
 		return r.terminalErr
 	}
-	r.responseEndOffset, r.compactionProgress = resp.GetNextOffset(), resp.GetCompaction()
+	r.responseEndOffset = resp.GetNextOffset()
+	r.compactionProgress = resp.GetCompaction()
 	if r.endOffsetMayIncrease() {
 		r.endOffset = max(r.endOffset, resp.GetEndOffset())
 	}
@@ -122,14 +126,16 @@ func (r *Reader) skipToLogStart(logStart int64) bool {
 		return false
 	}
 	r.onRecordsSkipped(next, logStart)
-	r.nextOffset, r.startPosition = logStart, Offset(logStart)
+	r.nextOffset = logStart
+	r.startPosition = Offset(logStart)
 	return true
 }
 
 // openStream opens a Read stream at the next offset and receives its first response, which holds
 // the partition's offset range.
 func (r *Reader) openStream(ctx context.Context) error {
-	if r.addr = r.redirect.targetReplica.GetClientAddr(); r.addr == "" {
+	r.addr = r.redirect.targetReplica.GetClientAddr()
+	if r.addr == "" {
 		r.addr = r.client.addressBook.addrsToTry(r.leaderNodeID, time.Now())[0]
 	}
 	conn, err := r.client.rpcClient.getOrCreateConn(r.addr)
@@ -157,8 +163,10 @@ func (r *Reader) openStream(ctx context.Context) error {
 	}
 	r.client.addressBook.markHealthy(r.addr)
 	r.client.rpcClient.logOutage("", time.Now())
-	r.stream, r.streamOpenedAt = rpc, time.Now()
-	if r.terminalErr = r.handleRecoveryTruncation(first); r.terminalErr != nil {
+	r.stream = rpc
+	r.streamOpenedAt = time.Now()
+	r.terminalErr = r.handleRecoveryTruncation(first)
+	if r.terminalErr != nil {
 		r.disconnect()
 		return r.terminalErr
 	}
@@ -170,14 +178,16 @@ func (r *Reader) openStream(ctx context.Context) error {
 // means that a disaster recovery has truncated the partition. With ReadConfig.Follow, the Reader
 // continues at the earlier offset. Otherwise the result is ErrLogRewound.
 func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error {
-	requested, to := r.buildReadRequest().GetOffset(), first.GetNextOffset()
+	requested := r.buildReadRequest().GetOffset()
+	to := first.GetNextOffset()
 	if to < requested && !r.cfg.Follow {
 		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, requested, ErrLogRewound, to)
 	}
 	if to < requested {
 		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; reading continues at an earlier offset",
 			"topic", r.topic, "partition", r.cfg.Partition, "from", requested, "to", to)
-		if r.nextOffset = to; r.onOffsetRewound != nil {
+		r.nextOffset = to
+		if r.onOffsetRewound != nil {
 			r.onOffsetRewound(to)
 		}
 	}
@@ -216,12 +226,15 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 // applyFirstResponse processes the first response of a stream. Only the first stream sets the start
 // and end offsets, so reconnecting does not extend the read to newer records.
 func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
-	r.logStartOffset, r.highWatermark = first.GetLogStart(), first.GetHighWatermark()
+	r.logStartOffset = first.GetLogStart()
+	r.highWatermark = first.GetHighWatermark()
 	r.undecodedBatches = first.GetBatches()
 	if r.startOffsetKnown {
 		return
 	}
-	r.startOffsetKnown, r.startOffset, r.nextOffset = true, first.GetNextOffset(), first.GetNextOffset()
+	r.startOffsetKnown = true
+	r.startOffset = first.GetNextOffset()
+	r.nextOffset = first.GetNextOffset()
 	if !r.cfg.Follow {
 		r.endOffset = first.GetEndOffset()
 	}
@@ -229,5 +242,8 @@ func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 
 func (r *Reader) disconnect() {
 	r.cancel()
-	r.stream, r.undecodedBatches, r.responseEndOffset, r.redirect.receivedRedirect = nil, nil, 0, nil
+	r.stream = nil
+	r.undecodedBatches = nil
+	r.responseEndOffset = 0
+	r.redirect.receivedRedirect = nil
 }

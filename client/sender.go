@@ -107,7 +107,8 @@ func (s *streamSender) takePendingItems() []*multiraftv1.AppendItem {
 		n++
 	}
 	items := s.pendingItems[:n:n]
-	if s.pendingItems = s.pendingItems[n:]; len(s.pendingItems) == 0 {
+	s.pendingItems = s.pendingItems[n:]
+	if len(s.pendingItems) == 0 {
 		s.pendingItems = nil // let the garbage collector free the sent items
 	}
 	return items

@@ -60,7 +60,9 @@ func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, er
 			return t.GetTopicId(), dropErr
 		}
 		if !found {
-			id, err, found = t.GetTopicId(), nil, true
+			id = t.GetTopicId()
+			err = nil
+			found = true
 		}
 	}
 	return id, err

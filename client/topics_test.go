@@ -24,7 +24,8 @@ func TestTopicRetentionCreateAndAlter(t *testing.T) {
 			t.Fatalf("AlterTopic(Bytes 5) = topic %d, %+v, %v, want topic %d, Age 1h, Bytes 5", altered, now, err, id)
 		}
 		forever := time.Duration(0)
-		if _, now, err = c.AlterTopic(ctx, "t", RetentionChange{Age: &forever}); err != nil || now != (Retention{0, 5}) {
+		_, now, err = c.AlterTopic(ctx, "t", RetentionChange{Age: &forever})
+		if err != nil || now != (Retention{0, 5}) {
 			t.Fatalf("AlterTopic(Age 0) = %+v, %v, want Age 0, Bytes 5", now, err)
 		}
 		desc, err := c.Describe(ctx, "t", false)
@@ -107,7 +108,8 @@ func TestAppendOnceFindsRecreatedTopic(t *testing.T) {
 		// the third, the cached partition count is too low.
 		for partition := range 3 {
 			cluster.CreateTopic("t", max(2, partition+1))
-			if receipt, err := c.AppendOnce(testContext(t), "t", partition, Record{}); err != nil || receipt.Offset != 0 {
+			receipt, err := c.AppendOnce(testContext(t), "t", partition, Record{})
+			if err != nil || receipt.Offset != 0 {
 				t.Errorf("AppendOnce() after topic creation %d = %+v, %v, want offset 0", partition+1, receipt, err)
 			}
 			cluster.DeleteTopic("t")
@@ -135,7 +137,8 @@ func TestReaderSkipsToNewLogStartOffset(t *testing.T) {
 			//
 			//   - Call 2 comes before the first response of the first stream.
 			//   - Call 5 comes before the second response of the second stream, which opens at call 3.
-			if reads++; reads == 2 || reads == 5 {
+			reads++
+			if reads == 2 || reads == 5 {
 				return clienttest.Truncated
 			}
 			return clienttest.None
@@ -194,7 +197,9 @@ func TestTopicChangesFailOnOlderRelease(t *testing.T) {
 	t.Parallel()
 	cluster, c := startCluster(t, 1)
 	cluster.SetPlainOnly(true)
-	ctx, compact, retention := testContext(t), map[string]string{"cleanup.policy": "compact"}, RetentionChange{Bytes: new(int64(5))}
+	ctx := testContext(t)
+	compact := map[string]string{"cleanup.policy": "compact"}
+	retention := RetentionChange{Bytes: new(int64(5))}
 	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{1}, NewTopic{Name: "t", Partitions: 1, Replicas: 1, Settings: compact, Compacting: new(true)}); !errors.Is(err, UpgradeIncomplete) {
 		t.Errorf("create with compaction: got %v, want UpgradeIncomplete", err)
 	}

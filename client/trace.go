@@ -56,12 +56,14 @@ func (c *Client) Trace(ctx context.Context, id string) ([]*multiraftv1.GetTraceR
 	if err != nil {
 		return nil, err
 	}
-	responses, errs := make([]*multiraftv1.GetTraceResponse, len(st.GetNodes())), make([]error, len(st.GetNodes()))
+	responses := make([]*multiraftv1.GetTraceResponse, len(st.GetNodes()))
+	errs := make([]error, len(st.GetNodes()))
 	var wg sync.WaitGroup
 	for i, n := range st.GetNodes() {
 		wg.Go(func() {
 			resp, err := c.rpcClient.getTrace(ctx, n.GetClientAddr(), id)
-			if responses[i] = resp; err != nil {
+			responses[i] = resp
+			if err != nil {
 				errs[i] = fmt.Errorf("get spans from node %d: %w", n.GetNodeId(), err)
 			}
 		})

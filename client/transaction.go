@@ -46,7 +46,8 @@ func (tx *Tx) Append(ctx context.Context, topic string, partition int, r Record)
 	ticket, err := p.Append(ctx, partition, r)
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	tx.firstErr, tx.hasWrites = cmp.Or(tx.firstErr, err), tx.hasWrites || err == nil
+	tx.firstErr = cmp.Or(tx.firstErr, err)
+	tx.hasWrites = tx.hasWrites || err == nil
 	return ticket, err
 }
 

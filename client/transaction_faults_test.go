@@ -115,7 +115,8 @@ func testAbortIsNotRepeated(f *transactionFixture) {
 	operator := f.newClient(func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := invoke(ctx, method, req, resp, conn, opts...)
 		if method == v1.TransactionAdminService_AbortTransaction_FullMethodName && (err == nil || attempts > 0) {
-			if attempts++; attempts == 1 {
+			attempts++
+			if attempts == 1 {
 				return status.Error(codes.Unavailable, "the response was lost")
 			}
 		}
@@ -192,7 +193,8 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 	heartbeat := func(wantTopics int) {
 		f.t.Helper()
 		resp, err := v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, req)
-		if req.MemberEpoch = resp.GetMemberEpoch(); err != nil || len(resp.GetReads()) != wantTopics {
+		req.MemberEpoch = resp.GetMemberEpoch()
+		if err != nil || len(resp.GetReads()) != wantTopics {
 			f.t.Fatalf("ConsumerHeartbeat() = %v, %v, want partitions of %d topics", resp, err, wantTopics)
 		}
 	}
@@ -211,7 +213,8 @@ func testRebalanceWaitsForOpenTransaction(f *transactionFixture) {
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE)
 	req.MemberEpoch = -1
 	heartbeat(0)
-	req.MemberId, req.MemberEpoch = "successor", 0
+	req.MemberId = "successor"
+	req.MemberEpoch = 0
 	heartbeat(0)
 	wantState(v1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING)
 	_, err = transactions.EndTransaction(f.ctx, &v1.EndTransactionRequest{TransactionalId: f.name, Producer: started.GetProducer(), Commit: true})

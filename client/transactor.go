@@ -165,7 +165,8 @@ var errFunctionPanicked = errors.New("the transaction's function did not return"
 // or a write fails, and commits tx otherwise.
 func (t *Transactor) commitOrAbort(ctx context.Context, tx *Tx, cause error) (err error) {
 	ctx = tx.withTrace(ctx)
-	if cause = tx.finishWrites(ctx, cause); cause == nil && tx.hasWrites {
+	cause = tx.finishWrites(ctx, cause)
+	if cause == nil && tx.hasWrites {
 		cause, err = t.commit(ctx)
 	}
 	if cause != nil {

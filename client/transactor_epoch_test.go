@@ -62,7 +62,8 @@ func TestTransactionalIDExpiry(t *testing.T) {
 			testkit.AdvanceClock(t, 2*time.Minute)
 		}
 		testkit.Eventually(t, "the transactional ID has expired", func() error {
-			if _, err := f.client.DescribeTransaction(f.ctx, "expiring"); !errors.Is(err, client.UnknownTransactionalID) {
+			_, err := f.client.DescribeTransaction(f.ctx, "expiring")
+			if !errors.Is(err, client.UnknownTransactionalID) {
 				return fmt.Errorf("DescribeTransaction() = %v, want UnknownTransactionalID", err)
 			}
 			return nil

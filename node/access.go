@@ -48,7 +48,9 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 // cfg.CaughtUp, so that the authorizer reads the cluster metadata from core and can check whether
 // that metadata is up to date.
 func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
-	cfg.Meta, cfg.Informed, cfg.CaughtUp = func() *clustermeta.State { return core.Table().Meta }, core.Informed, core.CaughtUp
+	cfg.Meta = func() *clustermeta.State { return core.Table().Meta }
+	cfg.Informed = core.Informed
+	cfg.CaughtUp = core.CaughtUp
 	return access.NewGate(cfg)
 }
 

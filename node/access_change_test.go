@@ -33,14 +33,16 @@ type authCluster struct {
 }
 
 func startAuthCluster(t *testing.T) *authCluster {
-	l, o := startInProcessCluster(t), newTestCA(t)
+	l := startInProcessCluster(t)
+	o := newTestCA(t)
 	for id := range raftcore.NodeID(3) {
 		l.Stop(id + 1)
 		cfg := l.Configs[id+1]
 		host, _, err := net.SplitHostPort(cfg.PeerAddr)
 		must(t, err)
 		cfg.ClientTLS = o.nodeCert(id+1, host)
-		cfg.PeerTLS, cfg.Admins = cfg.ClientTLS, []string{"User:root"}
+		cfg.PeerTLS = cfg.ClientTLS
+		cfg.Admins = []string{"User:root"}
 		l.Configs[id+1] = cfg
 	}
 	l.Start(1, 2, 3)
@@ -125,7 +127,10 @@ func TestRevokedAccessAppliesToOpenConnections(t *testing.T) {
 				defer g.Stop(leader)
 				return rules(nil, testUserReadACL)
 			}, codes.PermissionDenied},
-			{"the leader of before starts", func() error { g.Start(leader); return nil }, codes.PermissionDenied},
+			{"the leader of before starts", func() error {
+				g.Start(leader)
+				return nil
+			}, codes.PermissionDenied},
 			{"a rule is added after that", func() error { return rules(testUserReadACL, nil) }, codes.OK},
 			{"the user is deleted", func() error {
 				_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})
@@ -176,7 +181,8 @@ func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
 		}
 		last := names[1-slices.Index(errs, nil)]
 		for id := range raftcore.NodeID(3) {
-			if err := deleteSelf(last, id+1); status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "last administrator") {
+			err := deleteSelf(last, id+1)
+			if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "last administrator") {
 				t.Errorf(`node %d: DeleteUser(%s) = %v, want PermissionDenied with "last administrator"`, id+1, last, err)
 			}
 		}

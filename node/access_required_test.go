@@ -35,8 +35,14 @@ func (g *authCluster) openAnonymousStreams(conn *grpc.ClientConn) []func() error
 	_, err = appends.Recv()
 	g.must(err)
 	return []func() error{
-		func() error { _, err := read.Recv(); return err },
-		func() error { _, err := appends.Recv(); return err },
+		func() error {
+			_, err := read.Recv()
+			return err
+		},
+		func() error {
+			_, err := appends.Recv()
+			return err
+		},
 	}
 }
 

@@ -80,13 +80,17 @@ func TestEnableTLSAndAuthByRollingRestart(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		l, o := startInProcessCluster(t), newTestCA(t)
+		l := startInProcessCluster(t)
+		o := newTestCA(t)
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			host, _, err := net.SplitHostPort(l.Configs[id].PeerAddr)
 			must(t, err)
 			own := o.nodeCert(id, host)
 			l.restartWithConfig(id, func(c *Config) {
-				c.ClientTLS, c.PeerTLS, c.TLSOptional, c.Admins = own, own, true, []string{"User:root"}
+				c.ClientTLS = own
+				c.PeerTLS = own
+				c.TLSOptional = true
+				c.Admins = []string{"User:root"}
 			})
 			l.appendRecord() // the client still uses plaintext, which all nodes accept
 		}

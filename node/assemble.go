@@ -103,9 +103,13 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 const ElectionTicks = ticksPerElectionTimeout
 
 func (n *Node) actorDependencies() Parts {
-	run, partitions, disk := n.cfg.Dispatcher, n.cfg.Dispatcher, n.cfg.Dispatcher
+	run := n.cfg.Dispatcher
+	partitions := n.cfg.Dispatcher
+	disk := n.cfg.Dispatcher
 	if run == nil {
-		run, partitions, disk = &n.actorGoroutines, workers.NewPool(&n.actorGoroutines), workers.YieldingDispatcher{GoroutineCache: &n.actorGoroutines}
+		run = &n.actorGoroutines
+		partitions = workers.NewPool(&n.actorGoroutines)
+		disk = workers.YieldingDispatcher{GoroutineCache: &n.actorGoroutines}
 	}
 	return Parts{
 		KV: n.kv, Sender: transportSender{n.peerTransport}, Snapshots: transportSender{n.peerTransport}, Space: &n.diskSpace, MetadataKeep: n.cfg.metadataLogRetention, Clock: n.clock, Dispatcher: run, Partitions: partitions, Disk: disk,
@@ -118,7 +122,8 @@ func (n *Node) actorDependencies() Parts {
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
 			c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
-			c.Cleaner.BytesPerSecond, c.Cleaner.KeyMapBytes = int64(n.cfg.CompactionBytesPerSecond), n.memoryBudget.compactionKeyMapBytes
+			c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)
+			c.Cleaner.KeyMapBytes = n.memoryBudget.compactionKeyMapBytes
 		},
 		ActorCounters: &n.counters.actors, CoreCounters: &n.counters.raftCore, RouterCounters: &n.counters.router,
 	}

@@ -19,7 +19,9 @@ import (
 // was down.
 func TestAssignedGroupsIncludesReplicasNotYetStarted(t *testing.T) {
 	table := &dispatch.Table{Meta: metadataWithTopicOnNode(t, 1)}
-	if own, other := assignedRaftGroups(table, 1), assignedRaftGroups(table, 2); !slices.Equal(own, []raftcore.GroupID{2, 3}) || len(other) > 0 {
+	own := assignedRaftGroups(table, 1)
+	other := assignedRaftGroups(table, 2)
+	if !slices.Equal(own, []raftcore.GroupID{2, 3}) || len(other) > 0 {
 		t.Errorf("node 1 has Raft groups %v and node 2 has %v, want [2 3] and none", own, other)
 	}
 }

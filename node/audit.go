@@ -102,7 +102,8 @@ func (a *auditLog) record(e access.Event) {
 	if e.Why != nil {
 		line.Reason = truncateAuditField(e.Why.Error(), auditFieldBytesMax)
 	}
-	text, limit := line.encode(), auditQueueBytesMax
+	text := line.encode()
+	limit := auditQueueBytesMax
 	if e.Decision != access.Done && e.Decision != access.Unknown {
 		limit /= 2
 	}

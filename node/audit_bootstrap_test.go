@@ -35,10 +35,14 @@ func (k *firstUserBlockingKV) Commit(b *store.Batch, sync bool) error {
 func startNodeBlockedOnFirstUser(t *testing.T) (n *Node, auditFile string, release func()) {
 	t.Helper()
 	kv := &firstUserBlockingKV{KV: store.NewMem(), blocked: make(chan struct{}), released: make(chan struct{})}
-	kv.markBlocked, kv.release = sync.OnceFunc(func() { close(kv.blocked) }), sync.OnceFunc(func() { close(kv.released) })
+	kv.markBlocked = sync.OnceFunc(func() { close(kv.blocked) })
+	kv.release = sync.OnceFunc(func() { close(kv.released) })
 	auditFile = filepath.Join(t.TempDir(), "audit.log")
 	cfg := clusterConfigs(t, 1, withAuthorization)[1]
-	cfg.KV, cfg.User, cfg.AuditLog, cfg.ElectionTimeout = kv, firstUserName, auditFile, electionTimeoutMin
+	cfg.KV = kv
+	cfg.User = firstUserName
+	cfg.AuditLog = auditFile
+	cfg.ElectionTimeout = electionTimeoutMin
 	n, err := Start(t.Context(), cfg)
 	must(t, err)
 	t.Cleanup(func() {

@@ -71,7 +71,8 @@ func (f *compactedBackupFixture) testRestoreOmitsDeletedKey() {
 		must(f, err)
 		f.wantTopic(name, true, want...)
 		group, err := f.client.DescribeConsumerGroup(f.ctx, "g")
-		if must(f, err); len(group.GetPositions()) != 1 || group.GetPositions()[0].GetCommitted() != 1 {
+		must(f, err)
+		if len(group.GetPositions()) != 1 || group.GetPositions()[0].GetCommitted() != 1 {
 			f.Errorf("%s: restored consumer offsets = %v, want only the committed offset 1", name, group.GetPositions())
 		}
 		must(f, f.client.DeleteConsumerGroup(f.ctx, "g"))

@@ -16,7 +16,8 @@ func TestBackupWarnsAboutStaleTopicList(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		cluster, ctx := startCluster(t, 3), testkit.Context(t)
+		cluster := startCluster(t, 3)
+		ctx := testkit.Context(t)
 		c := openClient(t, client.Config{Addrs: clientAddrs(cluster)})
 		_, _, err := c.CreateTopic(ctx, "t", 1, 1)
 		must(t, err)

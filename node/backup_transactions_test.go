@@ -79,7 +79,9 @@ func (f *transactionBackupFixture) begin(id, topic string, partitions int) (comm
 	transactor, err := f.client.NewTransactor(f.ctx, id, client.TransactorConfig{Timeout: 5 * time.Minute})
 	must(f, err)
 
-	written, release, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	written := make(chan struct{})
+	release := make(chan struct{})
+	done := make(chan error, 1)
 	go func() {
 		defer transactor.Close()
 		done <- transactor.Do(f.ctx, func(tx *client.Tx) error {
@@ -174,7 +176,8 @@ func (f *transactionBackupFixture) restore(until time.Time) (c *client.Client, v
 
 func TestBackupTxnFirstRun(t *testing.T) {
 	withTransactionBackup(t, func(f *transactionBackupFixture) {
-		f.options.Keep, f.options.Incremental = 0, true
+		f.options.Keep = 0
+		f.options.Incremental = true
 		f.createTopic("wide", 4)
 		commitWide := f.begin("slow", "wide", 4)
 		var commitOthers []func()

@@ -179,7 +179,8 @@ func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.Pro
 // completeBootstrap changes the node's saved bootstrap state from FOUNDING (bootstrapping) to
 // FORMED (complete). The same atomic write stores the initial state of the metadata Raft group.
 func (f *bootstrapper) completeBootstrap(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waitReason string, err error) {
-	members, version := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}, raftcore.LatestSupportedVersion
+	members := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}
+	version := raftcore.LatestSupportedVersion
 	for _, id := range sortedIDs(f.peerAddrs) {
 		if responses[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
 			return fmt.Sprintf("node %d has not stored the cluster ID yet; the cluster starts when every node in --bootstrap has stored the ID", id), nil

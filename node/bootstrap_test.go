@@ -53,7 +53,10 @@ func (f *bootstrapFixture) restartFromStore(id raftcore.NodeID) {
 	}
 	f.nodes[id] = &bootstrapper{
 		self: self, kv: f.kvs[id], peerAddrs: peers, probe: f.probe, onStateSaved: func(store.Node) {}, log: slog.New(slog.DiscardHandler),
-		newClusterID: func() string { f.clusterIDsGenerated++; return fmt.Sprintf("cluster-%d", f.clusterIDsGenerated) },
+		newClusterID: func() string {
+			f.clusterIDsGenerated++
+			return fmt.Sprintf("cluster-%d", f.clusterIDsGenerated)
+		},
 	}
 	f.isDown[id] = false
 }
@@ -295,7 +298,8 @@ func TestBootstrapOrJoinFindsExistingCluster(t *testing.T) {
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
 		t.Errorf("probe round without a reachable member = %q, %v, want a wait reason and no error", waitReason, err)
 	}
-	f.isDown[2], f.nodes[2].self = false, store.Node{State: raftv1.StoreState_STORE_STATE_EMPTY}
+	f.isDown[2] = false
+	f.nodes[2].self = store.Node{State: raftv1.StoreState_STORE_STATE_EMPTY}
 	if waitReason, err := f.runProbeRound(1); waitReason == "" || err != nil {
 		t.Errorf("probe round that reaches only a joining node = %q, %v, want a wait reason and no error", waitReason, err)
 	}

@@ -44,7 +44,10 @@ func TestCleanerLimitsComeFromConfig(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		n := startNode(t, func(cfg *Config) { cfg.MemoryBytes, cfg.CompactionBytesPerSecond = 512<<20, 5<<20 })
+		n := startNode(t, func(cfg *Config) {
+			cfg.MemoryBytes = 512 << 20
+			cfg.CompactionBytesPerSecond = 5 << 20
+		})
 		var cfg dispatch.Config
 		n.actorDependencies().Adjust(&cfg)
 		if cfg.Cleaner.KeyMapBytes != 32<<20 || cfg.Cleaner.BytesPerSecond != 5<<20 {

@@ -97,7 +97,8 @@ const peerGoneAfterElectionTimeouts = 10
 // clusterViewForRollingRestart returns this node's view of the cluster, which package rollout uses
 // for its safety checks during a rolling restart. Call it only after the actors have started.
 func (h *sharedNodeState) clusterViewForRollingRestart() *rollout.ClusterView {
-	t, live := h.core.Table(), h.core.Liveness()
+	t := h.core.Table()
+	live := h.core.Liveness()
 	c := &rollout.ClusterView{SelfID: h.ID(), LocalRaftGroups: assignedRaftGroups(t, h.ID()), LiveNodes: []raftcore.NodeID{h.ID()}, QueryNodeStatus: h.grpcServices.NodeStatus}
 	c.IsNodeGone = func(n raftcore.NodeID) bool {
 		silentTicks, isKnown := live.Silence(n)

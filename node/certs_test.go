@@ -45,9 +45,18 @@ func TestPublicPeerAddrNeedsTLSOrInsecureFlag(t *testing.T) {
 		"TLS for clients only": {func(c *Config) { c.ClientTLS = secure }, "is not a loopback address"},
 		"insecure":             {func(c *Config) { c.Insecure = true }, ""},
 		"loopback":             {func(c *Config) { c.PeerAddr = "127.0.0.1:7081" }, ""},
-		"half of TLS":          {func(c *Config) { c.PeerTLS = secure; c.PeerTLS.CA = "" }, "--peer-tls-ca is missing: "},
-		"another node's":       {func(c *Config) { c.PeerTLS, c.ID = secure, 2 }, "certificate is bound to another node: issued for node IDs [1], not for node 2"},
-		"another's on clients": {func(c *Config) { c.PeerTLS, c.ClientTLS = secure, newCertFiles(t, 3) }, ""},
+		"half of TLS": {func(c *Config) {
+			c.PeerTLS = secure
+			c.PeerTLS.CA = ""
+		}, "--peer-tls-ca is missing: "},
+		"another node's": {func(c *Config) {
+			c.PeerTLS = secure
+			c.ID = 2
+		}, "certificate is bound to another node: issued for node IDs [1], not for node 2"},
+		"another's on clients": {func(c *Config) {
+			c.PeerTLS = secure
+			c.ClientTLS = newCertFiles(t, 3)
+		}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := Config{DataDir: t.TempDir(), ClientAddr: "127.0.0.1:0", PeerAddr: "0.0.0.0:7081", AdvertisePeer: "a:7081"}

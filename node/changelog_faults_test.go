@@ -28,15 +28,20 @@ func TestCompactedKeyStaysDeletedAfterOutage(t *testing.T) {
 		// leader retains the log entries that a lagging replica needs. A new leader would have to send
 		// a snapshot.
 		c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = withStableLeaders })
-		byLog, bySnapshot := newCompactedTestTopic(t, c, "by-log", 3), newCompactedTestTopic(t, c, "by-snapshot", 3)
-		forBoth := func(f func(*compactedTestTopic)) { f(byLog); f(bySnapshot) }
+		byLog := newCompactedTestTopic(t, c, "by-log", 3)
+		bySnapshot := newCompactedTestTopic(t, c, "by-snapshot", 3)
+		forBoth := func(f func(*compactedTestTopic)) {
+			f(byLog)
+			f(bySnapshot)
+		}
 		forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted=1", "kept=1", "changed=1") })
 		forBoth(func(l *compactedTestTopic) { l.awaitCompacted(3) })
 		down := raftcore.NodeID(1)
 		for down == byLog.leader() || down == bySnapshot.leader() {
 			down++
 		}
-		logGeneration, snapshotGeneration := byLog.mustLoadReplica(down).storageKeyVersion, bySnapshot.mustLoadReplica(down).storageKeyVersion
+		logGeneration := byLog.mustLoadReplica(down).storageKeyVersion
+		snapshotGeneration := bySnapshot.mustLoadReplica(down).storageKeyVersion
 		last := c.replicaStatus(down, bySnapshot.group).Last
 		c.stopNode(down)
 		forBoth(func(l *compactedTestTopic) { l.appendKeyValues("deleted", "changed=2") })
@@ -142,8 +147,10 @@ func testRepairOfCompactedRecords(t *testing.T, c *proxiedCluster) {
 	l.awaitCompacted(3)
 	id := l.leader()
 	l.awaitRaftLogTruncation(id)
-	before, disk := l.mustLoadReplica(id), c.Configs[id].KV.(*rot.KV)
-	if n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstCompactedEntryIndex)); n != 1 || err != nil {
+	before := l.mustLoadReplica(id)
+	disk := c.Configs[id].KV.(*rot.KV)
+	n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstCompactedEntryIndex))
+	if n != 1 || err != nil {
 		t.Fatalf("CorruptMatchingValues(first compacted entry) = %d, %v, want 1 entry", n, err)
 	}
 	l.wantCompactedRecordsReadable()
@@ -160,7 +167,10 @@ func testUndeleteCompactedTopic(t *testing.T, c *proxiedCluster) {
 	id, err := c.client.DeleteTopic(c.ctx, old.name)
 	must(t, err)
 	for _, n := range c.Nodes { // the order does not matter
-		testkit.Eventually(t, "the topic is deleted", func() bool { _, ok := n.core.Table().Meta.Topic(id); return !ok })
+		testkit.Eventually(t, "the topic is deleted", func() bool {
+			_, ok := n.core.Table().Meta.Topic(id)
+			return !ok
+		})
 	}
 	recreated := newCompactedTestTopic(t, c, old.name, 3)
 	recreated.appendKeyValues("b=2", "b=3")

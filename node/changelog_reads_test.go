@@ -103,11 +103,13 @@ func testConsumerOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 	var got []client.Record
 	for err == nil {
 		var r client.Consumed
-		if r, err = k.Next(c.ctx); err == nil {
+		r, err = k.Next(c.ctx)
+		if err == nil {
 			got = append(got, r.Record)
 		}
 	}
-	if must(t, k.Close()); !errors.Is(err, io.EOF) || formatKeyValueRecords(got) != l.expectedCompactedRecords() {
+	must(t, k.Close())
+	if !errors.Is(err, io.EOF) || formatKeyValueRecords(got) != l.expectedCompactedRecords() {
 		t.Errorf("consumed %s, %v; want %s", formatKeyValueRecords(got), err, l.expectedCompactedRecords())
 	}
 	position := func() (p *multiraftv1.ConsumerPosition) {
@@ -128,7 +130,8 @@ func testConsumerOnCompactedTopic(t *testing.T, c *proxiedCluster) {
 	// A consumer group may commit an offset whose record was compacted away. Its lag in
 	// milliseconds is then measured from the next remaining record.
 	must(t, c.client.CommitOffsets(c.ctx, "g", &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Offset: 0}))
-	if p = position(); p.GetLag() != 4 || p.GetLagMs() <= 0 {
+	p = position()
+	if p.GetLag() != 4 || p.GetLagMs() <= 0 {
 		t.Errorf("consumer position at a compacted offset = %v, want lag 4 and a positive time lag", p)
 	}
 }

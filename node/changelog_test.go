@@ -37,7 +37,10 @@ type compactedTestTopic struct {
 // withStableLeaders raises the election timeout, so that a pause on a busy test machine does not
 // cause an election. A longer timeout also makes each tick longer. The function therefore lowers
 // retentionCheckTicks, so that leaders still check about once a second whether compaction is due.
-func withStableLeaders(cfg *Config) { cfg.ElectionTimeout, cfg.retentionCheckTicks = 3*time.Second, 3 }
+func withStableLeaders(cfg *Config) {
+	cfg.ElectionTimeout = 3 * time.Second
+	cfg.retentionCheckTicks = 3
+}
 
 func newCompactedTestTopic(t *testing.T, c *proxiedCluster, name string, replicas uint32) *compactedTestTopic {
 	t.Helper()
@@ -75,7 +78,8 @@ func (l *compactedTestTopic) appendKeyValues(changes ...string) {
 	must(l.t, errors.Join(err, p.Close(l.ctx)))
 	for _, r := range records {
 		r.Offset = l.endOffset
-		l.latestByKey[string(r.Key)], l.endOffset = r, l.endOffset+1
+		l.latestByKey[string(r.Key)] = r
+		l.endOffset = l.endOffset + 1
 	}
 }
 
@@ -120,7 +124,8 @@ func (l *compactedTestTopic) loadReplica(id raftcore.NodeID) (s storedReplica, e
 		return s, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	if s.storageKeyVersion, err = store.CurrentKeyGeneration(v, l.group); err != nil {
+	s.storageKeyVersion, err = store.CurrentKeyGeneration(v, l.group)
+	if err != nil {
 		return s, err
 	}
 	prefix := store.StateMachineKeyPrefix(l.group, s.storageKeyVersion)
@@ -129,9 +134,12 @@ func (l *compactedTestTopic) loadReplica(id raftcore.NodeID) (s storedReplica, e
 	var all []client.Record
 	for _, b := range chunk.Batches {
 		records, decodeErr := recordbatch.Decode(b)
-		all, err = append(all, records...), errors.Join(err, decodeErr)
+		all = append(all, records...)
+		err = errors.Join(err, decodeErr)
 	}
-	s.CompactionState, s.records, s.firstCompactedEntryIndex = chunk.Compaction, formatKeyValueRecords(all), pack.RaftIndex
+	s.CompactionState = chunk.Compaction
+	s.records = formatKeyValueRecords(all)
+	s.firstCompactedEntryIndex = pack.RaftIndex
 	s.endOffset = int64(chunk.HighWatermark)
 	return s, errors.Join(err, packErr)
 }

@@ -32,7 +32,8 @@ func TestMinimumLagKeepsNoReplacedPacks(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		const keys, valueBytes, updates = 100, 4000, 16
 		cluster := startCluster(t, 3, func(cfg *Config) { cfg.KV = store.NewMem() })
-		c, ctx := openClient(t, client.Config{Addrs: clientAddrs(cluster)}), testkit.Context(t)
+		c := openClient(t, client.Config{Addrs: clientAddrs(cluster)})
+		ctx := testkit.Context(t)
 		settings := map[string]string{
 			"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "min.compaction.lag.ms": "8000", "segment.ms": "100",
 		}
@@ -64,7 +65,8 @@ func TestMinimumLagKeepsNoReplacedPacks(t *testing.T) {
 
 		testkit.Eventually(t, "each node stores one record per key", func() error {
 			for _, id := range cluster.IDs() {
-				if records := largeValueBytes(t, cluster.Configs[id].KV, valueBytes) / valueBytes; records > keys+3 || records < keys {
+				records := largeValueBytes(t, cluster.Configs[id].KV, valueBytes) / valueBytes
+				if records > keys+3 || records < keys {
 					return fmt.Errorf("node %d stores the bytes of %d records", id, records)
 				}
 			}

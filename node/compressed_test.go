@@ -44,7 +44,8 @@ func TestGzipClientAppendsAndReads(t *testing.T) {
 				}
 				return
 			}
-			if must(t, err); string(rec.Value) != fmt.Sprintf("record %d", i) {
+			must(t, err)
+			if string(rec.Value) != fmt.Sprintf("record %d", i) {
 				t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
 			}
 		}

@@ -313,7 +313,8 @@ func (c *Config) validateAddrs(reportProblem func(string, ...any)) {
 			reportProblem("--advertise-%s must be a host:port that other hosts can connect to, not the wildcard address %s", a.flag, advertised)
 		}
 	}
-	if host, _, err := net.SplitHostPort(c.PeerAddr); err == nil && !c.Insecure && c.PeerTLS.Set() && c.TLSOptional && !isLoopback(host) {
+	host, _, err := net.SplitHostPort(c.PeerAddr)
+	if err == nil && !c.Insecure && c.PeerTLS.Set() && c.TLSOptional && !isLoopback(host) {
 		reportProblem("--tls-optional leaves --peer-addr %s open to unauthenticated plaintext connections: add --insecure to accept this risk while you migrate to TLS", c.PeerAddr)
 	} else if err == nil && !c.Insecure && !c.PeerTLS.Set() && !isLoopback(host) {
 		reportProblem("--peer-addr %s is not a loopback address, and peers are not authenticated: "+

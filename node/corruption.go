@@ -25,9 +25,11 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 	if !errors.Is(err, store.ErrDamaged) {
 		return err
 	}
-	name, hint := fmt.Sprint(id), ""
+	name := fmt.Sprint(id)
+	hint := ""
 	if id == 0 { // the node ID is unknown, because it was part of the corrupt data
-		name, hint = "ID", " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
+		name = "ID"
+		hint = " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
 	}
 	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
 }

@@ -211,7 +211,8 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 		r.stopNode3AndAppend(g)
 		last := r.replicaStatus(1, g).Applied
 		for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
-			if n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.MatchEntryAt(index)); n != 1 || err != nil {
+			n, err := r.corruptibleStores[id].CorruptMatchingValues(g, rot.MatchEntryAt(index))
+			if n != 1 || err != nil {
 				t.Fatalf("CorruptMatchingValues(entry %d) = %d, %v, want 1 entry", index, n, err)
 			}
 		}
@@ -224,7 +225,9 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 		})
 		r.stopProducerAndVerify("t")
 		for id := raftcore.NodeID(1); id <= 2; id++ {
-			if repaired, replaced := r.metricValue(id, "replica_entries_repaired_total"), r.metricValue(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
+			repaired := r.metricValue(id, "replica_entries_repaired_total")
+			replaced := r.metricValue(id, "router_replicas_damaged_total")
+			if repaired != 1 || replaced != 0 {
 				t.Errorf("node %d repaired %v entries and replaced %v replicas, want 1 and 0", id, repaired, replaced)
 			}
 		}
@@ -247,7 +250,8 @@ func TestRepairMetadataEntries(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		r := newCorruptibleCluster(t)
-		if n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.MatchEntryAt(2)); n == 0 || err != nil {
+		n, err := r.corruptibleStores[2].CorruptMatchingValues(raftcore.MetadataGroup, rot.MatchEntryAt(2))
+		if n == 0 || err != nil {
 			t.Fatalf("CorruptMatchingValues(metadata entry 2) = %d, %v, want at least 1 entry", n, err)
 		}
 		testkit.Eventually(t, "the entry is repaired", func() bool { return r.corruptibleStores[2].ReportAllCorruption() == 0 })

@@ -80,7 +80,8 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 				}
 			}
 			_, data := httpGetFromNode(t, n, fmt.Sprintf("/debug/groups/%d?format=json", g))
-			if want := `"high_watermark":"20"`; !strings.Contains(compactJSON(t, data), want) || !strings.Contains(data, "mailbox_messages") || !strings.Contains(data, "MEMBER_STATE") {
+			want := `"high_watermark":"20"`
+			if !strings.Contains(compactJSON(t, data), want) || !strings.Contains(data, "mailbox_messages") || !strings.Contains(data, "MEMBER_STATE") {
 				t.Errorf("node %d: /debug/groups/%d as JSON = %s, want %s, mailbox_messages and MEMBER_STATE", id, g, data, want)
 			}
 		}

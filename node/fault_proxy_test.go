@@ -78,7 +78,8 @@ func (w *faultProxy) acceptLoop() {
 
 func (w *faultProxy) forward(to, from net.Conn, injectFaults bool) {
 	defer w.closeConns(to, from)
-	buf, snapshot := make([]byte, 64<<10), false
+	buf := make([]byte, 64<<10)
+	snapshot := false
 	for {
 		n, err := from.Read(buf)
 		snapshot = snapshot || injectFaults && bytes.Contains(buf[:n], encodedSnapshotRPCPath)
@@ -120,12 +121,14 @@ func (w *faultProxy) closeAllConns() {
 // injectFaultIfDue injects a fault if one is due. It returns false if it has cut the connections.
 func (w *faultProxy) injectFaultIfDue(b []byte) bool {
 	w.mu.Lock()
-	if w.bytesUntilFault -= len(b); w.bytesUntilFault > 0 || len(b) < 16<<10 {
+	w.bytesUntilFault -= len(b)
+	if w.bytesUntilFault > 0 || len(b) < 16<<10 {
 		w.mu.Unlock()
 		return true
 	}
 	w.bytesUntilFault = 300<<10 + w.random.IntN(400<<10)
-	flips, cuts := w.bitFlipsToInject.Load() > 0, w.disconnectsToInject.Load() > 0
+	flips := w.bitFlipsToInject.Load() > 0
+	cuts := w.disconnectsToInject.Load() > 0
 	w.mu.Unlock()
 	switch {
 	case flips:

@@ -43,10 +43,12 @@ func isOnRealTime(t testing.TB) bool { return testkit.NetworkOf(t) == testkit.Ne
 
 // clusterConfigs returns the configurations that bootstrap a cluster of size nodes.
 func clusterConfigs(t testing.TB, size int, options ...func(*Config)) map[raftcore.NodeID]Config {
-	configs, peers := map[raftcore.NodeID]Config{}, map[raftcore.NodeID]string{}
+	configs := map[raftcore.NodeID]Config{}
+	peers := map[raftcore.NodeID]string{}
 	for i := range size {
 		cfg := testConfig(t)
-		cfg.ID, cfg.Bootstrap = raftcore.NodeID(i+1), peers
+		cfg.ID = raftcore.NodeID(i + 1)
+		cfg.Bootstrap = peers
 		peers[cfg.ID] = cfg.PeerAddr
 		for _, option := range options {
 			option(&cfg)

@@ -161,7 +161,8 @@ func (i *inboundFrameLimiter) tryReserveQueueBytes(peerKey uint64, size int64) (
 func (i *inboundFrameLimiter) releaseQueueBytes(peerKey uint64, size int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.queuedBytesByPeer[peerKey] -= size; i.queuedBytesByPeer[peerKey] == 0 {
+	i.queuedBytesByPeer[peerKey] -= size
+	if i.queuedBytesByPeer[peerKey] == 0 {
 		delete(i.queuedBytesByPeer, peerKey)
 	}
 	if i.capacityFreed != nil {

@@ -40,13 +40,19 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax))
 		var through atomic.Int64
 		for range 3 {
-			go func() { i.Frame(1, frameWithEntryBytes(1)); through.Add(1) }()
+			go func() {
+				i.Frame(1, frameWithEntryBytes(1))
+				through.Add(1)
+			}()
 		}
 		i.Frame(2, frameWithEntryBytes(1000))
 		i.Frame(2, frameWithEntryBytes(1000))
 		// IDs 11 and 12 are unregistered peers, which all share one limit.
 		i.Frame(11, frameWithEntryBytes(peerQueuedBytesMax))
-		go func() { i.Frame(12, frameWithEntryBytes(1)); through.Add(10) }()
+		go func() {
+			i.Frame(12, frameWithEntryBytes(1))
+			through.Add(10)
+		}()
 		synctest.Wait()
 		if through.Load() != 0 || len(done[1]) != 1 || len(done[2]) != 2 || len(done[11]) != 1 {
 			t.Fatalf("over-limit counter = %d, frames by peer = %v, want 0, and 1, 2 and 1 frames from peers 1, 2 and 11", through.Load(), done)
@@ -102,8 +108,10 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 		if len(got.GetEnvelopes()) > 0 && len(f.GetHeartbeats()) > 0 || len(got.GetControls()) > 0 && len(f.GetEnvelopes()) > 0 {
 			t.Error("subframes are out of order, want heartbeats, then envelopes, then controls")
 		}
-		got.Heartbeats, got.Envelopes = append(got.Heartbeats, f.GetHeartbeats()...), append(got.Envelopes, f.GetEnvelopes()...)
-		got.Controls, got.Traces = append(got.Controls, f.GetControls()...), append(got.Traces, f.GetTraces()...)
+		got.Heartbeats = append(got.Heartbeats, f.GetHeartbeats()...)
+		got.Envelopes = append(got.Envelopes, f.GetEnvelopes()...)
+		got.Controls = append(got.Controls, f.GetControls()...)
+		got.Traces = append(got.Traces, f.GetTraces()...)
 		for _, tr := range f.GetTraces() {
 			if !slices.ContainsFunc(f.GetEnvelopes(), func(e *raftv1.Envelope) bool { return e.GetGroupId() == tr.GetGroupId() }) {
 				t.Errorf("trace context of group %d is not in the same subframe as its envelope", tr.GetGroupId())

@@ -44,7 +44,8 @@ func (n *Node) Handover(ctx context.Context) error {
 		return nil
 	}
 	n.core.Leave()
-	begin, moved := time.Now(), 0
+	begin := time.Now()
+	moved := 0
 	var lastErr error
 	for {
 		led := n.raftGroupsToHandOver()
@@ -56,7 +57,8 @@ func (n *Node) Handover(ctx context.Context) error {
 			part := led[:min(len(led), concurrentLeaderTransfersMax)]
 			led = led[len(part):]
 			ok, err := n.transferLeaderships(ctx, part)
-			if moved += ok; err != nil {
+			moved += ok
+			if err != nil {
 				lastErr = err
 			}
 		}
@@ -111,11 +113,14 @@ const stopChecksBetweenLogLines = 10
 // raftGroupsToHandOver returns the Raft groups whose leadership this node can transfer.
 // The node must be the leader, and another voter must be alive and not shutting down.
 func (n *Node) raftGroupsToHandOver() (led []raftcore.GroupID) {
-	t, live, self := n.core.Table(), n.core.Liveness(), n.ID()
+	t := n.core.Table()
+	live := n.core.Liveness()
+	self := n.ID()
 	stays := func(id raftcore.NodeID) bool { return id != self && live.Alive(id) && !live.Leaving(id) }
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
-		if s := h.Board.Load(); s != nil && s.Failure == "" && s.Role == raftcore.Leader && slices.ContainsFunc(s.Voters, stays) {
+		s := h.Board.Load()
+		if s != nil && s.Failure == "" && s.Role == raftcore.Leader && slices.ContainsFunc(s.Voters, stays) {
 			led = append(led, g)
 		}
 	}

@@ -149,7 +149,10 @@ func (s *hostileClient) invalidReadCases() (all []invalidInputCase) {
 	add("time -2^63", stamp(math.MinInt64))
 	add("time 2^63-1", stamp(math.MaxInt64))
 	add("an end before 0", func(r *multiraftv1.ReadRequest) { r.ToOffset = new(int64(-1)) })
-	add("an end and follow", func(r *multiraftv1.ReadRequest) { r.ToOffset, r.Follow = new(int64(1)), true })
+	add("an end and follow", func(r *multiraftv1.ReadRequest) {
+		r.ToOffset = new(int64(1))
+		r.Follow = true
+	})
 	add("an end of 2^63-1", func(r *multiraftv1.ReadRequest) { r.ToOffset = new(int64(math.MaxInt64)) })
 	add("responses of 2^32-1 bytes", func(r *multiraftv1.ReadRequest) { r.MaxBytes = math.MaxUint32 })
 	add("responses of 1 byte", func(r *multiraftv1.ReadRequest) { r.MaxBytes = 1 })

@@ -58,7 +58,8 @@ func startInProcessCluster(t *testing.T, options ...func(*Config)) *inProcessClu
 	var err error
 	var ready bool
 	l.topicID, ready, err = l.client.CreateTopic(ctx, "t", 1, 3)
-	if l.must(err); !ready {
+	l.must(err)
+	if !ready {
 		t.Fatal("CreateTopic() = ready false, want true")
 	}
 	topic, err := l.client.Describe(ctx, "t", false)
@@ -90,7 +91,8 @@ func (l *inProcessCluster) must(err error) {
 func (l *inProcessCluster) appendRecord() {
 	l.t.Helper()
 	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.appendedRecordCount)})
-	if l.must(err); receipt.Offset != int64(l.appendedRecordCount) {
+	l.must(err)
+	if receipt.Offset != int64(l.appendedRecordCount) {
 		l.t.Fatalf("AppendOnce() = offset %d, want %d", receipt.Offset, l.appendedRecordCount)
 	}
 	l.appendedRecordCount++
@@ -111,7 +113,8 @@ func (l *inProcessCluster) assertAppendedRecordsStored() {
 			}
 			return
 		}
-		if l.must(err); string(rec.Value) != fmt.Sprintf("record %d", i) {
+		l.must(err)
+		if string(rec.Value) != fmt.Sprintf("record %d", i) {
 			l.t.Fatalf(`value at offset %d = %q, want "record %[1]d"`, i, rec.Value)
 		}
 	}

@@ -93,11 +93,14 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 				return err
 			}
 			h := s.validHandshake(s.secondFollower, s.follower)
-			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 100+id, math.MaxUint64, "another"
+			h.Header.FromNode = 100 + id
+			h.Header.StartNumber = math.MaxUint64
+			h.StoreId = "another"
 			if err := stream.Send(handshakeRequest(h)); err != nil {
 				return err
 			}
-			if _, last = stream.Recv(); last != nil {
+			_, last = stream.Recv()
+			if last != nil {
 				return last
 			}
 		}
@@ -106,7 +109,9 @@ func (s *hostileClient) invalidHandshakeCases() (all []invalidInputCase) {
 	after := func(input string, ms ...*raftv1.ExchangeRequest) {
 		add(input, func() error {
 			h := s.validHandshake(s.secondFollower, s.follower)
-			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 99, 5, "another"
+			h.Header.FromNode = 99
+			h.Header.StartNumber = 5
+			h.StoreId = "another"
 			return s.sendOnExchangeStream(s.follower, append([]*raftv1.ExchangeRequest{handshakeRequest(h)}, ms...)...)
 		})
 	}
@@ -134,7 +139,8 @@ func emptyEnvelopes(n int) []*raftv1.Envelope {
 // receiver keeps one stream per peer, so the forged stream replaces the real one. sendFrame
 // therefore waits afterward until the real node has reconnected.
 func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) error {
-	header, up := s.stoppedNodeHeader, s.Nodes[from] != nil
+	header := s.stoppedNodeHeader
+	up := s.Nodes[from] != nil
 	if up {
 		header = s.peerIdentityHeader(from)
 	}
@@ -184,7 +190,8 @@ func (f frameCaseBuilder) addCaseFromSecondFollower(input string, mutate func(*r
 
 func (f frameCaseBuilder) addEnvelopeCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope)) {
 	*f.cases = append(*f.cases, invalidInputCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.replicaMessageHeader(from(), to()), f.replicaStatus(to(), f.partitionRaftGroup)
+		h := f.replicaMessageHeader(from(), to())
+		b := f.replicaStatus(to(), f.partitionRaftGroup)
 		e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
@@ -193,7 +200,8 @@ func (f frameCaseBuilder) addEnvelopeCase(input string, from, to func() raftcore
 
 func (f frameCaseBuilder) addHeartbeatCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.GroupHeartbeat)) {
 	*f.cases = append(*f.cases, invalidInputCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.replicaMessageHeader(from(), to()), f.replicaStatus(to(), f.partitionRaftGroup)
+		h := f.replicaMessageHeader(from(), to())
+		b := f.replicaStatus(to(), f.partitionRaftGroup)
 		e := &raftv1.GroupHeartbeat{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{e}})

@@ -89,7 +89,10 @@ func floodIncompleteHandshakes(l *inProcessCluster, atPeak func()) {
 	for range cap(ended) {
 		stream, err := peer.Exchange(l.ctx)
 		l.must(err)
-		go func() { _, err := stream.Recv(); ended <- err }()
+		go func() {
+			_, err := stream.Recv()
+			ended <- err
+		}()
 	}
 	atPeak()
 	for _, c := range conns {
@@ -114,7 +117,8 @@ func floodUnknownRaftGroups(l *inProcessCluster, atPeak func()) {
 	defer cancel()
 	x := l.openStreamAsUnknownPeer(ctx, 90)
 	table := len(l.Nodes[1].core.Table().Groups())
-	counted, dropped := l.counterValue(1, "router_messages_unknown_group_total", ""), l.counterValue(1, "transport_controls_dropped_total", "queue_full")
+	counted := l.counterValue(1, "router_messages_unknown_group_total", "")
+	dropped := l.counterValue(1, "transport_controls_dropped_total", "queue_full")
 	stored, err := countStoredRaftGroups(l.Nodes[1])
 	l.must(err)
 	for n := 0; n < groups; n += perFrame {
@@ -272,7 +276,10 @@ func floodStreamResets(l *inProcessCluster, atPeak func()) {
 					return
 				}
 			}
-			l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool { done = seen.Closed; return true }))
+			l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+				done = seen.Closed
+				return true
+			}))
 		}
 	}
 	flood(l.ctx)

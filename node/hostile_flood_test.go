@@ -86,7 +86,10 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 			held := false
 			f.run(l, func() {
 				cost = (liveHeapBytes() - before) >> 20
-				l.runNormalClient(func() { cost, held = max(cost, (liveHeapBytes()-before)>>20), true })
+				l.runNormalClient(func() {
+					cost = max(cost, (liveHeapBytes()-before)>>20)
+					held = true
+				})
 			})
 			if !held {
 				t.Fatal("the flood ended without a heap measurement at its peak")
@@ -185,5 +188,8 @@ func repeatInBackground(ctx context.Context, f func(context.Context)) (end func(
 			f(ctx)
 		}
 	})
-	return func() { cancel(); wg.Wait() }
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }

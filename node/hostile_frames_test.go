@@ -21,14 +21,18 @@ const (
 func convertToSnapshotMessage(e *raftv1.Envelope, c *raftv1.ConfState) {
 	// The snapshot's index is far beyond the follower's log. If the node failed to reject the
 	// message, Raft would therefore install the snapshot.
-	e.Type, e.Snapshot = kindSnapshot, &raftv1.SnapshotMetadata{Index: 1 << 20, Term: 1, ConfState: c}
+	e.Type = kindSnapshot
+	e.Snapshot = &raftv1.SnapshotMetadata{Index: 1 << 20, Term: 1, ConfState: c}
 }
 
 // convertToAppendEntries turns e into an AppendEntries message that adds the entries es at the end
 // of the follower's log.
 func (s *hostileClient) convertToAppendEntries(e *raftv1.Envelope, es ...*raftv1.LogEntry) {
 	b := s.replicaStatus(s.follower, s.partitionRaftGroup)
-	e.Type, e.Index, e.LogTerm, e.Entries = kindAppend, uint64(b.Last), b.Term, es
+	e.Type = kindAppend
+	e.Index = uint64(b.Last)
+	e.LogTerm = b.Term
+	e.Entries = es
 }
 
 // harmfulRaftMessageCases returns invalid Raft messages that etcd/raft would act on if the node did
@@ -36,14 +40,24 @@ func (s *hostileClient) convertToAppendEntries(e *raftv1.Envelope, es ...*raftv1
 func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
 	f.addHeartbeatCase("a heartbeat of a replica that nobody knows, commit 1000", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) {
-		h.FromReplica, h.Commit = 99, 1000
+		h.FromReplica = 99
+		h.Commit = 1000
 	})
 	f.addHeartbeatCase("a heartbeat for another replica", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) { h.ToReplica = 7 })
 	f.addCaseFromLeader("a vote in term 2^64-1 of a replica that nobody knows, by transfer", func(e *raftv1.Envelope) {
-		e.Type, e.FromReplica, e.Term, e.LogTerm, e.Index, e.Context = kindVote, 99, math.MaxUint64, math.MaxUint64, math.MaxUint64, []byte("CampaignTransfer")
+		e.Type = kindVote
+		e.FromReplica = 99
+		e.Term = math.MaxUint64
+		e.LogTerm = math.MaxUint64
+		e.Index = math.MaxUint64
+		e.Context = []byte("CampaignTransfer")
 	})
 	f.addCaseFromLeader("a vote in term 2^64-1, by transfer", func(e *raftv1.Envelope) {
-		e.Type, e.Term, e.LogTerm, e.Index, e.Context = kindVote, math.MaxUint64, math.MaxUint64, math.MaxUint64, []byte("CampaignTransfer")
+		e.Type = kindVote
+		e.Term = math.MaxUint64
+		e.LogTerm = math.MaxUint64
+		e.Index = math.MaxUint64
+		e.Context = []byte("CampaignTransfer")
 	})
 	f.addCaseFromLeader("a vote in a term 2^32+1 ahead", func(e *raftv1.Envelope) { e.Type, e.Term = kindVote, e.GetTerm()+excessiveTermIncrease })
 	f.addCaseFromLeader("an append with a gap", func(e *raftv1.Envelope) {
@@ -64,10 +78,20 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 		e.Term++
 	})
 	f.addCaseFromLeader("a granted vote that says an entry is committed", func(e *raftv1.Envelope) {
-		e.Type, e.Commit, e.CommitTerm = kindVoteResponse, 1, 1
+		e.Type = kindVoteResponse
+		e.Commit = 1
+		e.CommitTerm = 1
 	})
-	f.addCaseFromLeader("a vote with a reject hint", func(e *raftv1.Envelope) { e.Type, e.RejectHint = kindVote, 1 })
-	f.addCaseFromLeader("an append of term 0", func(e *raftv1.Envelope) { e.Type, e.Term, e.Index, e.LogTerm = kindAppend, 0, 1, 1 })
+	f.addCaseFromLeader("a vote with a reject hint", func(e *raftv1.Envelope) {
+		e.Type = kindVote
+		e.RejectHint = 1
+	})
+	f.addCaseFromLeader("an append of term 0", func(e *raftv1.Envelope) {
+		e.Type = kindAppend
+		e.Term = 0
+		e.Index = 1
+		e.LogTerm = 1
+	})
 	f.addCaseFromLeader("an order of this node to itself", func(e *raftv1.Envelope) { e.Type = raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED })
 	return all
 }
@@ -79,11 +103,19 @@ func (s *hostileClient) harmfulRaftMessageCases() (all []invalidInputCase) {
 // with a commit index beyond the log. That message stops the replica.
 func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 	f := frameCaseBuilder{s, &all}
-	f.addCaseFromLeader("a vote of term 0", func(e *raftv1.Envelope) { e.Type, e.Term, e.Index, e.LogTerm = kindVote, 0, 9, 9 })
+	f.addCaseFromLeader("a vote of term 0", func(e *raftv1.Envelope) {
+		e.Type = kindVote
+		e.Term = 0
+		e.Index = 9
+		e.LogTerm = 9
+	})
 	f.addCaseFromLeader("an append that skips its first entry", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: 1_000_000, Term: e.GetTerm()})
 	})
-	f.addHeartbeatCase("a read round of 7 bytes at the leader", s.followerID, s.leaderID, func(h *raftv1.GroupHeartbeat) { h.Response, h.Context = true, make([]byte, 7) })
+	f.addHeartbeatCase("a read round of 7 bytes at the leader", s.followerID, s.leaderID, func(h *raftv1.GroupHeartbeat) {
+		h.Response = true
+		h.Context = make([]byte, 7)
+	})
 	f.addHeartbeatCase("a read round of 1 byte", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) { h.Context = make([]byte, 1) })
 	f.addCaseFromFollower("a proposal without entries", func(e *raftv1.Envelope) { e.Type = 98 })
 	f.addCaseFromLeader("a membership change that can't be decoded", func(e *raftv1.Envelope) {
@@ -92,9 +124,18 @@ func (s *hostileClient) casesThatWouldPanicRaft() (all []invalidInputCase) {
 	})
 	f.addCaseFromLeader("an entry that is empty", func(e *raftv1.Envelope) { s.convertToAppendEntries(e, &raftv1.LogEntry{}) })
 	f.addCaseFromLeader("an append of the replica itself", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindAppend, e.GetToReplica() })
-	f.addCaseFromLeader("an append of nobody", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindAppend, 0 })
-	f.addCaseFromLeader("a response of the replica's own disk", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindAppendResponse, math.MaxUint64 })
-	f.addCaseFromLeader("a vote of a replica that is no member", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindVote, 9 })
+	f.addCaseFromLeader("an append of nobody", func(e *raftv1.Envelope) {
+		e.Type = kindAppend
+		e.FromReplica = 0
+	})
+	f.addCaseFromLeader("a response of the replica's own disk", func(e *raftv1.Envelope) {
+		e.Type = kindAppendResponse
+		e.FromReplica = math.MaxUint64
+	})
+	f.addCaseFromLeader("a vote of a replica that is no member", func(e *raftv1.Envelope) {
+		e.Type = kindVote
+		e.FromReplica = 9
+	})
 	return all
 }
 
@@ -105,16 +146,28 @@ func (s *hostileClient) malformedFrameCases() (all []invalidInputCase) {
 	f.addCaseFromSecondFollower("a member's message from another node", func(e *raftv1.Envelope) {
 		e.Type, e.FromReplica = kindAppend, s.replicaMessageHeader(s.leader, s.follower).GetFromReplica()
 	})
-	f.addCaseFromLeader("a response of a replica that is no member", func(e *raftv1.Envelope) { e.Type, e.FromReplica = kindVoteResponse, 9 })
+	f.addCaseFromLeader("a response of a replica that is no member", func(e *raftv1.Envelope) {
+		e.Type = kindVoteResponse
+		e.FromReplica = 9
+	})
 	f.addCaseFromLeader("a type that does not exist", func(e *raftv1.Envelope) { e.Type = math.MaxInt32 })
 	f.addCaseFromLeader("a heartbeat with entries", func(e *raftv1.Envelope) { e.Type, e.Entries = kindHeartbeat, []*raftv1.LogEntry{{Index: 1, Term: 1}} })
 	f.addCaseFromLeader("an append with a snapshot", func(e *raftv1.Envelope) {
 		convertToSnapshotMessage(e, nil)
 		e.Type = kindAppend
 	})
-	f.addCaseFromLeader("a pre-vote by transfer", func(e *raftv1.Envelope) { e.Type, e.Context = kindPreVote, []byte("CampaignTransfer") })
-	f.addCaseFromLeader("an append with a context", func(e *raftv1.Envelope) { e.Type, e.Context = kindAppend, []byte("trace") })
-	f.addCaseFromLeader("an index without a term", func(e *raftv1.Envelope) { e.Type, e.Index = kindAppend, 2 })
+	f.addCaseFromLeader("a pre-vote by transfer", func(e *raftv1.Envelope) {
+		e.Type = kindPreVote
+		e.Context = []byte("CampaignTransfer")
+	})
+	f.addCaseFromLeader("an append with a context", func(e *raftv1.Envelope) {
+		e.Type = kindAppend
+		e.Context = []byte("trace")
+	})
+	f.addCaseFromLeader("an index without a term", func(e *raftv1.Envelope) {
+		e.Type = kindAppend
+		e.Index = 2
+	})
 	f.addCaseFromLeader("a log term above the term", func(e *raftv1.Envelope) { e.Type, e.Index, e.LogTerm = kindAppend, 9, e.GetTerm()+1 })
 	f.addCaseFromLeader("entries above the term", func(e *raftv1.Envelope) {
 		s.convertToAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionRaftGroup).Last) + 1, Term: e.GetTerm() + 1})
@@ -140,15 +193,31 @@ func (s *hostileClient) inconsistentRaftMessageCases() (all []invalidInputCase) 
 		s.convertToAppendEntries(e)
 		e.LogTerm--
 	})
-	f.addCaseFromFollower("an acknowledgement beyond the leader's log", func(e *raftv1.Envelope) { e.Type, e.Index = kindAppendResponse, 1<<40 })
-	f.addCaseFromFollower("an acknowledgement of index 2^64-1", func(e *raftv1.Envelope) { e.Type, e.Index = kindAppendResponse, math.MaxUint64 })
+	f.addCaseFromFollower("an acknowledgement beyond the leader's log", func(e *raftv1.Envelope) {
+		e.Type = kindAppendResponse
+		e.Index = 1 << 40
+	})
+	f.addCaseFromFollower("an acknowledgement of index 2^64-1", func(e *raftv1.Envelope) {
+		e.Type = kindAppendResponse
+		e.Index = math.MaxUint64
+	})
 	f.addHeartbeatCase("a read round that was never begun", s.followerID, s.leaderID, func(h *raftv1.GroupHeartbeat) {
-		h.Response, h.Context = true, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+		h.Response = true
+		h.Context = []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 	})
 	f.addCaseFromLeader("a snapshot whose data nobody has sent", func(e *raftv1.Envelope) { convertToSnapshotMessage(e, &raftv1.ConfState{Voters: []uint64{1, 2, 3}}) })
-	f.addCaseFromLeader("a group that is not here", func(e *raftv1.Envelope) { e.Type, e.GroupId = kindVote, 4711 })
-	f.addCaseFromLeader("group 0", func(e *raftv1.Envelope) { e.Type, e.GroupId = kindHeartbeatResponse, 0 })
-	f.addCaseFromLeader("group 2^64-1", func(e *raftv1.Envelope) { e.Type, e.GroupId = kindVote, math.MaxUint64 })
+	f.addCaseFromLeader("a group that is not here", func(e *raftv1.Envelope) {
+		e.Type = kindVote
+		e.GroupId = 4711
+	})
+	f.addCaseFromLeader("group 0", func(e *raftv1.Envelope) {
+		e.Type = kindHeartbeatResponse
+		e.GroupId = 0
+	})
+	f.addCaseFromLeader("group 2^64-1", func(e *raftv1.Envelope) {
+		e.Type = kindVote
+		e.GroupId = math.MaxUint64
+	})
 	control := func(input string, c *raftv1.Control) {
 		all = append(all, invalidInputCase{"RaftService.Exchange", input, s.followerID, func() error {
 			return s.sendFrame(s.leader, s.follower, &raftv1.Frame{Controls: []*raftv1.Control{c}, Traces: []*raftv1.TraceContext{{GroupId: math.MaxUint64, Traceparent: "x"}}})

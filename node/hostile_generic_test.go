@@ -155,7 +155,10 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 		return err
 	}
 	var end string
-	if err := c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { end = seen.StreamOutcomes[id]; return end != "" }); err != nil {
+	if err := c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		end = seen.StreamOutcomes[id]
+		return end != ""
+	}); err != nil {
 		return err
 	}
 	number, text, _ := strings.Cut(end, " ")
@@ -178,9 +181,11 @@ func gzipBytes(b []byte) []byte {
 // casesForEveryRPC returns the invalid inputs that apply to any RPC, for every method.
 func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 	for _, svc := range grpcServices {
-		addr, elsewhere := s.clientAddr, s.peerAddr
+		addr := s.clientAddr
+		elsewhere := s.peerAddr
 		if svc.peer {
-			addr, elsewhere = s.peerAddr, s.clientAddr
+			addr = s.peerAddr
+			elsewhere = s.clientAddr
 		}
 		var methods []string
 		for _, m := range svc.desc.Methods {
@@ -190,7 +195,8 @@ func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 			methods = append(methods, m.StreamName)
 		}
 		for i, m := range methods {
-			rpc, path := svc.name+"."+m, "/"+svc.desc.ServiceName+"/"+m
+			rpc := svc.name + "." + m
+			path := "/" + svc.desc.ServiceName + "/" + m
 			add := func(input string, send func() error) {
 				all = append(all, invalidInputCase{rpc, input, s.followerID, send})
 			}

@@ -22,7 +22,8 @@ func (s *hostileClient) invalidMeasureLagCases() (all []invalidInputCase) {
 	ask("groups that are not there, or have no records", []*multiraftv1.LagQuestion{{}, {GroupId: 4711}, {GroupId: math.MaxUint64}, {GroupId: 1}}, func(a []*multiraftv1.LagAnswer) bool {
 		return len(a) == 4 && a[0].End == nil && a[1].End == nil && a[2].End == nil && a[3].GetEnd() == 0
 	})
-	first, last := int64(math.MinInt64), int64(math.MaxInt64)
+	first := int64(math.MinInt64)
+	last := int64(math.MaxInt64)
 	ask("offsets -2^63 and 2^63-1", []*multiraftv1.LagQuestion{{GroupId: uint64(s.partitionRaftGroup), Committed: &first}, {GroupId: uint64(s.partitionRaftGroup), Committed: &last}}, func(a []*multiraftv1.LagAnswer) bool {
 		return len(a) == 2 && a[0].GetNext() == 0 && a[0].GetTimeMs() > 0 && a[1].GetNext() == a[1].GetEnd()
 	})

@@ -99,7 +99,8 @@ func TestInvalidCommitIndexStopsOnlyOneReplica(t *testing.T) {
 		s := &hostileClient{inProcessCluster: l, conns: map[string]*grpc.ClientConn{}}
 		s.leader, s.follower = l.leaderAndFollower()
 		before := l.awaitReplicasInSync()
-		victim, group := l.Nodes[s.follower], l.partitionRaftGroup
+		victim := l.Nodes[s.follower]
+		group := l.partitionRaftGroup
 		shown := func(g raftcore.GroupID) *actors.Status {
 			if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 				return h.Board.Load()

@@ -36,13 +36,21 @@ func (s *hostileClient) invalidHeaderMutations() []struct {
 		{"another cluster", func(h *raftv1.Header) { h.ClusterId = "another" }},
 		{"from node 0", func(h *raftv1.Header) { h.FromNode = 0 }},
 		{"from the node itself", func(h *raftv1.Header) { h.FromNode = uint64(s.follower) }},
-		{"from a node that nobody knows", func(h *raftv1.Header) { h.FromNode, h.FromReplica = 9, 9 }},
+		{"from a node that nobody knows", func(h *raftv1.Header) {
+			h.FromNode = 9
+			h.FromReplica = 9
+		}},
 		{"from another node than its replica's", func(h *raftv1.Header) {
 			o := s.peerIdentityHeader(s.secondFollower)
-			h.FromNode, h.StartNumber, h.BootId = o.GetFromNode(), o.GetStartNumber(), o.GetBootId()
+			h.FromNode = o.GetFromNode()
+			h.StartNumber = o.GetStartNumber()
+			h.BootId = o.GetBootId()
 		}},
 		{"start number 0", func(h *raftv1.Header) { h.StartNumber = 0 }},
-		{"a lower start number", func(h *raftv1.Header) { h.FromNode, h.StartNumber = uint64(s.secondFollower), 1 }},
+		{"a lower start number", func(h *raftv1.Header) {
+			h.FromNode = uint64(s.secondFollower)
+			h.StartNumber = 1
+		}},
 		{"the same start number with another boot id", func(h *raftv1.Header) {
 			h.FromNode, h.StartNumber, h.BootId = uint64(s.secondFollower), s.peerIdentityHeader(s.secondFollower).GetStartNumber(), make([]byte, 16)
 		}},
@@ -58,7 +66,8 @@ func (s *hostileClient) invalidHeaderMutations() []struct {
 // emptyAppendEntriesRequest returns an AppendEntries request without entries that matches the
 // follower's log.
 func (s *hostileClient) emptyAppendEntriesRequest(from raftcore.NodeID) *raftv1.AppendEntriesRequest {
-	h, b := s.replicaMessageHeader(from, s.follower), s.replicaStatus(s.follower, s.partitionRaftGroup)
+	h := s.replicaMessageHeader(from, s.follower)
+	b := s.replicaStatus(s.follower, s.partitionRaftGroup)
 	return &raftv1.AppendEntriesRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), PrevLogIndex: uint64(b.Last), PrevLogTerm: b.Term}
 }
 
@@ -85,14 +94,18 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 	add("term 0", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term = 0 })
 	add("term 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term = math.MaxUint64 })
 	add("a term 2^32+1 ahead", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term += excessiveTermIncrease })
-	add("an earlier term", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term, r.PrevLogTerm = r.GetTerm()-1, 1 })
+	add("an earlier term", s.leaderID, func(r *raftv1.AppendEntriesRequest) {
+		r.Term = r.GetTerm() - 1
+		r.PrevLogTerm = 1
+	})
 	add("index 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogIndex = math.MaxUint64 })
 	add("an index without a term", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm = 0 })
 	add("a log term above the term", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm++ })
 	add("an index beyond the log", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogIndex += 10 })
 	add("a log that contradicts what is applied", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm-- })
 	add("commit 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) {
-		r.PrevLogIndex, r.LeaderCommit = r.GetPrevLogIndex()+10, math.MaxUint64
+		r.PrevLogIndex = r.GetPrevLogIndex() + 10
+		r.LeaderCommit = math.MaxUint64
 	})
 	add("another leader of this term", func() raftcore.NodeID { return s.secondFollower }, func(*raftv1.AppendEntriesRequest) {})
 	entries := func(input string, es func(next, term uint64) []*raftv1.LogEntry) {
@@ -146,23 +159,38 @@ func (s *hostileClient) invalidRequestVoteCases() (all []invalidInputCase) {
 	add("a candidate that is not the sender", func(r *raftv1.RequestVoteRequest) { r.CandidateId++ })
 	add("term 0", func(r *raftv1.RequestVoteRequest) { r.Term = 0 })
 	add("term 2^64-1, by transfer", func(r *raftv1.RequestVoteRequest) {
-		r.Term, r.LastLogIndex, r.LastLogTerm, r.LeadershipTransfer = math.MaxUint64, math.MaxUint64, math.MaxUint64, true
+		r.Term = math.MaxUint64
+		r.LastLogIndex = math.MaxUint64
+		r.LastLogTerm = math.MaxUint64
+		r.LeadershipTransfer = true
 	})
 	add("a term 2^32+1 ahead", func(r *raftv1.RequestVoteRequest) { r.Term += excessiveTermIncrease })
-	add("an earlier term", func(r *raftv1.RequestVoteRequest) { r.Term, r.LastLogTerm = r.GetTerm()-2, 1 })
+	add("an earlier term", func(r *raftv1.RequestVoteRequest) {
+		r.Term = r.GetTerm() - 2
+		r.LastLogTerm = 1
+	})
 	add("index 2^64-1", func(r *raftv1.RequestVoteRequest) { r.LastLogIndex = math.MaxUint64 })
 	add("an index without a term", func(r *raftv1.RequestVoteRequest) { r.LastLogTerm = 0 })
 	add("a log term above the term", func(r *raftv1.RequestVoteRequest) { r.LastLogTerm = r.GetTerm() + 1 })
 	add("a committed entry without a term", func(r *raftv1.RequestVoteRequest) { r.CommitIndex = 1 })
-	add("a committed entry at index 2^64-1", func(r *raftv1.RequestVoteRequest) { r.CommitIndex, r.CommitTerm = math.MaxUint64, 1 })
+	add("a committed entry at index 2^64-1", func(r *raftv1.RequestVoteRequest) {
+		r.CommitIndex = math.MaxUint64
+		r.CommitTerm = 1
+	})
 	add("a committed entry above the term", func(r *raftv1.RequestVoteRequest) { r.CommitIndex, r.CommitTerm = 1, r.GetTerm()+1 })
 	add("a committed entry that is another one here", func(r *raftv1.RequestVoteRequest) { r.CommitIndex, r.CommitTerm = r.GetLastLogIndex(), r.GetTerm() })
 	add("a committed entry that is not here, an older log, by transfer", func(r *raftv1.RequestVoteRequest) {
 		r.Term, r.CommitIndex, r.CommitTerm, r.LastLogIndex, r.LastLogTerm, r.LeadershipTransfer = r.GetTerm()-1, r.GetLastLogIndex()+1000, r.GetTerm()-1, 1, 1, true
 	})
-	add("a pre-vote by transfer", func(r *raftv1.RequestVoteRequest) { r.PreVote, r.LeadershipTransfer = true, true })
+	add("a pre-vote by transfer", func(r *raftv1.RequestVoteRequest) {
+		r.PreVote = true
+		r.LeadershipTransfer = true
+	})
 	add("an older log, by transfer", func(r *raftv1.RequestVoteRequest) {
-		r.Term, r.LastLogIndex, r.LastLogTerm, r.LeadershipTransfer = r.GetTerm()-1, 1, 1, true
+		r.Term = r.GetTerm() - 1
+		r.LastLogIndex = 1
+		r.LastLogTerm = 1
+		r.LeadershipTransfer = true
 	})
 	return all
 }
@@ -187,7 +215,9 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 	} {
 		header := func() *raftv1.Header {
 			h := s.replicaMessageHeader(s.leader, s.follower)
-			h.FromNode, h.StartNumber, h.BootId = s.stoppedNodeHeader.GetFromNode(), s.stoppedNodeHeader.GetStartNumber(), s.stoppedNodeHeader.GetBootId()
+			h.FromNode = s.stoppedNodeHeader.GetFromNode()
+			h.StartNumber = s.stoppedNodeHeader.GetStartNumber()
+			h.BootId = s.stoppedNodeHeader.GetBootId()
 			row.mutate(h)
 			return h
 		}

@@ -16,7 +16,8 @@ import (
 func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 	add := func(input string, mutate func(*raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest) {
 		all = append(all, invalidInputCase{"RaftService.InstallSnapshot", input, s.followerID, func() error {
-			h, b := s.replicaMessageHeader(s.leader, s.follower), s.replicaStatus(s.follower, s.partitionRaftGroup)
+			h := s.replicaMessageHeader(s.leader, s.follower)
+			b := s.replicaStatus(s.follower, s.partitionRaftGroup)
 			return s.sendSnapshot(mutate(&raftv1.InstallSnapshotRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), LastIncludedIndex: 1 << 20, LastIncludedTerm: b.Term,
 				SnapshotId: 1, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 3}}})...)
 		}})
@@ -38,7 +39,10 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 	one("term 0", func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 })
 	one("term 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Term = math.MaxUint64 })
 	one("a term 2^32+1 ahead", func(r *raftv1.InstallSnapshotRequest) { r.Term += excessiveTermIncrease })
-	one("an earlier term", func(r *raftv1.InstallSnapshotRequest) { r.Term, r.LastIncludedTerm = r.GetTerm()-1, 1 })
+	one("an earlier term", func(r *raftv1.InstallSnapshotRequest) {
+		r.Term = r.GetTerm() - 1
+		r.LastIncludedTerm = 1
+	})
 	one("a log that contradicts what is applied", func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 1 })
 	one("index 0", func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 0 })
 	one("index 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = math.MaxUint64 })
@@ -47,11 +51,17 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 	one("no membership", func(r *raftv1.InstallSnapshotRequest) { r.ConfState = nil })
 	one("a learner that is a voter", func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{3} })
 	one("voter 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Voters = []uint64{math.MaxUint64} })
-	one("a wrong checksum", func(r *raftv1.InstallSnapshotRequest) { r.Data, r.Checksum = []byte("data"), 1 })
+	one("a wrong checksum", func(r *raftv1.InstallSnapshotRequest) {
+		r.Data = []byte("data")
+		r.Checksum = 1
+	})
 	one("a chunk above the limit", func(r *raftv1.InstallSnapshotRequest) {
 		setSnapshotChunk(r, make([]byte, actors.SnapshotChunkBytesMax+1))
 	})
-	one("content that is no snapshot", func(r *raftv1.InstallSnapshotRequest) { setSnapshotChunk(r, []byte("no snapshot")); r.Done = true })
+	one("content that is no snapshot", func(r *raftv1.InstallSnapshotRequest) {
+		setSnapshotChunk(r, []byte("no snapshot"))
+		r.Done = true
+	})
 	one("a chunk, and then the end", func(r *raftv1.InstallSnapshotRequest) { setSnapshotChunk(r, nil) })
 	one("offset 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Offset = math.MaxUint64 })
 	add("chunks of two nodes on one stream", func(r *raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest {
@@ -61,7 +71,8 @@ func (s *hostileClient) invalidInstallSnapshotCases() (all []invalidInputCase) {
 }
 
 func setSnapshotChunk(r *raftv1.InstallSnapshotRequest, data []byte) *raftv1.InstallSnapshotRequest {
-	r.Data, r.Checksum = data, actors.SnapshotChecksum(data)
+	r.Data = data
+	r.Checksum = actors.SnapshotChecksum(data)
 	return r
 }
 
@@ -158,7 +169,10 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	transfer("to a node that nobody knows", "t", 0, 99)
 	transfer("to node 2^64-1", "t", 0, math.MaxUint64)
 	alter := func(input string, req *multiraftv1.AlterTopicRequest) {
-		add("AlterTopic", input, func() error { _, err := s.adminClient().AlterTopic(s.ctx, req); return err })
+		add("AlterTopic", input, func() error {
+			_, err := s.adminClient().AlterTopic(s.ctx, req)
+			return err
+		})
 	}
 	alter("no topic", &multiraftv1.AlterTopicRequest{RetentionMs: new(int64(1))})
 	alter("nothing to change", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}})
@@ -173,7 +187,10 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	alter("a setting that would have no effect", set("remote.storage.enable", "true"))
 	alter("a setting of 1 MiB", set("segment.ms", strings.Repeat("0", 1<<20)+"1"))
 	extend := func(input string, req *multiraftv1.AddPartitionsRequest) {
-		add("AddPartitions", input, func() error { _, err := s.adminClient().AddPartitions(s.ctx, req); return err })
+		add("AddPartitions", input, func() error {
+			_, err := s.adminClient().AddPartitions(s.ctx, req)
+			return err
+		})
 	}
 	extend("no topic", &multiraftv1.AddPartitionsRequest{Partitions: 5})
 	extend("topic 2^64-1", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: math.MaxUint64}, Partitions: 5})
@@ -181,7 +198,10 @@ func (s *hostileClient) invalidPartitionAdminCases() (all []invalidInputCase) {
 	extend("none", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}})
 	extend("2^32-1 partitions", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}, Partitions: math.MaxUint32})
 	remove := func(input string, req *multiraftv1.DeleteTopicRequest) {
-		add("DeleteTopic", input, func() error { _, err := s.adminClient().DeleteTopic(s.ctx, req); return err })
+		add("DeleteTopic", input, func() error {
+			_, err := s.adminClient().DeleteTopic(s.ctx, req)
+			return err
+		})
 	}
 	remove("no topic", &multiraftv1.DeleteTopicRequest{})
 	remove("a topic that is not there", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody's"}})
@@ -196,7 +216,10 @@ func (s *hostileClient) invalidDeletedTopicCases() (all []invalidInputCase) {
 		all = append(all, invalidInputCase{"AdminService." + rpc, input, s.followerID, send})
 	}
 	undelete := func(input string, req *multiraftv1.UndeleteTopicRequest) {
-		add("UndeleteTopic", input, func() error { _, err := s.adminClient().UndeleteTopic(s.ctx, req); return err })
+		add("UndeleteTopic", input, func() error {
+			_, err := s.adminClient().UndeleteTopic(s.ctx, req)
+			return err
+		})
 	}
 	undelete("no topic", &multiraftv1.UndeleteTopicRequest{})
 	undelete("topic 2^64-1", &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: math.MaxUint64}})

@@ -116,7 +116,9 @@ func (s caseRunner) awaitOriginalLeader() (now raftGroupStatuses) {
 // runCase sends a test case's invalid input. It returns an error if the node does not react as row
 // (the expected rejection from testdata/hostile.md) specifies.
 func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
-	at, counted, term := c.targetNode(), uint64(0), s.partitionTerm()
+	at := c.targetNode()
+	counted := uint64(0)
+	term := s.partitionTerm()
 	if row.counterName != "" {
 		counted = s.counterValue(at, row.counterName, row.counterLabel)
 	}
@@ -140,7 +142,10 @@ func (s caseRunner) runCase(c invalidInputCase, row expectedRejection) error {
 		for !goesUp() && s.partitionTerm() == term {
 			s.must(c.send())
 			tries := 0
-			testkit.Eventually(s.t, "the rejection is counted or 100 polls have passed", func() bool { tries++; return goesUp() || tries > 100 })
+			testkit.Eventually(s.t, "the rejection is counted or 100 polls have passed", func() bool {
+				tries++
+				return goesUp() || tries > 100
+			})
 		}
 	}
 	if !goesUp() {
@@ -273,7 +278,8 @@ func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 		}
 		l.assertAppendedRecordsStored()
 		for id := range l.Nodes {
-			if n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", ""); n != 0 {
+			n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", "")
+			if n != 0 {
 				t.Errorf("node %d has %d failed replicas after the invalid requests, want 0", id, n)
 			}
 		}

@@ -181,7 +181,8 @@ func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 			return
 		}
 		err := crossOrigin.Check(r)
-		caller, authEnabled := access.Caller{Host: requestCredentials(r).Host}, p.authorizer.On()
+		caller := access.Caller{Host: requestCredentials(r).Host}
+		authEnabled := p.authorizer.On()
 		if err == nil && !authEnabled {
 			err = p.checkClientOnSameHost(r, caller)
 		}

@@ -21,7 +21,10 @@ import (
 
 // withAuthorization enables authorization, with root as the first user and admin.
 func withAuthorization(cfg *Config) {
-	cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "secret"
+	cfg.Authorization = true
+	cfg.Admins = []string{"User:root"}
+	cfg.User = "root"
+	cfg.Password = "secret"
 }
 
 func awaitFirstUser(t *testing.T, n *Node) {
@@ -65,7 +68,10 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 			{Principal: "User:ada", Operation: "describe", Kind: "group", Name: "*"},
 		}})
 		must(t, err)
-		nobody, root, ada, eve := o.clientTLS("nobody").Clone(), o.clientTLS("root"), o.clientTLS("ada"), o.clientTLS("eve")
+		nobody := o.clientTLS("nobody").Clone()
+		root := o.clientTLS("root")
+		ada := o.clientTLS("ada")
+		eve := o.clientTLS("eve")
 		nobody.Certificates = nil
 		for _, tc := range []struct {
 			who       string
@@ -114,7 +120,8 @@ func awaitAuditLines(t *testing.T, file string, count int) (lines []auditLine) {
 	t.Helper()
 	var text []byte
 	testkit.Eventually(t, fmt.Sprintf("the audit log has %d lines", count), func() (err error) {
-		if text, err = os.ReadFile(file); err == nil && bytes.Count(text, []byte("\n")) < count {
+		text, err = os.ReadFile(file)
+		if err == nil && bytes.Count(text, []byte("\n")) < count {
 			err = fmt.Errorf("the audit log contains %q", text)
 		}
 		return err
@@ -131,7 +138,8 @@ func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		o, file := newTestCA(t), filepath.Join(t.TempDir(), "audit.log")
+		o := newTestCA(t)
+		file := filepath.Join(t.TempDir(), "audit.log")
 		n := startNodeWithAuthorization(t, o, func(c *Config) { c.AuditLog = file })
 		nobody := o.clientTLS("nobody").Clone()
 		nobody.Certificates = nil
@@ -152,7 +160,8 @@ func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 			"User:root 10.0.0.9 add rule: allow User:ada read topic:orders: done, ",
 		}
 		for i, l := range awaitAuditLines(t, file, len(want)) {
-			if got := fmt.Sprintf("%s %s %s: %s, %s", l.Principal, l.RemoteHost, l.Action, l.Decision, l.Reason); got != want[i] || l.Node != 1 {
+			got := fmt.Sprintf("%s %s %s: %s, %s", l.Principal, l.RemoteHost, l.Action, l.Decision, l.Reason)
+			if got != want[i] || l.Node != 1 {
 				t.Errorf("audit line %d = %q from node %d, want %q from node 1", i, got, l.Node, want[i])
 			}
 		}

@@ -105,7 +105,8 @@ func TestHTTPAcceptsPasswordFromLocalProxy(t *testing.T) {
 		n := startNodeWithAuthorization(t, newTestCA(t), func(*Config) {})
 		login := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte("root:secret"))
 		for _, path := range []string{"/v1/topics", "/debug/groups"} {
-			if got := statusOfRawHTTPRequest(t, n, path, "1.0", "Host: www.example", "Connection: close", "X-Forwarded-For: 192.0.2.1", login); got != 200 {
+			got := statusOfRawHTTPRequest(t, n, path, "1.0", "Host: www.example", "Connection: close", "X-Forwarded-For: 192.0.2.1", login)
+			if got != 200 {
 				t.Errorf("GET %s with a password through a local proxy = status %d, want 200", path, got)
 			}
 		}

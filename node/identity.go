@@ -188,7 +188,8 @@ func (c Config) chooseBootstrapOrJoin() Config {
 			return c
 		}
 	}
-	c.Join, c.Bootstrap = c.joinAddrs(), nil
+	c.Join = c.joinAddrs()
+	c.Bootstrap = nil
 	return c
 }
 

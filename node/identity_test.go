@@ -117,7 +117,9 @@ func TestAdvertisedAddrUsesBoundPort(t *testing.T) {
 	// This test runs on real time, because it tests the ports of real sockets.
 	testkit.Integration(t)
 	cfg := singleNodeConfig(t, t.TempDir())
-	cfg.ClientAddr, cfg.PeerAddr, cfg.Bootstrap = "localhost:0", "localhost:0", map[raftcore.NodeID]string{1: "localhost:0"}
+	cfg.ClientAddr = "localhost:0"
+	cfg.PeerAddr = "localhost:0"
+	cfg.Bootstrap = map[raftcore.NodeID]string{1: "localhost:0"}
 	n, err := Start(t.Context(), cfg)
 	must(t, err)
 	defer n.Close()
@@ -135,7 +137,8 @@ func TestValidateRejectsAdvertisedWildcardAddr(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "--advertise-client must") || !strings.Contains(err.Error(), "--advertise-peer must") {
 			t.Errorf("Validate(wildcard address %s) = %v, want an error that requires --advertise-client and --advertise-peer", addr, err)
 		}
-		cfg.AdvertiseClient, cfg.AdvertisePeer = "a:7070", "a:7080"
+		cfg.AdvertiseClient = "a:7070"
+		cfg.AdvertisePeer = "a:7080"
 		if err := cfg.Validate(); err != nil {
 			t.Errorf("Validate(wildcard address %s with advertised addresses) = %v, want nil", addr, err)
 		}

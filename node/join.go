@@ -125,7 +125,9 @@ func (j *joiner) fatalJoinError(err error) error {
 // saveMembership fsyncs the cluster ID, node ID and peer addresses from a JoinNode response.
 func (j *joiner) saveMembership(resp *multiraftv1.JoinNodeResponse) error {
 	next := j.self
-	next.State, next.Cluster, next.NodeID = raftv1.StoreState_STORE_STATE_FORMED, resp.GetClusterId(), raftcore.NodeID(resp.GetNodeId())
+	next.State = raftv1.StoreState_STORE_STATE_FORMED
+	next.Cluster = resp.GetClusterId()
+	next.NodeID = raftcore.NodeID(resp.GetNodeId())
 	next.Recovery = resp.GetRecovery()
 	peers := map[raftcore.NodeID]string{}
 	for _, n := range resp.GetNodes() {

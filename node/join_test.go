@@ -11,14 +11,18 @@ import (
 
 func TestAdminClientAcceptsIPv6Zone(t *testing.T) {
 	asked := false
-	err := newNode().withAdminClient("[fe80::1%eth0]:7070", func(multiraftv1.AdminServiceClient) error { asked = true; return nil })
+	err := newNode().withAdminClient("[fe80::1%eth0]:7070", func(multiraftv1.AdminServiceClient) error {
+		asked = true
+		return nil
+	})
 	if err != nil || !asked {
 		t.Errorf("withAdminClient(address with IPv6 zone) = %v, callback ran = %v, want nil and true", err, asked)
 	}
 }
 
 func TestJoinRejectsExplicitNodeID(t *testing.T) {
-	kv, cfg := store.NewMem(), Config{ID: 7, Join: []string{"a:1"}}
+	kv := store.NewMem()
+	cfg := Config{ID: 7, Join: []string{"a:1"}}
 	put := func(n store.Node) {
 		b := new(store.Batch)
 		store.PutNodeRecord(b, n)
@@ -27,7 +31,8 @@ func TestJoinRejectsExplicitNodeID(t *testing.T) {
 	refused := func(when string) {
 		t.Helper()
 		var usage *UsageError
-		if _, err := loadIdentity(kv, cfg); !errors.As(err, &usage) || !strings.Contains(err.Error(), "remove --node-id") {
+		_, err := loadIdentity(kv, cfg)
+		if !errors.As(err, &usage) || !strings.Contains(err.Error(), "remove --node-id") {
 			t.Errorf(`%s: loadIdentity(--join with --node-id) = %v, want a UsageError with "remove --node-id"`, when, err)
 		}
 	}

@@ -121,11 +121,13 @@ func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 	t := time.NewTicker(registrationCheckInterval)
 	defer t.Stop()
 	for warned := false; ; {
-		v, meta := n.core.Version(), n.core.Table().Meta
+		v := n.core.Version()
+		meta := n.core.Table().Meta
 		if v.Has(raftcore.FeatureKafkaListener) && n.isRegistered(meta) {
 			return true
 		}
-		if known, behind := meta.KnownByAll(); !warned && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
+		known, behind := meta.KnownByAll()
+		if !warned && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
 			warned = true
 			n.cfg.Logger.Warn("Kafka clients cannot connect until the cluster version (like Kafka's metadata.version) is raised: upgrade all nodes, then run mrctl cluster finalize",
 				"version", v, "needs", raftcore.FeatureKafkaListener.Version(), "known_by_all", known, "earlier_builds", behind)

@@ -53,7 +53,8 @@ func (l *maxRecordSizeFixture) maxSizeBatch(extraBytes int) (batch []byte, value
 	}
 	// Shorten the first value by the encoding overhead, so that the batch has the exact size.
 	values[0] = values[0][len(encode())-appendBytesMax-extraBytes:]
-	if batch = encode(); len(batch) != appendBytesMax+extraBytes {
+	batch = encode()
+	if len(batch) != appendBytesMax+extraBytes {
 		l.t.Fatalf("encoded batch has %d bytes, want %d", len(batch), appendBytesMax+extraBytes)
 	}
 	return batch, values

@@ -110,8 +110,10 @@ func (s *scrapeSnapshot) addReplicaToTotals(g *scrapedReplica) {
 	if st.Quiet {
 		s.quiescedReplicaCount++
 	}
-	s.consumerGroupCount, s.consumerGroupMemberCount = s.consumerGroupCount+st.ConsumerGroups, s.consumerGroupMemberCount+st.Consumers
-	s.transactionalIDCount, s.openTransactionCount = s.transactionalIDCount+st.TransactionalIDs, s.openTransactionCount+st.OpenTransactions
+	s.consumerGroupCount = s.consumerGroupCount + st.ConsumerGroups
+	s.consumerGroupMemberCount = s.consumerGroupMemberCount + st.Consumers
+	s.transactionalIDCount = s.transactionalIDCount + st.TransactionalIDs
+	s.openTransactionCount = s.openTransactionCount + st.OpenTransactions
 	s.maxApplyLag = max(s.maxApplyLag, st.Commit-st.Applied)
 }
 
@@ -174,7 +176,8 @@ func raftGroupGauge(value func(g *scrapedReplica) float64) func(*scrapeSnapshot,
 			}
 			topic, partition := "", ""
 			if t, p, ok := s.routingTable.Meta.Partition(g.groupID); ok {
-				topic, partition = t.GetName(), strconv.Itoa(int(p))
+				topic = t.GetName()
+				partition = strconv.Itoa(int(p))
 			}
 			f(value(g), strconv.FormatUint(uint64(g.groupID), 10), topic, partition)
 		}

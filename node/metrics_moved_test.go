@@ -135,7 +135,9 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 		a.storeOptions = store.PebbleOptions{Counters: &m.storeCounters}
 		a.configureNode = func(cfg *Config) {
 			id := cfg.ID
-			cfg.raftGroupMetricSeriesMax, cfg.ClientConnectionsMax, cfg.metadataLogRetention = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
+			cfg.raftGroupMetricSeriesMax = 8
+			cfg.ClientConnectionsMax = 600
+			cfg.metadataLogRetention = actors.Keep{Entries: 10, Bytes: 1 << 20}
 			cfg.CompactionBytesPerSecond = slowCompactionBytesPerSecond
 			m.mu.Lock()
 			defer m.mu.Unlock()

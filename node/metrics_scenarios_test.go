@@ -111,7 +111,10 @@ func (m *metricsFixture) catchUpFromSnapshot() {
 	m.scrape()
 	m.startNodes(3)
 	m.scrape()
-	testkit.Eventually(m.t, "node 3 has caught up", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
+	testkit.Eventually(m.t, "node 3 has caught up", func() bool {
+		m.scrape()
+		return m.isNode3CaughtUp(g)
+	})
 }
 
 // createManyTopics creates and deletes 12 topics. This lengthens the log of the metadata Raft
@@ -158,7 +161,10 @@ func (m *metricsFixture) exceedConcurrentSnapshotLimit() {
 	close(gate)
 	m.startNodes(1)
 	for _, g := range groups {
-		testkit.Eventually(m.t, "node 3 has caught up", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
+		testkit.Eventually(m.t, "node 3 has caught up", func() bool {
+			m.scrape()
+			return m.isNode3CaughtUp(g)
+		})
 	}
 }
 
@@ -167,7 +173,10 @@ func (m *metricsFixture) fillDisks() {
 	g := m.createTopic("full", 1, client.Retention{})
 	m.moveLeader("full", 1)
 	m.freeDiskBytes[1].Store(fakeDiskBytes/8 + 1)
-	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() != actors.DiskSpaceEnough })
+	testkit.Eventually(m.t, "node 1 refuses appends", func() bool {
+		m.scrape()
+		return m.Nodes[1].diskSpace.Level() != actors.DiskSpaceEnough
+	})
 	m.appendRecords("full", 0, 1, 100)
 	if m.awaitLeader(g) == 1 {
 		m.t.Error("node 1 is still the leader after an append with its disk full, want another leader")
@@ -178,7 +187,10 @@ func (m *metricsFixture) fillDisks() {
 	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.metricsChangedCondition("transport_controls_dropped_total"))
 	m.startNodes(3)
 	m.freeDiskBytes[1].Store(fakeDiskBytes)
-	testkit.Eventually(m.t, "node 1 has enough disk space", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() == actors.DiskSpaceEnough })
+	testkit.Eventually(m.t, "node 1 has enough disk space", func() bool {
+		m.scrape()
+		return m.Nodes[1].diskSpace.Level() == actors.DiskSpaceEnough
+	})
 	m.freeDiskBytes[3].Store(1)
 	testkit.Eventually(m.t, "node 3's disk space is critical", func() bool { return m.Nodes[3].diskSpace.Level() == actors.DiskSpaceCritical })
 	testkit.Eventually(m.t, "an append is rejected for lack of space", func() bool {
@@ -248,7 +260,8 @@ func (m *metricsFixture) joinAndDrainNode() {
 	n, err := Start(m.ctx, m.joiningNodeConfig())
 	must(m.t, err)
 	m.mu.Lock()
-	m.Nodes[4], m.kvs[4] = n, nopCloseKV{}
+	m.Nodes[4] = n
+	m.kvs[4] = nopCloseKV{}
 	m.mu.Unlock()
 	must(m.t, n.Ready(m.ctx))
 	id := uint64(n.ID())
@@ -410,7 +423,8 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 	testkit.Eventually(m.t, "the undecodable entry is counted", m.metricsChangedCondition("replica_entries_undecodable_total"))
 	stream, err := rpc.InstallSnapshot(m.ctx)
 	must(m.t, err)
-	now, data := m.replicaStatus(2, g), []byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
+	now := m.replicaStatus(2, g)
+	data := []byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
 	must(m.t, stream.Send(&raftv1.InstallSnapshotRequest{Header: h, Term: now.Term + 1, LeaderId: h.GetFromReplica(), LastIncludedIndex: uint64(now.Last) + 100,
 		LastIncludedTerm: now.Term, Data: data, Done: true, Checksum: actors.SnapshotChecksum(data), SnapshotId: 7,
 		ConfState: &raftv1.ConfState{Voters: []uint64{uint64(st.VoterIDs[0]), uint64(st.VoterIDs[1]), uint64(st.VoterIDs[2])}}}))

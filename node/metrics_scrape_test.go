@@ -51,7 +51,8 @@ func TestMetricsOutputSizeAndLint(t *testing.T) {
 	if got := strings.Count(text, "\nmultiraft_group_term{"); got != raftGroupSeriesMax {
 		t.Errorf("%d groups have series, want %d", got, raftGroupSeriesMax)
 	}
-	if want := fmt.Sprintf("\nmultiraft_groups_without_series %d\n", expectedRaftGroupCount-raftGroupSeriesMax); !strings.Contains(text, want) {
+	want := fmt.Sprintf("\nmultiraft_groups_without_series %d\n", expectedRaftGroupCount-raftGroupSeriesMax)
+	if !strings.Contains(text, want) {
 		t.Errorf("/metrics does not contain %q", want)
 	}
 	problems, err := promlint.New(strings.NewReader(text)).Lint()

@@ -122,7 +122,8 @@ func newNode() *Node {
 	n.httpHandlers.sharedNodeState = b
 	n.httpHandlers.nodeMetrics = &n.nodeMetrics
 	n.httpHandlers.registration = &n.registration
-	n.nodeMetrics.sharedNodeState, n.nodeMetrics.registration = b, &n.registration
+	n.nodeMetrics.sharedNodeState = b
+	n.nodeMetrics.registration = &n.registration
 	n.security = securitySetup{sharedNodeState: b, registration: &n.registration}
 	return n
 }
@@ -145,7 +146,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := newNode()
-	n.cfg, n.memoryBudget = cfg.withDefaults(), memoryBudgetFor(cfg.MemoryBytes)
+	n.cfg = cfg.withDefaults()
+	n.memoryBudget = memoryBudgetFor(cfg.MemoryBytes)
 	n.cfg.isClientCertOptional = n.authorizationEnabled
 	n.entryCache = store.NewCacheBudget(n.memoryBudget.sharedEntryCacheBytes)
 	n.clock = systemClock{startTime: time.Now()}
@@ -230,10 +232,12 @@ func (n *Node) openStore(context.Context) (err error) {
 		defer n.logWhileStoreOpens()()
 	}
 	n.startDiskMonitor()
-	if n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store, &n.diskSpace); err != nil {
+	n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store, &n.diskSpace)
+	if err != nil {
 		return err
 	}
-	if n.advertisedIdentity, err = loadIdentity(n.kv, n.cfg); err != nil {
+	n.advertisedIdentity, err = loadIdentity(n.kv, n.cfg)
+	if err != nil {
 		return err
 	}
 	return checkMetadataIntact(n.kv, n.advertisedIdentity.NodeID)
@@ -268,7 +272,8 @@ func (n *Node) logWhileStoreOpens() (opened func()) {
 func (n *Node) startDiskMonitor() {
 	free := n.cfg.FreeSpace
 	if free == nil {
-		if free = freeSpace; n.cfg.KV != nil || n.cfg.DataDir == "" {
+		free = freeSpace
+		if n.cfg.KV != nil || n.cfg.DataDir == "" {
 			return
 		}
 	}
@@ -308,7 +313,8 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 	}
 	becomeMember, err := o.newBootstrapStep()
 	if o.advertisedIdentity.Bootstrap == "" {
-		becomeMember, err = o.newJoinStep(), nil
+		becomeMember = o.newJoinStep()
+		err = nil
 	}
 	if err != nil {
 		return err
@@ -322,7 +328,8 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 	if err := becomeMember(ctx); err != nil {
 		return err
 	}
-	if o.clientListener, err = o.cfg.listenWithRetry(ctx, addr); err != nil {
+	o.clientListener, err = o.cfg.listenWithRetry(ctx, addr)
+	if err != nil {
 		return fmt.Errorf("--client-addr: %w", err)
 	}
 	return nil
@@ -348,7 +355,8 @@ func (o *clusterSetup) newBootstrapStep() (func(context.Context) error, error) {
 		// list must not be reused, because it may belong to a member that has lost its data.
 		o.cfg.Logger.Warn("the cluster already exists, so this node joins it with a new ID. If the node has lost its data directory, remove its old ID with mrctl node remove --force")
 		self := o.identity()
-		self.NodeID, self.Bootstrap = 0, ""
+		self.NodeID = 0
+		self.Bootstrap = ""
 		o.setIdentity(self)
 		return o.newJoinStep()(ctx)
 	}, nil
@@ -365,7 +373,8 @@ func (o *clusterSetup) newJoinStep() func(context.Context) error {
 func (n *Node) startActors(ctx context.Context) (err error) {
 	self := n.identity()
 	self.Known = highestSupportedVersion(self, time.Now())
-	if n.self, err = NextStart(n.kv, self); err != nil {
+	n.self, err = NextStart(n.kv, self)
+	if err != nil {
 		return &StorageError{err}
 	}
 	n.setIdentity(n.self)
@@ -377,7 +386,10 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 	n.security.initAccessControl()
 	n.grpcServices = api.NewServices(n.grpcServicesConfig())
 	n.backgroundLoopCtx, n.stopBackgroundLoops = context.WithCancel(context.Background())
-	n.peerFrameLimiter = newInboundFrameLimiter(n.backgroundLoopCtx, n.core, func(id uint64) bool { _, named := n.lookupRegisteredPeer(id); return named })
+	n.peerFrameLimiter = newInboundFrameLimiter(n.backgroundLoopCtx, n.core, func(id uint64) bool {
+		_, named := n.lookupRegisteredPeer(id)
+		return named
+	})
 	n.actorsStarted.Store(true)
 	n.updateTransportPeers()
 	return n.peerTransport.Start(transport.Identity{
@@ -416,7 +428,8 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 	if n.httpListener == nil {
 		return nil
 	}
-	if n.httpServer, err = n.newHTTPServer(); err != nil {
+	n.httpServer, err = n.newHTTPServer()
+	if err != nil {
 		return err
 	}
 	n.backgroundLoops.Go(func() {

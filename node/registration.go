@@ -266,7 +266,8 @@ func (r *registration) discoverPeerAddrChanges(ctx context.Context) {
 // connect to it. A leader that has moved can send its new address only after this node has
 // responded. refreshPeerAddrs also discards the discovered addresses that are no longer needed.
 func (r *registration) refreshPeerAddrs(ctx context.Context) {
-	if live, connected := r.metadataLeaderContact(); live && !connected && time.Since(r.lastLeaderSearchAt) > r.cfg.ElectionTimeout {
+	live, connected := r.metadataLeaderContact()
+	if live && !connected && time.Since(r.lastLeaderSearchAt) > r.cfg.ElectionTimeout {
 		r.discoverPeerAddrChanges(ctx)
 		r.lastLeaderSearchAt = time.Now()
 	}

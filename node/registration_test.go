@@ -65,7 +65,8 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 		leader.frozen.Store(true)
 		defer close(leader.thawed)
 		testkit.Eventually(t, "node 2 reports that it has no leader", func() error {
-			if err := n.notReadyReason(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
+			err := n.notReadyReason()
+			if err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
 				return fmt.Errorf("its readiness error is %v", err)
 			}
 			if s := n.takeScrapeSnapshot(); s.leaderlessReplicaCount != len(s.replicas)-s.leaderReplicaCount {
@@ -99,7 +100,8 @@ func TestRegisterErrorSuggestsReplacingNode(t *testing.T) {
 	n := newNode()
 	for code, replace := range map[codes.Code]bool{codes.FailedPrecondition: true, codes.NotFound: true, codes.InvalidArgument: false, codes.Internal: false} {
 		err := n.fatalRegisterError(status.Error(code, "why"))
-		if got := strings.Contains(err.Error(), "mrctl node remove"); got != replace || !strings.Contains(err.Error(), "why") {
+		got := strings.Contains(err.Error(), "mrctl node remove")
+		if got != replace || !strings.Contains(err.Error(), "why") {
 			t.Errorf("fatalRegisterError(%v) = %v, want the original cause and suggests node removal = %t", code, err, replace)
 		}
 		if data := new(DataError); errors.As(err, &data) != replace {
@@ -112,7 +114,8 @@ func TestRegistrationIgnoresForeignCluster(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		ctx, other := testkit.Context(t), startNode(t)
+		ctx := testkit.Context(t)
+		other := startNode(t)
 		n := startNode(t, func(cfg *Config) { cfg.AdvertiseClient = other.ClientAddr() })
 		err := n.registerThroughPeer(ctx, n.cfg.PeerAddr, &multiraftv1.RegisterNodeRequest{
 			NodeId: 1, StoreId: n.self.StoreID, StartNumber: 1, ClientAddr: n.ClientAddr(), PeerAddr: n.cfg.PeerAddr})
@@ -130,7 +133,10 @@ func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 		c.Stop(c.IDs()...)
 		join := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
 		for id, cfg := range c.Configs {
-			cfg.Bootstrap, cfg.Join, cfg.PeerAddr, cfg.ClientAddr = nil, join, join[id-1], testkit.ReserveAddr(t)
+			cfg.Bootstrap = nil
+			cfg.Join = join
+			cfg.PeerAddr = join[id-1]
+			cfg.ClientAddr = testkit.ReserveAddr(t)
 			c.Configs[id] = cfg
 		}
 		// Start fails the test unless the three nodes elect a leader and register their new addresses.
@@ -148,7 +154,8 @@ func TestRunningNodeFindsLeaderAtNewAddress(t *testing.T) {
 		join := []string{c.Configs[1].PeerAddr, testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
 		c.Stop(1)
 		stationary := c.Configs[1]
-		stationary.Bootstrap, stationary.Join = nil, join
+		stationary.Bootstrap = nil
+		stationary.Join = join
 		c.Configs[1] = stationary
 		c.Start(1)
 
@@ -156,7 +163,9 @@ func TestRunningNodeFindsLeaderAtNewAddress(t *testing.T) {
 		c.Stop(moved...)
 		for _, id := range moved {
 			cfg := c.Configs[id]
-			cfg.Bootstrap, cfg.Join, cfg.PeerAddr = nil, join, join[id-1]
+			cfg.Bootstrap = nil
+			cfg.Join = join
+			cfg.PeerAddr = join[id-1]
 			c.Configs[id] = cfg
 		}
 		c.Start(moved...)

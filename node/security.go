@@ -52,7 +52,8 @@ func (s *securitySetup) loadTokenVerifier(ctx context.Context) (err error) {
 		return nil
 	}
 	cfg.Logger = s.cfg.Logger
-	if s.oauthTokenChecker, err = tokens.New(ctx, cfg); err != nil {
+	s.oauthTokenChecker, err = tokens.New(ctx, cfg)
+	if err != nil {
 		// Config.Validate has already loaded the key file without error, so it has changed since.
 		return &UsageError{[]string{fmt.Sprintf("--oauth-keys: %v", err)}}
 	}
@@ -64,7 +65,8 @@ func (s *securitySetup) openAuditLog(context.Context) (err error) {
 	if s.cfg.AuditLog == "" {
 		return nil
 	}
-	if s.auditLog, err = openAuditLog(s.cfg.AuditLog, s.cfg.Logger); err != nil {
+	s.auditLog, err = openAuditLog(s.cfg.AuditLog, s.cfg.Logger)
+	if err != nil {
 		return &UsageError{[]string{fmt.Sprintf("--audit-log: %v", err)}}
 	}
 	return nil
@@ -78,7 +80,9 @@ func (s *securitySetup) initAccessControl() {
 		cfg.Noted = s.auditLog.record
 	}
 	meta := func() *clustermeta.State { return s.core.Table().Meta }
-	s.authorizer, s.passwordVerifier, s.quotas = NewGate(s.core, cfg), access.NewPasswords(meta), access.NewQuotas(meta, time.Now, &s.counters.quotas)
+	s.authorizer = NewGate(s.core, cfg)
+	s.passwordVerifier = access.NewPasswords(meta)
+	s.quotas = access.NewQuotas(meta, time.Now, &s.counters.quotas)
 }
 
 // bootstrapAuthorization enables authorization in a new cluster and creates its first user. Every

@@ -82,7 +82,8 @@ func TestSmallFetchReadsPartOfPack(t *testing.T) {
 				options := store.JournalOptions{SegmentDir: observedJournalFS{journal.NewMemFS(), &reads}}
 				kv, err := store.OpenJournaled(store.MemIndex{MemKV: store.NewMem()}, options)
 				must(t, err)
-				cfg.KV, c.kvs[cfg.ID] = kv, kv
+				cfg.KV = kv
+				c.kvs[cfg.ID] = kv
 			}
 		})
 		topic := newCompactedTestTopic(t, c, "t", 1)

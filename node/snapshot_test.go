@@ -49,7 +49,9 @@ func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedClust
 			a.proxy = newFaultProxy(t, cfg.PeerAddr)
 			cfg.Bootstrap[3] = a.proxy.addr()
 		}
-		cfg.AdvertisePeer, cfg.retentionCheckTicks, a.disks[cfg.ID] = cfg.Bootstrap[cfg.ID], ticksPerElectionTimeout, vfs.NewMem()
+		cfg.AdvertisePeer = cfg.Bootstrap[cfg.ID]
+		cfg.retentionCheckTicks = ticksPerElectionTimeout
+		a.disks[cfg.ID] = vfs.NewMem()
 	})
 	a.testCluster = testkit.NewCluster(t, configs, Start)
 	t.Cleanup(func() {
@@ -71,7 +73,8 @@ func (a *proxiedCluster) startNodes(ids ...raftcore.NodeID) {
 	for _, id := range ids {
 		kv := a.openStore(id)
 		cfg := a.Configs[id]
-		cfg.KV, a.kvs[id] = kv, kv
+		cfg.KV = kv
+		a.kvs[id] = kv
 		a.configureNode(&cfg)
 		a.Configs[id] = cfg
 	}
@@ -175,7 +178,8 @@ func (a *proxiedCluster) restartNode3AndCatchUp(g raftcore.GroupID) {
 }
 
 func (a *proxiedCluster) isNode3CaughtUp(g raftcore.GroupID) bool {
-	one, three := a.replicaStatus(1, g), a.replicaStatus(3, g)
+	one := a.replicaStatus(1, g)
+	three := a.replicaStatus(3, g)
 	return one.Applied > 0 && one.Applied == three.Applied && one.Hash == three.Hash && one.LogStart == three.LogStart && one.HighWatermark == three.HighWatermark
 }
 
@@ -198,7 +202,8 @@ func (a *proxiedCluster) readOffsetRangeFromStore(id raftcore.NodeID, g raftcore
 		return 0, 0
 	}
 	prefix := store.StateMachineKeyPrefix(g, gen)
-	if start, high, err = partition.ReadBounds(v, prefix); err != nil {
+	start, high, err = partition.ReadBounds(v, prefix)
+	if err != nil {
 		a.t.Error(err)
 	}
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) { return store.ReadEntryData(v, g, gen, i) }
@@ -272,7 +277,10 @@ func TestSnapshotDoesNotBlockOtherRaftGroups(t *testing.T) {
 		c := &a.Nodes[3].counters.actors
 		testkit.Eventually(a.t, "the snapshot arrives", func() bool { return c.SnapshotChunks.Load() > 0 })
 		terms := [2]uint64{a.replicaStatus(1, g).Term, a.replicaStatus(1, other).Term}
-		began, appended, slowest, followed := time.Now(), 0, time.Duration(0), raftcore.Index(0)
+		began := time.Now()
+		appended := 0
+		slowest := time.Duration(0)
+		followed := raftcore.Index(0)
 		first := a.replicaStatus(3, other).Applied
 		for c.SnapshotsInstalled.Load() == 0 {
 			one := time.Now()

@@ -66,7 +66,8 @@ func (w *diskMonitor) updateSpaceLevel() error {
 	if err != nil {
 		return err
 	}
-	thresholds, was := diskspace.ThresholdsFor(total), w.sharedDiskStatus.Level()
+	thresholds := diskspace.ThresholdsFor(total)
+	was := w.sharedDiskStatus.Level()
 	level := w.sharedDiskStatus.Update(free, total)
 	if level != was {
 		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.Low, "short_mark", thresholds.Critical)

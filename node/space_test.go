@@ -72,7 +72,8 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 	if err := os.Truncate(filepath.Join(w.dir, reserveFileName), 5); err != nil {
 		t.Fatal(err)
 	}
-	if w.pollFreeSpace(); reserve() != 64*mib {
+	w.pollFreeSpace()
+	if reserve() != 64*mib {
 		t.Fatal("pollFreeSpace() did not restore a truncated reserve file to 64 MiB")
 	}
 	said.Reset()
@@ -90,10 +91,14 @@ func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 func TestReserveFileWithoutFallocate(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib
-	asked, refusal := 0, error(syscall.EOPNOTSUPP)
+	asked := 0
+	refusal := error(syscall.EOPNOTSUPP)
 	w := &diskMonitor{dir: t.TempDir(), sharedDiskStatus: &actors.Space{}, log: slog.New(slog.DiscardHandler),
 		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
-		preallocate:    func(*os.File, int64) error { asked++; return refusal }}
+		preallocate: func(*os.File, int64) error {
+			asked++
+			return refusal
+		}}
 	want := int64(reserveFileBytes(total))
 	for range want / reserveFileChunkBytes {
 		w.pollFreeSpace()
@@ -105,7 +110,9 @@ func TestReserveFileWithoutFallocate(t *testing.T) {
 	if err := os.Remove(w.reserveFilePath()); err != nil {
 		t.Fatal(err)
 	}
-	w.fallocateUnsupported, refusal, asked = false, syscall.EDQUOT, 0
+	w.fallocateUnsupported = false
+	refusal = syscall.EDQUOT
+	asked = 0
 	for range reserveFileRetryPollCount + 2 {
 		w.pollFreeSpace()
 	}

@@ -22,7 +22,8 @@ func TestHealthProbesRespondWhileStoreOpens(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var first sync.Once
-	opening, open := make(chan struct{}), make(chan struct{})
+	opening := make(chan struct{})
+	open := make(chan struct{})
 	peer := testkit.ReserveAddr(t)
 	cfg := Config{ID: 1, DataDir: t.TempDir(), ClientAddr: testkit.ReserveAddr(t), PeerAddr: peer, HTTPAddr: testkit.ReserveAddr(t),
 		Bootstrap: map[raftcore.NodeID]string{1: peer},

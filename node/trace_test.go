@@ -238,7 +238,8 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 		one := func(name string) sdktrace.ReadOnlySpan { return tree.spansNamed(name)[0] }
 		assertSpansStartInOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
 		assertSpansStartInOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
-		leader, seen := spanNodeID(one(trace.SpanAppend)), map[int64]bool{}
+		leader := spanNodeID(one(trace.SpanAppend))
+		seen := map[int64]bool{}
 		for _, w := range tree.spansNamed(trace.SpanWrite) {
 			seen[spanNodeID(w)] = true
 			if on := tree.byID[w.Parent().SpanID()]; spanNodeID(w) == leader != (on.Name() == trace.SpanAppend) {
@@ -248,7 +249,8 @@ func TestAppendTraceCoversAllReplicas(t *testing.T) {
 		if len(seen) != 3 {
 			t.Errorf("trace has write spans from %d nodes, want 3", len(seen))
 		}
-		if q := strings.Split(spanAttribute(one(trace.SpanCommit), trace.AttrQuorum), ","); len(q) != 2 || q[0] == q[1] {
+		q := strings.Split(spanAttribute(one(trace.SpanCommit), trace.AttrQuorum), ",")
+		if len(q) != 2 || q[0] == q[1] {
 			t.Errorf("quorum of the commit span = %v, want 2 distinct members", q)
 		}
 		if merged := spanAttribute(one(trace.SpanPropose), trace.AttrMerged); merged != "1" {
@@ -279,7 +281,8 @@ func TestBatchedAppendTracesShareFsyncSpan(t *testing.T) {
 			var all sync.WaitGroup
 			for range together {
 				all.Go(func() {
-					if _, err := c.client.AppendOnce(c.ctx, "traced", 0, client.Record{Value: []byte("v")}); err != nil {
+					_, err := c.client.AppendOnce(c.ctx, "traced", 0, client.Record{Value: []byte("v")})
+					if err != nil {
 						t.Error(err)
 					}
 				})
@@ -349,7 +352,8 @@ func TestElectionTraceCoversVoters(t *testing.T) {
 				// pre-vote, the vote and the new leader's first log entry.
 				len(tree.spansNamed(trace.SpanAnswer)) > 3
 		})
-		leader, granted := spanNodeID(tree.spansNamed(trace.SpanElection)[0]), map[string]bool{}
+		leader := spanNodeID(tree.spansNamed(trace.SpanElection)[0])
+		granted := map[string]bool{}
 		for _, v := range tree.spansNamed(trace.SpanVote) {
 			if spanAttribute(v, trace.AttrResult) == "granted" {
 				granted[spanAttribute(v, trace.AttrPreVote)] = true
@@ -398,7 +402,9 @@ func TestSnapshotTraceCoversBothNodes(t *testing.T) {
 			}
 			return false
 		})
-		out, in, install := tree.spansNamed(trace.SpanSnapshot)[0], tree.spansNamed(trace.SpanSnapshotIn)[0], tree.spansNamed(trace.SpanInstall)[0]
+		out := tree.spansNamed(trace.SpanSnapshot)[0]
+		in := tree.spansNamed(trace.SpanSnapshotIn)[0]
+		install := tree.spansNamed(trace.SpanInstall)[0]
 		assertSpansStartInOrder(t, out, in, install)
 		if spanNodeID(in) != 3 || spanNodeID(install) != 3 || spanNodeID(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
 			t.Errorf("want node 3's receive and install spans as children of another node's snapshot span, got:\n%s", tree)

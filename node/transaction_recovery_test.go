@@ -92,15 +92,18 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		plan := c.recoverOnNode1(func(r *recovery.Report) {
 			r.Replicas = slices.DeleteFunc(r.Replicas, func(r recovery.Replica) bool { return r.Group == lost })
 		})
-		if resets := plan.ConsumerOffsetResets; len(resets) != 1 || resets[0].PendingTxnProducer == nil || resets[0].NewOffset != 4 {
+		resets := plan.ConsumerOffsetResets
+		if len(resets) != 1 || resets[0].PendingTxnProducer == nil || resets[0].NewOffset != 4 {
 			t.Errorf("recovery plan has offset resets %+v, want 1 that resets a pending transactional offset to 4", resets)
 		}
 		end, err := (&kmsg.EndTxnRequest{TransactionalID: "known", ProducerID: id, ProducerEpoch: epoch, Commit: true}).RequestWith(c.ctx, newClient())
-		if must(t, err); end.ErrorCode != kerr.ProducerFenced.Code {
+		must(t, err)
+		if end.ErrorCode != kerr.ProducerFenced.Code {
 			t.Errorf("a commit after the recovery returned %v, want PRODUCER_FENCED", kerr.ErrorForCode(end.ErrorCode))
 		}
 		must(t, write("known", "after").EndTransaction(c.ctx, kgo.TryCommit))
-		consumer, values := newClient(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())), []string(nil)
+		consumer := newClient(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		values := []string(nil)
 		for !slices.Contains(values, "after") {
 			fetches := consumer.PollFetches(c.ctx)
 			must(t, fetches.Err())

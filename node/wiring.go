@@ -130,8 +130,10 @@ func (n *Node) grpcServerConfig() api.ServerConfig {
 // because the exported spans carry both.
 func (n *Node) startTracing(ctx context.Context) (err error) {
 	cfg := n.cfg.Tracing
-	cfg.Service, cfg.Version = "multiraftd", n.cfg.Version
-	cfg.Node, cfg.Instance = uint64(n.self.NodeID), fmt.Sprintf("%s/%d", n.self.Cluster, n.self.NodeID)
+	cfg.Service = "multiraftd"
+	cfg.Version = n.cfg.Version
+	cfg.Node = uint64(n.self.NodeID)
+	cfg.Instance = fmt.Sprintf("%s/%d", n.self.Cluster, n.self.NodeID)
 	n.tracer, err = tracing.New(ctx, cfg)
 	return err
 }

@@ -141,7 +141,8 @@ func New(cfg Config) (*Core, error) {
 	c := new(Core)
 	c.linkEmbeddedComponents()
 	c.cfg = cfg.withDefaults()
-	c.members, c.confChange.membershipTargetID = c.cfg.Members, c.cfg.MembershipTargetID
+	c.members = c.cfg.Members
+	c.confChange.membershipTargetID = c.cfg.MembershipTargetID
 	if err := c.loadFromStorage(); err != nil {
 		return nil, fmt.Errorf("load the state of Raft group %d, replica %d: %w", cfg.Group, cfg.SelfID, err)
 	}
@@ -168,15 +169,19 @@ func (c *Core) loadFromStorage() (err error) {
 		return err
 	}
 	c.lastApplied.Index = c.cfg.AppliedIndex
-	if c.lastApplied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.AppliedIndex)); err != nil {
+	c.lastApplied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.AppliedIndex))
+	if err != nil {
 		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrInconsistentState, c.cfg.AppliedIndex, err)
 	}
 	c.confState = raftpb.EnsureConfState(conf)
-	c.cachedLastIndex, c.lastIndexLowerBound, c.cachedCommitIndex = Index(last), Index(last), Index(hard.GetCommit())
+	c.cachedLastIndex = Index(last)
+	c.lastIndexLowerBound = Index(last)
+	c.cachedCommitIndex = Index(hard.GetCommit())
 	// Leave syncedTermAndVote zero, so that the stored term and vote count as not yet fsynced.
 	// Before the restart, the node may have written them without an fsync.
 	c.emittedTermAndVote = termAndVote{hard.GetTerm(), hard.GetVote()}
-	if c.rawNode, err = raft.NewRawNode(c.cfg.raftConfig()); err != nil {
+	c.rawNode, err = raft.NewRawNode(c.cfg.raftConfig())
+	if err != nil {
 		return err
 	}
 	c.lastReportedLeadership = c.currentLeadership()
@@ -344,7 +349,8 @@ func (c *Core) Effects() (Effects, bool) {
 	rd := c.rawNode.Ready()
 	var e Effects
 	now := c.currentLeadership()
-	if e.LeaderChanged = now != c.lastReportedLeadership; now.term != c.lastReportedLeadership.term {
+	e.LeaderChanged = now != c.lastReportedLeadership
+	if now.term != c.lastReportedLeadership.term {
 		c.lastReadIndexSeq = 0
 	}
 	c.lastReportedLeadership = now
@@ -443,7 +449,8 @@ func (c *Core) deferVoteRequestsUntilFsync(all []*raftpb.Message, e *Effects) []
 func (c *Core) updateCachedLogPositions(e *Effects) {
 	if s := e.StorageAppend.GetSnapshot(); s != nil {
 		at := Position{Index(s.GetMetadata().GetIndex()), s.GetMetadata().GetTerm()}
-		c.cachedLastIndex, c.lastApplied = at.Index, at
+		c.cachedLastIndex = at.Index
+		c.lastApplied = at
 		c.confState = s.GetMetadata().GetConfState()
 	}
 	if n := len(e.StorageAppend.GetEntries()); n > 0 {

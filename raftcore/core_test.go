@@ -59,9 +59,13 @@ func TestProposeRequiresLeader(t *testing.T) {
 
 func TestProposeAppendsNothingOnError(t *testing.T) {
 	n := newTestNetwork(t, 3)
-	n.adjustConfig = func(c *Config) { c.EntryBytesMax, c.UncommittedBytesMax = 100, 400 }
+	n.adjustConfig = func(c *Config) {
+		c.EntryBytesMax = 100
+		c.UncommittedBytesMax = 400
+	}
 	n.startAndElectLeader(1)
-	c, part := n.core(1), make([]byte, 100)
+	c := n.core(1)
+	part := make([]byte, 100)
 	if err := c.Propose([][]byte{{1}, make([]byte, 101)}); !errors.Is(err, ErrEntryTooLarge) {
 		t.Fatalf("Propose(101 bytes) with a limit of 100 = %v, want ErrEntryTooLarge", err)
 	}
@@ -146,7 +150,8 @@ func TestFsyncRequestedOnlyWhenRequired(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	to := func(m raftMessageFields, entries ...*raftpb.Entry) (e Effects) {
 		t.Helper()
-		m.from, m.to = 1, 2
+		m.from = 1
+		m.to = 2
 		msg := newMessage(m)
 		msg.Entries = entries
 		if err := n.core(2).Step(1, msg); err != nil {
@@ -172,18 +177,37 @@ func TestFsyncRequestedOnlyWhenRequired(t *testing.T) {
 		sync      bool
 	}{
 		{"an entry", func() Effects { return to(app, entry) }, 2, true},
-		{"its commit", func() Effects { a := app; a.index, a.commit = 3, 3; return to(a) }, 1, false},
+		{"its commit", func() Effects {
+			a := app
+			a.index = 3
+			a.commit = 3
+			return to(a)
+		}, 1, false},
 		{"a heartbeat of a new term, which waits for nothing", func() Effects {
 			return to(raftMessageFields{kind: raftpb.MsgHeartbeat, term: 4, commit: 3})
 		}, 0, false},
-		{"an answer in that term", func() Effects { a := app; a.term, a.index, a.commit = 4, 3, 3; return to(a) }, 1, true},
-		{"the same again", func() Effects { a := app; a.term, a.index, a.commit = 4, 3, 3; return to(a) }, 1, false},
+		{"an answer in that term", func() Effects {
+			a := app
+			a.term = 4
+			a.index = 3
+			a.commit = 3
+			return to(a)
+		}, 1, true},
+		{"the same again", func() Effects {
+			a := app
+			a.term = 4
+			a.index = 3
+			a.commit = 3
+			return to(a)
+		}, 1, false},
 		{"the first answer of a new process", func() Effects {
 			n.nodes[2].durableLog = n.nodes[2].log
 			n.crashReplica(2)
 			n.startReplica(2)
 			a := app
-			a.term, a.index, a.commit = 4, 3, 3
+			a.term = 4
+			a.index = 3
+			a.commit = 3
 			return to(a)
 		}, 1, true},
 	} {
@@ -252,7 +276,8 @@ func TestTransferTargetIsMostUpToDateVoter(t *testing.T) {
 			t.Errorf("TransferLeader(%d) = %v, want ErrInvalidTransferTarget", to, err)
 		}
 	}
-	if p := c.Progress(); len(p) != 3 || p[1] != (Progress{2, 2, 2, true, false, false}) || p[2] != (Progress{3, 3, 3, true, true, true}) {
+	p := c.Progress()
+	if len(p) != 3 || p[1] != (Progress{2, 2, 2, true, false, false}) || p[2] != (Progress{3, 3, 3, true, true, true}) {
 		t.Errorf("Progress() = %+v, want 3 members, with voter 2 inactive at index 2 and voter 3 active at index 3", p)
 	}
 }
@@ -287,7 +312,10 @@ func TestStepLocalRejectsNonLocalMessages(t *testing.T) {
 	c := newNetworkWithLeader(t, 3, 1).core(1)
 	for _, m := range []*raftpb.Message{
 		newTestMessage(raftpb.MsgAppResp, nil),
-		newTestMessage(raftpb.MsgStorageAppendResp, func(m *raftpb.Message) { m.From, m.To = new(uint64(raft.LocalAppendThread)), new(uint64(2)) }),
+		newTestMessage(raftpb.MsgStorageAppendResp, func(m *raftpb.Message) {
+			m.From = new(uint64(raft.LocalAppendThread))
+			m.To = new(uint64(2))
+		}),
 	} {
 		if err := c.StepLocal(m); !errors.Is(err, ErrNotLocalStorageMessage) {
 			t.Errorf("StepLocal(%v) = %v, want ErrNotLocalStorageMessage", m, err)
@@ -319,7 +347,10 @@ func TestDiscardLoggerPanicsOnFatal(t *testing.T) {
 		}
 	}()
 	// Step the etcd/raft node directly, because Core.Step would reject this message.
-	t.Errorf("RawNode.Step(commit index beyond the log) = %v, want a panic", c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(9)), new(uint64(1000)) })))
+	t.Errorf("RawNode.Step(commit index beyond the log) = %v, want a panic", c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) {
+		m.Term = new(uint64(9))
+		m.Commit = new(uint64(1000))
+	})))
 }
 
 func TestStatusAllocatesNothing(t *testing.T) {

@@ -125,7 +125,8 @@ func DecodeEntry(data []byte) (Entry, error) {
 		if n <= 0 {
 			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed", ErrUndecodableEntry, i)
 		}
-		head[i], rest = v, rest[n:]
+		head[i] = v
+		rest = rest[n:]
 	}
 	if head[4] > uint64(len(rest)) {
 		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow", ErrUndecodableEntry, head[4], len(rest))
@@ -136,7 +137,8 @@ func DecodeEntry(data []byte) (Entry, error) {
 		if n <= 0 || size > uint64(len(rest)-n) {
 			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length", ErrUndecodableEntry, i)
 		}
-		e.Payloads[i], rest = rest[n:n+int(size):n+int(size)], rest[n+int(size):]
+		e.Payloads[i] = rest[n : n+int(size) : n+int(size)]
+		rest = rest[n+int(size):]
 	}
 	if len(rest) != 0 {
 		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload", ErrUndecodableEntry, len(rest))
@@ -147,7 +149,8 @@ func DecodeEntry(data []byte) (Entry, error) {
 // decodeCanonicalUvarint is like binary.Uvarint but accepts only the shortest form, so that every
 // entry has exactly one encoding.
 func decodeCanonicalUvarint(data []byte) (v uint64, n int) {
-	if v, n = binary.Uvarint(data); n > 1 && data[n-1] == 0 {
+	v, n = binary.Uvarint(data)
+	if n > 1 && data[n-1] == 0 {
 		return 0, 0
 	}
 	return v, n

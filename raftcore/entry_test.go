@@ -76,7 +76,8 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	later := bytes.Clone(whole)
 	later[1] = byte(LatestSupportedVersion) + 1
 	var newer *NewerVersionError
-	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 || errors.Is(err, ErrUndecodableEntry) {
+	_, err := DecodeEntry(later)
+	if !errors.As(err, &newer) || newer.RequiredVersion != LatestSupportedVersion+1 || errors.Is(err, ErrUndecodableEntry) {
 		t.Errorf("DecodeEntry(version %d) = %v, want only a NewerVersionError for that version", LatestSupportedVersion+1, err)
 	}
 	if v := EntryClusterVersion(later); v != Version2 {

@@ -66,7 +66,9 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		e.Entries = make([]*raftv1.LogEntry, n)
 		for i, from := range m.GetEntries() {
 			to := &block[i]
-			to.Term, to.Index, to.Data = from.GetTerm(), from.GetIndex(), from.GetData()
+			to.Term = from.GetTerm()
+			to.Index = from.GetIndex()
+			to.Data = from.GetData()
 			to.Type = raftv1.EntryType(from.GetType())
 			e.Entries[i] = to
 		}
@@ -85,7 +87,8 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	if !known {
 		return nil, rejectionErrorFor(ReasonInvalidMessageType)
 	}
-	hint, none := e.GetRejectHint(), e.GetCommitTerm()
+	hint := e.GetRejectHint()
+	none := e.GetCommitTerm()
 	if isVoteMessage(kind) {
 		// Vote messages have no reject hint, so the envelope's RejectHint must be 0. raftpb's
 		// RejectHint field carries the envelope's CommitTerm instead (see votes.go).
@@ -155,9 +158,15 @@ func newMessage(s raftMessageFields) *raftpb.Message {
 		m raftpb.Message
 		s raftMessageFields
 	}{s: s}
-	b.m.Type, b.m.From, b.m.To, b.m.Term = &b.s.kind, &b.s.from, &b.s.to, &b.s.term
-	b.m.LogTerm, b.m.Index, b.m.Commit = &b.s.logTerm, &b.s.index, &b.s.commit
-	b.m.Reject, b.m.RejectHint = &b.s.reject, &b.s.rejectHint
+	b.m.Type = &b.s.kind
+	b.m.From = &b.s.from
+	b.m.To = &b.s.to
+	b.m.Term = &b.s.term
+	b.m.LogTerm = &b.s.logTerm
+	b.m.Index = &b.s.index
+	b.m.Commit = &b.s.commit
+	b.m.Reject = &b.s.reject
+	b.m.RejectHint = &b.s.rejectHint
 	return &b.m
 }
 
@@ -169,7 +178,10 @@ func newEntry(index uint64, from *raftv1.LogEntry) *raftpb.Entry {
 		term, index uint64
 		kind        raftpb.EntryType
 	}{term: from.GetTerm(), index: index, kind: raftpb.EntryType(from.GetType())}
-	b.e.Term, b.e.Index, b.e.Type, b.e.Data = &b.term, &b.index, &b.kind, from.GetData()
+	b.e.Term = &b.term
+	b.e.Index = &b.index
+	b.e.Type = &b.kind
+	b.e.Data = from.GetData()
 	return &b.e
 }
 

@@ -83,11 +83,13 @@ func TestFromEnvelopeRejectsInvalidInput(t *testing.T) {
 		}
 	}
 	for _, kind := range []raftv1.MessageType{-1, 11, 1 << 30} {
-		if _, err := FromEnvelope(&raftv1.Envelope{Type: kind}); !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
+		_, err := FromEnvelope(&raftv1.Envelope{Type: kind})
+		if !errors.Is(err, rejectionErrorFor(ReasonInvalidMessageType)) {
 			t.Errorf("FromEnvelope(type %d) = %v, want ReasonInvalidMessageType", kind, err)
 		}
 	}
-	if e := ToEnvelope(7, newMessage(raftMessageFields{kind: raftpb.MsgProp})); e.GetType() != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
+	e := ToEnvelope(7, newMessage(raftMessageFields{kind: raftpb.MsgProp}))
+	if e.GetType() != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED {
 		t.Errorf("ToEnvelope(MsgProp) has type %v, want UNSPECIFIED", e.GetType())
 	}
 }

@@ -86,7 +86,8 @@ func FuzzToEnvelope(f *testing.F) {
 			return
 		}
 		unfolded := FromGroupHeartbeat(h)
-		if back, ok := ToGroupHeartbeat(7, unfolded); !ok || !proto.Equal(back, h) || unfolded.GetType() != m.GetType() {
+		back, ok := ToGroupHeartbeat(7, unfolded)
+		if !ok || !proto.Equal(back, h) || unfolded.GetType() != m.GetType() {
 			t.Errorf("FromGroupHeartbeat(%v) = %v, want a %v that converts back to the input", h, unfolded, m.GetType())
 		}
 	})
@@ -194,7 +195,8 @@ func FuzzApplyConfChange(f *testing.F) {
 }
 
 func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
-	before, members := proto.CloneOf(c.ConfState()), c.Members()
+	before := proto.CloneOf(c.ConfState())
+	members := c.Members()
 	conf, after, err := c.ApplyConfChange(e)
 	if err != nil {
 		if !errors.Is(err, ErrInvalidConfChange) || !proto.Equal(conf, before) || !maps.Equal(after, members) || !maps.Equal(after, c.Members()) {
@@ -202,7 +204,8 @@ func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
 		}
 		return
 	}
-	if n := len(conf.GetVoters()) + len(conf.GetLearners()) + len(conf.GetVotersOutgoing()); n <= replicasMax && !isConfStateValid(conf) {
+	n := len(conf.GetVoters()) + len(conf.GetLearners()) + len(conf.GetVotersOutgoing())
+	if n <= replicasMax && !isConfStateValid(conf) {
 		t.Fatalf("ApplyConfChange() = %v, want a valid ConfState", conf)
 	}
 	for _, id := range slices.Concat(conf.GetVoters(), conf.GetLearners(), conf.GetVotersOutgoing(), conf.GetLearnersNext()) {

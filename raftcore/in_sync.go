@@ -68,7 +68,9 @@ func (o *statusObserver) checkLag(committed Index) {
 			o.lag.requireIndex(ReplicaID(id), committed)
 		}
 	})
-	o.lag.ticksSinceCheck, o.lag.bytesSinceCheck, o.lag.committedAtLastCheck = 0, 0, committed
+	o.lag.ticksSinceCheck = 0
+	o.lag.bytesSinceCheck = 0
+	o.lag.committedAtLastCheck = committed
 }
 
 // isInSync reports whether member r, whose progress is p, is in sync with this leader.

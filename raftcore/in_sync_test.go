@@ -33,7 +33,8 @@ func (f *slowFollower) commit(entries ...[]byte) {
 	}
 
 	due := f.now + f.delayTicks
-	f.acksByTick[due], f.queuedMessages = append(f.acksByTick[due], f.queuedMessages...), nil
+	f.acksByTick[due] = append(f.acksByTick[due], f.queuedMessages...)
+	f.queuedMessages = nil
 }
 
 func (f *slowFollower) tick() {
@@ -91,7 +92,8 @@ func TestInSyncExcludesNeedForSnapshot(t *testing.T) {
 	f.wantInSync(true)
 
 	log := f.core(1).cfg.Storage.(*testLog)
-	log.lastCompacted, log.entries = f.core(1).lastApplied, nil
+	log.lastCompacted = f.core(1).lastApplied
+	log.entries = nil
 	f.wantInSync(false)
 }
 

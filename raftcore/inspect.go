@@ -66,7 +66,8 @@ func (o *statusObserver) describeMember(id uint64, progress map[uint64]tracker.P
 	if p, ok := progress[id]; ok {
 		m.Match, m.Active, m.InSync = Index(p.Match), p.RecentActive, o.isInSync(r, &p)
 		m.State, m.NextIndex, m.SendingPaused = memberStateByTrackerState[p.State], Index(p.Next), p.IsPaused()
-		m.InflightAppends, m.PendingSnapshotIndex = p.Inflights.Count(), Index(p.PendingSnapshot)
+		m.InflightAppends = p.Inflights.Count()
+		m.PendingSnapshotIndex = Index(p.PendingSnapshot)
 	}
 	return m
 }
@@ -95,7 +96,9 @@ func SummarizeEntry(e *raftpb.Entry) EntrySummary {
 	case err != nil:
 		s.Kind = "undecodable"
 	default:
-		s.Kind, s.PayloadCount, s.TimeMillis = "appends", len(decoded.Payloads), decoded.Time
+		s.Kind = "appends"
+		s.PayloadCount = len(decoded.Payloads)
+		s.TimeMillis = decoded.Time
 	}
 	return s
 }

@@ -78,8 +78,10 @@ func (m *membershipChanger) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState,
 	if err != nil {
 		return m.confState, maps.Clone(m.members), err
 	}
-	m.confChange.membershipTargetID, m.confChange.changeJustApplied = max(m.confChange.membershipTargetID, target), true
-	m.confState, m.members = m.rawNode.ApplyConfChange(change), members
+	m.confChange.membershipTargetID = max(m.confChange.membershipTargetID, target)
+	m.confChange.changeJustApplied = true
+	m.confState = m.rawNode.ApplyConfChange(change)
+	m.members = members
 	return m.confState, maps.Clone(members), nil
 }
 

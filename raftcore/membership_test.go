@@ -72,10 +72,13 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 	spoilt := parseConfChange(t, "v4", nil)
 	spoilt.Context = []byte{0xff}
 	for name, e := range map[string]*raftpb.Entry{
-		"a new replica on no node":      newConfChangeEntry(t, parseConfChange(t, "v4", nil)),
-		"a replica on node 0":           newConfChangeEntry(t, parseConfChange(t, "v4", map[ReplicaID]NodeID{4: 0})),
-		"leaving what is not joint":     newConfChangeEntry(t, &raftpb.ConfChangeV2{}),
-		"removing everybody":            newConfChangeEntry(t, func() *raftpb.ConfChangeV2 { c := parseConfChange(t, "r1 r2 r3", nil); return c }()),
+		"a new replica on no node":  newConfChangeEntry(t, parseConfChange(t, "v4", nil)),
+		"a replica on node 0":       newConfChangeEntry(t, parseConfChange(t, "v4", map[ReplicaID]NodeID{4: 0})),
+		"leaving what is not joint": newConfChangeEntry(t, &raftpb.ConfChangeV2{}),
+		"removing everybody": newConfChangeEntry(t, func() *raftpb.ConfChangeV2 {
+			c := parseConfChange(t, "r1 r2 r3", nil)
+			return c
+		}()),
 		"replica 0":                     newConfChangeEntry(t, parseConfChange(t, "v0", nil)),
 		"a context that is none":        newConfChangeEntry(t, spoilt),
 		"content that is no change":     {Type: raftpb.EntryConfChangeV2.Enum(), Data: []byte{0xff}},
@@ -96,7 +99,8 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 	if _, _, err := c.ApplyConfChange(newConfChangeEntry(t, joint)); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.ApplyConfChange(newConfChangeEntry(t, parseConfChange(t, "r3", nil))); !errors.Is(err, ErrInvalidConfChange) {
+	_, _, err := c.ApplyConfChange(newConfChangeEntry(t, parseConfChange(t, "r3", nil)))
+	if !errors.Is(err, ErrInvalidConfChange) {
 		t.Errorf("ApplyConfChange(remove 3) in a joint configuration = %v, want ErrInvalidConfChange", err)
 	}
 }
@@ -124,7 +128,8 @@ func TestSnapshotAllowsThousandMembers(t *testing.T) {
 // isConfStateValid uses a faster variant of etcd/raft's confchange.Restore. The two must agree on
 // every membership that can be built from replicas 1 and 2, including invalid memberships.
 func TestConfStateValidationMatchesEtcdRaft(t *testing.T) {
-	sets, valid := [][]uint64{nil, {1}, {2}, {1, 2}, {1, 1}}, 0
+	sets := [][]uint64{nil, {1}, {2}, {1, 2}, {1, 1}}
+	valid := 0
 	for i := range 2 * 5 * 5 * 5 * 5 {
 		conf := &raftpb.ConfState{
 			Voters: sets[i%5], Learners: sets[i/5%5], VotersOutgoing: sets[i/25%5], LearnersNext: sets[i/125%5], AutoLeave: new(i >= 625),
@@ -149,7 +154,8 @@ func TestRemovedLeaderStepsDown(t *testing.T) {
 	c := newNetworkWithLeader(t, 3, 1).core(1)
 	e := &raftpb.Entry{Type: raftpb.EntryConfChange.Enum()}
 	var err error
-	if e.Data, err = proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(1))}); err != nil {
+	e.Data, err = proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(1))})
+	if err != nil {
 		t.Fatal(err)
 	}
 	if _, members, err := c.ApplyConfChange(e); err != nil || len(members) != 2 {

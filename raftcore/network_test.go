@@ -78,7 +78,8 @@ func (l *testLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	part := l.entries[lo-first : hi-first]
 	size := uint64(0)
 	for i, e := range part {
-		if size += uint64(proto.Size(e)); size > maxSize && i > 0 {
+		size += uint64(proto.Size(e))
+		if size > maxSize && i > 0 {
 			return part[:i], nil
 		}
 	}
@@ -88,7 +89,8 @@ func (l *testLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 // append applies a MsgStorageAppend to the log.
 func (l *testLog) append(m *raftpb.Message) {
 	if meta := m.GetSnapshot().GetMetadata(); meta != nil {
-		l.lastCompacted, l.entries = Position{Index(meta.GetIndex()), meta.GetTerm()}, nil
+		l.lastCompacted = Position{Index(meta.GetIndex()), meta.GetTerm()}
+		l.entries = nil
 		l.conf = meta.GetConfState()
 	}
 	if m.Term != nil {
@@ -164,7 +166,8 @@ func (n *testNetwork) membershipAsOfIndex(i Index) (at membershipAtIndex) {
 // startEmptyReplica starts an empty replica on node id. It needs a snapshot to catch up.
 func (n *testNetwork) startEmptyReplica(id ReplicaID) {
 	disk := newTestLog()
-	disk.lastCompacted, disk.hardState = Position{}, &raftpb.HardState{Term: new(uint64(0)), Vote: new(uint64(0)), Commit: new(uint64(0))}
+	disk.lastCompacted = Position{}
+	disk.hardState = &raftpb.HardState{Term: new(uint64(0)), Vote: new(uint64(0)), Commit: new(uint64(0))}
 	n.nodes[id] = &testNode{id: id, durableLog: disk}
 	n.startReplica(id)
 }
@@ -201,7 +204,8 @@ func (n *testNetwork) tracef(format string, args ...any) {
 func (n *testNetwork) startReplica(id ReplicaID) {
 	node := n.nodes[id]
 	at := n.membershipAsOfIndex(node.appliedIndex)
-	node.log, node.queuedLogWrites = node.durableLog.clone(), nil
+	node.log = node.durableLog.clone()
+	node.queuedLogWrites = nil
 	node.log.snapshotFunc = n.snapshotFuncFor(node)
 	if at.index > 1 {
 		node.log.conf = at.conf
@@ -224,7 +228,9 @@ func (n *testNetwork) startReplica(id ReplicaID) {
 // commit index on disk, if that is lower.
 func (n *testNetwork) crashReplica(id ReplicaID) {
 	node := n.nodes[id]
-	node.core, node.queuedLogWrites, node.unsyncedWrites = nil, nil, nil
+	node.core = nil
+	node.queuedLogWrites = nil
+	node.unsyncedWrites = nil
 	node.appliedIndex = min(node.appliedIndex, Index(node.durableLog.hardState.GetCommit()))
 }
 
@@ -396,7 +402,8 @@ func (n *testNetwork) roundTripEnvelope(m *raftpb.Message) *raftpb.Message {
 func (n *testNetwork) runUntilIdle() {
 	const roundsMax = 200
 	for rounds, busy := 0, true; busy; rounds++ {
-		if busy = false; rounds > roundsMax {
+		busy = false
+		if rounds > roundsMax {
 			n.t.Fatalf("Raft group is still busy after %d rounds, want it idle:\n%s", roundsMax, n.trace.String()[:2000])
 		}
 		for _, id := range n.replicaIDs() {

@@ -32,7 +32,8 @@ type raftPaperRPCAdapter struct {
 // respond with its commit index, which the leader could mistake for an acknowledgement of
 // conflicting entries.
 func (c *raftPaperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftpb.Message, error) {
-	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
+	from := req.GetHeader().GetFromReplica()
+	to := req.GetHeader().GetToReplica()
 	if req.GetLeaderId() != from {
 		return nil, rejectionErrorFor(ReasonSenderIDMismatch)
 	}
@@ -78,7 +79,9 @@ func (c *raftPaperRPCAdapter) trimCommittedEntries(m *raftpb.Message, st raft.Ba
 	for len(m.Entries) > 0 && m.GetIndex() < commit && !differs {
 		first := m.Entries[0]
 		differs = !c.matchesCommittedEntry(first.GetIndex(), first.GetTerm(), commit)
-		m.Index, m.LogTerm, m.Entries = first.Index, first.Term, m.Entries[1:]
+		m.Index = first.Index
+		m.LogTerm = first.Term
+		m.Entries = m.Entries[1:]
 	}
 	if differs {
 		return newAlwaysRejectedAppend(m, commit, commitTerm)
@@ -120,7 +123,8 @@ func newAlwaysRejectedAppend(m *raftpb.Message, commit, commitTerm uint64) (*raf
 
 // FromRequestVote converts req to an etcd/raft message. Any error is a *RejectionError.
 func (c *raftPaperRPCAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*raftpb.Message, error) {
-	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
+	from := req.GetHeader().GetFromReplica()
+	to := req.GetHeader().GetToReplica()
 	if req.GetCandidateId() != from {
 		return nil, rejectionErrorFor(ReasonSenderIDMismatch)
 	}
@@ -208,7 +212,8 @@ func (c *raftPaperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term u
 	}
 	// Binary search for the first entry that has the same term as the entry at prev. Terms never
 	// decrease along the log.
-	lo, hi := max(1, first-1), prev
+	lo := max(1, first-1)
+	hi := prev
 	for lo < hi {
 		mid := lo + (hi-lo)/2
 		t, err := c.cfg.Storage.Term(mid)

@@ -129,7 +129,9 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 			r.PrevLogIndex, r.PrevLogTerm, r.Entries = 1, 1, []*raftv1.LogEntry{{}}
 		}, ReasonInvalidEntryTerm},
 		"a term that has another leader's entry": {func(r *raftv1.AppendEntriesRequest) {
-			r.Term, r.PrevLogIndex, r.PrevLogTerm = 4, 3, 1
+			r.Term = 4
+			r.PrevLogIndex = 3
+			r.PrevLogTerm = 1
 		}, ReasonConflictsWithCommitted},
 	} {
 		n := startFollower(t, 4, 3, 2, 4, 4)
@@ -181,7 +183,8 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			n := startFollower(t, 4, 3, 2, 2, 3)
-			row.req.Header, row.req.CandidateId = newRPCHeader(2), 2
+			row.req.Header = newRPCHeader(2)
+			row.req.CandidateId = 2
 			m, err := n.core(1).FromRequestVote(row.req)
 			if err != nil {
 				t.Fatal(err)
@@ -207,7 +210,8 @@ func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp := stepAndGetResponse(n, m)
-	if got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term); resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
+	got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term)
+	if resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
 		t.Errorf("RequestVote() during the leader lease = %v (etcd/raft response %v), want a denial in term 5 and no etcd/raft response", got, resp)
 	}
 }
@@ -292,7 +296,8 @@ func replicateUntilLogsMatch(t *testing.T, random *rand.Rand, n *testNetwork, le
 				t.Fatalf("on-disk term of acknowledged entry %d = %d, %v, want the leader's term", i, own, err)
 			}
 		}
-		if next = match + 1; match == last {
+		next = match + 1
+		if match == last {
 			return rounds + 1
 		}
 	}

@@ -27,7 +27,8 @@ func (o *statusObserver) CanQuiesceLeader(sinceTick int, isNodeDown func(NodeID)
 		return false
 	}
 	st := o.Status()
-	settled, votersUp := st.Commit == st.LastIndex && st.Applied == st.LastIndex, 0
+	settled := st.Commit == st.LastIndex && st.Applied == st.LastIndex
+	votersUp := 0
 	o.rawNode.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		r := ReplicaID(id)
 		active := r == o.cfg.SelfID || o.recentlyActive(r)

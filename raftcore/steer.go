@@ -123,7 +123,8 @@ func (m *membershipChanger) updateConfChangeState(leaderChanged bool) {
 	if leaderChanged && m.lastReportedLeadership.role == raft.StateLeader || m.confChange.changeJustApplied {
 		m.confChange.lastIndexAtConfChange = m.cachedLastIndex
 	}
-	m.confChange.changeJustProposed, m.confChange.changeJustApplied = false, false
+	m.confChange.changeJustProposed = false
+	m.confChange.changeJustApplied = false
 }
 
 // MembershipTargetID identifies the newest desired membership that the Raft group has acted on. It

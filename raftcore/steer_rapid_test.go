@@ -209,7 +209,8 @@ func (m *reconfigSim) checkInvariants() {
 //   - A deleted replica never becomes a member again.
 func (m *reconfigSim) checkMembershipHistory() {
 	for i := 1; i < len(m.membershipHistory); i++ {
-		before, now := m.membershipHistory[i-1].conf, m.membershipHistory[i].conf
+		before := m.membershipHistory[i-1].conf
+		now := m.membershipHistory[i].conf
 		if isJoint(before) && isJoint(now) {
 			m.t.Fatalf("joint configuration %v was followed by %v, want a non-joint one", before, now)
 		}
@@ -264,7 +265,8 @@ func (m *reconfigSim) propertyTestActions() map[string]func(*rapid.T) {
 		"cut":  func(t *rapid.T) { m.isolatedReplicas[anyReplica(t)] = true },
 		"heal": func(*rapid.T) { clear(m.isolatedReplicas) },
 		"old messages come": func(*rapid.T) {
-			m.queuedMessages, m.delayedMessages = append(m.queuedMessages, m.delayedMessages...), nil
+			m.queuedMessages = append(m.queuedMessages, m.delayedMessages...)
+			m.delayedMessages = nil
 		},
 		"propose": func(t *rapid.T) {
 			entries := make([][]byte, rapid.SampledFrom([]int{1, 3, 2 * caughtUpLagEntriesMax}).Draw(t, "entries"))
@@ -296,7 +298,8 @@ func (m *reconfigSim) endFaultsAndAwaitMembership() {
 	const ticksMax = 600
 	clear(m.isolatedReplicas)
 	clear(m.nodesWithStaleMetadata)
-	m.queuedMessages, m.delayedMessages = append(m.queuedMessages, m.delayedMessages...), nil
+	m.queuedMessages = append(m.queuedMessages, m.delayedMessages...)
+	m.delayedMessages = nil
 	for _, id := range m.replicaIDs() {
 		if m.core(id) == nil {
 			m.startReplica(id)
@@ -306,7 +309,8 @@ func (m *reconfigSim) endFaultsAndAwaitMembership() {
 		m.propagateTargetMembership(func() int { return 0 })
 		m.runOneTick(func() int { return -1 })
 		moves := m.reconfigsCompleted
-		if m.finishReconfigIfDone(); m.reconfigsCompleted > moves {
+		m.finishReconfigIfDone()
+		if m.reconfigsCompleted > moves {
 			return
 		}
 	}
@@ -325,9 +329,11 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 		t.Repeat(m.propertyTestActions())
 		m.endFaultsAndAwaitMembership()
 		m.checkInvariants()
-		moves, changes = moves+m.reconfigsCompleted, changes+len(m.membershipHistory)-1
+		moves = moves + m.reconfigsCompleted
+		changes = changes + len(m.membershipHistory) - 1
 	})
-	if t.Logf("%d targets settled, %d membership changes applied", moves, changes); moves < 10 || changes < 10 {
+	t.Logf("%d targets settled, %d membership changes applied", moves, changes)
+	if moves < 10 || changes < 10 {
 		t.Errorf("simulation completed %d reconfigurations and %d membership changes, want at least 10 of each", moves, changes)
 	}
 }
@@ -336,7 +342,8 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 func (m *reconfigSim) changeMembershipTo(t *testing.T, want TargetMembership) {
 	t.Helper()
 	for _, r := range want.replicaIDs() {
-		if m.lastReplicaID = max(m.lastReplicaID, r); m.nodes[r] == nil {
+		m.lastReplicaID = max(m.lastReplicaID, r)
+		if m.nodes[r] == nil {
 			m.startEmptyReplica(r)
 		}
 	}
@@ -371,7 +378,8 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 				continue
 			}
 			asked++
-			if step, err := c.StepTowardTargetMembership(first); err != nil || step.WaitReason != WaitForNewerMetadata || step.Change != nil {
+			step, err := c.StepTowardTargetMembership(first)
+			if err != nil || step.WaitReason != WaitForNewerMetadata || step.Change != nil {
 				t.Errorf("leader %d: StepTowardTargetMembership(stale target) = %+v, %v, want WaitForNewerMetadata and no change", id, step, err)
 			}
 		}

@@ -30,7 +30,8 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 	}
 	s.index, s.commit, s.rejectHint = h.randomIndexOrTerm(st), h.randomIndexOrTerm(st), h.randomIndexOrTerm(st)
 	s.reject = h.nextByte()%3 == 1
-	if s.logTerm = h.randomIndexOrTerm(st); h.nextByte()%4 != 1 {
+	s.logTerm = h.randomIndexOrTerm(st)
+	if h.nextByte()%4 != 1 {
 		if own, err := h.net.nodes[1].log.Term(s.index); err == nil {
 			s.logTerm = own
 		}
@@ -51,7 +52,8 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 // setRandomPiggybackedCommit sets the commit index that a vote message carries, and the term of the
 // entry at that index. It picks an index just above the replica's commit index, or 0.
 func (h *stepFuzzer) setRandomPiggybackedCommit(s *raftMessageFields, st Status) {
-	s.commit, s.rejectHint = 0, 0
+	s.commit = 0
+	s.rejectHint = 0
 	if n := h.nextByte() % 8; n > 1 {
 		s.commit = uint64(st.Commit) + uint64(n)/2
 		if own, err := h.net.nodes[1].log.Term(s.commit); err == nil {
@@ -231,7 +233,8 @@ func (h *stepFuzzer) randomRequestVote() *raftv1.RequestVoteRequest {
 	}
 	if s := (raftMessageFields{}); h.nextByte()%2 == 0 {
 		h.setRandomPiggybackedCommit(&s, h.core().Status())
-		req.CommitIndex, req.CommitTerm = s.commit, s.rejectHint
+		req.CommitIndex = s.commit
+		req.CommitTerm = s.rejectHint
 	}
 	if h.shouldInjectRareFault() {
 		req.CandidateId = h.randomReplicaID()

@@ -59,9 +59,11 @@ var (
 
 func newStepFuzzer(t testing.TB, input []byte) *stepFuzzer {
 	h := &stepFuzzer{t: t, net: newTestNetwork(t, 3), fuzzInput: input, votesByTerm: map[uint64]uint64{}}
-	birth, conf := initialLogStates[int(h.nextByte())%len(initialLogStates)], initialConfStates[int(h.nextByte())%len(initialConfStates)]
+	birth := initialLogStates[int(h.nextByte())%len(initialLogStates)]
+	conf := initialConfStates[int(h.nextByte())%len(initialConfStates)]
 	node := h.net.nodes[1]
-	node.durableLog.lastCompacted, node.appliedIndex = birth.cut, birth.cut.Index
+	node.durableLog.lastCompacted = birth.cut
+	node.appliedIndex = birth.cut.Index
 	node.durableLog.hardState = &raftpb.HardState{Term: new(birth.term), Vote: new(uint64(0)), Commit: new(uint64(birth.cut.Index))}
 	node.durableLog.conf = raftpb.EnsureConfState(conf)
 	h.appliedStateCheckpoints = []appliedCheckpoint{{birth.cut.Index, node.durableLog.conf}}
@@ -105,12 +107,15 @@ func (h *stepFuzzer) shouldInjectRareFault() bool { return h.nextByte() == 1 }
 
 func (h *stepFuzzer) run() {
 	for len(h.fuzzInput) > 0 && !h.core().Status().QuarantinedForLogLoss {
-		before, conf, restarted := h.core().Status(), h.core().ConfState(), h.restartCount
+		before := h.core().Status()
+		conf := h.core().ConfState()
+		restarted := h.restartCount
 		h.runRandomAction()
 		if h.core().ConfState() != conf {
 			h.confChangesApplied++
 		}
-		if after := h.core().Status(); h.restartCount == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
+		after := h.core().Status()
+		if h.restartCount == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
 			h.t.Fatalf("Status() went from %+v to %+v without a restart, want no decrease in Term, Commit or Applied", before, after)
 		}
 	}
@@ -173,7 +178,8 @@ func (h *stepFuzzer) restart() {
 		h.appliedStateCheckpoints = h.appliedStateCheckpoints[:last]
 	}
 	at := h.appliedStateCheckpoints[len(h.appliedStateCheckpoints)-1]
-	node.appliedIndex, node.durableLog.conf = at.appliedIndex, at.conf
+	node.appliedIndex = at.appliedIndex
+	node.durableLog.conf = at.conf
 	h.net.startReplica(1)
 	h.restartCount++
 }
@@ -214,7 +220,8 @@ func (h *stepFuzzer) processCoreEffects() bool {
 	if node.appliedIndex > h.appliedStateCheckpoints[len(h.appliedStateCheckpoints)-1].appliedIndex {
 		h.appliedStateCheckpoints = append(h.appliedStateCheckpoints, appliedCheckpoint{node.appliedIndex, h.core().ConfState()})
 	}
-	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().LastIndex || h.core().lastIndexLowerBound != Index(last) {
+	last, err := node.log.LastIndex()
+	if err != nil || Index(last) != h.core().Status().LastIndex || h.core().lastIndexLowerBound != Index(last) {
 		h.t.Fatalf("Core has last index %d and lower bound %d, want both at the log's last index %d (error %v)", h.core().Status().LastIndex, h.core().lastIndexLowerBound, last, err)
 	}
 	for _, m := range h.net.queuedMessages {
@@ -311,10 +318,12 @@ func (h *stepFuzzer) checkRejection(err error, before capturedReplicaState) {
 // RPC. It checks that the response agrees with the state on the replica's disk.
 func (h *stepFuzzer) sendRandomRaftRPC() {
 	h.runUntilIdle()
-	before, kind := h.captureState(), h.nextByte()%2
+	before := h.captureState()
+	kind := h.nextByte() % 2
 	var m *raftpb.Message
 	var err error
-	app, vote := h.randomAppendEntries(), h.randomRequestVote()
+	app := h.randomAppendEntries()
+	vote := h.randomRequestVote()
 	if kind == 0 {
 		m, err = h.core().FromAppendEntries(app)
 	} else {
@@ -330,7 +339,8 @@ func (h *stepFuzzer) sendRandomRaftRPC() {
 	h.sentMessages = nil
 	h.runUntilIdle()
 	var resp *raftpb.Message
-	if i := slices.IndexFunc(h.sentMessages, func(r *raftpb.Message) bool { return IsResponseToRequest(m, r) }); i >= 0 {
+	i := slices.IndexFunc(h.sentMessages, func(r *raftpb.Message) bool { return IsResponseToRequest(m, r) })
+	if i >= 0 {
 		resp = h.sentMessages[i]
 		h.rpcResponseCount++
 	}

@@ -39,8 +39,12 @@ func parseLeaderView(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetM
 	d.MaybeScanArgs(t, "followed", &followed)
 	d.MaybeScanArgs(t, "handovers", &s.LeaderTransferAttempts)
 	d.MaybeScanArgs(t, "target", &targetID)
-	s.SelfID, s.CommitIndex, s.MembershipTargetID = ReplicaID(leader), Index(commit), followed
-	s.ConfState.Voters, s.ConfState.Learners, s.ConfState.VotersOutgoing = idListArg(t, d, "voters"), idListArg(t, d, "learners"), idListArg(t, d, "outgoing")
+	s.SelfID = ReplicaID(leader)
+	s.CommitIndex = Index(commit)
+	s.MembershipTargetID = followed
+	s.ConfState.Voters = idListArg(t, d, "voters")
+	s.ConfState.Learners = idListArg(t, d, "learners")
+	s.ConfState.VotersOutgoing = idListArg(t, d, "outgoing")
 	behind := map[uint64]uint64{}
 	for _, pair := range argValues(d, "behind") {
 		var id, match uint64

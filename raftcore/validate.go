@@ -134,12 +134,15 @@ func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 	if len(m.Entries) > entriesPerMessageMax {
 		return ReasonEntriesTooLarge
 	}
-	index, term, bytes := m.GetIndex(), max(m.GetLogTerm(), 1), 0
+	index := m.GetIndex()
+	term := max(m.GetLogTerm(), 1)
+	bytes := 0
 	for _, e := range m.Entries {
 		if e == nil {
 			return ReasonNilMessageOrEntry
 		}
-		if index++; e.GetIndex() != index {
+		index++
+		if e.GetIndex() != index {
 			return ReasonInvalidEntryIndex
 		}
 		if e.GetTerm() < term || e.GetTerm() > m.GetTerm() {
@@ -149,7 +152,8 @@ func validateEntries(m *raftpb.Message, bytesMax int) Reason {
 		if !isEntryWellFormed(e) {
 			return ReasonInvalidEntryType
 		}
-		if bytes += len(e.GetData()); bytes > bytesMax {
+		bytes += len(e.GetData())
+		if bytes > bytesMax {
 			return ReasonEntriesTooLarge
 		}
 	}
@@ -203,7 +207,8 @@ func validateSnapshotMeta(m *raftpb.Message) Reason {
 // lets a message from an older term pass, because etcd/raft rejects or drops such a message anyway.
 // Only a message from the current term has its sender compared with the known leader.
 func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus) Reason {
-	if at := piggybackedCommitPosition(m); isVoteMessage(m.GetType()) && at.Index > 0 && a.commitPiggybacker.conflictsWithAppliedEntries(at) {
+	at := piggybackedCommitPosition(m)
+	if isVoteMessage(m.GetType()) && at.Index > 0 && a.commitPiggybacker.conflictsWithAppliedEntries(at) {
 		return ReasonConflictsWithCommitted
 	}
 	if m.GetTerm() < st.GetTerm() {

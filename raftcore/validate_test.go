@@ -25,7 +25,10 @@ func newTestMessage(kind raftpb.MessageType, f func(*raftpb.Message)) *raftpb.Me
 }
 
 func withPosition(index, term uint64) func(*raftpb.Message) {
-	return func(m *raftpb.Message) { m.Index, m.LogTerm = new(index), new(term) }
+	return func(m *raftpb.Message) {
+		m.Index = new(index)
+		m.LogTerm = new(term)
+	}
 }
 
 func entryAt(index, term uint64) *raftpb.Entry {
@@ -65,7 +68,10 @@ func withSnapshot(c *raftpb.ConfState) func(*raftpb.Message) {
 }
 
 func withEntries(index, term uint64, es ...*raftpb.Entry) func(*raftpb.Message) {
-	return func(m *raftpb.Message) { withPosition(index, term)(m); m.Entries = es }
+	return func(m *raftpb.Message) {
+		withPosition(index, term)(m)
+		m.Entries = es
+	}
 }
 
 func invalidMessageCases() []invalidMessageCase {
@@ -77,10 +83,18 @@ func invalidMessageCases() []invalidMessageCase {
 func messagesUnsafeForEtcdRaft() []invalidMessageCase {
 	return []invalidMessageCase{
 		{name: "a heartbeat with a high commit from an unknown peer", from: 99, want: ReasonWrongSenderNode, panicsWithoutValidation: true,
-			m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.From, m.Term, m.Commit = new(uint64(99)), new(uint64(5)), new(uint64(1000)) })},
+			m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) {
+				m.From = new(uint64(99))
+				m.Term = new(uint64(5))
+				m.Commit = new(uint64(1000))
+			})},
 		{name: "a heartbeat for another replica", want: ReasonWrongRecipient, m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.To = new(uint64(7)) })},
 		{name: "a transfer vote in the last term from an unknown peer", from: 99, want: ReasonWrongSenderNode, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) {
-			m.From, m.Term, m.LogTerm, m.Index, m.Context = new(uint64(99)), new(uint64(maxUint64)), new(uint64(maxUint64)), new(uint64(maxUint64)), []byte(campaignTransferContext)
+			m.From = new(uint64(99))
+			m.Term = new(uint64(maxUint64))
+			m.LogTerm = new(uint64(maxUint64))
+			m.Index = new(uint64(maxUint64))
+			m.Context = []byte(campaignTransferContext)
 		})},
 		{name: "a member's vote in the last term", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
 		{name: "a vote just too far ahead", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termIncreaseMax + 1)) })},
@@ -90,7 +104,8 @@ func messagesUnsafeForEtcdRaft() []invalidMessageCase {
 		{name: "a snapshot whose learner is a voter", want: ReasonInvalidConfState, panicsWithoutValidation: true,
 			m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}}))},
 		{name: "a proposal of a membership change", role: Leader, from: 99, want: ReasonInvalidMessageType, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) {
-			m.From, m.Term = new(uint64(99)), nil
+			m.From = new(uint64(99))
+			m.Term = nil
 			m.Entries = []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum()}}
 		})},
 		{name: "an append of term 0", want: ReasonInvalidTerm, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.Term = new(uint64(0)) })},
@@ -101,7 +116,10 @@ func messagesUnsafeForEtcdRaft() []invalidMessageCase {
 // malformedMessageCases returns malformed messages of the kinds that can make etcd/raft panic.
 func malformedMessageCases() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "a vote of term 0", want: ReasonInvalidTerm, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(9, 9)(m); m.Term = nil })},
+		{name: "a vote of term 0", want: ReasonInvalidTerm, panicsWithoutValidation: true, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) {
+			withPosition(9, 9)(m)
+			m.Term = nil
+		})},
 		{name: "an append that skips its first entry", want: ReasonInvalidEntryIndex, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(4, 2)))},
 		{name: "a read round of 7 bytes at the leader", role: Leader, want: ReasonInvalidContext, panicsWithoutValidation: true,
 			m: newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = make([]byte, 7) })},
@@ -162,7 +180,9 @@ func messagesConflictingWithState() []invalidMessageCase {
 		{name: "an append that contradicts what is applied", want: ReasonConflictsWithCommitted, m: newTestMessage(raftpb.MsgApp, withPosition(2, 1))},
 		{name: "an acknowledgement beyond the log", role: Leader, want: ReasonAckBeyondLog, m: newTestMessage(raftpb.MsgAppResp, withPosition(3, 0))},
 		{name: "a rejection with a hint beyond it", role: Leader, want: ReasonAckBeyondLog, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) {
-			m.Index, m.Reject, m.RejectHint = new(uint64(2)), new(true), new(uint64(3))
+			m.Index = new(uint64(2))
+			m.Reject = new(true)
+			m.RejectHint = new(uint64(3))
 		})},
 		{name: "a read round that was never started", role: Leader, want: ReasonUnknownReadIndex,
 			m: newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = []byte{1, 0, 0, 0, 0, 0, 0, 0} })},
@@ -189,7 +209,8 @@ func TestStepRejectsInvalidMessages(t *testing.T) {
 	for _, row := range invalidMessageCases() {
 		t.Run(row.name, func(t *testing.T) {
 			c := networkWithRole(t, row.role).core(1)
-			before, from := c.Status(), row.from
+			before := c.Status()
+			from := row.from
 			if from == 0 {
 				from = NodeID(row.m.GetFrom())
 			}
@@ -271,7 +292,10 @@ func TestStepRejectsTermAboveMax(t *testing.T) {
 	n.startReplica(1)
 	c := n.core(1)
 	vote := func(term uint64) error {
-		return c.Step(2, newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(1, 1)(m); m.Term = new(term) }))
+		return c.Step(2, newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) {
+			withPosition(1, 1)(m)
+			m.Term = new(term)
+		}))
 	}
 	if err := vote(termMax + 1); !errors.Is(err, rejectionErrorFor(ReasonInvalidTerm)) {
 		t.Errorf("Step(MsgVote with termMax+1) = %v, want ReasonInvalidTerm", err)
@@ -294,7 +318,8 @@ func TestCommitBeyondLogQuarantinesReplica(t *testing.T) {
 		t.Fatalf("Step(heartbeat with a commit index beyond the log) = %v, want ErrReplicaQuarantined", err)
 	}
 	after := c.Status()
-	if before.QuarantinedForLogLoss = true; after != before {
+	before.QuarantinedForLogLoss = true
+	if after != before {
 		t.Errorf("Status() after the quarantine = %+v, want %+v", after, before)
 	}
 	c.Tick()
@@ -324,11 +349,20 @@ func TestOnlyLeaderHeartbeatQuarantinesReplica(t *testing.T) {
 		from NodeID
 		m    *raftpb.Message
 	}{
-		"an earlier term":  {2, newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { high(m); m.Term = new(uint64(1)) })},
-		"another node":     {3, newTestMessage(raftpb.MsgHeartbeat, high)},
-		"no leader":        {3, newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { high(m); m.From = new(uint64(3)) })},
-		"an answer":        {2, newTestMessage(raftpb.MsgHeartbeatResp, high)},
-		"an append's mark": {2, newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { high(m); withPosition(2, 2)(m) })},
+		"an earlier term": {2, newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) {
+			high(m)
+			m.Term = new(uint64(1))
+		})},
+		"another node": {3, newTestMessage(raftpb.MsgHeartbeat, high)},
+		"no leader": {3, newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) {
+			high(m)
+			m.From = new(uint64(3))
+		})},
+		"an answer": {2, newTestMessage(raftpb.MsgHeartbeatResp, high)},
+		"an append's mark": {2, newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
+			high(m)
+			withPosition(2, 2)(m)
+		})},
 	} {
 		c := networkWithRole(t, Follower).core(1)
 		if err := c.Step(row.from, row.m); errors.Is(err, ErrReplicaQuarantined) {
@@ -353,8 +387,15 @@ func TestHeartbeatRejectedUntilAppendStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.runUntilIdle()
-	later := func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(3)), new(uint64(5)) }
-	cut := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { later(m); withPosition(2, 2)(m); m.Entries = []*raftpb.Entry{entryAt(3, 3)} })
+	later := func(m *raftpb.Message) {
+		m.Term = new(uint64(3))
+		m.Commit = new(uint64(5))
+	}
+	cut := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
+		later(m)
+		withPosition(2, 2)(m)
+		m.Entries = []*raftpb.Entry{entryAt(3, 3)}
+	})
 	if err := step(cut); err != nil {
 		t.Fatal(err)
 	}
@@ -379,7 +420,10 @@ func TestHeartbeatRejectedUntilSnapshotStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.runUntilIdle()
-	later := func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(3)), new(uint64(5)) }
+	later := func(m *raftpb.Message) {
+		m.Term = new(uint64(3))
+		m.Commit = new(uint64(5))
+	}
 	snap := newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 		later(m)
 		m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
@@ -388,7 +432,8 @@ func TestHeartbeatRejectedUntilSnapshotStored(t *testing.T) {
 	if err := c.Step(2, snap); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Step(2, newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
+	err := c.Step(2, newTestMessage(raftpb.MsgHeartbeat, later))
+	if !errors.Is(err, rejectionErrorFor(ReasonLogWritePending)) {
 		t.Fatalf("Step(heartbeat) before the snapshot is stored = %v, want ReasonLogWritePending", err)
 	}
 }
@@ -408,7 +453,8 @@ func TestStepRejectsStaleReadIndexResponse(t *testing.T) {
 		n.runUntilIdle()
 	}
 	answer := newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) {
-		m.Term, m.Context = new(n.core(1).Status().Term), []byte{3, 0, 0, 0, 0, 0, 0, 0}
+		m.Term = new(n.core(1).Status().Term)
+		m.Context = []byte{3, 0, 0, 0, 0, 0, 0, 0}
 	})
 	if err := n.core(1).Step(2, answer); !errors.Is(err, rejectionErrorFor(ReasonUnknownReadIndex)) {
 		t.Errorf("Step(heartbeat response for an earlier term's ReadIndex) = %v, want ReasonUnknownReadIndex", err)
@@ -431,7 +477,11 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 	} {
 		c := networkWithRole(t, Follower).core(1)
 		c.cfg.IsReplicaInMetadata = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }
-		err := c.Step(80, newTestMessage(row.kind, func(m *raftpb.Message) { withPosition(2, 2)(m); m.From, m.Term = new(uint64(8)), new(uint64(3)) }))
+		err := c.Step(80, newTestMessage(row.kind, func(m *raftpb.Message) {
+			withPosition(2, 2)(m)
+			m.From = new(uint64(8))
+			m.Term = new(uint64(3))
+		}))
 		if row.want == reasonNone && err != nil || row.want != reasonNone && !errors.Is(err, rejectionErrorFor(row.want)) {
 			t.Errorf("%s: Step() = %v, want rejection reason %q (accepted: %v)", name, err, row.want, row.want == reasonNone)
 		}
@@ -454,7 +504,8 @@ func TestStepInstallsReceivedSnapshot(t *testing.T) {
 		t.Fatalf("Effects() after MsgSnap = %v, want a snapshot at index 50 to store", e)
 	}
 	c.SetMembers(map[ReplicaID]NodeID{1: 1, 2: 2, 4: 4})
-	if st := c.Status(); st.LastIndex != 50 || st.Commit != 50 || fmt.Sprint(c.Members()) != "map[1:1 2:2 4:4]" || len(c.ConfState().Learners) != 1 {
+	st := c.Status()
+	if st.LastIndex != 50 || st.Commit != 50 || fmt.Sprint(c.Members()) != "map[1:1 2:2 4:4]" || len(c.ConfState().Learners) != 1 {
 		t.Errorf("after the snapshot: status %+v, members %v, want last and commit index 50, members 1, 2 and 4, and one learner", st, c.Members())
 	}
 }

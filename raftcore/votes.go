@@ -111,7 +111,8 @@ func (b *commitIndexPiggybacker) piggybackCommitOnVotes(e *Effects) (candidateCo
 			if !refuses && !isVoteRequest(m.GetType()) {
 				continue
 			}
-			m.Commit, m.RejectHint = new(uint64(b.lastApplied.Index)), new(b.lastApplied.Term)
+			m.Commit = new(uint64(b.lastApplied.Index))
+			m.RejectHint = new(b.lastApplied.Term)
 			if _, member := b.members[ReplicaID(m.GetTo())]; refuses && member {
 				candidateCommits = append(candidateCommits, b.commitPositionByCandidate[ReplicaID(m.GetTo())])
 			}

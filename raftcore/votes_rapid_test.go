@@ -39,7 +39,8 @@ func (b *failoverSim) hasQuorumWithout(crashed ReplicaID) bool {
 		return false
 	}
 	for _, id := range b.replicaIDs() {
-		if c := b.core(id); c != nil && id != crashed && (!enough(c.ConfState().GetVoters()) || !enough(c.ConfState().GetVotersOutgoing())) {
+		c := b.core(id)
+		if c != nil && id != crashed && (!enough(c.ConfState().GetVoters()) || !enough(c.ConfState().GetVotersOutgoing())) {
 			return false
 		}
 	}
@@ -70,7 +71,8 @@ func (b *failoverSim) crashLeader() {
 
 func (b *failoverSim) leader() (leaderID ReplicaID) {
 	for _, id := range b.replicaIDs() {
-		if c := b.core(id); c != nil && c.Status().Role == Leader && (leaderID == noReplica || c.Status().Term > b.core(leaderID).Status().Term) {
+		c := b.core(id)
+		if c != nil && c.Status().Role == Leader && (leaderID == noReplica || c.Status().Term > b.core(leaderID).Status().Term) {
 			leaderID = id
 		}
 	}
@@ -152,7 +154,9 @@ func (b *failoverSim) runRandomEvent(source *mathrand.Rand) {
 func TestElectionSucceedsDuringConfChange(t *testing.T) {
 	real := rand.Reader
 	t.Cleanup(func() { rand.Reader = real })
-	deaths, changes, learned := 0, 0, uint64(0)
+	deaths := 0
+	changes := 0
+	learned := uint64(0)
 	rapid.Check(t, func(t *rapid.T) {
 		seed := [32]byte{}
 		seed[0] = rapid.Byte().Draw(t, "elections")
@@ -172,15 +176,19 @@ func TestElectionSucceedsDuringConfChange(t *testing.T) {
 			b.changeTargetMembership(source)
 			b.runUntilJointConfig()
 			for range 1 + source.IntN(200) {
-				if b.runRandomEvent(source); b.replicasDisagreeOnMembership() && source.IntN(20) == 0 {
+				b.runRandomEvent(source)
+				if b.replicasDisagreeOnMembership() && source.IntN(20) == 0 {
 					break
 				}
 			}
 			b.crashLeader()
 		}
-		deaths, changes, learned = deaths+b.leaderCrashes, changes+len(b.membershipHistory)-1, learned+b.counters.CommitsLearned.Load()
+		deaths = deaths + b.leaderCrashes
+		changes = changes + len(b.membershipHistory) - 1
+		learned = learned + b.counters.CommitsLearned.Load()
 	})
-	if t.Logf("%d leaders died, %d memberships, %d commits were learned from votes", deaths, changes, learned); deaths < 100 {
+	t.Logf("%d leaders died, %d memberships, %d commits were learned from votes", deaths, changes, learned)
+	if deaths < 100 {
 		t.Errorf("simulation crashed %d leaders, want at least 100", deaths)
 	}
 }

@@ -54,13 +54,17 @@ func grantVote(t *testing.T, n *testNetwork, kind raftpb.MessageType) {
 func voteWithPiggybackedCommit(kind raftpb.MessageType, from, term, index, entryTerm uint64) raftMessageFields {
 	s := raftMessageFields{kind: kind, from: from, to: 1, term: term, commit: index, rejectHint: entryTerm, reject: isVoteResponse(kind)}
 	if !s.reject {
-		s.index, s.logTerm = 1, 1
+		s.index = 1
+		s.logTerm = 1
 	}
 	return s
 }
 
 func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
-	with := func(s raftMessageFields, f func(*raftMessageFields)) raftMessageFields { f(&s); return s }
+	with := func(s raftMessageFields, f func(*raftMessageFields)) raftMessageFields {
+		f(&s)
+		return s
+	}
 	for _, row := range []struct {
 		name string
 		role Role
@@ -95,7 +99,10 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 		{"by a candidate that is refused", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
 		{"by one that asks for a pre-vote", Follower, voteWithPiggybackedCommit(raftpb.MsgPreVote, 4, 4, 3, 2), 3, reasonNone},
 		{"by one that is refused by another candidate", Candidate, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 4, reasonNone},
-		{"by a candidate that gets the vote", Follower, with(voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), func(s *raftMessageFields) { s.index, s.logTerm = 4, 3 }), 2, reasonNone},
+		{"by a candidate that gets the vote", Follower, with(voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), func(s *raftMessageFields) {
+			s.index = 4
+			s.logTerm = 3
+		}), 2, reasonNone},
 		{"by a candidate with another entry", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 2), 2, reasonNone},
 		{"by a candidate that is no member", Follower, voteWithPiggybackedCommit(raftpb.MsgVote, 9, 4, 4, 3), 2, reasonNone},
 		{"by a candidate, to the leader", Leader, voteWithPiggybackedCommit(raftpb.MsgVote, 2, 4, 4, 3), 2, reasonNone},
@@ -110,7 +117,8 @@ func TestPiggybackedCommitRequiresMatchingEntry(t *testing.T) {
 				t.Errorf("Step() = %v, want rejection reason %q (accepted: %v)", err, row.why, row.why == reasonNone)
 			}
 			n.runUntilIdle()
-			st, learned := c.Status(), didLearnCommitFromVote(c)
+			st := c.Status()
+			learned := didLearnCommitFromVote(c)
 			if st.Commit != row.want || st.Applied != row.want || learned != (row.want > 2) {
 				t.Errorf("commit index, applied index, learned from a vote = %d, %d, %v, want %d, %d, %v", st.Commit, st.Applied, learned, row.want, row.want, row.want > 2)
 			}
@@ -151,7 +159,8 @@ func TestPiggybackedCommitRequiresConfChange(t *testing.T) {
 	}
 	n.runUntilIdle()
 	for _, index := range []uint64{3, 4, 4} {
-		if err := c.Step(2, newMessage(voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, index, index-1))); err != nil {
+		err := c.Step(2, newMessage(voteWithPiggybackedCommit(raftpb.MsgPreVoteResp, 2, 3, index, index-1)))
+		if err != nil {
 			t.Fatal(err)
 		}
 		n.runUntilIdle()

@@ -102,7 +102,8 @@ func (r *echoReceiver) Gone(uint64) {}
 
 // BenchmarkRoundTrip measures the time to send one envelope and receive one in response.
 func BenchmarkRoundTrip(b *testing.B) {
-	sink, mirror := make(envelopeCounter, 1), &echoReceiver{reply: newEnvelope(typeAppendResponse, 1, 1, 0)}
+	sink := make(envelopeCounter, 1)
+	mirror := &echoReceiver{reply: newEnvelope(typeAppendResponse, 1, 1, 0)}
 	nodes := newConnectedTransports(b, [2]Receiver{sink, mirror})
 	mirror.transport = nodes[1]
 	e := newEnvelope(typeAppend, 1, 1, 128)

@@ -38,13 +38,16 @@ func (q *fifo[T]) pop() T {
 func (q *fifo[T]) compact() {
 	switch {
 	case q.len() == 0 && cap(q.items) > fifoRetainedCapacityMax:
-		q.items, q.head = nil, 0
+		q.items = nil
+		q.head = 0
 	case q.len() == 0:
-		q.items, q.head = q.items[:0], 0
+		q.items = q.items[:0]
+		q.head = 0
 	case q.head >= fifoCompactionThreshold && q.head > q.len():
 		n := copy(q.items, q.items[q.head:])
 		clear(q.items[n:])
-		q.items, q.head = q.items[:n], 0
+		q.items = q.items[:n]
+		q.head = 0
 	}
 }
 
@@ -70,7 +73,8 @@ func (q *coalescingQueue[K, V]) has(key K) bool {
 func (q *coalescingQueue[K, V]) put(key K, v V) (old V, replaced bool) {
 	if number, ok := q.seqByKey[key]; ok {
 		item := q.queue.at(number)
-		old, item.value = item.value, v
+		old = item.value
+		item.value = v
 		return old, true
 	}
 	if q.seqByKey == nil {

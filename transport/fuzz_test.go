@@ -29,7 +29,8 @@ func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 
 // sampleFrame returns a frame with a header, heartbeats, envelopes, controls and trace contexts.
 func sampleFrame() *raftv1.Frame {
-	e, from := newEnvelope(typeAppend, 7, 9, 20), testIdentity(2, 5, "b")
+	e := newEnvelope(typeAppend, 7, 9, 20)
+	from := testIdentity(2, 5, "b")
 	e.Snapshot = &raftv1.SnapshotMetadata{Index: 3, Term: 2, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 1 << 60}}}
 	return &raftv1.Frame{
 		Header:     from.header(),
@@ -61,16 +62,19 @@ func FuzzExchange(f *testing.F) {
 			if proto.Unmarshal(first, &opened) != nil || proto.Unmarshal(next, &followed) != nil {
 				return
 			}
-			h, frame := opened.GetHandshake(), followed.GetFrame()
+			h := opened.GetHandshake()
+			frame := followed.GetFrame()
 			x := &inboundStream{header: h.GetHeader()}
 			checkRejectionError(t, x.checkFrame(frame))
 			new(Counters).countReceivedFrame(frame)
 			checkRejectionError(t, s.checkUnaryCallHeader(frame.GetHeader()))
 			err := s.admitHandshake(h)
-			if checkRejectionError(t, err); err != nil {
+			checkRejectionError(t, err)
+			if err != nil {
 				return
 			}
-			if seen := s.lastIdentityByNode[h.GetHeader().GetFromNode()]; !seen.matchesHeader(h.GetHeader()) || seen.dataDirID != h.GetStoreId() {
+			seen := s.lastIdentityByNode[h.GetHeader().GetFromNode()]
+			if !seen.matchesHeader(h.GetHeader()) || seen.dataDirID != h.GetStoreId() {
 				t.Errorf("admitHandshake(%v) recorded %+v, want the identity in the handshake", h, seen)
 			}
 			if err := s.admitHandshake(h); err != nil {
@@ -108,12 +112,14 @@ func FuzzOutbox(f *testing.F) {
 			if got, most := encodedEnvelopeSize(e), estimateEnvelopeBytes(e); got > most {
 				t.Errorf("encoded envelope has %d bytes, want at most the estimated %d: %v", got, most, e)
 			}
-			if outcome := o.Add(e); outcome == Queued && e.GetType() != typeHeartbeat && e.GetType() != typeHeartbeatResp {
+			outcome := o.Add(e)
+			if outcome == Queued && e.GetType() != typeHeartbeat && e.GetType() != typeHeartbeatResp {
 				byGroup[e.GetGroupId()] = append(byGroup[e.GetGroupId()], e)
 			}
 		}
 		for _, c := range sent.GetControls() {
-			if outcome := o.AddControlMessage(c); outcome.Dropped() && len(sent.GetControls()) <= queuedControlMessagesMax {
+			outcome := o.AddControlMessage(c)
+			if outcome.Dropped() && len(sent.GetControls()) <= queuedControlMessagesMax {
 				t.Errorf("AddControlMessage below the queue limit = %v, want it not dropped", outcome)
 			}
 		}

@@ -64,7 +64,8 @@ func (s *peerIdentityTracker) admitHandshake(h *raftv1.Handshake) error {
 	if err := s.checkHandshake(h); err != nil {
 		return err
 	}
-	node, claim := h.GetHeader().GetFromNode(), identityFromHeader(h.GetHeader(), h.GetStoreId())
+	node := h.GetHeader().GetFromNode()
+	claim := identityFromHeader(h.GetHeader(), h.GetStoreId())
 	claim.bootHistory.Earlier = h.GetEarlierBootIds()
 	registered, err := s.checkAgainstMetadata(node, claim)
 	if err != nil {
@@ -95,7 +96,8 @@ func (s *peerIdentityTracker) checkUnaryCallHeader(h *raftv1.Header) error {
 	if err := s.checkSenderIDs(h); err != nil {
 		return err
 	}
-	node, claim := h.GetFromNode(), identityFromHeader(h, "")
+	node := h.GetFromNode()
+	claim := identityFromHeader(h, "")
 	registered, err := s.checkAgainstMetadata(node, claim)
 	if err != nil {
 		return err

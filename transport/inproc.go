@@ -115,7 +115,8 @@ func NewInprocNetwork(schedule func(delay time.Duration, f func()), rand func(n 
 func (n *InprocNetwork) SetFaults(f NetworkFaults) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.faults, n.extraDelay = f, nil
+	n.faults = f
+	n.extraDelay = nil
 }
 
 // SetLimits sets the per-peer queue limits to l, for nodes attached after this call. It also sets
@@ -124,7 +125,8 @@ func (n *InprocNetwork) SetFaults(f NetworkFaults) {
 func (n *InprocNetwork) SetLimits(l OutboxLimits, snapshots int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.outboxLimits, n.concurrentSnapshotsMax = l.withDefaults(), cmp.Or(snapshots, concurrentSnapshotsMax)
+	n.outboxLimits = l.withDefaults()
+	n.concurrentSnapshotsMax = cmp.Or(snapshots, concurrentSnapshotsMax)
 }
 
 // SetExtraDelay adds a random delay of up to delayMax to every frame sent in one direction between
@@ -227,7 +229,8 @@ func (n *InprocNetwork) enqueueMessage(l *InprocEndpoint, to uint64, add func(*O
 	}
 	p := n.outboundQueueTo(l, to)
 	outcome := add(p.outbox)
-	flush, pause := !p.flushScheduled && (p.outbox.HasFrameToSend() || p.outbox.HasLostAppends()), n.faults.FlushDelay
+	flush := !p.flushScheduled && (p.outbox.HasFrameToSend() || p.outbox.HasLostAppends())
+	pause := n.faults.FlushDelay
 	p.flushScheduled = p.flushScheduled || flush
 	n.mu.Unlock()
 	if flush {

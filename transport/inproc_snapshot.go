@@ -143,7 +143,9 @@ func (o *inprocSnapshotTransfer) sendNextRequest() {
 	n.counters.SnapshotChunksSent.Add(1)
 	n.mu.Lock()
 	b := n.marshalChunkWithFaults(req)
-	lost, delay, attempt := n.shouldInjectFault(n.faults.ChunkLossPerMille), n.randomDelay(n.faults.LongDelayPerMille), o.streamAttemptNumber
+	lost := n.shouldInjectFault(n.faults.ChunkLossPerMille)
+	delay := n.randomDelay(n.faults.LongDelayPerMille)
+	attempt := o.streamAttemptNumber
 	n.mu.Unlock()
 	n.schedule(delay, func() { o.deliverRequest(b, lost, attempt) })
 }
@@ -185,7 +187,8 @@ func (o *inprocSnapshotTransfer) deliverRequest(b []byte, lost bool, attempt int
 	o.watchForStall(attempt)
 	to.chunkReceiver.OnSnapshotChunk(o.from.identity.NodeID, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		o.net.mu.Lock()
-		lost, delay := o.net.shouldInjectFault(o.net.faults.ChunkLossPerMille), o.net.randomDelay(o.net.faults.LongDelayPerMille)
+		lost := o.net.shouldInjectFault(o.net.faults.ChunkLossPerMille)
+		delay := o.net.randomDelay(o.net.faults.LongDelayPerMille)
 		o.net.mu.Unlock()
 		o.net.schedule(delay, func() { o.handleReply(resp, err, lost, attempt) })
 	})

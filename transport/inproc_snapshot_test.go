@@ -12,7 +12,8 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 	var before string
 	for range 2 {
 		w := newSimNetwork(11, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkCorruptPerMille: 40})
-		a, c := &snapshotAssembler{}, newFakeSource(13, 300, 100)
+		a := &snapshotAssembler{}
+		c := newFakeSource(13, 300, 100)
 		w.node2.SetSnapshotReceiver(a)
 		w.node1.SendSnapshot(2, c)
 		w.schedule(200*time.Millisecond, func() { w.net.CutLink(1, 2) })
@@ -45,7 +46,8 @@ func TestInprocSnapshotEndsOnFailure(t *testing.T) {
 		"the receiver does not respond": func(w *simNetwork, _ *snapshotAssembler) { w.node2.SetSnapshotReceiver(unresponsiveReceiver{}) },
 	} {
 		w := newSimNetwork(5, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
-		a, c := &snapshotAssembler{}, newFakeSource(1, 100, 10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(1, 100, 10)
 		w.node2.SetSnapshotReceiver(a)
 		does(w, a)
 		w.node1.SendSnapshot(2, c)

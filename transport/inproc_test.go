@@ -76,10 +76,12 @@ func TestInprocCoalescesAndCopiesMessages(t *testing.T) {
 	w.node1.SendControl(2, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 5})
 	w.run()
 	e.Entries[0].Data[0] = 99
-	if got := w.recorders[2].envelopes(); len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.recorders[2].controlMessageCount() != 1 {
+	got := w.recorders[2].envelopes()
+	if len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.recorders[2].controlMessageCount() != 1 {
 		t.Fatalf("node 2 received %v, want 1 frame with 2 unmodified envelopes and 1 control message", w.recorders[2].frames)
 	}
-	if h := w.recorders[2].frames[0].frame.GetHeader(); h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
+	h := w.recorders[2].frames[0].frame.GetHeader()
+	if h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
 		t.Errorf("frame header = %v, want node 1, start number 1, cluster-a", h)
 	}
 	if !w.node1.Connected(2) || w.node1.Connected(1) || w.node1.Connected(3) {
@@ -115,7 +117,8 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 	}
 	w.run()
 	c := w.net.Counters()
-	lost, doubled := c.FramesLost.Load(), c.FramesDuplicated.Load()
+	lost := c.FramesLost.Load()
+	doubled := c.FramesDuplicated.Load()
 	if lost < 100 || lost > 300 || doubled < 140 || doubled > 340 {
 		t.Errorf("%d lost and %d duplicated of %d frames, want 100 to 300 and 140 to 340", lost, doubled, frames)
 	}
@@ -263,7 +266,8 @@ func TestInprocIsDeterministic(t *testing.T) {
 		}
 		return h.Sum64()
 	}
-	first, again := trace(1), trace(1)
+	first := trace(1)
+	again := trace(1)
 	if first != again {
 		t.Error("two runs with seed 1 produced different traces, want the same")
 	}

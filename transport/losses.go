@@ -28,7 +28,8 @@ type lostAppendTracker struct {
 // frame for sending.
 func (l *lostAppendTracker) recordSentAppend(group uint64, size int) {
 	l.groupsWithRecentAppends[0].add(group)
-	if l.bytesSentInWindow += size; l.bytesSentInWindow >= l.bytesAssumedLostOnDisconnect {
+	l.bytesSentInWindow += size
+	if l.bytesSentInWindow >= l.bytesAssumedLostOnDisconnect {
 		l.groupsWithRecentAppends[0], l.groupsWithRecentAppends[1] = l.groupsWithRecentAppends[1], l.groupsWithRecentAppends[0]
 		l.groupsWithRecentAppends[0].reset()
 		l.bytesSentInWindow = 0
@@ -96,4 +97,7 @@ func (s *raftGroupSet) add(group uint64) {
 	s.list = append(s.list, group)
 }
 
-func (s *raftGroupSet) reset() { s.list, s.members = s.list[:0], nil }
+func (s *raftGroupSet) reset() {
+	s.list = s.list[:0]
+	s.members = nil
+}

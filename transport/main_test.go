@@ -31,7 +31,8 @@ func newEnvelope(t raftv1.MessageType, group, index uint64, dataBytes int) *raft
 
 func newHeartbeat(group, commit uint64, context string) *raftv1.Envelope {
 	e := newEnvelope(typeHeartbeat, group, 0, 0)
-	e.Commit, e.Context = commit, []byte(context)
+	e.Commit = commit
+	e.Context = []byte(context)
 	return e
 }
 

@@ -160,7 +160,8 @@ func (o *Outbox) MarkConnected() {
 // (including heartbeats) and of dropped control messages.
 func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	o.state = linkDown
-	envelopes, controls = o.heartbeats.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len(), o.controlMessages.len()
+	envelopes = o.heartbeats.len() + o.smallEnvelopes.len() + o.bulkEnvelopes.len()
+	controls = o.controlMessages.len()
 	o.lostAppends.recordConnectionLost()
 	for _, queue := range [...]*fifo[queuedEnvelope]{&o.smallEnvelopes, &o.bulkEnvelopes} {
 		for queue.len() > 0 {
@@ -174,7 +175,8 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	o.heartbeats, o.controlMessages = coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
 	clear(o.bulkEnvelopesPerGroup)
 	// Dropping the queued node status report is harmless, because the next report replaces it.
-	o.queuedBytes, o.nodeReport = 0, nil
+	o.queuedBytes = 0
+	o.nodeReport = nil
 	return envelopes, controls
 }
 
@@ -199,7 +201,8 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	if o.state == linkDown {
 		return o.drop(e, NotConnected)
 	}
-	if t := e.GetType(); t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT || t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE {
+	t := e.GetType()
+	if t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT || t == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE {
 		return o.addHeartbeat(e)
 	}
 	size := estimateEnvelopeBytes(e)
@@ -254,7 +257,8 @@ func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	default:
 		replaced := o.nodeReport != nil
 		o.queuedBytes += size - proto.Size(o.nodeReport)
-		if o.nodeReport = r; replaced {
+		o.nodeReport = r
+		if replaced {
 			return Coalesced
 		}
 		return Queued
@@ -275,7 +279,8 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	if !o.HasFrameToSend() {
 		return nil
 	}
-	f, left := &raftv1.Frame{}, maxBytes
+	f := &raftv1.Frame{}
+	left := maxBytes
 	for o.heartbeats.len() > 0 && (left > 0 || f.Heartbeats == nil) {
 		h := o.heartbeats.pop()
 		f.Heartbeats = append(f.Heartbeats, h)
@@ -335,7 +340,8 @@ func (o *Outbox) moveEnvelopeToFrame(queue *fifo[queuedEnvelope], f *raftv1.Fram
 func (o *Outbox) enqueue(e *raftv1.Envelope, size int, traces []trace.Carried) {
 	o.queuedBytes += size
 	o.lastEnvelopeSeq++
-	w, group := queuedEnvelope{e, size, o.lastEnvelopeSeq, traces}, e.GetGroupId()
+	w := queuedEnvelope{e, size, o.lastEnvelopeSeq, traces}
+	group := e.GetGroupId()
 	if w.size < o.limits.BulkEnvelopeBytesMin && (len(o.bulkEnvelopesPerGroup) == 0 || o.bulkEnvelopesPerGroup[group] == 0) {
 		o.smallEnvelopes.push(w)
 		return
@@ -345,7 +351,8 @@ func (o *Outbox) enqueue(e *raftv1.Envelope, size int, traces []trace.Carried) {
 }
 
 func (o *Outbox) decrementBulkEnvelopeCount(group uint64) {
-	if o.bulkEnvelopesPerGroup[group]--; o.bulkEnvelopesPerGroup[group] == 0 {
+	o.bulkEnvelopesPerGroup[group]--
+	if o.bulkEnvelopesPerGroup[group] == 0 {
 		delete(o.bulkEnvelopesPerGroup, group)
 	}
 }

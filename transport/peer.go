@@ -75,7 +75,8 @@ func (p *peer) run(ctx context.Context) {
 		}
 		p.recordConnectionFailure(wasConnected, err)
 		if wasConnected {
-			failures, p.presumedAlive = 0, true
+			failures = 0
+			p.presumedAlive = true
 		}
 		if p.presumedAlive {
 			p.probeLiveness(ctx)
@@ -191,7 +192,8 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 		}
 		if f != nil {
 			f.Header = p.localNode.header
-			if err := stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}}); err != nil {
+			err := stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}})
+			if err != nil {
 				return err
 			}
 			p.t.counters.countSentFrame(f)
@@ -256,7 +258,8 @@ func (p *peer) recordConnectionFailure(wasConnected bool, err error) {
 	// Do not warn about a peer that has not bootstrapped yet. The bootstrap code logs which nodes
 	// it is waiting for.
 	if text := err.Error(); text != p.lastConnectWarning && !strings.Contains(text, ErrNotStarted.Error()) {
-		p.lastConnectWarning, log = text, p.t.cfg.Logger.Warn
+		p.lastConnectWarning = text
+		log = p.t.cfg.Logger.Warn
 	}
 	log("cannot connect to peer", "peer", p.nodeID, "addr", p.addr, "err", err)
 }

@@ -20,7 +20,8 @@ func TestNeverConnectedPeersBackOffLonger(t *testing.T) {
 			}
 			return 0
 		}
-		n, other := newStartedNode(t, testIdentity(1, 1, "a"), Config{Rand: shortest}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Rand: shortest})
+		other := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		peers := map[uint64]string{2: other.Addr().String()}
 		for node := range uint64(100) {
 			peers[node+3] = testkit.ReserveAddr(t)

@@ -42,14 +42,16 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		append := newCommitIndexUpdate(7, 5)
 		append.Entries = []*raftv1.LogEntry{{Index: 6}}
 		wantOutcome(t, q.add(append, nil), Queued)
-		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{5}) {
+		<-q.wakeSender
+		if !slices.Equal(takeFrameLogIndexes(q), []uint64{5}) {
 			t.Error("first frame has the wrong messages, want only the append (index 5)")
 		}
 		began := time.Now()
 		// Nothing is ready to send yet, so this call only makes the queue signal q.wake for the
 		// next message.
 		q.takePendingWork()
-		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{3, 4}) {
+		<-q.wakeSender
+		if !slices.Equal(takeFrameLogIndexes(q), []uint64{3, 4}) {
 			t.Error("second frame has the wrong messages, want the delayed commit updates (indexes 3 and 4)")
 		}
 		if waited := time.Since(began); waited != commitIndexUpdateDelay {
@@ -57,7 +59,8 @@ func TestCommitUpdateIsDelayedOrReplacedByAppend(t *testing.T) {
 		}
 		wantOutcome(t, q.addDelayedCommitUpdate(newCommitIndexUpdate(7, 7)), Queued)
 		q.takePendingWork()
-		if <-q.wakeSender; !slices.Equal(takeFrameLogIndexes(q), []uint64{7}) {
+		<-q.wakeSender
+		if !slices.Equal(takeFrameLogIndexes(q), []uint64{7}) {
 			t.Error("third frame has the wrong messages, want only the new commit update (index 7)")
 		}
 	})
@@ -71,7 +74,8 @@ func TestDelayedMessageIsReportedLostOnDisconnect(t *testing.T) {
 			t.Errorf("markDisconnected dropped %d envelopes, want 1", envelopes)
 		}
 		lost, f := q.takePendingWork()
-		if wantLostGroups(t, lost, 7); f != nil {
+		wantLostGroups(t, lost, 7)
+		if f != nil {
 			t.Errorf("takePendingWork after a disconnect returned frame %v, want nil", f)
 		}
 		// Nothing is left to send, so this call only makes the queue signal q.wake for the next event.

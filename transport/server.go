@@ -100,10 +100,14 @@ func (t *Transport) checkCallerIdentity(ctx context.Context, se *localNodeState,
 // uses debug level if the previous warning was identical or was logged less than
 // handshakeWarningInterval ago.
 func (t *Transport) logRejectedHandshake(node uint64, err error) {
-	text, log, now := err.Error(), t.cfg.Logger.Debug, time.Now()
+	text := err.Error()
+	log := t.cfg.Logger.Debug
+	now := time.Now()
 	t.mu.Lock()
 	if text != t.lastRejectionWarning && now.Sub(t.lastRejectionWarningAt) >= handshakeWarningInterval {
-		t.lastRejectionWarning, t.lastRejectionWarningAt, log = text, now, t.cfg.Logger.Warn
+		t.lastRejectionWarning = text
+		t.lastRejectionWarningAt = now
+		log = t.cfg.Logger.Warn
 	}
 	t.mu.Unlock()
 	log("peer handshake rejected", "peer", node, "err", err)
@@ -149,7 +153,9 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 		return err
 	}
 	x.clusterVersion = h.GetVersion()
-	x.header, x.peerNodeID, x.peerIdentity = h.GetHeader(), h.GetHeader().GetFromNode(), identityFromHeader(h.GetHeader(), h.GetStoreId())
+	x.header = h.GetHeader()
+	x.peerNodeID = h.GetHeader().GetFromNode()
+	x.peerIdentity = identityFromHeader(h.GetHeader(), h.GetStoreId())
 	if err := x.registerStream(stream.Context()); err != nil {
 		return err
 	}
@@ -278,7 +284,8 @@ func (x *inboundStream) sendControlMessages(stream exchangeServer) error {
 				return err
 			}
 			f.Header = x.localNode.header
-			if err := stream.Send(&raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Frame{Frame: f}}); err != nil {
+			err := stream.Send(&raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Frame{Frame: f}})
+			if err != nil {
 				return err
 			}
 			x.t.counters.countSentFrame(f)

@@ -345,7 +345,10 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 			t.Errorf("handshake of a registered node at unknownPeersMax failed: %v", err)
 		}
 		last()
-		testkit.Eventually(t, "a handshake is accepted", func() bool { _, err := shake(99); return err == nil })
+		testkit.Eventually(t, "a handshake is accepted", func() bool {
+			_, err := shake(99)
+			return err == nil
+		})
 		seen := n.localNode.Load().peerIdentities
 		seen.mu.Lock()
 		defer seen.mu.Unlock()

@@ -26,10 +26,13 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 		third.start(t, testIdentity(3, 1, "c"))
 		from.SetPeers(map[uint64]string{2: to.Addr().String(), 3: third.Addr().String()})
 
-		stuck, early, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(4, 1, 10)
+		stuck := newFakeSource(1, 1, 10)
+		early := newFakeSource(2, 1, 10)
+		next := newFakeSource(4, 1, 10)
 		from.SendSnapshot(2, stuck)
 		from.SendSnapshot(3, early)
-		if <-early.finalResponse; !errors.Is(early.err, ErrTooManySnapshots) {
+		<-early.finalResponse
+		if !errors.Is(early.err, ErrTooManySnapshots) {
 			t.Errorf("SendSnapshot before the stalled transfer is idle = %v, want ErrTooManySnapshots", early.err)
 		}
 		// Check that the stalled transfer to node 2 is not evicted for another snapshot to node 2.
@@ -40,7 +43,8 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 			idle = from.firstOutgoingSnapshotIsIdle()
 			same := newFakeSource(3, 1, 10)
 			from.SendSnapshot(2, same)
-			if <-same.finalResponse; !errors.Is(same.err, ErrTooManySnapshots) {
+			<-same.finalResponse
+			if !errors.Is(same.err, ErrTooManySnapshots) {
 				t.Fatalf("another SendSnapshot to the stalled node = %v, want ErrTooManySnapshots", same.err)
 			}
 		}
@@ -48,7 +52,8 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 		if resp := <-next.finalResponse; !resp.GetSuccess() {
 			t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success", resp, next.err)
 		}
-		if <-stuck.finalResponse; !errors.Is(stuck.err, ErrSnapshotStalled) {
+		<-stuck.finalResponse
+		if !errors.Is(stuck.err, ErrSnapshotStalled) {
 			t.Errorf("evicted transfer ended with %v, want ErrSnapshotStalled", stuck.err)
 		}
 	})
@@ -65,7 +70,10 @@ func (t *Transport) firstOutgoingSnapshotIsIdle() bool {
 func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 	w := newSimNetwork(5, NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 	w.net.SetLimits(OutboxLimits{}, 1)
-	stuck, early, same, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(3, 1, 10), newFakeSource(4, 1, 10)
+	stuck := newFakeSource(1, 1, 10)
+	early := newFakeSource(2, 1, 10)
+	same := newFakeSource(3, 1, 10)
+	next := newFakeSource(4, 1, 10)
 	w.node2.SetSnapshotReceiver(unresponsiveReceiver{})
 	w.net.Attach(testIdentity(3, 1, "c"), &w.recorders[0]).SetSnapshotReceiver(&snapshotAssembler{})
 	w.node1.SendSnapshot(2, stuck)
@@ -75,16 +83,19 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 		w.node1.SendSnapshot(3, next)
 	})
 	w.run()
-	if <-early.finalResponse; !errors.Is(early.err, ErrTooManySnapshots) {
+	<-early.finalResponse
+	if !errors.Is(early.err, ErrTooManySnapshots) {
 		t.Errorf("SendSnapshot before the stalled transfer is idle = %v, want ErrTooManySnapshots", early.err)
 	}
-	if <-same.finalResponse; !errors.Is(same.err, ErrTooManySnapshots) {
+	<-same.finalResponse
+	if !errors.Is(same.err, ErrTooManySnapshots) {
 		t.Errorf("another SendSnapshot to the stalled node = %v, want ErrTooManySnapshots", same.err)
 	}
 	if resp := <-next.finalResponse; !resp.GetSuccess() {
 		t.Errorf("SendSnapshot to another node once the stalled transfer is idle = %v, %v, want success", resp, next.err)
 	}
-	if <-stuck.finalResponse; !errors.Is(stuck.err, ErrSnapshotStalled) {
+	<-stuck.finalResponse
+	if !errors.Is(stuck.err, ErrSnapshotStalled) {
 		t.Errorf("evicted transfer ended with %v, want ErrSnapshotStalled", stuck.err)
 	}
 }

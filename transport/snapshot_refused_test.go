@@ -43,7 +43,8 @@ func TestNewSnapshotReplacesThrottledOne(t *testing.T) {
 		to := newUnstartedNode(t, Config{SnapshotBytesPerSecond: 1})
 		to.start(t, testIdentity(2, 1, "b"))
 		to.snapshotReceiveLimiter.Reserve(1 << 20) // uses up the rate limit for days
-		client, unknownPeer := newRaftGRPCClient(t, to), testIdentity(7, 1, "z")
+		client := newRaftGRPCClient(t, to)
+		unknownPeer := testIdentity(7, 1, "z")
 		key := snapshotKey{node: 7}
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()

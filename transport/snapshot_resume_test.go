@@ -23,8 +23,10 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 		proxy := listen(t, "127.0.0.1:0")
 		t.Cleanup(func() { _ = proxy.Close() })
 		var conns disconnectingProxy
-		cuts, next := 0, 1+random.IntN(8)
-		a, c := &snapshotAssembler{}, newFakeSource(2, 200, 64<<10)
+		cuts := 0
+		next := 1 + random.IntN(8)
+		a := &snapshotAssembler{}
+		c := newFakeSource(2, 200, 64<<10)
 		a.beforeChunk = func(n int) error {
 			if n == next && cuts < 20 {
 				cuts++
@@ -80,14 +82,21 @@ func (p *disconnectingProxy) forward(network testkit.Network, l net.Listener, to
 		p.openConns = append(p.openConns, near, far)
 		p.mu.Unlock()
 		// Closing one side closes the other.
-		go func() { _, _ = io.Copy(far, near); _ = far.Close() }()
-		go func() { _, _ = io.Copy(near, far); _ = near.Close() }()
+		go func() {
+			_, _ = io.Copy(far, near)
+			_ = far.Close()
+		}()
+		go func() {
+			_, _ = io.Copy(near, far)
+			_ = near.Close()
+		}()
 	}
 }
 
 func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, c := &snapshotAssembler{}, newFakeSource(4, 20, 10<<10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(4, 20, 10<<10)
 		a.beforeChunk = func(n int) error {
 			if n == 9 { // simulate a restart that loses the received chunks
 				a.data = nil
@@ -109,7 +118,8 @@ func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
 
 func TestSnapshotSurvivesLostResponse(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, c := &snapshotAssembler{}, newFakeSource(5, 3, 10<<10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(5, 3, 10<<10)
 		a.beforeChunk = func(n int) error {
 			if n == 3 {
 				a.data = append(a.data, c.chunks[2]...)

@@ -29,7 +29,8 @@ func (t *Transport) SendSnapshot(to uint64, s SnapshotSource) {
 func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p, se := (*t.peers.Load())[to], t.localNode.Load()
+	p := (*t.peers.Load())[to]
+	se := t.localNode.Load()
 	switch {
 	case t.closed || se == nil:
 		return ErrClosed
@@ -145,7 +146,8 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 	}
 	for last := false; !last; {
 		var req *raftv1.InstallSnapshotRequest
-		if req, last, err = o.transfer.nextRequest(); err != nil {
+		req, last, err = o.transfer.nextRequest()
+		if err != nil {
 			return nil, err
 		}
 		if err := o.t.snapshotSendLimiter.Wait(ctx, len(req.GetData())); err != nil {

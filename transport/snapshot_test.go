@@ -84,7 +84,8 @@ func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*ra
 	if crc32.Checksum(req.GetData(), crc32cTable) != req.GetChecksum() {
 		return nil, status.Error(codes.DataLoss, "checksum")
 	}
-	if a.chunkCount++; a.beforeChunk != nil {
+	a.chunkCount++
+	if a.beforeChunk != nil {
 		if err := a.beforeChunk(a.chunkCount); err != nil {
 			return nil, err
 		}
@@ -100,7 +101,8 @@ func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*ra
 		return &raftv1.InstallSnapshotResponse{Term: 5, NextOffset: uint64(len(a.data))}, nil
 	}
 	a.data = append(a.data, req.GetData()...)
-	if a.done = req.GetDone(); a.done {
+	a.done = req.GetDone()
+	if a.done {
 		return &raftv1.InstallSnapshotResponse{Term: 5, Success: true, MatchIndex: 100}, nil
 	}
 	return nil, nil
@@ -124,7 +126,8 @@ func (a *snapshotAssembler) wantComplete(t *testing.T, c *fakeSnapshotSource) {
 // sender connects to addr, or directly to the receiver if addr is empty.
 func startSenderAndReceiver(t *testing.T, a *snapshotAssembler, cfg Config, addr string) (from, to *testNode) {
 	t.Helper()
-	from, to = newStartedNode(t, testIdentity(1, 1, "a"), cfg), newUnstartedNode(t, Config{})
+	from = newStartedNode(t, testIdentity(1, 1, "a"), cfg)
+	to = newUnstartedNode(t, Config{})
 	to.rpc = &fakeRPC{onChunk: a.handleChunk}
 	to.start(t, testIdentity(2, 1, "b"))
 	if addr == "" {
@@ -137,7 +140,9 @@ func startSenderAndReceiver(t *testing.T, a *snapshotAssembler, cfg Config, addr
 func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		const addr = "[fe80::1%eth0]:7081"
-		a, c, to := &snapshotAssembler{}, newFakeSource(1, 2, 1<<10), newUnstartedNode(t, Config{})
+		a := &snapshotAssembler{}
+		c := newFakeSource(1, 2, 1<<10)
+		to := newUnstartedNode(t, Config{})
 		to.rpc = &fakeRPC{onChunk: a.handleChunk}
 		to.start(t, testIdentity(2, 1, "b"))
 		from := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
@@ -156,7 +161,8 @@ func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 
 func TestSnapshotArrivesComplete(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, c := &snapshotAssembler{}, newFakeSource(1, 5, 100<<10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(1, 5, 100<<10)
 		from, to := startSenderAndReceiver(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
 		if resp := <-c.finalResponse; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
@@ -172,7 +178,8 @@ func TestSnapshotArrivesComplete(t *testing.T) {
 func TestSnapshotStopsOnPermanentError(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		for _, code := range []codes.Code{codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted} {
-			a, c := &snapshotAssembler{}, newFakeSource(6, 3, 1<<10)
+			a := &snapshotAssembler{}
+			c := newFakeSource(6, 3, 1<<10)
 			a.beforeChunk = func(int) error { return status.Error(code, "planted") }
 			from, _ := startSenderAndReceiver(t, a, Config{}, "")
 			from.SendSnapshot(2, c)
@@ -189,7 +196,8 @@ func TestSnapshotStopsOnPermanentError(t *testing.T) {
 func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, c := &snapshotAssembler{}, newFakeSource(7, 3, 1<<10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(7, 3, 1<<10)
 		a.beforeChunk = func(n int) error { return status.Error(codes.DataLoss, "planted") }
 		from, _ := startSenderAndReceiver(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
@@ -204,7 +212,8 @@ func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 
 func TestSnapshotEndsOnSourceError(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, c := &snapshotAssembler{}, newFakeSource(8, 3, 1<<10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(8, 3, 1<<10)
 		c.chunkErr = errors.New("planted")
 		from, _ := startSenderAndReceiver(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
@@ -237,17 +246,20 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 		fifth := newFakeSource(9, 1, 10)
 		fifth.group = 5
 		from.SendSnapshot(2, fifth)
-		if <-fifth.finalResponse; status.Code(fifth.err) != codes.ResourceExhausted {
+		<-fifth.finalResponse
+		if status.Code(fifth.err) != codes.ResourceExhausted {
 			t.Errorf("SendSnapshot above the receiver's limit of 4 = %v, want ResourceExhausted", fifth.err)
 		}
 		other := newStartedNode(t, testIdentity(3, 1, "c"), Config{ConcurrentSnapshotsMax: 1})
 		other.SetPeers(map[uint64]string{2: to.Addr().String()})
-		one, two := newFakeSource(10, 1, 10), newFakeSource(11, 1, 10)
+		one := newFakeSource(10, 1, 10)
+		two := newFakeSource(11, 1, 10)
 		other.Transport.mu.Lock()
 		other.Transport.outgoingSnapshots = []*outgoingSnapshot{{}}
 		other.Transport.mu.Unlock()
 		other.SendSnapshot(2, two)
-		if <-two.finalResponse; !errors.Is(two.err, ErrTooManySnapshots) {
+		<-two.finalResponse
+		if !errors.Is(two.err, ErrTooManySnapshots) {
 			t.Errorf("SendSnapshot above the sender's limit of 1 = %v, want ErrTooManySnapshots", two.err)
 		}
 		other.Transport.mu.Lock()
@@ -265,7 +277,8 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 		}
 		unknown := newFakeSource(12, 1, 10)
 		other.SendSnapshot(99, unknown)
-		if <-unknown.finalResponse; !errors.Is(unknown.err, ErrUnknownNode) {
+		<-unknown.finalResponse
+		if !errors.Is(unknown.err, ErrUnknownNode) {
 			t.Errorf("SendSnapshot(node 99) = %v, want ErrUnknownNode", unknown.err)
 		}
 	})
@@ -274,7 +287,8 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 func TestCloseEndsSnapshotTransfers(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		arrived := make(chan struct{}, 10)
-		a, c := &snapshotAssembler{}, newFakeSource(1, 10, 10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(1, 10, 10)
 		from, to := startSenderAndReceiver(t, a, Config{}, "")
 		block := make(chan struct{})
 		to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
@@ -287,13 +301,15 @@ func TestCloseEndsSnapshotTransfers(t *testing.T) {
 		if err := from.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if <-c.finalResponse; c.err == nil {
+		<-c.finalResponse
+		if c.err == nil {
 			t.Fatal("SendSnapshot interrupted by Close ended with a nil error, want an error")
 		}
 		close(block)
 		late := newFakeSource(2, 1, 10)
 		from.SendSnapshot(2, late)
-		if <-late.finalResponse; !errors.Is(late.err, ErrClosed) {
+		<-late.finalResponse
+		if !errors.Is(late.err, ErrClosed) {
 			t.Fatalf("SendSnapshot after Close = %v, want ErrClosed", late.err)
 		}
 	})
@@ -312,7 +328,8 @@ func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 		wantCode(t, err, codes.DeadlineExceeded)
 
 		release := make(chan struct{})
-		a, c := &snapshotAssembler{}, newFakeSource(1, 1, 10)
+		a := &snapshotAssembler{}
+		c := newFakeSource(1, 1, 10)
 		from, to := startSenderAndReceiver(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
 		to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 			<-release
@@ -357,14 +374,16 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 		}
 		for _, node := range []uint64{7, 8} {
 			id.NodeID = node
-			if err := stream.Send(&raftv1.InstallSnapshotRequest{Header: id.header()}); err != nil && !errors.Is(err, io.EOF) {
+			err := stream.Send(&raftv1.InstallSnapshotRequest{Header: id.header()})
+			if err != nil && !errors.Is(err, io.EOF) {
 				t.Fatalf("Send on the InstallSnapshot stream = %v, want nil or EOF", err)
 			}
 		}
 		if _, err := stream.CloseAndRecv(); status.Code(err) != codes.FailedPrecondition {
 			t.Errorf("InstallSnapshot with two node IDs in one stream = %v, want FailedPrecondition", err)
 		}
-		if stream, err = newRaftGRPCClient(t, to).InstallSnapshot(t.Context()); err != nil {
+		stream, err = newRaftGRPCClient(t, to).InstallSnapshot(t.Context())
+		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := stream.CloseAndRecv(); status.Code(err) != codes.InvalidArgument {

@@ -60,12 +60,15 @@ func newSnapshotTransfer(s SnapshotSource, node *raftv1.Header) *snapshotTransfe
 }
 
 func (c *snapshotTransfer) openSource() (err error) {
-	if c.requestTemplate, err = c.source.Open(); err != nil {
+	c.requestTemplate, err = c.source.Open()
+	if err != nil {
 		return err
 	}
 	h := c.requestTemplate.GetHeader()
 	c.requestTemplate.Header = proto.CloneOf(c.header)
-	c.requestTemplate.Header.GroupId, c.requestTemplate.Header.FromReplica, c.requestTemplate.Header.ToReplica = h.GetGroupId(), h.GetFromReplica(), h.GetToReplica()
+	c.requestTemplate.Header.GroupId = h.GetGroupId()
+	c.requestTemplate.Header.FromReplica = h.GetFromReplica()
+	c.requestTemplate.Header.ToReplica = h.GetToReplica()
 
 	// A receiver without disk space also refuses a query, which does not use up the rate limit.
 	if s, ok := c.source.(interface{ WasRefused() bool }); ok {
@@ -102,7 +105,8 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 	c.nextChunkIndex++
 	switch end := offset + uint64(len(data)); {
 	case last:
-		c.size, c.sizeKnown = end, true
+		c.size = end
+		c.sizeKnown = true
 	case c.nextChunkIndex == len(c.chunkOffsets):
 		c.chunkOffsets = append(c.chunkOffsets, end)
 	}
@@ -125,7 +129,8 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 	if resp.GetSuccess() || resp.GetRefusal() != nil || resp.GetTerm() > c.requestTemplate.GetTerm() {
 		return true, nil
 	}
-	to, i := resp.GetNextOffset(), 0
+	to := resp.GetNextOffset()
+	i := 0
 	switch at, found := slices.BinarySearch(c.chunkOffsets, to); {
 	case found:
 		i = at
@@ -136,7 +141,8 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 	}
 	c.nextChunkIndex = i
 	if to > c.highestAckedOffset {
-		c.highestAckedOffset, c.retriesWithoutProgress = to, 0
+		c.highestAckedOffset = to
+		c.retriesWithoutProgress = 0
 	}
 	if c.recordRetryAndCheckExhausted() {
 		return true, fmt.Errorf("%w: %d consecutive attempts made no progress past byte %d", ErrSnapshotResumeFailed, snapshotRetriesMax, c.highestAckedOffset)

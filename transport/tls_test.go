@@ -35,7 +35,8 @@ func newTestCA(t *testing.T) *testCA {
 	a := &testCA{t: t, dir: t.TempDir()}
 	var p issue.Pair
 	var err error
-	if a.Authority, p, err = issue.NewAuthority(time.Now().Add(time.Hour)); err == nil {
+	a.Authority, p, err = issue.NewAuthority(time.Now().Add(time.Hour))
+	if err == nil {
 		err = p.Write(filepath.Join(a.dir, "ca.crt"), filepath.Join(a.dir, "ca.key"))
 	}
 	if err != nil {
@@ -85,7 +86,8 @@ func (a *testCA) rawClientConfig(p issue.Pair, err error) *tls.Config {
 func TestTLSNodesExchangeEnvelopes(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		ca := newTestCA(t)
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.issueNodeCert(1)}), newStartedNode(t, testIdentity(2, 1, "b"), Config{TLS: ca.issueNodeCert(0)})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.issueNodeCert(1)})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{TLS: ca.issueNodeCert(0)})
 		a.setOnlyPeer(2, b.Addr().String())
 		b.setOnlyPeer(1, a.Addr().String())
 		for i := range uint64(100) {
@@ -118,7 +120,8 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
-				c, before := raftv1.NewRaftServiceClient(conn), n.Counters().RejectionCount(ErrWrongCert)
+				c := raftv1.NewRaftServiceClient(conn)
+				before := n.Counters().RejectionCount(ErrWrongCert)
 				_, err = c.AppendEntries(t.Context(), &raftv1.AppendEntriesRequest{Header: h})
 				wantCode(t, err, tc.want)
 				_, err = c.RequestVote(t.Context(), &raftv1.RequestVoteRequest{Header: h})
@@ -151,7 +154,8 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 func TestTLSClientChecksServerNodeID(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		ca := newTestCA(t)
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.issueNodeCert(0)}), newStartedNode(t, testIdentity(2, 1, "b"), Config{TLS: ca.issueNodeCert(3)})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.issueNodeCert(0)})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{TLS: ca.issueNodeCert(3)})
 		a.setOnlyPeer(2, b.Addr().String())
 		testkit.Eventually(t, "the certificate is refused twice", func() bool { return a.Counters().RejectionCount(ErrWrongCert) > 1 })
 		if a.Connected(2) {
@@ -168,7 +172,8 @@ func TestTLSClientChecksServerNodeID(t *testing.T) {
 
 func TestTLSRejectsInvalidCredentials(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		ca, foreign := newTestCA(t), newTestCA(t)
+		ca := newTestCA(t)
+		foreign := newTestCA(t)
 		n := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.issueNodeCert(1)})
 		clientOnly, err := ca.Client("somebody", ca.Until())
 		asClient := ca.rawClientConfig(clientOnly, err)

@@ -79,7 +79,8 @@ func TestOutboxFailsSpansOfDroppedMessages(t *testing.T) {
 	o.AddWithTraces(appendOfSize(2*bulkEnvelopeBytesMin), e.newTraces(1)) // dropped: too large
 	o.AddWithTraces(nil, e.newTraces(1))
 	o.AddWithTraces(appendOfSize(10), e.newTraces(1)) // dropped by MarkDisconnected below
-	if o.MarkDisconnected(); e != (spanCounter{4, 4}) {
+	o.MarkDisconnected()
+	if e != (spanCounter{4, 4}) {
 		t.Errorf("spans of dropped messages = %+v, want 4 ended and 4 failed", e)
 	}
 }

@@ -225,7 +225,8 @@ func (t *Transport) Close() error {
 // reconcilePeers starts a sender goroutine for each new peer in t.peerAddrs, and stops those of
 // peers that were removed or changed their address. t.mu must be held.
 func (t *Transport) reconcilePeers() {
-	s, old := t.localNode.Load(), *t.peers.Load()
+	s := t.localNode.Load()
+	old := *t.peers.Load()
 	next := make(map[uint64]*peer, len(t.peerAddrs))
 	for node, addr := range t.peerAddrs {
 		if node == s.identity.NodeID {
@@ -246,7 +247,8 @@ func (t *Transport) reconcilePeers() {
 }
 
 func (t *Transport) serveGRPC(l net.Listener) {
-	if err := t.server.Serve(&byteCountingListener{l, &t.counters}); err != nil && !errors.Is(err, grpc.ErrServerStopped) && t.ctx.Err() == nil {
+	err := t.server.Serve(&byteCountingListener{l, &t.counters})
+	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && t.ctx.Err() == nil {
 		t.cfg.Logger.Error("peer listener failed", "addr", t.Addr().String(), "err", err)
 	}
 }

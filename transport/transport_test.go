@@ -171,7 +171,8 @@ func (n *testNode) setOnlyPeer(id uint64, addr string) { n.SetPeers(map[uint64]s
 
 func TestSendKeepsOrderInBothDirections(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		a.setOnlyPeer(2, b.Addr().String())
 		b.setOnlyPeer(1, a.Addr().String())
 		const each = 5000
@@ -217,7 +218,8 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 				return nil, ctx.Err()
 			}
 		}
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: dial}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: dial})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		a.setOnlyPeer(2, b.Addr().String())
 		for i := range uint64(1000) {
 			a.Send(2, newEnvelope(typeAppend, i, i, 16))
@@ -264,7 +266,8 @@ func TestFailedDialReportsLostAppendsOnce(t *testing.T) {
 
 func TestPeerReconnectsAfterRestart(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		addr := b.Addr().String()
 		a.setOnlyPeer(2, addr)
 		a.Send(2, newEnvelope(typeAppend, 5, 1, 0))
@@ -287,7 +290,8 @@ func TestPeerReconnectsAfterRestart(t *testing.T) {
 
 func TestPeerExitIsReportedOnlyIfPortClosed(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		addr := b.Addr().String()
 		a.setOnlyPeer(2, addr)
 		testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
@@ -326,10 +330,20 @@ func runBreakableProxy(network testkit.Network, l net.Listener, to string, cut <
 			near.Close()
 			continue
 		}
-		go func() { _, _ = io.Copy(far, near); far.Close() }() // closing one side closes the other
-		go func() { _, _ = io.Copy(near, far); near.Close() }()
+		go func() {
+			_, _ = io.Copy(far, near)
+			far.Close()
+		}() // closing one side closes the other
+		go func() {
+			_, _ = io.Copy(near, far)
+			near.Close()
+		}()
 		if cut != nil {
-			go func(cut <-chan struct{}) { <-cut; near.Close(); far.Close() }(cut)
+			go func(cut <-chan struct{}) {
+				<-cut
+				near.Close()
+				far.Close()
+			}(cut)
 			cut = nil
 		}
 	}
@@ -337,7 +351,8 @@ func runBreakableProxy(network testkit.Network, l net.Listener, to string, cut <
 
 func TestSendControlFallsBackToInboundStream(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
 		if n := b.Counters().controlMessagesDropped[UnknownPeer].Load(); n != 1 {
 			t.Fatalf("SendControl to an unknown peer counted %d drops, want 1", n)
@@ -356,7 +371,8 @@ func TestSendControlFallsBackToInboundStream(t *testing.T) {
 func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		a := newUnstartedNode(t, Config{})
-		b, c := newStartedNode(t, testIdentity(2, 1, "b"), Config{}), newStartedNode(t, testIdentity(2, 2, "c"), Config{})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		c := newStartedNode(t, testIdentity(2, 2, "c"), Config{})
 		a.SetPeers(map[uint64]string{1: "self:1", 2: b.Addr().String()})
 		a.Send(2, newEnvelope(typeVote, 1, 1, 0))
 		a.start(t, testIdentity(1, 1, "a"))
@@ -377,7 +393,8 @@ func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 
 func TestIsPeerHostMatchesConfiguredPeers(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		if a.IsPeerHost("127.0.0.1") {
 			t.Error("IsPeerHost(127.0.0.1) before SetPeers = true, want false")
 		}
@@ -395,7 +412,8 @@ func TestIsPeerHostMatchesConfiguredPeers(t *testing.T) {
 
 func TestPeerWithWrongNodeIDIsRejected(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 		a.setOnlyPeer(3, b.Addr().String())
 		testkit.Eventually(t, "the wrong node is refused", func() bool { return b.Counters().RejectionCount(ErrWrongNode) > 0 })
 		if a.Connected(3) {
@@ -442,7 +460,8 @@ func TestCloseIsIdempotent(t *testing.T) {
 }
 
 func TestBackoffDoublesWithJitter(t *testing.T) {
-	low, high := func(uint64) uint64 { return 0 }, func(n uint64) uint64 { return n - 1 }
+	low := func(uint64) uint64 { return 0 }
+	high := func(n uint64) uint64 { return n - 1 }
 	for failures, want := range map[int]int64{0: 50, 1: 100, 3: 400, 5: 1000, 1000: 1000} {
 		if got := backoffDelay(failures, retryBackoffMax, low).Milliseconds(); got != want/2 {
 			t.Errorf("shortest delay after %d failures is %d ms, want %d", failures, got, want/2)

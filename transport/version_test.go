@@ -14,7 +14,8 @@ func withVersion(id Identity, version uint32) Identity {
 
 func TestRequireVersionDisconnectsOldBuild(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		a, b := newStartedNode(t, withVersion(testIdentity(1, 1, "a"), 3), Config{}), newStartedNode(t, withVersion(testIdentity(2, 1, "b"), 2), Config{})
+		a := newStartedNode(t, withVersion(testIdentity(1, 1, "a"), 3), Config{})
+		b := newStartedNode(t, withVersion(testIdentity(2, 1, "b"), 2), Config{})
 		addr := b.Addr().String()
 		a.setOnlyPeer(2, addr)
 		b.setOnlyPeer(1, a.Addr().String())

@@ -288,7 +288,8 @@ func hasAllUsersAndACLs(a *Access, users *multiraftv1.ListUsersResponse, rules [
 }
 
 func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse) error {
-	created, withoutKeys := 0, []string(nil)
+	created := 0
+	withoutKeys := []string(nil)
 	for _, u := range a.Users {
 		if slices.ContainsFunc(existing.GetUsers(), func(t *multiraftv1.UserSummary) bool { return t.GetName() == u.Name }) {
 			continue
@@ -300,7 +301,8 @@ func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, exis
 		if err := r.client.CreateUserOf(ctx, req); err != nil && !errors.Is(err, client.UserExists) {
 			return fmt.Errorf("cannot restore user %s: %w", u.Name, err)
 		}
-		if created++; len(u.Keys) == 0 {
+		created++
+		if len(u.Keys) == 0 {
 			withoutKeys = append(withoutKeys, u.Name)
 		}
 		r.progress.progressEventCount.Add(1)
@@ -339,7 +341,8 @@ func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
 		if rule.GetNeverMatches() == "" {
 			continue
 		}
-		if inactive++; rule.GetDeny() {
+		inactive++
+		if rule.GetDeny() {
 			denies++
 		}
 	}

@@ -321,7 +321,10 @@ func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 	if b.oldManifest.Cluster != cluster {
 		return nil, fmt.Errorf("backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location", b.destination.displayName, ErrOtherCluster, b.oldManifest.Cluster, cluster)
 	}
-	m.ID, m.Topics, m.Points, m.Unused = b.oldManifest.ID, slices.Clone(b.oldManifest.Topics), b.oldManifest.Points, slices.Clone(b.oldManifest.Unused)
+	m.ID = b.oldManifest.ID
+	m.Topics = slices.Clone(b.oldManifest.Topics)
+	m.Points = b.oldManifest.Points
+	m.Unused = slices.Clone(b.oldManifest.Unused)
 	for i := range m.Topics { // deep copy, so that the old manifest stays unchanged
 		m.Topics[i].Partitions = slices.Clone(m.Topics[i].Partitions)
 	}
@@ -371,8 +374,11 @@ func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoint
 	for p := had; p < t.GetPartitions(); p++ {
 		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: startOffsetUnset, Segments: []Segment{}})
 	}
-	entry.Name, entry.Replicas, entry.Compacting = t.GetName(), t.GetReplicas(), t.GetCompacting()
-	entry.RetentionMillis, entry.RetentionBytes = t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()
+	entry.Name = t.GetName()
+	entry.Replicas = t.GetReplicas()
+	entry.Compacting = t.GetCompacting()
+	entry.RetentionMillis = t.GetRetention().GetRetentionMs()
+	entry.RetentionBytes = t.GetRetention().GetRetentionBytes()
 	entry.Settings = map[string]string{}
 	for _, s := range t.GetSettings() {
 		entry.Settings[s.GetName()] = s.GetValue()

@@ -70,7 +70,8 @@ func TestBackupSurvivesReadFaults(t *testing.T) {
 		r := newFixtureWithRecords(t)
 		calls, broken := 0, 0
 		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-			if calls++; c.Read && calls%3 == 0 && broken < 20 {
+			calls++
+			if c.Read && calls%3 == 0 && broken < 20 {
 				broken++
 				return []clienttest.Fault{clienttest.BreakBefore, clienttest.NoLeader}[broken%2]
 			}
@@ -151,7 +152,8 @@ func TestBackupCleansUpWhenInterrupted(t *testing.T) {
 		reads := 0
 		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 			if c.Read {
-				if reads++; reads == 4 {
+				reads++
+				if reads == 4 {
 					cancel(why)
 				}
 			}
@@ -165,7 +167,8 @@ func TestBackupCleansUpWhenInterrupted(t *testing.T) {
 
 func TestBackupFailsOnWrongCluster(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		r, dir := newFixtureWithRecords(t), newBackupDir(t)
+		r := newFixtureWithRecords(t)
+		dir := newBackupDir(t)
 		reading := make(chan struct{})
 		begun := sync.OnceFunc(func() { close(reading) })
 		r.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
@@ -238,7 +241,8 @@ func deleteRecordsDuringRead(r *fixture, times int) {
 	r.Cleanup(gone.Wait)
 	chunks, pending := 0, false
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		switch chunks++; {
+		chunks++
+		switch {
 		case pending && !truncated.Load():
 			return clienttest.NoLeader
 		case pending:

@@ -17,7 +17,8 @@ import (
 // true. It fails them with fault, which must be retriable.
 func (r *fixture) runWithInterruption(operation func() error, matches func(clienttest.Call) bool, fault clienttest.Fault, f func()) error {
 	r.Helper()
-	reached, result := make(chan struct{}), make(chan error, 1)
+	reached := make(chan struct{})
+	result := make(chan error, 1)
 	signalReached := sync.OnceFunc(func() { close(reached) })
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		if !matches(c) {
@@ -43,8 +44,14 @@ func (r *fixture) backUpWithInterruption(p Place, f func()) {
 	r.Helper()
 	// Count the fault function's calls: one when the stream opens, and one before each response.
 	reads := 0
-	r.must(r.runWithInterruption(func() error { _, err := Backup(r.ctx(), r.client, Options{Place: p, NoUsers: true}); return err },
-		func(clienttest.Call) bool { reads++; return reads > 2 }, clienttest.BreakBefore, f))
+	r.must(r.runWithInterruption(func() error {
+		_, err := Backup(r.ctx(), r.client, Options{Place: p, NoUsers: true})
+		return err
+	},
+		func(clienttest.Call) bool {
+			reads++
+			return reads > 2
+		}, clienttest.BreakBefore, f))
 }
 
 // oneMiBRecord is a "key=value" record so large that a read response holds nothing else.
@@ -53,7 +60,9 @@ var oneMiBRecord = "large=" + strings.Repeat("x", 1<<20)
 func TestBackupKeepsKeysCompactedDuringCopy(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+		from := newCompactedTopicFixture(t)
+		to := newClusterVersion8Fixture(t)
+		p := newInMemoryBackupLocation()
 		from.appendKeyedRecords(oneMiBRecord, "a=0", "b=0")
 		from.backUpWithInterruption(p, func() {
 			from.appendKeyedRecords("c=0", "a=1")
@@ -67,7 +76,9 @@ func TestBackupKeepsKeysCompactedDuringCopy(t *testing.T) {
 func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+		from := newCompactedTopicFixture(t)
+		to := newClusterVersion8Fixture(t)
+		p := newInMemoryBackupLocation()
 		from.appendKeyedRecords("a=0 "+oneMiBRecord, "a large", "b=0")
 		from.backUpWithInterruption(p, from.compactAndExpireTombstones)
 		to.restoreFrom(p, time.Time{})

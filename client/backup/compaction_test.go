@@ -73,7 +73,8 @@ func (r *fixture) wantKeyedRecords(topic, want string) {
 func (r *fixture) wantCompactionEnabled(topic string, want bool) {
 	r.Helper()
 	desc, err := r.client.Describe(r.ctx(), topic, false)
-	if r.must(err); desc.GetCompacting() != want {
+	r.must(err)
+	if desc.GetCompacting() != want {
 		r.Errorf("topic %s: compacting is %v, want %v", topic, !want, want)
 	}
 }
@@ -97,7 +98,8 @@ func firstPartition(res *Result) *Partition { return &res.Manifest.Topics[0].Par
 
 // backUpTopicWithGaps backs up a topic with gaps before, inside and between its batches.
 func backUpTopicWithGaps(t *testing.T) (from *fixture, p *inMemoryBackupLocation) {
-	from, p = newCompactedTopicFixture(t), newInMemoryBackupLocation()
+	from = newCompactedTopicFixture(t)
+	p = newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0", "c=0 d=1 a=1 e=1", "b=1", "a=2 b=2 c")
 	from.compact()
 	from.commitOffset("first", "c", 0, 1)
@@ -111,7 +113,8 @@ const recordsWithGaps = "3:d=1 5:e=1 7:a=2 8:b=2 9:c"
 func TestRestoreKeepsOffsetGaps(t *testing.T) {
 	t.Parallel()
 	_, p := backUpTopicWithGaps(t)
-	if m := mustVerifyLocation(t, p); m.Version != 6 || m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
+	m := mustVerifyLocation(t, p)
+	if m.Version != 6 || m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
 		t.Errorf("manifest = %+v, want version 6 with 5 records and start offset 0", m)
 	}
 	to := newClusterVersion8Fixture(t)
@@ -136,7 +139,9 @@ func TestRestoreKeepsOffsetGaps(t *testing.T) {
 // removed some of the restored records.
 func TestRestoreIsIdempotentAfterCompaction(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+	from := newCompactedTopicFixture(t)
+	to := newClusterVersion8Fixture(t)
+	p := newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0", "a=1")
 	from.mustBackUpIncrementally(p, 0)
 	to.restoreFrom(p, time.Time{})
@@ -154,7 +159,8 @@ func TestRestoreWithGapsNeedsClusterVersion8(t *testing.T) {
 	_, err := to.restoreWith(RestoreOptions{Place: p, NoSettings: true})
 	wantError(t, err, ErrOffsets, "gaps between offsets (c)", "version 8")
 
-	from, withoutGaps := newCompactedTopicFixture(t), newInMemoryBackupLocation()
+	from := newCompactedTopicFixture(t)
+	withoutGaps := newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0")
 	from.mustBackUpIncrementally(withoutGaps, 0)
 	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps})
@@ -172,7 +178,9 @@ func TestRestoreWithGapsNeedsClusterVersion8(t *testing.T) {
 // precedes the last batch.
 func TestRestoreRenumberingKeepsOffsetGaps(t *testing.T) {
 	t.Parallel()
-	from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+	from := newCompactedTopicFixture(t)
+	to := newClusterVersion8Fixture(t)
+	p := newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0 b=0 c=0 d=0", "c=1")
 	from.compact()
 	from.cluster.DeleteRecords("c", 0, 2)
@@ -200,7 +208,9 @@ func (r *fixture) appendAtOffset(topic string, offset int64, text string) {
 func TestRestoreWithGapsResumes(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), newInMemoryBackupLocation()
+		from := newCompactedTopicFixture(t)
+		to := newClusterVersion8Fixture(t)
+		p := newInMemoryBackupLocation()
 		for i := range 8 {
 			b, err := recordbatch.Compress(from.encodeKeyedRecords(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
 			from.must(err)
@@ -211,7 +221,8 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 		// Count the append requests. Start at -1 to exclude the request that creates the topic.
 		appends := -1
 		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-			if appends += boolToInt(!c.Read); !c.Read && appends == 3 {
+			appends += boolToInt(!c.Read)
+			if !c.Read && appends == 3 {
 				return clienttest.TooLarge
 			}
 			return clienttest.None
@@ -230,7 +241,8 @@ func TestRestoreWithGapsResumes(t *testing.T) {
 
 func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
 	t.Parallel()
-	from, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	from := newCompactedTopicFixture(t)
+	dir := newBackupDir(t)
 	from.appendKeyedRecords("a=0", "b=0", "a=1")
 	from.compact()
 	from.mustBackUpIncrementally(Folder(dir), 0)
@@ -259,8 +271,14 @@ func TestRestoreWithGapsDetectsOtherWriter(t *testing.T) {
 		for records, want := range map[string]string{"x=0": "offset 0 differs", "x=0 x=1 x=2 x=3": "already in use"} {
 			to := newClusterVersion8Fixture(t)
 			hasRead := false
-			err := to.runWithInterruption(func() error { _, err := to.restoreWith(RestoreOptions{Place: p}); return err },
-				func(c clienttest.Call) bool { hasRead = hasRead || c.Read; return hasRead && !c.Read }, clienttest.Overloaded, func() { to.appendKeyedRecords(records) })
+			err := to.runWithInterruption(func() error {
+				_, err := to.restoreWith(RestoreOptions{Place: p})
+				return err
+			},
+				func(c clienttest.Call) bool {
+					hasRead = hasRead || c.Read
+					return hasRead && !c.Read
+				}, clienttest.Overloaded, func() { to.appendKeyedRecords(records) })
 			wantError(t, err, ErrForeign, want)
 		}
 	})
@@ -269,7 +287,9 @@ func TestRestoreWithGapsDetectsOtherWriter(t *testing.T) {
 func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []int{0, 1, KeepAll} {
-		from, to, p := newCompactedTopicFixture(t), newClusterVersion8Fixture(t), Folder(newBackupDir(t))
+		from := newCompactedTopicFixture(t)
+		to := newClusterVersion8Fixture(t)
+		p := Folder(newBackupDir(t))
 		from.appendKeyedRecords("a=0 b=0 c=0 d=0 e=0 f=0")
 		from.mustBackUpIncrementally(p, keep)
 		from.appendKeyedRecords("a b=1")
@@ -280,7 +300,8 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 		from.appendKeyedRecords("c d e", "b=2")
 		from.compactAndExpireTombstones()
 		res := from.mustBackUpIncrementally(p, keep)
-		if got := firstPartition(res); got.Generation != 1 || res.Added[1].Records != 2 || len(got.EarlierGenerations) != boolToInt(keep == KeepAll) || len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
+		got := firstPartition(res)
+		if got.Generation != 1 || res.Added[1].Records != 2 || len(got.EarlierGenerations) != boolToInt(keep == KeepAll) || len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
 			t.Errorf("keep %d: backup after tombstone expiry added %+v to %+v, want 2 records in generation 1, and generation 0 kept with KeepAll, else 2 unused files", keep, res.Added, res.Manifest)
 		}
 		from.appendKeyedRecords("g=0")
@@ -294,14 +315,16 @@ func TestIncrementalBackupKeepsKeyDeleted(t *testing.T) {
 
 func TestIncrementalBackupSizeIsBounded(t *testing.T) {
 	t.Parallel()
-	from, p := newCompactedTopicFixture(t), newInMemoryBackupLocation()
+	from := newCompactedTopicFixture(t)
+	p := newInMemoryBackupLocation()
 	from.appendKeyedRecords("a=0", "b=0", "c=0", "d=0")
 	liveBytes := firstPartition(from.mustBackUpIncrementally(p, 0)).Bytes()
 	var latest *Partition
 	for range 12 {
 		from.appendKeyedRecords("a=1")
 		from.compact()
-		if latest = firstPartition(from.mustBackUpIncrementally(p, 0)); latest.Bytes() > 2*liveBytes+liveBytes/4 {
+		latest = firstPartition(from.mustBackUpIncrementally(p, 0))
+		if latest.Bytes() > 2*liveBytes+liveBytes/4 {
 			t.Fatalf("backup holds %d bytes, want at most 2.25 times the %d live bytes", latest.Bytes(), liveBytes)
 		}
 	}
@@ -314,7 +337,8 @@ func TestIncrementalBackupSizeIsBounded(t *testing.T) {
 // as a restore point needs it. That includes a segment file that a merge has produced.
 func TestRestorePointsKeepOlderPartitionCopies(t *testing.T) {
 	t.Parallel()
-	from, p := newCompactedTopicFixture(t), newInMemoryBackupLocation()
+	from := newCompactedTopicFixture(t)
+	p := newInMemoryBackupLocation()
 	p.fileAge = func(string) time.Duration { return 2 * unusedFileGracePeriod }
 	// Turn compaction off in the topic's settings. Otherwise the backup would copy the partition
 	// again from its start once its copy had doubled in size.
@@ -345,8 +369,12 @@ func TestRestorePointsKeepOlderPartitionCopies(t *testing.T) {
 
 func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 	t.Parallel()
-	from, p := newCompactedTopicFixture(t), newInMemoryBackupLocation()
-	appendAt := func(minute float64, text string) { from.setLeaderClock(minute); from.appendKeyedRecords(text) }
+	from := newCompactedTopicFixture(t)
+	p := newInMemoryBackupLocation()
+	appendAt := func(minute float64, text string) {
+		from.setLeaderClock(minute)
+		from.appendKeyedRecords(text)
+	}
 	appendAt(0, "a=0 b=0")
 	appendAt(10, "a=1")
 	from.compact()
@@ -380,7 +408,8 @@ func TestPointInTimeRestoreKeepsCompactedKeys(t *testing.T) {
 		if _, notes := to.restoreFrom(p, baseTime.Add(tt.until)); len(notes) != tt.warnings {
 			t.Errorf("Restore(until %v) warnings = %q, want %d warnings", tt.until, notes, tt.warnings)
 		}
-		if to.wantKeyedRecords("c", tt.want); tt.committed != "" {
+		to.wantKeyedRecords("c", tt.want)
+		if tt.committed != "" {
 			to.wantCommitted("g", tt.committed)
 		}
 	}
@@ -390,7 +419,8 @@ func TestNoSettingsRestoreKeepsCompactedData(t *testing.T) {
 	t.Parallel()
 	r := &restoreRun{options: RestoreOptions{NoSettings: true}}
 	for policy, want := range map[string]int64{"compact": 0, "compact,delete": 5, "": 5} {
-		if got := r.retentionToRestore(&Topic{RetentionBytes: 5, Settings: map[string]string{"cleanup.policy": policy}}); got.Bytes != want {
+		got := r.retentionToRestore(&Topic{RetentionBytes: 5, Settings: map[string]string{"cleanup.policy": policy}})
+		if got.Bytes != want {
 			t.Errorf("retentionToRestore(cleanup.policy %q) = %+v, want Bytes %d", policy, got, want)
 		}
 	}
@@ -401,7 +431,9 @@ func TestNoSettingsRestoreKeepsCompactedData(t *testing.T) {
 // format version, and a restore must not turn compaction on.
 func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
 	t.Parallel()
-	from, to, dir := newFixture(t), newClusterVersion8Fixture(t), newBackupDir(t)
+	from := newFixture(t)
+	to := newClusterVersion8Fixture(t)
+	dir := newBackupDir(t)
 	from.createTopicWithConfigs("c", map[string]string{"cleanup.policy": "compact"})
 	from.appendBatches("c", 0, 10)
 	from.mustBackUp(dir)

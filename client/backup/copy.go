@@ -51,7 +51,8 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 		err := c.copyNewRecords(ctx)
 		// Skip a topic that was deleted during the backup, unless the caller requested it by name.
 		if errors.Is(err, client.UnknownTopic) && len(b.options.Topics) == 0 {
-			if c.topicDeleted = b.isTopicDeleted(ctx, c.topic.ID); c.topicDeleted {
+			c.topicDeleted = b.isTopicDeleted(ctx, c.topic.ID)
+			if c.topicDeleted {
 				err = nil
 			}
 		}
@@ -143,7 +144,8 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 	}
 	start := min(max(c.logStartOffset, c.newManifestEntry.startOfContiguousRange(c.newManifestEntry.End)), c.newManifestEntry.End)
 	part := c.newManifestEntry.withOffsetRange(start, c.newManifestEntry.End)
-	part.Segments, part.Positions = nil, c.newManifestEntry.Positions
+	part.Segments = nil
+	part.Positions = c.newManifestEntry.Positions
 	for i := range part.Positions {
 		at := &part.Positions[i]
 		if at.Offset < start && b.result.Holdback != nil {
@@ -161,7 +163,8 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 // partition's first copy, or a tombstone expires before it has been copied.
 func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 	for try := 1; ; try++ {
-		if c.newManifestEntry, err = c.attemptCopy(ctx); err == nil {
+		c.newManifestEntry, err = c.attemptCopy(ctx)
+		if err == nil {
 			return nil
 		}
 		where := fmt.Sprintf("%s/%d", c.topic.Name, c.oldManifestEntry.Partition)
@@ -267,10 +270,13 @@ func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
 			p.Start = w.finishedSegments[0].Start
 		}
 	}
-	p.End, p.Compressed, p.LogAppendTime = w.nextOffset, p.Compressed || w.hasCompressedBatch, p.LogAppendTime || w.hasLogAppendTime
+	p.End = w.nextOffset
+	p.Compressed = p.Compressed || w.hasCompressedBatch
+	p.LogAppendTime = p.LogAppendTime || w.hasLogAppendTime
 	p.Segments = append(slices.Clip(p.Segments), w.finishedSegments...)
 	if gaps := p.countMissingOffsets(p.Start, p.End); gaps > p.Gaps {
-		p.Gaps, p.Horizon = gaps, max(p.Horizon, min(horizon, p.End))
+		p.Gaps = gaps
+		p.Horizon = max(p.Horizon, min(horizon, p.End))
 	}
 }
 
@@ -280,7 +286,8 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 	timeout := c.backupRun.options.Timeout
 	cfg := client.ReadConfig{Partition: part.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
 	if part.Start != startOffsetUnset {
-		cfg.From, cfg.Recovery = client.Offset(part.End+part.TrailingGap), new(part.Recovery)
+		cfg.From = client.Offset(part.End + part.TrailingGap)
+		cfg.Recovery = new(part.Recovery)
 	}
 	callCtx, cancel := withTimeout(ctx, timeout)
 	defer cancel()

@@ -56,7 +56,8 @@ func (v *backupCorruptor) editSegmentAndManifest(change func(b []byte) []byte) {
 	v.editManifest(func(m *Manifest) {
 		sum := sha256.Sum256(b)
 		s := &m.Topics[0].Partitions[0].Segments[0]
-		s.Bytes, s.SHA256 = int64(len(b)), hex.EncodeToString(sum[:])
+		s.Bytes = int64(len(b))
+		s.SHA256 = hex.EncodeToString(sum[:])
 	})
 }
 
@@ -74,7 +75,10 @@ func (v *backupCorruptor) editManifest(change func(m *Manifest)) {
 // setCommittedOffsets sets the committed offsets of topic "a", partition 0, in the manifest.
 func (v *backupCorruptor) setCommittedOffsets(all ...Position) {
 	v.Helper()
-	v.editManifest(func(m *Manifest) { m.Version, m.Topics[0].Partitions[0].Positions = 3, all })
+	v.editManifest(func(m *Manifest) {
+		m.Version = 3
+		m.Topics[0].Partitions[0].Positions = all
+	})
 }
 
 // editManifestBytes changes the manifest file without recomputing its checksum.
@@ -91,7 +95,10 @@ const (
 )
 
 func flipBit(at int) func(b []byte) []byte {
-	return func(b []byte) []byte { b[at] ^= 1; return b }
+	return func(b []byte) []byte {
+		b[at] ^= 1
+		return b
+	}
 }
 
 func dropLastBytes(n int) func(b []byte) []byte { return func(b []byte) []byte { return b[:len(b)-n] } }
@@ -149,9 +156,17 @@ func segmentCorruptions(t *testing.T) map[string]func(v *backupCorruptor) {
 		"malformed: attributes":                          func(v *backupCorruptor) { v.editSegmentAndManifest(flipBit(21)) },
 		"malformed: producer id":                         func(v *backupCorruptor) { v.editSegmentAndManifest(overwriteUint32(43, 1<<31)) },
 		"malformed: records: the size of record 0 does": func(v *backupCorruptor) {
-			v.editSegmentAndManifest(func(b []byte) []byte { b[61] = 0; return fixFirstBatchChecksum(b) })
+			v.editSegmentAndManifest(func(b []byte) []byte {
+				b[61] = 0
+				return fixFirstBatchChecksum(b)
+			})
 		},
-		"at byte 0 has unexpected offsets (1 records from offset 512)": func(v *backupCorruptor) { v.editSegmentAndManifest(func(b []byte) []byte { b[6] = 2; return b }) },
+		"at byte 0 has unexpected offsets (1 records from offset 512)": func(v *backupCorruptor) {
+			v.editSegmentAndManifest(func(b []byte) []byte {
+				b[6] = 2
+				return b
+			})
+		},
 	}
 }
 
@@ -222,7 +237,10 @@ func manifestCorruptions() map[string]func(v *backupCorruptor) {
 func firstSegment(m *Manifest) *Segment { return &m.Topics[0].Partitions[0].Segments[0] }
 
 func overwriteUint32(at int, n uint32) func(b []byte) []byte {
-	return func(b []byte) []byte { binary.BigEndian.PutUint32(b[at:], n); return b }
+	return func(b []byte) []byte {
+		binary.BigEndian.PutUint32(b[at:], n)
+		return b
+	}
 }
 
 func replaceFirst(old, with string) func(b []byte) []byte {
@@ -231,7 +249,8 @@ func replaceFirst(old, with string) func(b []byte) []byte {
 
 func TestCorruptBackupIsNotRestored(t *testing.T) {
 	t.Parallel()
-	from, to := newFixtureWithRecords(t), newFixture(t)
+	from := newFixtureWithRecords(t)
+	to := newFixture(t)
 	damages := segmentCorruptions(t)
 	maps.Copy(damages, manifestCorruptions())
 	for wantText, damage := range damages {
@@ -312,7 +331,8 @@ func TestLoadRejectsNewerFormat(t *testing.T) {
 // the backup.
 func TestSymlinksOutOfDirAreNotFollowed(t *testing.T) {
 	r := newFixtureWithRecords(t)
-	v, other := newBackupCorruptor(t, r), newBackupCorruptor(t, r)
+	v := newBackupCorruptor(t, r)
+	other := newBackupCorruptor(t, r)
 	v.must(os.RemoveAll(v.pathInBackup("topic-1")))
 	v.must(os.Symlink(other.pathInBackup("topic-1"), v.pathInBackup("topic-1")))
 	_, problems, err := Verify(t.Context(), v.dir, nil)

@@ -147,7 +147,8 @@ func (r *fixture) storedRecords(topic string, partition int) []recordbatch.Recor
 // partition of sourceTopic in the source cluster.
 func (r *fixture) wantSameRecords(topic string, partition int, source *fixture, sourceTopic string) {
 	r.Helper()
-	got, want := r.storedRecords(topic, partition), source.storedRecords(sourceTopic, partition)
+	got := r.storedRecords(topic, partition)
+	want := source.storedRecords(sourceTopic, partition)
 	if len(want) == 0 && len(got) == 0 {
 		return
 	}

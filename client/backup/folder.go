@@ -189,7 +189,8 @@ func (f directoryBackupLocation) List(context.Context) (all []File, err error) {
 			if err != nil {
 				return err
 			}
-			if all = append(all, File{name, st.ModTime()}); e.IsDir() {
+			all = append(all, File{name, st.ModTime()})
+			if e.IsDir() {
 				return fs.SkipDir // e is not a topic directory, so list it without its contents
 			}
 			return nil

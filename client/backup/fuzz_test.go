@@ -215,7 +215,8 @@ func FuzzSegmentWithGaps(f *testing.F) {
 	var two []byte
 	for _, offsets := range [][2]int64{{7, 9}, {20, 21}} {
 		var err error
-		if two, err = recordbatch.EncodeWithOffsets(two, recordbatch.None, []recordbatch.Record{{Offset: offsets[0]}, {Offset: offsets[1]}}); err != nil {
+		two, err = recordbatch.EncodeWithOffsets(two, recordbatch.None, []recordbatch.Record{{Offset: offsets[0]}, {Offset: offsets[1]}})
+		if err != nil {
 			f.Fatal(err)
 		}
 	}
@@ -240,7 +241,8 @@ func FuzzSegmentWithGaps(f *testing.F) {
 			if err != nil || info.BaseOffset < next || info.EndOffset() <= info.BaseOffset || info.EndOffset() > end {
 				t.Fatalf("nextBatch() = %+v, %v, want a non-empty offset range within [%d, %d)", info, err, next, end)
 			}
-			next, count = info.EndOffset(), count+int64(info.Count)
+			next = info.EndOffset()
+			count = count + int64(info.Count)
 			if info.Compression == 0 {
 				// Trim only uncompressed batches. recordbatch.FuzzInflate already tests
 				// decompression.
@@ -257,7 +259,8 @@ func checkTrimKeepsOffsets(t *testing.T, batch []byte, start int64) {
 	}
 	want := slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start })
 	var got []recordbatch.Record
-	if batch, _, err = trimBatch(batch, start, math.MaxInt64); batch != nil {
+	batch, _, err = trimBatch(batch, start, math.MaxInt64)
+	if batch != nil {
 		got, err = decodeBatch(batch)
 	}
 	if err != nil || !slices.EqualFunc(got, want, func(a, b recordbatch.Record) bool { return a.Offset == b.Offset && sameRecord(&a, &b) }) {
@@ -315,7 +318,8 @@ func FuzzFolder(f *testing.F) {
 	f.Fuzz(func(t *testing.T, segment []byte, size, start, end int64, rightSum bool) {
 		dir := t.TempDir()
 		m := exampleManifest()
-		m.Topics, m.Version = m.Topics[1:], 1
+		m.Topics = m.Topics[1:]
+		m.Version = 1
 		sum := strings.Repeat("00", 32)
 		if rightSum {
 			sum = sha256Hex(segment)
@@ -327,7 +331,8 @@ func FuzzFolder(f *testing.F) {
 			t.Fatal(err)
 		}
 		for file, content := range map[string][]byte{manifestName: b, "topic-9/00000-00000000000000000000.batches": segment, name: segment} {
-			if err := errors.Join(os.MkdirAll(filepath.Join(dir, filepath.Dir(file)), 0o700), os.WriteFile(filepath.Join(dir, file), content, 0o600)); err != nil {
+			err := errors.Join(os.MkdirAll(filepath.Join(dir, filepath.Dir(file)), 0o700), os.WriteFile(filepath.Join(dir, file), content, 0o600))
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -54,7 +54,8 @@ func (w *compactionWatcher) checkCompactionProgress(progress *multiraftv1.Compac
 	if w.isFullCopy && !w.hasCheckedProgress {
 		w.compactedEndAtCopyStart = progress.GetCleanEnd()
 	}
-	w.hasCheckedProgress, w.restoreEndOffsetMin = true, max(w.restoreEndOffsetMin, progress.GetHorizon())
+	w.hasCheckedProgress = true
+	w.restoreEndOffsetMin = max(w.restoreEndOffsetMin, progress.GetHorizon())
 	if progress.GetPurgedEnd() > max(offset, w.compactedEndAtCopyStart) || w.copyIsTooLarge && progress != nil {
 		return errNeedsFullCopy
 	}
@@ -65,7 +66,8 @@ func (w *compactionWatcher) checkCompactionProgress(progress *multiraftv1.Compac
 // The existing copy, p, is kept in the new entry's EarlierGenerations.
 func (p *Partition) newFullCopyEntry() Partition {
 	previous := *p
-	previous.EarlierGenerations, previous.Positions = nil, nil
+	previous.EarlierGenerations = nil
+	previous.Positions = nil
 	return Partition{Partition: p.Partition, Start: startOffsetUnset, Segments: []Segment{}, Generation: p.Generation + 1,
 		EarlierGenerations: append(slices.Clone(p.EarlierGenerations), previous)}
 }

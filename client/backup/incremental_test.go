@@ -64,7 +64,8 @@ func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 		reads := 0
 		r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 			if c.Read && c.Partition == 2 {
-				if reads++; reads == 1 {
+				reads++
+				if reads == 1 {
 					go r.cluster.DeleteTopic("a") // ends all reads of the topic
 				}
 				return clienttest.NoLeader
@@ -97,7 +98,10 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 			// partitions of both.
 			if c.Read && c.Partition == 3 && !deleting {
 				deleting = true
-				go func() { r.cluster.DeleteTopic("a"); r.cluster.DeleteTopic("c") }()
+				go func() {
+					r.cluster.DeleteTopic("a")
+					r.cluster.DeleteTopic("c")
+				}()
 			}
 			if c.Read && c.Partition >= 2 {
 				return clienttest.NoLeader
@@ -161,14 +165,20 @@ func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 		want     error // nil if the error has no sentinel; the message must then start with wantText
 		wantText string
 	}{
-		"another cluster": {func(r *fixture, _ string) { r.cluster.SetID("another"); r.openNewClient() }, ErrOtherCluster, "this cluster's ID is another"},
+		"another cluster": {func(r *fixture, _ string) {
+			r.cluster.SetID("another")
+			r.openNewClient()
+		}, ErrOtherCluster, "this cluster's ID is another"},
 		"records that are gone": {func(r *fixture, _ string) {
 			r.appendBatches("b", 0, 1, 1)
 			for range 4 {
 				r.cluster.Truncate("b", 0)
 			}
 		}, ErrRetired, "b/0"},
-		"re-created topic": {func(r *fixture, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil,
+		"re-created topic": {func(r *fixture, _ string) {
+			r.cluster.DeleteTopic("b")
+			r.cluster.CreateTopic("b", 1)
+		}, nil,
 			"backup: topic b was deleted and re-created since the last backup; start a new backup in another location"},
 		"no backup":     {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
 		"a damaged one": {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},

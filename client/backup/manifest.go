@@ -268,10 +268,12 @@ func (m *Manifest) encode() ([]byte, error) {
 	}
 	sum := sha256.Sum256(b)
 	m.Checksum = hex.EncodeToString(sum[:])
-	if b, err = json.MarshalIndent(m, "", " "); err != nil {
+	b, err = json.MarshalIndent(m, "", " ")
+	if err != nil {
 		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
-	if b = append(b, '\n'); len(b) > manifestBytesMax {
+	b = append(b, '\n')
+	if len(b) > manifestBytesMax {
 		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d bytes; select fewer topics, use --no-consumers, or start a new backup", len(b), manifestBytesMax)
 	}
 	return b, nil
@@ -355,7 +357,8 @@ func (m *Manifest) validate() error {
 // checkTopics validates a list of topics, and calls the check function for each of their
 // partitions. If allowDuplicates is true, several topics may have the same name.
 func checkTopics(topics []Topic, allowDuplicates bool, check func(*Partition, *Topic) error) error {
-	names, last := map[string]bool{}, uint64(0)
+	names := map[string]bool{}
+	last := uint64(0)
 	for i := range topics {
 		t := &topics[i]
 		switch {
@@ -366,7 +369,8 @@ func checkTopics(topics []Topic, allowDuplicates bool, check func(*Partition, *T
 		case t.ID <= last:
 			return corruptBackupError(manifestName, "topics are not sorted by ID: topic ID %d follows topic ID %d", t.ID, last)
 		}
-		names[t.Name], last = true, t.ID
+		names[t.Name] = true
+		last = t.ID
 		if err := t.validate(check); err != nil {
 			return err
 		}

@@ -52,7 +52,8 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 		}
 	}
 	b.progress.startPhase("merging small segments", 0, len(todo))
-	errs, joined := make([]error, len(todo)), make([][]Segment, len(todo))
+	errs := make([]error, len(todo))
+	joined := make([][]Segment, len(todo))
 	err := forEachParallel(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		defer b.progress.markPartitionDone()
 		joined[i], errs[i] = b.mergeNewestSegments(ctx, todo[i].topic, todo[i].part)
@@ -84,7 +85,8 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 func (b *backupRun) mergeNewestSegments(ctx context.Context, t *Topic, p *Partition) ([]Segment, error) {
 	last := *p
 	last.Segments = p.Segments[len(p.Segments)-countSegmentsToMerge(p.Segments):]
-	last.Start, last.End = last.Segments[0].Start, last.Segments[len(last.Segments)-1].End
+	last.Start = last.Segments[0].Start
+	last.End = last.Segments[len(last.Segments)-1].End
 	src := &partitionReader{backupLocation: b.destination.Place, topic: t, partition: &last, progress: &Progress{}, nextOffset: last.Start}
 	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentFileSuffix)
 	w.nextOffset = last.Start

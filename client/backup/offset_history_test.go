@@ -33,7 +33,8 @@ func TestHistoryAdvancesWithTopicFilter(t *testing.T) {
 
 	var h offsetHistory
 	for run := int64(1); run < 10*runsPerTransaction; run++ {
-		began, end := time.Unix(run, 0), max(0, run-runsPerTransaction)
+		began := time.Unix(run, 0)
+		end := max(0, run-runsPerTransaction)
 		blocked := []BlockedPartition{{TopicID: 1, End: end, HighWatermark: run}}
 		full := h.advance(offsetCheckpoint{Began: began, Blocked: blocked})
 		partial := h.advance(offsetCheckpoint{Began: began, UnselectedTopics: []uint64{1}})

@@ -108,7 +108,8 @@ func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
 			left[g.Name] = g.Left
 		}
 	}
-	if want := map[string]string{"g": "the consumer group already has committed offsets that differ from the backup", "h": "the consumer group has active members"}; !reflect.DeepEqual(left, want) {
+	want := map[string]string{"g": "the consumer group already has committed offsets that differ from the backup", "h": "the consumer group has active members"}
+	if !reflect.DeepEqual(left, want) {
 		t.Errorf("Restore() skipped consumer groups %v, want %v", left, want)
 	}
 	to.wantCommitted("g", "other/0=0")
@@ -196,7 +197,9 @@ func TestIncrementalBackupUpdatesOffsets(t *testing.T) {
 	//     and keeps the offset in the deleted topic "a".
 	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} {
 		m := mustVerify(t, dir)
-		if a, b := m.Topics[0].Partitions[0].Positions, m.Topics[1].Partitions[0].Positions; a[0].Offset != want.a || b[0].Offset != want.b {
+		a := m.Topics[0].Partitions[0].Positions
+		b := m.Topics[1].Partitions[0].Positions
+		if a[0].Offset != want.a || b[0].Offset != want.b {
 			t.Errorf("backed-up committed offsets of a and b = %+v, %+v, want %+v", a, b, want)
 		}
 		_, err = r.backupIncremental(dir)

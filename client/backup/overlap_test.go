@@ -40,7 +40,8 @@ func TestOneOfTwoConcurrentBackupsFails(t *testing.T) {
 		keep     int
 	}{"incremental": {true, 0}, "first": {false, 0}, "first with points": {false, 3}, "with points": {true, 3}} {
 		t.Run(name, func(t *testing.T) {
-			r, store := newFixtureWithRecords(t), newInMemoryBackupLocation()
+			r := newFixtureWithRecords(t)
+			store := newInMemoryBackupLocation()
 			run := func(p Place) error {
 				_, err := Backup(r.ctx(), r.client, Options{Place: p, Incremental: true, Keep: c.keep, Timeout: 10 * time.Second})
 				return err
@@ -62,7 +63,8 @@ func TestOneOfTwoConcurrentBackupsFails(t *testing.T) {
 // backup to a location is still running. The failed backup's cleanup must not remove the files of
 // the running one.
 func TestFailedBackupKeepsOtherBackupsFiles(t *testing.T) {
-	r, store := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	store := newInMemoryBackupLocation()
 	other := func() {
 		_, err := Backup(r.ctx(), r.client, Options{Place: store, Keep: 3, Topics: []string{"missing"}, Timeout: 10 * time.Second})
 		if err == nil || errors.Is(err, ErrNotEmpty) {

@@ -113,7 +113,9 @@ func (m *Manifest) At(p *Point) *Manifest {
 		for j := range t.Partitions {
 			was := &t.Partitions[j]
 			part := of.Partitions[j].partitionCopyByNumber(was.Generation).withOffsetRange(was.Start, was.End)
-			part.Positions, part.Gaps, part.Horizon = was.Positions, was.Gaps, was.Horizon
+			part.Positions = was.Positions
+			part.Gaps = was.Gaps
+			part.Horizon = was.Horizon
 			*was = part
 		}
 	}
@@ -192,7 +194,8 @@ func (m *Manifest) pruneSegments() {
 					m.markSegmentsUnused(g.Segments)
 					continue
 				}
-				if m.pruneSegmentsBefore(g, first); g != p {
+				m.pruneSegmentsBefore(g, first)
+				if g != p {
 					kept = append(kept, *g)
 				}
 			}
@@ -210,7 +213,8 @@ func (m *Manifest) pruneSegmentsBefore(p *Partition, offset int64) {
 		keep = len(p.Segments)
 	}
 	m.markSegmentsUnused(p.Segments[:keep])
-	if p.Segments = p.Segments[keep:]; len(p.Segments) > 0 {
+	p.Segments = p.Segments[keep:]
+	if len(p.Segments) > 0 {
 		p.Start = p.Segments[0].Start
 	} else {
 		p.Start = p.End

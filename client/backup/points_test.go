@@ -42,7 +42,8 @@ func mustVerifyLocation(t *testing.T, p Place) *Manifest {
 }
 
 func TestRestorePointsShareSegments(t *testing.T) {
-	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	p := newInMemoryBackupLocation()
 	for i := range 5 {
 		r.appendBatches("a", 0, 10)
 		before := len(p.cloneFiles())
@@ -67,7 +68,8 @@ func TestRestorePointsShareSegments(t *testing.T) {
 }
 
 func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r := newFixture(t)
+	p := newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.cluster.CreateTopic("b", 1)
 	r.appendBatches("a", 0, 5)
@@ -92,7 +94,8 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	if len(stay) != 2 || len(gone) != 0 {
 		t.Errorf("splitExpiredFiles() within the grace period = kept %v, expired %v, want both files kept", stay, gone)
 	}
-	if stay, gone = splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod)); len(stay) != 0 || len(gone) != 2 {
+	stay, gone = splitExpiredFiles(m.Unused, m.Ended.Add(unusedFileGracePeriod))
+	if len(stay) != 0 || len(gone) != 2 {
 		t.Errorf("splitExpiredFiles() after the grace period = kept %v, expired %v, want both files expired", stay, gone)
 	}
 	m.Unused[0].Since = m.Unused[0].Since.Add(-unusedFileGracePeriod)
@@ -109,7 +112,8 @@ func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 }
 
 func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r := newFixture(t)
+	p := newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.cluster.CreateTopic("b", 1)
 	r.appendBatches("a", 0, 5)
@@ -125,10 +129,12 @@ func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 	r.appendBatches("b", 1, 4)
 	r.backupWithRestorePoints(p, KeepAll)
 	m := mustVerifyLocation(t, p)
-	if last := m.Latest(); len(last.Topics) != 2 || last.Topics[0].Partitions[0].Start != 10 || last.Topics[1].Records() != 4 {
+	last := m.Latest()
+	if len(last.Topics) != 2 || last.Topics[0].Partitions[0].Start != 10 || last.Topics[1].Records() != 4 {
 		t.Errorf("topics at the latest restore point = %+v, want a from offset 10 and b with 4 records", last.Topics)
 	}
-	if first := m.At(&m.Points[0]); first.Topics[0].Records() != 5 || first.Topics[1].Records() != 3 || len(first.Topics[1].Partitions) != 1 {
+	first := m.At(&m.Points[0])
+	if first.Topics[0].Records() != 5 || first.Topics[1].Records() != 3 || len(first.Topics[1].Partitions) != 1 {
 		t.Errorf("topics at the first restore point = %+v, want a with 5 records and b with 3 in 1 partition", first.Topics)
 	}
 	to := newFixture(t)
@@ -138,7 +144,8 @@ func TestRestorePointsAfterDataIsDeleted(t *testing.T) {
 }
 
 func TestRestorePointIncludesNewPartitions(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r := newFixture(t)
+	p := newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.appendBatches("a", 0, 5)
 	r.backupWithRestorePoints(p, 5)
@@ -205,7 +212,8 @@ func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 			if !errors.Is(err, errObjectStoreDown) || !strings.Contains(err.Error(), "s3://memory is unchanged") {
 				t.Errorf("Backup() = %v, want errObjectStoreDown containing \"s3://memory is unchanged\"", err)
 			}
-			if p.failWhen = nil; !reflect.DeepEqual(before, p.cloneFiles()) {
+			p.failWhen = nil
+			if !reflect.DeepEqual(before, p.cloneFiles()) {
 				t.Errorf("failed backup modified the files (before %v, after %v), want them unchanged", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.cloneFiles())))
 			}
 			r.backupWithRestorePoints(p, 3)
@@ -215,7 +223,8 @@ func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 }
 
 func TestAmbiguousManifestWriteKeepsSegments(t *testing.T) {
-	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	p := newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
 	r.appendBatches("a", 0, 1)
 	p.failWhen = func(op, name string) bool {
@@ -224,7 +233,8 @@ func TestAmbiguousManifestWriteKeepsSegments(t *testing.T) {
 	}
 	_, err := r.tryBackupWithRestorePoints(p, 3)
 	wantError(t, err, errObjectStoreDown, "the new manifest may not have been stored durably")
-	p.failWhen, p.failPutAfterStoring = nil, false
+	p.failWhen = nil
+	p.failPutAfterStoring = false
 	if m := mustVerifyLocation(t, p); len(m.Points) != 2 {
 		t.Errorf("backup has %d restore points after an ambiguous manifest write, want 2", len(m.Points))
 	}
@@ -233,7 +243,8 @@ func TestAmbiguousManifestWriteKeepsSegments(t *testing.T) {
 // TestBackupRemovesOldUnfinishedBackup uses a backup location that cannot be locked, like an object
 // store. The files that a killed first backup left there must be removed once they are a day old.
 func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
-	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	p := newInMemoryBackupLocation()
 	p.files[unfinishedBackupFileName] = nil
 	p.files[segmentName(1, 0, 0, "0123abcd")] = []byte("half a segment")
 	p.fileAge = func(string) time.Duration { return unusedFileGracePeriod + time.Minute }
@@ -252,7 +263,8 @@ func TestBackupRemovesOldUnfinishedBackup(t *testing.T) {
 }
 
 func TestBackupDetectsConcurrentChange(t *testing.T) {
-	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	p := newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
 	r.appendBatches("a", 0, 1)
 	other := false
@@ -274,7 +286,8 @@ func TestBackupDetectsConcurrentChange(t *testing.T) {
 }
 
 func TestMergeCombinesSmallSegments(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r := newFixture(t)
+	p := newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	const runs = 3*minSegmentsToMerge + 2
 	for range runs {
@@ -318,7 +331,8 @@ func TestCountSegmentsToMerge(t *testing.T) {
 }
 
 func TestMergeSkipsCorruptSegment(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r := newFixture(t)
+	p := newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	for range minSegmentsToMerge {
 		r.appendBatches("a", 0, 3)
@@ -330,13 +344,15 @@ func TestMergeSkipsCorruptSegment(t *testing.T) {
 			break
 		}
 	}
-	if res := r.backupWithRestorePoints(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
+	res := r.backupWithRestorePoints(p, 2)
+	if len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
 		t.Errorf("Backup() notes = %q, want one about the corrupt files of partition a/0", res.Notes)
 	}
 }
 
 func TestRestorePointsKeepCommittedOffsets(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r := newFixture(t)
+	p := newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.appendBatches("a", 0, 10)
 	for _, at := range []int64{3, 8} {
@@ -359,7 +375,8 @@ func TestRestorePointsKeepCommittedOffsets(t *testing.T) {
 }
 
 func TestRestorePointsRejectOtherCluster(t *testing.T) {
-	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	p := newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
 	r.cluster.SetID("another")
 	r.openNewClient()
@@ -368,9 +385,11 @@ func TestRestorePointsRejectOtherCluster(t *testing.T) {
 }
 
 func TestBackupRemovesOnlyOldOrphanedFiles(t *testing.T) {
-	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	p := newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
-	old, young := segmentName(1, 0, 400, "0123abcd"), segmentName(1, 0, 400, "4567abcd")
+	old := segmentName(1, 0, 400, "0123abcd")
+	young := segmentName(1, 0, 400, "4567abcd")
 	p.files[old], p.files[young], p.files["letter"] = []byte("x"), []byte("x"), []byte("x")
 	p.fileAge = func(name string) time.Duration {
 		if name == young {
@@ -387,7 +406,8 @@ func TestBackupRemovesOnlyOldOrphanedFiles(t *testing.T) {
 }
 
 func TestBackupFailsIfPartitionLostRecords(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r := newFixture(t)
+	p := newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.appendBatches("a", 0, 5)
 	r.backupWithRestorePoints(p, 3)
@@ -395,7 +415,8 @@ func TestBackupFailsIfPartitionLostRecords(t *testing.T) {
 	m, err := decodeManifest(p.files[manifestName])
 	r.must(err)
 	all := &m.Topics[0].Partitions[0]
-	all.End, all.Segments = 9, append(all.Segments, Segment{segmentName(1, 0, 5, "0123abcd"), 5, 9, 80, all.Segments[0].SHA256, 0})
+	all.End = 9
+	all.Segments = append(all.Segments, Segment{segmentName(1, 0, 5, "0123abcd"), 5, 9, 80, all.Segments[0].SHA256, 0})
 	p.files[manifestName], err = m.encode()
 	r.must(err)
 	_, err = r.tryBackupWithRestorePoints(p, 3)

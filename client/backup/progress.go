@@ -129,5 +129,8 @@ func (p *Progress) startWatchdog(ctx context.Context, timeout time.Duration) (co
 		}
 		cancel(err)
 	}()
-	return ctx, func() { cancel(nil); <-ended }
+	return ctx, func() {
+		cancel(nil)
+		<-ended
+	}
 }

@@ -370,7 +370,8 @@ func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 		return nil
 	}
 	set := maps.Clone(t.Settings)
-	if n, err := strconv.ParseUint(set[minInsyncReplicasConfig], 10, 32); err == nil && replicas < t.Replicas && n > uint64(replicas/2+1) {
+	n, err := strconv.ParseUint(set[minInsyncReplicasConfig], 10, 32)
+	if err == nil && replicas < t.Replicas && n > uint64(replicas/2+1) {
 		delete(set, minInsyncReplicasConfig)
 	}
 	return set

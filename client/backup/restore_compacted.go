@@ -37,7 +37,8 @@ func fitOffsetRangesToRecords(topics []*Topic, found map[*Partition]partitionRec
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			p.End = found[p].endOffset
-			p.Gaps, p.Positions = p.End-p.Start-found[p].recordCount, capCommittedOffsets(p.Positions, p.End)
+			p.Gaps = p.End - p.Start - found[p].recordCount
+			p.Positions = capCommittedOffsets(p.Positions, p.End)
 		}
 	}
 }
@@ -108,7 +109,8 @@ func (r *restoreRun) awaitSettledClusterVersion(ctx context.Context) (uint32, er
 // policy disabled the limits, but NoSettings drops the policy. The limits would then delete the
 // latest values of keys, so the topic is restored without limits.
 func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
-	if policy := strings.Split(t.Settings[cleanupPolicyConfig], ","); r.options.NoSettings && slices.Contains(policy, "compact") && !slices.Contains(policy, "delete") {
+	policy := strings.Split(t.Settings[cleanupPolicyConfig], ",")
+	if r.options.NoSettings && slices.Contains(policy, "compact") && !slices.Contains(policy, "delete") {
 		return client.Retention{}
 	}
 	return client.Retention{Age: time.Duration(t.RetentionMillis) * time.Millisecond, Bytes: t.RetentionBytes}

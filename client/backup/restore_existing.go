@@ -82,7 +82,8 @@ func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Rea
 	if want := &e.backupRecordsToCompare[0]; want.Offset != at || !sameRecord(want, rec) {
 		return e.mismatchError("the record at offset %d differs from the backup", rec.Offset)
 	}
-	e.backupRecordsToCompare, e.alreadyRestoredRecordCount = e.backupRecordsToCompare[1:], e.alreadyRestoredRecordCount+1
+	e.backupRecordsToCompare = e.backupRecordsToCompare[1:]
+	e.alreadyRestoredRecordCount = e.alreadyRestoredRecordCount + 1
 	e.restoreRun.progress.progressEventCount.Add(1)
 	return nil
 }
@@ -100,7 +101,8 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 			if missing := e.backupRecordsToCompare[0].Offset - e.offsetAmountToSubtract; missing >= removableEnd {
 				return e.mismatchError("the partition lacks the backup's record at offset %d, but has later records", missing)
 			}
-			e.backupRecordsToCompare, e.alreadyRestoredRecordCount = e.backupRecordsToCompare[1:], e.alreadyRestoredRecordCount+1
+			e.backupRecordsToCompare = e.backupRecordsToCompare[1:]
+			e.alreadyRestoredRecordCount = e.alreadyRestoredRecordCount + 1
 		}
 		if e.backupReader.nextOffset >= readUpTo {
 			return nil
@@ -113,7 +115,8 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client
 			return err
 		}
 		e.isLogAppendTime = info.LogAppendTime
-		if e.backupRecordsToCompare, err = decodeBatch(b); err != nil {
+		e.backupRecordsToCompare, err = decodeBatch(b)
+		if err != nil {
 			return err
 		}
 	}

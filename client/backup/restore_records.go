@@ -183,7 +183,8 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 		if len(merger.pendingBatches) == 0 {
 			merger.pendingBaseOffset = info.BaseOffset
 		}
-		merger.pendingBatches, merger.pendingBytes = append(merger.pendingBatches, b), merger.pendingBytes+len(b)
+		merger.pendingBatches = append(merger.pendingBatches, b)
+		merger.pendingBytes = merger.pendingBytes + len(b)
 		if staysUnchanged {
 			if err := merger.flush(); err != nil {
 				return err
@@ -194,7 +195,8 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 
 func (merger *batchMerger) flush() error {
 	waiting := merger.pendingBatches
-	merger.pendingBatches, merger.pendingBytes = nil, 0
+	merger.pendingBatches = nil
+	merger.pendingBytes = 0
 	switch len(waiting) {
 	case 0:
 		return nil
@@ -246,8 +248,10 @@ func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
 func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	partition, offsetShift := e.partition.Partition, e.offsetAmountToSubtract
-	tracker.expectedNextOffsets[partition], tracker.expectedEndOffsets[partition] = e.clusterEndOffset, e.partition.End-offsetShift
+	partition := e.partition.Partition
+	offsetShift := e.offsetAmountToSubtract
+	tracker.expectedNextOffsets[partition] = e.clusterEndOffset
+	tracker.expectedEndOffsets[partition] = e.partition.End - offsetShift
 	tracker.unackedCountByPartition[partition] = e.partition.Records() - e.alreadyRestoredRecordCount
 	tracker.restoredTopic.WereThere += e.alreadyRestoredRecordCount
 	if offsetShift > 0 {
@@ -319,7 +323,8 @@ func toStandardSnappy(b []byte) ([]byte, error) {
 	if _, err := recordbatch.InflateStrict(b); err == nil {
 		return b, nil
 	}
-	if b, err = recordbatch.Inflate(b); err != nil {
+	b, err = recordbatch.Inflate(b)
+	if err != nil {
 		return nil, err
 	}
 	return recordbatch.Compress(b, recordbatch.Snappy)

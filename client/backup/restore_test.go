@@ -16,9 +16,11 @@ import (
 )
 
 func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
+	from := newFixtureWithRecords(t)
+	to := newFixture(t)
 	dir := newBackupDir(t)
-	age, size := 168*time.Hour, int64(10<<30)
+	age := 168 * time.Hour
+	size := int64(10 << 30)
 	_, _, err := from.client.AlterTopic(from.ctx(), "a", client.RetentionChange{Age: &age, Bytes: &size})
 	from.must(err)
 	from.mustBackUp(dir)
@@ -32,7 +34,8 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 	to.wantSameRecords("b", 0, from, "b")
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
-	if keep := topics[0].GetRetention(); topics[0].GetPartitions() != 3 || keep.GetRetentionMs() != age.Milliseconds() || keep.GetRetentionBytes() != size {
+	keep := topics[0].GetRetention()
+	if topics[0].GetPartitions() != 3 || keep.GetRetentionMs() != age.Milliseconds() || keep.GetRetentionBytes() != size {
 		t.Errorf("restored topic = %v, want 3 partitions and retention of %v and %d bytes", topics[0], age, size)
 	}
 	if n := to.cluster.Batches("a", 0); n != 1 {
@@ -43,7 +46,8 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to := newFixture(t), newFixture(t)
+		from := newFixture(t)
+		to := newFixture(t)
 		from.cluster.CreateTopic("a", 2)
 		// Write 20 batches that are too large for the restore to merge, so that it sends at least 20
 		// append requests. SetFault below makes every second request fail.
@@ -55,7 +59,8 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 		calls, failed := 0, 0
 		to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 			kinds := []clienttest.Fault{clienttest.NotLeader, clienttest.UnknownStored, clienttest.UnknownLost, clienttest.BreakAfter, clienttest.BreakBefore, clienttest.Overloaded}
-			if calls++; calls%2 == 0 && failed < 40 {
+			calls++
+			if calls%2 == 0 && failed < 40 {
 				failed++
 				return kinds[failed%len(kinds)]
 			}
@@ -73,7 +78,8 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 func TestRestoreResumesAfterFailure(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to := newFixture(t), newFixture(t)
+		from := newFixture(t)
+		to := newFixture(t)
 		from.cluster.CreateTopic("a", 2)
 		from.appendBatches("a", 0, 3000, 1, 3000, 2, 2000, 1, 1, 1)
 		from.appendBatches("a", 1, 7, 2500, 2500, 2500)
@@ -88,7 +94,8 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 			if c.Read {
 				return clienttest.None
 			}
-			if stored++; stored > 3 {
+			stored++
+			if stored > 3 {
 				return clienttest.TooLarge
 			}
 			return clienttest.None
@@ -121,7 +128,8 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 
 func TestRestoreReportsCancelCause(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to := newFixtureWithRecords(t), newFixture(t)
+		from := newFixtureWithRecords(t)
+		to := newFixture(t)
 		dir := newBackupDir(t)
 		from.mustBackUp(dir, "b")
 		r, restored := to.createRestoredTopic(dir, "b")
@@ -140,7 +148,8 @@ func TestRestoreReportsCancelCause(t *testing.T) {
 
 func TestRestoreListsTopicItMayHaveCreated(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to := newFixtureWithRecords(t), newFixture(t)
+		from := newFixtureWithRecords(t)
+		to := newFixture(t)
 		dir := newBackupDir(t)
 		from.mustBackUp(dir)
 		ctx, cancel := context.WithCancel(to.ctx())
@@ -214,7 +223,8 @@ func (r *fixture) appendRecords(topic string, rs []client.Record) {
 }
 
 func TestRestoreRefusesUnrelatedExistingTopic(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
+	from := newFixtureWithRecords(t)
+	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	to.cluster.CreateTopic("b", 1)
@@ -273,7 +283,8 @@ func (r *fixture) createRestoredTopic(dir, name string) (*restoreRun, []Restored
 
 func TestRestoreDetectsConcurrentProducer(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, to := newFixture(t), newFixture(t)
+		from := newFixture(t)
+		to := newFixture(t)
 		from.cluster.CreateTopic("a", 1)
 		from.appendBatches("a", 0, 3000, 3000, 3000, 3000, 3000, 3000)
 		dir := newBackupDir(t)
@@ -287,7 +298,8 @@ func TestRestoreDetectsConcurrentProducer(t *testing.T) {
 			if c.Read {
 				return clienttest.None
 			}
-			if appends++; appends == 2 {
+			appends++
+			if appends == 2 {
 				intrusion.Go(func() {
 					if err := to.cluster.Append("a", 0, intruder); err != nil {
 						t.Error(err)
@@ -307,7 +319,8 @@ func TestRestoreDetectsConcurrentProducer(t *testing.T) {
 }
 
 func TestRestoreDetectsExtraRecordsAtEnd(t *testing.T) {
-	from, to := newFixture(t), newFixture(t)
+	from := newFixture(t)
+	to := newFixture(t)
 	from.cluster.CreateTopic("a", 1)
 	from.appendBatches("a", 0, 10)
 	dir := newBackupDir(t)
@@ -322,7 +335,8 @@ func TestRestoreDetectsExtraRecordsAtEnd(t *testing.T) {
 }
 
 func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
+	from := newFixtureWithRecords(t)
+	to := newFixture(t)
 	to.cluster.SetPlainOnly(true)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
@@ -351,7 +365,8 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 			}
 		}
 	}
-	want, got := from.storedRecords("a", 0), to.storedRecords("a", 0)
+	want := from.storedRecords("a", 0)
+	got := to.storedRecords("a", 0)
 	if len(got) != len(want) {
 		t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
 	}
@@ -363,7 +378,8 @@ func TestRestoreToOldClusterNeedsRenumbering(t *testing.T) {
 }
 
 func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
+	from := newFixtureWithRecords(t)
+	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir, "b")
 	to.cluster.SetRecordBytesMax(4)
@@ -379,7 +395,8 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 }
 
 func TestRestoreValidatesTopicNames(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
+	from := newFixtureWithRecords(t)
+	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	for wantText, o := range map[string]RestoreOptions{

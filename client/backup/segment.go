@@ -73,7 +73,8 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 		if info.EndOffset() <= s.partition.Start || info.BaseOffset >= s.partition.End {
 			continue
 		}
-		if b, info, err = trimBatch(b, s.partition.Start, s.partition.End); err != nil {
+		b, info, err = trimBatch(b, s.partition.Start, s.partition.End)
+		if err != nil {
 			return nil, info, corruptBackupError(s.currentSegment.fileName, "invalid batch: %v", err)
 		}
 		if b != nil {
@@ -98,7 +99,8 @@ func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error)
 	if len(left) == 0 {
 		return nil, recordbatch.Info{}, nil
 	}
-	if batch, err = encodeRecords(left, info.LogAppendTime); err != nil {
+	batch, err = encodeRecords(left, info.LogAppendTime)
+	if err != nil {
 		return nil, recordbatch.Info{}, err
 	}
 	recordbatch.SetBase(batch, left[0].Offset, info.LeaderEpoch)

@@ -33,7 +33,8 @@ func (r *fixture) topicConfigsOf(name string) map[string]string {
 }
 
 func TestRestoreKeepsTopicConfigs(t *testing.T) {
-	from, to := newFixture(t), newFixture(t)
+	from := newFixture(t)
+	to := newFixture(t)
 	want := map[string]string{"min.insync.replicas": "2", "segment.ms": "1000", "cleanup.policy": "delete"}
 	from.createTopicWithConfigs("a", want)
 	from.appendBatches("a", 0, 5)
@@ -55,7 +56,8 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 }
 
 func TestRestoreWithConfigsFailsOnOldCluster(t *testing.T) {
-	from, to := newFixture(t), newFixture(t)
+	from := newFixture(t)
+	to := newFixture(t)
 	from.createTopicWithConfigs("a", map[string]string{"segment.ms": "1000"})
 	from.appendBatches("a", 0, 5)
 	dir := newBackupDir(t)
@@ -71,7 +73,8 @@ func TestRestoreWithConfigsFailsOnOldCluster(t *testing.T) {
 // TestSimpleBackupUsesFormatVersion1 checks that a backup uses format version 1 if it needs no
 // feature of a later version. Older releases can then still read it.
 func TestSimpleBackupUsesFormatVersion1(t *testing.T) {
-	from, to := newFixtureWithRecords(t), newFixture(t)
+	from := newFixtureWithRecords(t)
+	to := newFixture(t)
 	dir := newBackupDir(t)
 	from.mustBackUp(dir)
 	manifest := readAllFiles(t, dir)["/"+manifestName]
@@ -111,7 +114,8 @@ func TestCompressedBatchesRoundTrip(t *testing.T) {
 			_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, Renumber: true, Timeout: 10 * time.Second})
 			to.must(err)
 		}
-		got, want := to.storedRecords("a", 0), from.storedRecords("a", 0)[1:]
+		got := to.storedRecords("a", 0)
+		want := from.storedRecords("a", 0)[1:]
 		if len(got) != len(want) {
 			t.Fatalf("restored a/0 has %d records, want %d", len(got), len(want))
 		}

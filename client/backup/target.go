@@ -51,12 +51,14 @@ type backupDestination struct {
 func openBackupDestination(ctx context.Context, p Place, incremental bool, progress *Progress) (t *backupDestination, old *Manifest, err error) {
 	t = &backupDestination{Place: p, displayName: p.String(), progress: progress, unlock: func(bool) error { return nil }}
 	if g, ok := p.(lockableBackupLocation); ok {
-		if t.unlock, err = g.lock(); err != nil {
+		t.unlock, err = g.lock()
+		if err != nil {
 			return nil, nil, fmt.Errorf("backup: %s: %w", t.displayName, err)
 		}
 	}
 	err = t.trackWriteIO(func() (err error) {
-		if old, err = t.loadExistingManifest(ctx, incremental); err == nil && old == nil {
+		old, err = t.loadExistingManifest(ctx, incremental)
+		if err == nil && old == nil {
 			// Register the "unfinished" marker file for removal in case this backup fails. Skip
 			// that if a concurrent backup may need the same file, which is possible only in a
 			// location that is not locked and already had files.
@@ -81,7 +83,8 @@ func (t *backupDestination) loadExistingManifest(ctx context.Context, incrementa
 		return nil, err
 	}
 	t.existingFiles = files
-	if t.oldManifestBytes, err = readManifestBytes(ctx, t.Place); err == nil {
+	t.oldManifestBytes, err = readManifestBytes(ctx, t.Place)
+	if err == nil {
 		old, err = decodeManifest(t.oldManifestBytes)
 	}
 	switch {
@@ -171,7 +174,8 @@ func (t *backupDestination) chooseSegmentSuffixes(always bool) error {
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
-	if t.fullRecopyFileSuffix = hex.EncodeToString(id[:segmentSuffixBytes]); always {
+	t.fullRecopyFileSuffix = hex.EncodeToString(id[:segmentSuffixBytes])
+	if always {
 		t.segmentFileSuffix = hex.EncodeToString(id[segmentSuffixBytes:])
 	}
 	return nil

@@ -39,16 +39,19 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view *Manifest, notes []string, err error) {
 	t, names := o.Until, o.Topics
 	m := a.manifest
-	before, after := (*Manifest)(nil), m
+	before := (*Manifest)(nil)
+	after := m
 	if len(m.Points) > 0 {
 		next := slices.IndexFunc(m.Points, func(p Point) bool { return !p.Ended.Before(t) })
 		switch {
 		case next < 0:
-			before, after = m.Latest(), nil
+			before = m.Latest()
+			after = nil
 		case next == 0:
 			after = m.At(&m.Points[0])
 		default:
-			before, after = m.At(&m.Points[next-1]), m.At(&m.Points[next])
+			before = m.At(&m.Points[next-1])
+			after = m.At(&m.Points[next])
 		}
 	} else if m.Ended.Before(t) {
 		before, after = m, nil
@@ -57,7 +60,8 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
 	}
 	u := &pointInTimeResolver{openedBackup: a, restoreTime: t, topicsWithoutAppendTimes: map[string]bool{}, isTopicSelected: topicSelector(names), topicsTooCompactedToRestore: map[string]bool{}}
-	if view, err = u.combineRestorePoints(ctx, before, after); err != nil {
+	view, err = u.combineRestorePoints(ctx, before, after)
+	if err != nil {
 		return nil, nil, err
 	}
 	if compacted := formatTruncatedList(sortedKeys(u.topicsTooCompactedToRestore)); compacted != "" && before == nil {
@@ -141,14 +145,17 @@ func (u *pointInTimeResolver) combinePartitions(before, after *Topic) []Partitio
 	all := slices.Clone(after.Partitions)
 	of, ok := u.manifest.topicByID(before.ID)
 	for i := range min(len(before.Partitions), len(all)) {
-		was, is := &before.Partitions[i], &all[i]
+		was := &before.Partitions[i]
+		is := &all[i]
 		if !ok || was.Start >= is.Start {
 			continue
 		}
 		if g := of.Partitions[i].partitionCopyByNumber(is.Generation); g.startOfContiguousRange(is.End) <= was.Start {
-			positions, horizon := is.Positions, is.Horizon
+			positions := is.Positions
+			horizon := is.Horizon
 			*is = g.withOffsetRange(was.Start, is.End)
-			is.Positions, is.Horizon = positions, horizon
+			is.Positions = positions
+			is.Horizon = horizon
 		}
 	}
 	return all
@@ -234,8 +241,14 @@ func (u *pointInTimeResolver) findOffsetAtRestoreTime(ctx context.Context, t *To
 		return leaderAppendTime(info)
 	}
 	n := len(p.Segments)
-	timed := sort.Search(n, func(i int) bool { _, ok := first(i); return ok })
-	late := timed + sort.Search(n-timed, func(i int) bool { at, _ := first(timed + i); return !at.Before(u.restoreTime) })
+	timed := sort.Search(n, func(i int) bool {
+		_, ok := first(i)
+		return ok
+	})
+	late := timed + sort.Search(n-timed, func(i int) bool {
+		at, _ := first(timed + i)
+		return !at.Before(u.restoreTime)
+	})
 	if failed != nil {
 		return 0, failed
 	}
@@ -272,7 +285,8 @@ func (u *pointInTimeResolver) scanToRestoreTime(ctx context.Context, t *Topic, p
 			return 0, false, errors.Join(err, src.close())
 		}
 		if at, ok := leaderAppendTime(info); ok {
-			found, end = !at.Before(u.restoreTime), previousEnd
+			found = !at.Before(u.restoreTime)
+			end = previousEnd
 		} else if end, found, err = u.findOffsetByRecordTimestamp(t, b); err != nil {
 			return 0, false, errors.Join(err, src.close())
 		}

@@ -19,11 +19,13 @@ import (
 // If no selected topic has a known state, the error is ErrTooEarly. If only some lack one, a
 // warning names those topics.
 func (a *openedBackup) checkBackupCoversTime(ctx context.Context, view *Manifest, cutoff time.Time, names []string) (warnings []string, err error) {
-	points, isSelected := a.restorePoints(), topicSelector(names)
+	points := a.restorePoints()
+	isSelected := topicSelector(names)
 	// If a restore point precedes the time being restored, the state of every topic in view is
 	// known. manifestAt has then already dropped the topics that may not have existed yet.
 	hasEarlierPoint := points[0].Ended.Before(cutoff)
-	hasKnownTopic, emptyTopics := hasEarlierPoint && len(names) == 0, []string(nil)
+	hasKnownTopic := hasEarlierPoint && len(names) == 0
+	emptyTopics := []string(nil)
 	for i := range view.Topics {
 		switch t := &view.Topics[i]; {
 		case !isSelected(t):

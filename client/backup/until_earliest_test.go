@@ -8,7 +8,9 @@ import (
 )
 
 func TestRestoreRejectsTimeBeforeOldestRecord(t *testing.T) {
-	from, points, plain := newFixture(t), newInMemoryBackupLocation(), newInMemoryBackupLocation()
+	from := newFixture(t)
+	points := newInMemoryBackupLocation()
+	plain := newInMemoryBackupLocation()
 	for _, name := range []string{"old", "young", "empty", "filled"} {
 		from.cluster.CreateTopic(name, 2)
 	}

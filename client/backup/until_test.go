@@ -45,7 +45,8 @@ func TestRestoreToTimeOmitsLaterRecords(t *testing.T) {
 }
 
 func TestRestoreToTimeRecoversDeletedTopic(t *testing.T) {
-	from, p := newFixture(t), newInMemoryBackupLocation()
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
 	from.cluster.CreateTopic("a", 1)
 	from.cluster.CreateTopic("b", 1)
 	from.setLeaderClock(0)
@@ -83,9 +84,11 @@ func setRestorePointTimes(t *testing.T, p *inMemoryBackupLocation, minutesAfter 
 	}
 	for i, minutes := range minutesAfter {
 		at := baseTime.Add(time.Duration(minutes) * time.Minute)
-		m.Points[i].Began, m.Points[i].Ended = at, at
+		m.Points[i].Began = at
+		m.Points[i].Ended = at
 	}
-	if p.files[manifestName], err = m.encode(); err != nil {
+	p.files[manifestName], err = m.encode()
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -93,7 +96,8 @@ func setRestorePointTimes(t *testing.T, p *inMemoryBackupLocation, minutesAfter 
 func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	// This test never calls Cluster.SetTime, so the fake cluster does not record when it stored
 	// each batch.
-	from, p := newFixture(t), newInMemoryBackupLocation()
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
 	from.cluster.CreateTopic("a", 1)
 	producer, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{})
 	from.must(err)
@@ -106,7 +110,8 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 	from.must(err)
 	to := newFixture(t)
 	_, notes := to.restoreFrom(p, baseTime.Add(4*time.Minute))
-	if n := len(to.storedRecords("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "with the record timestamps instead: a") {
+	n := len(to.storedRecords("a", 0))
+	if n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "with the record timestamps instead: a") {
 		t.Errorf("Restore(until minute 4) stored %d records with notes %q, want 4 and one note about using record timestamps", n, notes)
 	}
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Place: p, Until: baseTime.Add(-time.Hour)})
@@ -114,7 +119,8 @@ func TestRestoreToTimeFallsBackToTimestamps(t *testing.T) {
 }
 
 func TestRestoreToTimeClampsCommittedOffsets(t *testing.T) {
-	from, p := newFixture(t), newInMemoryBackupLocation()
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
 	from.cluster.CreateTopic("a", 1)
 	from.setLeaderClock(0)
 	from.appendBatches("a", 0, 5)
@@ -136,7 +142,8 @@ func TestRestoreToTimeClampsCommittedOffsets(t *testing.T) {
 }
 
 func TestRestoreWarnsIfTimeIsAfterLastBackup(t *testing.T) {
-	r, p := newFixtureWithRecords(t), newInMemoryBackupLocation()
+	r := newFixtureWithRecords(t)
+	p := newInMemoryBackupLocation()
 	r.backupWithRestorePoints(p, 3)
 	to := newFixture(t)
 	_, notes := to.restoreFrom(p, time.Now().Add(time.Hour))
@@ -149,7 +156,8 @@ func TestRestoreWarnsIfTimeIsAfterLastBackup(t *testing.T) {
 // The second run has records with old timestamps and no append times, and then loses its segment.
 // Neither may affect a restore to a time before the first run.
 func TestRestoreToTimeIgnoresLaterRuns(t *testing.T) {
-	from, p := newFixture(t), newInMemoryBackupLocation()
+	from := newFixture(t)
+	p := newInMemoryBackupLocation()
 	from.cluster.CreateTopic("a", 1)
 	for range 2 {
 		_, err := from.client.AppendOnce(from.ctx(), "a", 0, client.Record{TimestampMillis: baseTime.UnixMilli()})

@@ -106,7 +106,8 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 	for _, t := range topics {
 		for i := range t.Partitions {
 			for _, p := range t.Partitions[i].allCopies() {
-				todo, total = append(todo, a.newPartitionReader(t, p)), total+p.Bytes()
+				todo = append(todo, a.newPartitionReader(t, p))
+				total = total + p.Bytes()
 			}
 		}
 	}
@@ -151,7 +152,8 @@ func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader
 		if err != nil {
 			problems = append(problems, corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
-		found.recordCount, found.largestRecordBytes = found.recordCount+int64(info.Count), max(found.largestRecordBytes, size)
+		found.recordCount = found.recordCount + int64(info.Count)
+		found.largestRecordBytes = max(found.largestRecordBytes, size)
 		a.progress.addRecordsAndBytes(int64(info.Count), 0)
 	}
 }

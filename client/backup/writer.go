@@ -69,7 +69,8 @@ func (w *partitionWriter) appendBatch(ctx context.Context, batch []byte, info re
 
 func (w *partitionWriter) startSegment(ctx context.Context, start int64) {
 	name := segmentName(w.topicID, w.partition, start, w.fileSuffix)
-	w.upload, w.currentSegment = w.destination.startUpload(ctx, name), Segment{File: name, Start: start}
+	w.upload = w.destination.startUpload(ctx, name)
+	w.currentSegment = Segment{File: name, Start: start}
 	w.hasher.Reset()
 	w.segmentWriter.Reset(io.MultiWriter(w.upload, w.hasher))
 }
@@ -113,6 +114,9 @@ func (w *partitionWriter) removeWrittenSegments(ctx context.Context) error {
 	for _, s := range w.finishedSegments {
 		errs = append(errs, w.destination.Remove(context.WithoutCancel(ctx), s.File))
 	}
-	w.finishedSegments, w.currentSegment, w.hasCompressedBatch, w.hasLogAppendTime = nil, Segment{}, false, false
+	w.finishedSegments = nil
+	w.currentSegment = Segment{}
+	w.hasCompressedBatch = false
+	w.hasLogAppendTime = false
 	return errors.Join(errs...)
 }

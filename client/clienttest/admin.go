@@ -36,7 +36,8 @@ func (s *adminService) CreateTopic(_ context.Context, req *multiraftv1.CreateTop
 		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", why, 0))
 	}
 	t := s.cluster.createTopicLocked(req.GetName(), int(req.GetPartitions()))
-	if t.retention = req.GetRetention(); !s.cluster.emulateOlderRelease {
+	t.retention = req.GetRetention()
+	if !s.cluster.emulateOlderRelease {
 		t.topicConfigs, t.compactionEnabled = req.GetSettings(), s.cluster.supportsCompaction() && isCompactionRequested(req)
 		t.initLogStartOffsets(req.GetFirstOffsets())
 	}
@@ -51,7 +52,8 @@ func (s *adminService) CreateTopic(_ context.Context, req *multiraftv1.CreateTop
 func (t *topic) initLogStartOffsets(offsets []int64) {
 	t.initialLogStartOffsets = offsets
 	for i, o := range offsets {
-		t.partitions[i].logStartOffset, t.partitions[i].nextOffset = o, o
+		t.partitions[i].logStartOffset = o
+		t.partitions[i].nextOffset = o
 	}
 }
 
@@ -115,7 +117,8 @@ func (s *adminService) DeleteTopic(_ context.Context, req *multiraftv1.DeleteTop
 	switch t := s.cluster.topicByID(req.GetTopicId()); {
 	case t != nil:
 		s.cluster.deleteTopicLocked(t.name)
-		if resp.WasDeleted = false; !req.GetNow() {
+		resp.WasDeleted = false
+		if !req.GetNow() {
 			s.cluster.deletedTopics = append(s.cluster.deletedTopics, t)
 			resp.KeptMs = s.cluster.undeletePeriodMillis
 		}
@@ -193,7 +196,10 @@ func (s *adminService) fakeReplicaDetail(node uint64) *multiraftv1.ReplicaDetail
 	for _, id := range s.cluster.nodes.ids() {
 		m := &multiraftv1.MemberProgress{ReplicaId: id, NodeId: id, Voter: true}
 		if node == 1 {
-			m.State, m.Match, m.Next, m.Active = multiraftv1.MemberState_MEMBER_STATE_REPLICATE, 9, 10, true
+			m.State = multiraftv1.MemberState_MEMBER_STATE_REPLICATE
+			m.Match = 9
+			m.Next = 10
+			m.Active = true
 		}
 		d.Members = append(d.Members, m)
 	}

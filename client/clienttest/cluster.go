@@ -161,7 +161,8 @@ func serveGRPC(s *grpc.Server, lis net.Listener, serveDone chan<- struct{}) {
 // becomes the leader of its partitions.
 func (c *Cluster) StopNode(id uint64) {
 	c.mu.Lock()
-	server, served := c.nodes[id-1].server, c.nodes[id-1].serverStopped
+	server := c.nodes[id-1].server
+	served := c.nodes[id-1].serverStopped
 	c.nodes[id-1].server = nil
 	for _, t := range c.topics {
 		for _, p := range t.partitions {
@@ -269,7 +270,8 @@ func (c *Cluster) DeleteRecords(name string, partition int, before int64) {
 func (c *Cluster) Append(name string, partition int, batch []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, refused := c.topics[name].partitions[partition].validateAndAppend(uint32(partition), batch, false); refused != nil {
+	_, refused := c.topics[name].partitions[partition].validateAndAppend(uint32(partition), batch, false)
+	if refused != nil {
 		return fmt.Errorf("clienttest: %s", refused.GetMessage())
 	}
 	return nil

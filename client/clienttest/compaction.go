@@ -66,7 +66,8 @@ func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) erro
 		return r.Key == nil || r.Offset == latestOffsets[string(r.Key)]
 	})
 	if err == nil {
-		p.batches, p.compaction = kept, progress
+		p.batches = kept
+		p.compaction = progress
 	}
 	return err
 }

@@ -75,7 +75,8 @@ func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.Comm
 	}
 	for _, o := range req.GetOffsets() {
 		position := s.cluster.coordinator.findOrAddCommittedOffset(g, o)
-		position.Committed, position.Metadata = &o.Offset, o.GetMetadata()
+		position.Committed = &o.Offset
+		position.Metadata = o.GetMetadata()
 	}
 	return &multiraftv1.CommitOffsetsResponse{}, nil
 }

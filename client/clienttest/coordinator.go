@@ -70,7 +70,8 @@ func (s *consumerService) ConsumerHeartbeat(_ context.Context, req *multiraftv1.
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: m.epoch, HeartbeatIntervalMs: heartbeatIntervalMillis}
 	for _, p := range m.assignedPartitions {
 		resp.Reads = append(resp.Reads, &multiraftv1.PartitionsOfTopic{Topic: p.GetTopic(), TopicId: p.GetTopicId(), Partitions: []uint32{p.GetPartition()}})
-		if at := s.cluster.coordinator.findOrAddCommittedOffset(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()}); at.Committed != nil && !partitionInList(p, owned) {
+		at := s.cluster.coordinator.findOrAddCommittedOffset(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()})
+		if at.Committed != nil && !partitionInList(p, owned) {
 			resp.Committed = append(resp.Committed, proto.CloneOf(at))
 		}
 	}

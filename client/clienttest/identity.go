@@ -35,7 +35,8 @@ func (c *Cluster) SetID(id string) {
 func (c *Cluster) SetRecovery(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.lastDisasterRecoveryID = ""; number > 0 {
+	c.lastDisasterRecoveryID = ""
+	if number > 0 {
 		c.lastDisasterRecoveryID = strconv.FormatUint(number, 10)
 	}
 }
@@ -72,7 +73,9 @@ func (i authInterceptor) interceptStream(srv any, rpc grpc.ServerStream, _ *grpc
 // also adds the cluster ID, and the disaster recovery ID from SetRecovery, to the response header.
 func (i authInterceptor) checkAuthAndClusterID(ctx context.Context) error {
 	i.cluster.mu.Lock()
-	id, login, recovery := i.cluster.clusterID, i.cluster.requiredAuthHeader, i.cluster.lastDisasterRecoveryID
+	id := i.cluster.clusterID
+	login := i.cluster.requiredAuthHeader
+	recovery := i.cluster.lastDisasterRecoveryID
 	i.cluster.mu.Unlock()
 	if login != "" && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "authorization"), login) {
 		return toStatusError(newAppendError(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))

@@ -111,7 +111,8 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 	case SwallowedReply:
 		return nil, nil
 	case UnknownStored:
-		receipt, refused = nil, newAppendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", defaultRetryAfterMillis)
+		receipt = nil
+		refused = newAppendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", defaultRetryAfterMillis)
 	}
 	if refused != nil {
 		if refused.GetRetryAfterMs() > 0 && s.cluster.retryAfterMillis > 0 {

@@ -26,7 +26,8 @@ func (n *node) openListener(listen ListenFunc) (net.Listener, error) {
 		// Ignore a failure to reserve the port. Either the address is a host name, which cannot be
 		// reserved, or Listen below fails too.
 		if addr, free, err := reservePort(n.addr); err == nil {
-			n.addr, n.releasePort = addr, free
+			n.addr = addr
+			n.releasePort = free
 		}
 	}
 	return net.Listen("tcp", n.addr)

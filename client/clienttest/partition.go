@@ -68,7 +68,8 @@ func (p *partition) validateAndAppend(partitionID uint32, batch []byte, keepOffs
 			return nil, refused
 		}
 		if duplicate {
-			receipt.FirstOffset, receipt.Duplicate = offset, true
+			receipt.FirstOffset = offset
+			receipt.Duplicate = true
 			return receipt, nil
 		}
 	}
@@ -151,6 +152,7 @@ func (p *partition) dropFirstBatch() {
 		return
 	}
 	if info, err := recordbatch.ParseStoredHeader(p.batches[0]); err == nil {
-		p.logStartOffset, p.batches = info.EndOffset(), p.batches[1:]
+		p.logStartOffset = info.EndOffset()
+		p.batches = p.batches[1:]
 	}
 }

@@ -148,7 +148,8 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	if r.nextOffset < r.partition.logStartOffset {
 		return nil, nil, toStatusError(r.outOfRangeError())
 	}
-	if target := r.service.cluster.redirectTarget(r.partition, r.service.nodeID, r.clientRack); target != nil && !time.Now().Before(r.earliestRedirectTime) {
+	target := r.service.cluster.redirectTarget(r.partition, r.service.nodeID, r.clientRack)
+	if target != nil && !time.Now().Before(r.earliestRedirectTime) {
 		return &multiraftv1.ReadResponse{NextOffset: r.nextOffset, EndOffset: r.endOffset, Redirect: target}, nil, nil
 	}
 	if r.extendsEndOffsetIfCompacted {
@@ -171,7 +172,8 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 			break
 		}
 		if !r.sendCompressed {
-			if b, err = decompress(b); err != nil {
+			b, err = decompress(b)
+			if err != nil {
 				return nil, nil, err
 			}
 		}

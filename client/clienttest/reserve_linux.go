@@ -13,9 +13,11 @@ func reservePort(addr string) (boundAddr string, release func(), err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	family, to := syscall.AF_INET6, syscall.Sockaddr(&syscall.SockaddrInet6{Port: int(at.Port()), Addr: at.Addr().As16()})
+	family := syscall.AF_INET6
+	to := syscall.Sockaddr(&syscall.SockaddrInet6{Port: int(at.Port()), Addr: at.Addr().As16()})
 	if ip := at.Addr().Unmap(); ip.Is4() {
-		family, to = syscall.AF_INET, &syscall.SockaddrInet4{Port: int(at.Port()), Addr: ip.As4()}
+		family = syscall.AF_INET
+		to = &syscall.SockaddrInet4{Port: int(at.Port()), Addr: ip.As4()}
 	}
 	fd, err := syscall.Socket(family, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

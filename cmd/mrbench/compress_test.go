@@ -20,7 +20,8 @@ func TestAppendRejectsUnsupportedCompression(t *testing.T) {
 	cluster := startCluster(t)
 	cluster.SetPlainOnly(true)
 	for line, want := range map[string]int{"--compress lz4": exitFailed, "--compress brotli": exitUsage} {
-		if code, _, errs := runBench(t, cluster, "append --topic t --create --partitions 1 --records 10 "+line); code != want || !strings.Contains(errs, "--compress") {
+		code, _, errs := runBench(t, cluster, "append --topic t --create --partitions 1 --records 10 "+line)
+		if code != want || !strings.Contains(errs, "--compress") {
 			t.Errorf("append %s: exit code %d, stderr %q, want %d and an error naming --compress", line, code, errs, want)
 		}
 	}

@@ -49,7 +49,8 @@ func validateExampleCommandLine(words []string) error {
 	if cmd.Name() == "version" {
 		return nil
 	}
-	o, flags := new(options), pflag.NewFlagSet(cmd.Name(), pflag.ContinueOnError)
+	o := new(options)
+	flags := pflag.NewFlagSet(cmd.Name(), pflag.ContinueOnError)
 	o.bindFlags(flags)
 	return errors.Join(flags.Parse(args), o.validate(cmd.Name() != "read"))
 }

@@ -25,7 +25,8 @@ type benchJob struct {
 // runJob prepares the topic, calls runCommand and prints the report. If runCommand fails, the
 // partial results are still printed.
 func runJob(ctx context.Context, j *benchJob, runCommand func(context.Context, *benchJob) error) (err error) {
-	if j.client, err = j.openClient(); err != nil {
+	j.client, err = j.openClient()
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, j.client.Close()) }()
@@ -211,14 +212,16 @@ func runReadCommand(ctx context.Context, j *benchJob) error {
 // ranges. The check is skipped if the topic is compacted, or if --records or --duration ended the
 // read early. The client library has already checked offset continuity and checksums.
 func (j *benchJob) verifyConsumedRecordCount(counter *countingSink, stoppedEarly bool) error {
-	v, read := &verifyResult{}, counter.records.Load()
+	v := &verifyResult{}
+	read := counter.records.Load()
 	for _, b := range j.topic.offsetRangeByPartition {
 		v.AckedRecords += uint64(b.to - b.from)
 	}
 	if stoppedEarly || j.topic.isCompacted {
 		v.AckedRecords = read
 	}
-	v.MissingRecords, v.DuplicatedRecords = max(v.AckedRecords, read)-read, max(v.AckedRecords, read)-v.AckedRecords
+	v.MissingRecords = max(v.AckedRecords, read) - read
+	v.DuplicatedRecords = max(v.AckedRecords, read) - v.AckedRecords
 	j.report.Verification = v
 	if v.failed() {
 		return fmt.Errorf("%w: the topic has %d records, but mrbench read %d", errVerifyFailed, v.AckedRecords, read)

@@ -50,7 +50,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer, dial ...g
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if !cmd.Runnable() { // a parent command that only has subcommands, such as "completion"
-			cmd.Args, cmd.RunE = root.Args, root.RunE
+			cmd.Args = root.Args
+			cmd.RunE = root.RunE
 		}
 	}
 	err := root.ExecuteContext(ctx)

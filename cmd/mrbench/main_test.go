@@ -83,7 +83,8 @@ func TestAppendReportMatchesStoredRecords(t *testing.T) {
 			if r.Verification == nil || r.Verification.AckedRecords != 10007 || r.Verification.failed() || r.ReadStats.Records != 10007 || r.CPU == nil {
 				t.Errorf("append --verify: verification %+v, read %+v, CPU %+v, want 10007 records read and verified, and CPU stats", r.Verification, r.ReadStats, r.CPU)
 			}
-			if d := r.Workload; d.DurabilityMode != "majority-fsync" || d.Partitions != 6 || d.ReplicationFactor != 3 || d.Clients != 3 || d.InFlightRecordsMax != 300 || d.AppendRPCMode != mode {
+			d := r.Workload
+			if d.DurabilityMode != "majority-fsync" || d.Partitions != 6 || d.ReplicationFactor != 3 || d.Clients != 3 || d.InFlightRecordsMax != 300 || d.AppendRPCMode != mode {
 				t.Errorf("reported workload = %+v, want majority-fsync, 6 partitions, 3 replicas, 3 clients, window 300 and mode %s", d, mode)
 			}
 		})
@@ -115,7 +116,8 @@ func TestAppendFailurePrintsPartialReport(t *testing.T) {
 	cluster.CreateTopic("t", 2)
 	calls := 0
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		if calls++; calls > 3 && !call.Read {
+		calls++
+		if calls > 3 && !call.Read {
 			return clienttest.TooLarge
 		}
 		return clienttest.None
@@ -184,7 +186,8 @@ func TestSignalPrintsPartialReport(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		calls := 0
 		cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-			if calls++; calls == 20 {
+			calls++
+			if calls == 20 {
 				cancel()
 			}
 			return clienttest.None
@@ -229,7 +232,8 @@ func TestBadCommandLinesAreUsageErrors(t *testing.T) {
 		t.Errorf("append to an unknown topic exited with %d, want exitFailed: %s", code, errs)
 	}
 	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"append", "--topic", "t", "--addr", "nowhere"}, &out, &errs); code != exitUsage {
+	code := run(t.Context(), []string{"append", "--topic", "t", "--addr", "nowhere"}, &out, &errs)
+	if code != exitUsage {
 		t.Errorf("append --addr nowhere exited with %d, want exitUsage: %s", code, errs.String())
 	}
 }
@@ -246,7 +250,8 @@ func TestSetupErrorsFailBeforeProducing(t *testing.T) {
 			"append --topic v --create --partitions 1 --replicas 4": "NOT_ENOUGH_NODES",
 			"read --topic u":                                        "UNKNOWN_TOPIC",
 		} {
-			if code, out, errs := runBench(t, cluster, line); code != exitFailed || out != "" || !strings.Contains(errs, want) {
+			code, out, errs := runBench(t, cluster, line)
+			if code != exitFailed || out != "" || !strings.Contains(errs, want) {
 				t.Errorf("mrbench %s: exit code %d, stdout %q, stderr %q, want exitFailed, empty stdout and %q", line, code, out, errs, want)
 			}
 		}
@@ -285,7 +290,8 @@ func TestCompletionRequiresKnownShell(t *testing.T) {
 		code int
 	}{{[]string{"completion"}, exitUsage}, {[]string{"completion", "tcsh"}, exitUsage}, {[]string{"completion", "bash"}, exitOK}} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), tt.args, &out, &errs); code != tt.code || (out.Len() > 0) != (code == exitOK) || (errs.Len() > 0) != (code != exitOK) {
+		code := run(t.Context(), tt.args, &out, &errs)
+		if code != tt.code || (out.Len() > 0) != (code == exitOK) || (errs.Len() > 0) != (code != exitOK) {
 			t.Errorf("mrbench %v: exit code %d, stdout %q, stderr %q, want %d, with only stdout on success and only stderr on failure", tt.args, code, out.String(), errs.String(), tt.code)
 		}
 	}
@@ -293,7 +299,8 @@ func TestCompletionRequiresKnownShell(t *testing.T) {
 
 func TestVersionIsPrinted(t *testing.T) {
 	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"version"}, &out, &errs); code != exitOK || !strings.HasPrefix(out.String(), fmt.Sprintf("mrbench %s ", releaseVersion)) {
+	code := run(t.Context(), []string{"version"}, &out, &errs)
+	if code != exitOK || !strings.HasPrefix(out.String(), fmt.Sprintf("mrbench %s ", releaseVersion)) {
 		t.Errorf("mrbench version: exit code %d, output %s%s, want exitOK and prefix 'mrbench %s'", code, out.String(), errs.String(), releaseVersion)
 	}
 }

@@ -81,7 +81,8 @@ func readOffsetRange(ctx context.Context, c *client.Client, o *options, partitio
 	}
 	var buf []client.Record
 	for {
-		if buf, err = readAvailableRecords(ctx, r, buf[:0]); err != nil {
+		buf, err = readAvailableRecords(ctx, r, buf[:0])
+		if err != nil {
 			break
 		}
 		if err = sink(partition, buf); err != nil {
@@ -103,7 +104,8 @@ func readAvailableRecords(ctx context.Context, r *client.Reader, buf []client.Re
 	}
 	buf = append(buf, rec)
 	for r.Buffered() > 0 {
-		if rec, err = r.Next(ctx); err != nil {
+		rec, err = r.Next(ctx)
+		if err != nil {
 			return buf, err
 		}
 		buf = append(buf, rec)

@@ -68,9 +68,13 @@ func divideOrZero(a, b float64) float64 {
 func newReport(j *benchJob) benchReport {
 	d := workloadParams{DurabilityMode: "majority-fsync", Partitions: j.topic.partitionCount, ReplicationFactor: j.topic.replicationFactor, Clients: j.clientCount}
 	if j.commandName != "read" {
-		d.RecordBytes, d.BatchBytes, d.LingerMillis = j.valueBytes, j.batchBytes, toMillis(j.linger)
+		d.RecordBytes = j.valueBytes
+		d.BatchBytes = j.batchBytes
+		d.LingerMillis = toMillis(j.linger)
 		d.TextPayload, d.Compression = j.useTextPayload, j.compression.String()
-		d.InFlightRecordsMax, d.AppendRPCMode, d.TargetRecordsPerS = j.inFlightRecordsMax/j.clientCount*j.clientCount, j.appendRPCMode, j.recordsPerSecond
+		d.InFlightRecordsMax = j.inFlightRecordsMax / j.clientCount * j.clientCount
+		d.AppendRPCMode = j.appendRPCMode
+		d.TargetRecordsPerS = j.recordsPerSecond
 	}
 	return benchReport{Command: j.commandName, Topic: j.options.topic, Workload: d}
 }
@@ -96,7 +100,8 @@ func (r *benchReport) setCPUUsage(cpuUsed time.Duration, records uint64, elapsed
 }
 
 func (r *benchReport) setReadStats(counter *countingSink, elapsed time.Duration) {
-	n, seconds := counter.records.Load(), elapsed.Seconds()
+	n := counter.records.Load()
+	seconds := elapsed.Seconds()
 	r.ReadStats = &readStats{Records: n, ElapsedSeconds: seconds, RecordsPerS: divideOrZero(float64(n), seconds), MBPerS: divideOrZero(float64(counter.bytes.Load())/1e6, seconds)}
 }
 

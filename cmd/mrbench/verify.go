@@ -83,7 +83,8 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 	} else {
 		*last = seq + 1
 	}
-	word, bit := seq/64, uint64(1)<<(seq%64)
+	word := seq / 64
+	bit := uint64(1) << (seq % 64)
 	if n := uint64(len(c.seenSequencesByClient[id])); word >= n {
 		c.seenSequencesByClient[id] = append(c.seenSequencesByClient[id], make([]uint64, word+1-n)...)
 	}

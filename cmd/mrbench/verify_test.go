@@ -29,7 +29,8 @@ func verifyRecords(p *load.Payload, records []client.Record, failedSequences loa
 
 func TestVerifyPassesWhenAllRecordsStored(t *testing.T) {
 	p := load.NewPayload(1, 40)
-	if v := verifyRecords(p, makeStoredRecords(p, 100), nil); v.failed() || v.AckedRecords != 200 || v.FirstProblem != "" {
+	v := verifyRecords(p, makeStoredRecords(p, 100), nil)
+	if v.failed() || v.AckedRecords != 200 || v.FirstProblem != "" {
 		t.Errorf("verifyRecords(all stored) = %+v, want 200 acknowledged records and no problems", v)
 	}
 }
@@ -54,12 +55,15 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 		damage func([]client.Record) []client.Record
 		want   verifyResult
 	}{
-		"a lost record":      {func(rs []client.Record) []client.Record { return append(rs[:8:8], rs[9:]...) }, verifyResult{MissingRecords: 1}},
-		"a lost end":         {func(rs []client.Record) []client.Record { return rs[:150] }, verifyResult{MissingRecords: 50}},
-		"nothing":            {func([]client.Record) []client.Record { return nil }, verifyResult{MissingRecords: 200}},
-		"a repeated end":     {func(rs []client.Record) []client.Record { return append(rs, rs[198]) }, verifyResult{DuplicatedRecords: 1}},
-		"a repeated middle":  {func(rs []client.Record) []client.Record { return append(rs, rs[8]) }, verifyResult{DuplicatedRecords: 1, ReorderedRecords: 1}},
-		"an exchange":        {func(rs []client.Record) []client.Record { rs[4], rs[6] = rs[6], rs[4]; return rs }, verifyResult{ReorderedRecords: 1}},
+		"a lost record":     {func(rs []client.Record) []client.Record { return append(rs[:8:8], rs[9:]...) }, verifyResult{MissingRecords: 1}},
+		"a lost end":        {func(rs []client.Record) []client.Record { return rs[:150] }, verifyResult{MissingRecords: 50}},
+		"nothing":           {func([]client.Record) []client.Record { return nil }, verifyResult{MissingRecords: 200}},
+		"a repeated end":    {func(rs []client.Record) []client.Record { return append(rs, rs[198]) }, verifyResult{DuplicatedRecords: 1}},
+		"a repeated middle": {func(rs []client.Record) []client.Record { return append(rs, rs[8]) }, verifyResult{DuplicatedRecords: 1, ReorderedRecords: 1}},
+		"an exchange": {func(rs []client.Record) []client.Record {
+			rs[4], rs[6] = rs[6], rs[4]
+			return rs
+		}, verifyResult{ReorderedRecords: 1}},
 		"a bit of the name":  {flip(9), verifyResult{MissingRecords: 1, ModifiedRecords: 1}},
 		"a bit of the value": {flip(39), verifyResult{MissingRecords: 1, ModifiedRecords: 1}},
 		"a bit of the run":   {flip(0), verifyResult{MissingRecords: 1, RecordsFromOtherProducers: 1}},
@@ -77,7 +81,8 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 		"another program's record": {func(rs []client.Record) []client.Record { return append(rs, client.Record{Value: []byte("x")}) }, verifyResult{RecordsFromOtherProducers: 1}},
 	} {
 		v := verifyRecords(p, c.damage(makeStoredRecords(p, 100)), nil)
-		c.want.AckedRecords, c.want.FirstProblem = 200, v.FirstProblem
+		c.want.AckedRecords = 200
+		c.want.FirstProblem = v.FirstProblem
 		if *v != c.want {
 			t.Errorf("verifyRecords(%s) = %+v, want %+v", name, *v, c.want)
 		}

@@ -24,7 +24,10 @@ type authFixture struct {
 func startAuthFixture(t *testing.T) *authFixture {
 	t.Helper()
 	n := nodes.Start(t, 1, func(cfg *node.Config) {
-		cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "first"
+		cfg.Authorization = true
+		cfg.Admins = []string{"User:root"}
+		cfg.User = "root"
+		cfg.Password = "first"
 	}).Nodes[1]
 	g := &authFixture{T: t, addr: n.ClientAddr()}
 	g.rootPasswordFile = g.writeFile("root.password", "first\n")
@@ -90,7 +93,8 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 			{"", "", cli.ExitOK, "you are not authenticated; use --user", "topic list"},
 			{"", "", cli.ExitOK, "you are not authenticated; use --user", "consumer list"},
 		} {
-			if r := g.runAs(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...); r.exitCode != tt.code || !strings.Contains(r.stderr, tt.want) {
+			r := g.runAs(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...)
+			if r.exitCode != tt.code || !strings.Contains(r.stderr, tt.want) {
 				t.Errorf("mrctl %s as user %q = %+v, want exit code %d and %q in stderr", tt.args, tt.user, r, tt.code, tt.want)
 			}
 		}
@@ -98,11 +102,13 @@ func TestUserCreateGrantsRequestedACLsOnly(t *testing.T) {
 		if r := g.runAs("shipping", shipping, "", "topic", "list"); r.exitCode != cli.ExitAccessDenied {
 			t.Errorf("topic list with the old password = %+v, want ExitAccessDenied", r)
 		}
-		if r := g.runAs("shipping", second, "", "topic", "list"); r.exitCode != cli.ExitOK || !strings.Contains(r.stdout, "orders.eu") {
+		r := g.runAs("shipping", second, "", "topic", "list")
+		if r.exitCode != cli.ExitOK || !strings.Contains(r.stdout, "orders.eu") {
 			t.Errorf("topic list with the new password = %+v, want ExitOK and orders.eu in stdout", r)
 		}
 		g.runAsRoot("user", "delete", "shipping")
-		if list := g.runAsRoot("user", "list"); strings.Contains(list, "shipping") || !strings.Contains(list, "billing") {
+		list := g.runAsRoot("user", "list")
+		if strings.Contains(list, "shipping") || !strings.Contains(list, "billing") {
 			t.Errorf("user list after deleting shipping printed %q, want billing but not shipping", list)
 		}
 	})
@@ -125,7 +131,8 @@ func TestACLListRoundTrip(t *testing.T) {
 			t.Fatalf("acl list printed:\n%s\nwant 5 ACLs, with special characters shell-quoted", list)
 		}
 		for line := range strings.Lines(list) {
-			if out := g.runAsRoot(splitShellWords(strings.TrimPrefix(line, "mrctl "))...); !strings.Contains(out, "there already") {
+			out := g.runAsRoot(splitShellWords(strings.TrimPrefix(line, "mrctl "))...)
+			if !strings.Contains(out, "there already") {
 				t.Errorf("running the listed command %q printed %q, want it to report an existing ACL", line, out)
 			}
 		}
@@ -138,7 +145,8 @@ func TestACLListRoundTrip(t *testing.T) {
 		if left := g.runAsRoot("acl", "list"); left != "" {
 			t.Errorf("acl list after removing every ACL printed %q, want no output", left)
 		}
-		if r := g.runAs("root", g.rootPasswordFile, "", "acl", "remove", "billing", "read", "topic:x"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no matching ACL") {
+		r := g.runAs("root", g.rootPasswordFile, "", "acl", "remove", "billing", "read", "topic:x")
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no matching ACL") {
 			t.Errorf("acl remove of a missing ACL = %+v, want ExitFailed with 'no matching ACL'", r)
 		}
 	})
@@ -159,7 +167,8 @@ func splitShellWords(line string) (words []string) {
 			word.WriteByte(c)
 			inWord = true
 		case inWord:
-			words, inWord = append(words, word.String()), false
+			words = append(words, word.String())
+			inWord = false
 			word.Reset()
 		}
 	}
@@ -188,7 +197,8 @@ func TestACLExplainShowsMatchingACL(t *testing.T) {
 			}
 		}
 		var e security.ACLExplanation
-		if err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e); err != nil || !e.Allowed || e.MatchingACL.Resource != "topic:orders.*" || !e.AuthorizationEnabled {
+		err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e)
+		if err != nil || !e.Allowed || e.MatchingACL.Resource != "topic:orders.*" || !e.AuthorizationEnabled {
 			t.Errorf("acl explain -o json = %+v, %v, want authorization enabled and access allowed by topic:orders.*", e, err)
 		}
 	})
@@ -202,10 +212,12 @@ func TestAuthorizationOnOffMessages(t *testing.T) {
 		if out := g.runAsRoot("cluster", "authorization", "off"); !strings.Contains(out, "still enforce ACLs") {
 			t.Errorf("cluster authorization off printed %q, want a warning that nodes started with authorization still enforce ACLs", out)
 		}
-		if out := g.runAsRoot("cluster", "authorization", "on"); !strings.Contains(out, "Authorization is enabled. The cluster verified") {
+		out := g.runAsRoot("cluster", "authorization", "on")
+		if !strings.Contains(out, "Authorization is enabled. The cluster verified") {
 			t.Errorf("cluster authorization on printed %q, want 'Authorization is enabled. The cluster verified'", out)
 		}
-		if r := g.runAs("root", g.rootPasswordFile, "", "cluster", "authorization", "maybe"); r.exitCode != cli.ExitUsage {
+		r := g.runAs("root", g.rootPasswordFile, "", "cluster", "authorization", "maybe")
+		if r.exitCode != cli.ExitUsage {
 			t.Errorf("cluster authorization maybe = %+v, want ExitUsage", r)
 		}
 	})

@@ -28,7 +28,8 @@ func (g *authFixture) runSteps(steps ...aclStep) {
 	g.Helper()
 	for _, s := range steps {
 		r := g.runAs(s.user, g.rootPasswordFile, "record\n", splitShellWords(s.args+"\n")...)
-		if output := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.exitCode != s.wantExitCode || !strings.Contains(output, s.wantOutput) {
+		output := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
+		if r.exitCode != s.wantExitCode || !strings.Contains(output, s.wantOutput) {
 			g.Fatalf("mrctl %s as user %q = %+v, want exit code %d and %q in the output", s.args, s.user, r, s.wantExitCode, s.wantOutput)
 		}
 	}
@@ -96,7 +97,10 @@ func TestACLValidationAndEnforcement(t *testing.T) {
 func addUnmatchableACLs(t *testing.T, c *client.Client) (rules []*multiraftv1.AccessRule) {
 	rules = []*multiraftv1.AccessRule{{Name: "t", Host: "127.0.0.0/8"}, {Name: "t", Host: "::ffff:127.0.0.1"}, {Name: "t", Host: "it's; me", Deny: true}, {Name: "u*"}}
 	for _, r := range rules {
-		r.Principal, r.Operation, r.Kind, r.Verbatim = "User:bob", "read", "topic", true
+		r.Principal = "User:bob"
+		r.Operation = "read"
+		r.Kind = "topic"
+		r.Verbatim = true
 	}
 	if _, err := c.ChangeRules(t.Context(), rules, nil); err != nil {
 		t.Fatal(err)
@@ -109,7 +113,8 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		from, c := startACLFixture(t)
-		dir, unmatchable := filepath.Join(t.TempDir(), "backup"), addUnmatchableACLs(t, c)
+		dir := filepath.Join(t.TempDir(), "backup")
+		unmatchable := addUnmatchableACLs(t, c)
 		from.runSteps([]aclStep{
 			{"root", "acl allow bob write topic:t --from 127.0.0.0/8", 0, "added"},
 			{"root", "acl allow bob read topic:u*", 0, "added"},
@@ -135,7 +140,8 @@ func TestRestoredACLsMatchSameRequests(t *testing.T) {
 			{"root", "acl list", 0, "# mrctl acl allow User:bob read topic:t --from 127.0.0.0/8 # never matches"},
 		}...)
 		var health struct{ Notes []struct{ Try string } }
-		if err := json.Unmarshal([]byte(to.runAsRoot("cluster", "health", "-o", "json")), &health); err != nil || len(health.Notes) != len(unmatchable) {
+		err := json.Unmarshal([]byte(to.runAsRoot("cluster", "health", "-o", "json")), &health)
+		if err != nil || len(health.Notes) != len(unmatchable) {
 			t.Fatalf("cluster health -o json = %+v, %v, want %d notes, one per unmatchable ACL", health, err, len(unmatchable))
 		}
 		for _, note := range health.Notes {

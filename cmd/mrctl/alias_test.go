@@ -27,14 +27,16 @@ func TestReplicationFactorFlagIsAlias(t *testing.T) {
 	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.exitCode != cli.ExitOK || r.stderr != "" {
 		t.Errorf("topic create --replication-factor 2 = %+v, want ExitOK and empty stderr", r)
 	}
-	if got := c.mustRun("", "topic", "alter", "t", "--replication-factor=1", "-o", "json"); !strings.Contains(got, `"replicas":1`) {
+	got := c.mustRun("", "topic", "alter", "t", "--replication-factor=1", "-o", "json")
+	if !strings.Contains(got, `"replicas":1`) {
 		t.Errorf("topic alter --replication-factor=1 printed %s, want replicas 1", got)
 	}
 	// The backed-up topics have a replication factor of 3. Restoring them into a one-node cluster
 	// succeeds only if --replication-factor takes effect.
 	small := startCluster(t, 1)
 	small.mustRun("", "restore", dir, "--replication-factor", "1")
-	if r := small.run(nil, "topic", "create", "t", "--replication-factor", "2"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
+	r := small.run(nil, "topic", "create", "t", "--replication-factor", "2")
+	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
 		t.Errorf("topic create --replication-factor 2 on one node = %+v, want ExitFailed with NOT_ENOUGH_NODES", r)
 	}
 }

@@ -18,7 +18,8 @@ type endlessReader struct {
 }
 
 func (e *endlessReader) Read(p []byte) (int, error) {
-	if e.readCount++; e.readCount == 100 {
+	e.readCount++
+	if e.readCount == 100 {
 		e.onHundredthRead()
 	}
 

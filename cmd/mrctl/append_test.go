@@ -10,7 +10,8 @@ import (
 func TestAppendCompressedRoundTrip(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
-	in, stored := numberedLines(2000), 0
+	in := numberedLines(2000)
+	stored := 0
 	for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
 		c.mustRun(in, "append", "t", "--compress", codec)
 		n := c.cluster.Compressed("t", 0)

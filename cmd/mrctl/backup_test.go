@@ -50,13 +50,15 @@ func TestBackupShowVerifyAndRestore(t *testing.T) {
 			t.Errorf("read of restored partition %s printed %d bytes, want the source's nonempty output (%d bytes)", p, len(got), len(want))
 		}
 	}
-	if out := to.mustRun("", "restore", dir, "--topic", "a", "--as", "c", "--replicas", "1", "-o", "json"); out != `[{"topic":"a","as":"c","id":3,"partitions":2,"records":500,"were_there":0,"renumbered":[],"consumer_groups":[]}]`+"\n" {
+	out := to.mustRun("", "restore", dir, "--topic", "a", "--as", "c", "--replicas", "1", "-o", "json")
+	if out != `[{"topic":"a","as":"c","id":3,"partitions":2,"records":500,"were_there":0,"renumbered":[],"consumer_groups":[]}]`+"\n" {
 		t.Errorf("restore --topic a --as c printed %s, want a restored as c with ID 3, 2 partitions and 500 new records", out)
 	}
 }
 
 func TestRestoreCanLeaveCompactionOff(t *testing.T) {
-	from, to := startCluster(t, 1), startCluster(t, 1)
+	from := startCluster(t, 1)
+	to := startCluster(t, 1)
 	from.cluster.SetVersion(8)
 	c, err := client.Open(client.Config{Addrs: from.cluster.Addrs()})
 	if err != nil {
@@ -90,7 +92,8 @@ func TestBackupJSONOutput(t *testing.T) {
 		len(made.Topics) != 2 || made.Topics[0].Records != 500 || made.Topics[0].NewRecords != 0 || made.Topics[1].NewRecords != 1 {
 		t.Errorf("backup --incremental = %+v, %v, want a cluster ID, non-null notes, 500 old records in a and 1 new record in b", made, err)
 	}
-	if out := c.mustRun("", "backup", "verify", dir, "-o", "json"); !strings.HasPrefix(out, `{"ok":true,"problems":[],"dir":`) {
+	out := c.mustRun("", "backup", "verify", dir, "-o", "json")
+	if !strings.HasPrefix(out, `{"ok":true,"problems":[],"dir":`) {
 		t.Errorf("backup verify printed %s, want ok true and no problems", out)
 	}
 	var shown backup.Manifest
@@ -170,7 +173,8 @@ func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
 			})
 			var out, stderr bytes.Buffer
 			args := append([]string{"--addr", strings.Join(tt.c.cluster.Addrs(), ",")}, tt.args...)
-			if code := run(ctx, args, nil, &out, &stderr, nodes.DialOption(t)); code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.wantStderr) || out.Len() > 0 {
+			code := run(ctx, args, nil, &out, &stderr, nodes.DialOption(t))
+			if code != cli.ExitFailed || !strings.Contains(stderr.String(), tt.wantStderr) || out.Len() > 0 {
 				t.Errorf("interrupted %s: exit code %d, stdout %q, stderr %q, want ExitFailed, empty stdout and %q", name, code, out.String(), stderr.String(), tt.wantStderr)
 			}
 			tt.c.cluster.SetFault(nil)
@@ -179,7 +183,9 @@ func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
 			t.Error("the interrupted backup left its directory, want it removed")
 		}
 		to.mustRun("", "restore", dir)
-		if want, got := c.mustRun("", "read", "a", "--print", "json"), to.mustRun("", "read", "a", "--print", "json"); want != got {
+		want := c.mustRun("", "read", "a", "--print", "json")
+		got := to.mustRun("", "read", "a", "--print", "json")
+		if want != got {
 			t.Errorf("read after the resumed restore printed %d bytes that differ from the source, want its %d bytes", len(got), len(want))
 		}
 	})
@@ -223,7 +229,8 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 		{"is in the future", []string{"restore", dir, "--until", "2126-01-01"}},
 		{`--users must be add or none, not "all"`, []string{"restore", dir, "--users", "all"}},
 	} {
-		if r := c.run(nil, tt.args...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
+		r := c.run(nil, tt.args...)
+		if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
 			t.Errorf("mrctl %v = %+v, want ExitUsage, %q in stderr and empty stdout", tt.args, r, tt.wantStderr)
 		}
 	}
@@ -233,7 +240,8 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 		t.Errorf("backup with no scheme in --s3-endpoint = %+v, want ExitUsage with the valid URL forms", r)
 	}
 	closedEndpoint := "http://" + testkit.ReserveAddr(t)
-	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", closedEndpoint); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at "+closedEndpoint+" is unreachable") {
+	r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", closedEndpoint)
+	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at "+closedEndpoint+" is unreachable") {
 		t.Errorf("backup to a closed S3 port = %+v, want ExitFailed with 'is unreachable'", r)
 	}
 	if _, err := os.Stat(dir); err != nil {
@@ -242,7 +250,8 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 }
 
 func TestBackupKeepsRestorePoints(t *testing.T) {
-	c, dir := startCluster(t, 1), filepath.Join(t.TempDir(), "backup")
+	c := startCluster(t, 1)
+	dir := filepath.Join(t.TempDir(), "backup")
 	c.cluster.CreateTopic("a", 1)
 	for range 3 {
 		c.mustRun(numberedLines(5), "append", "a")

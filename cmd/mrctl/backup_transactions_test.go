@@ -16,7 +16,9 @@ func TestBackupReportsOpenTransaction(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		g, dir, ctx := startAuthFixture(t), t.TempDir(), testkit.Context(t)
+		g := startAuthFixture(t)
+		dir := t.TempDir()
+		ctx := testkit.Context(t)
 		g.runAsRoot("cluster", "finalize")
 		g.runAsRoot("topic", "create", "t", "--partitions", "1")
 		g.runAsRoot("backup", dir)

@@ -14,7 +14,8 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		from, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
+		from := startAuthFixture(t)
+		dir := filepath.Join(t.TempDir(), "backup")
 		// Raise the cluster version now. A new cluster would raise it by itself only later, after every
 		// node has reported the versions that it supports.
 		from.runAsRoot("cluster", "finalize")
@@ -24,7 +25,8 @@ func TestRestoreUsersACLsAndPasswords(t *testing.T) {
 		from.runAsRoot("user", "quota", "ada", "--append", "5MB")
 		from.runAsRoot("acl", "allow", "User:eve", "read", "topic:orders")
 		from.runAsRoot("backup", dir, "--keep", "3")
-		if shown := from.runAsRoot("backup", "show", dir, "-o", "json"); !strings.Contains(shown, `"name":"ada"`) || strings.Contains(shown, "stored_key") {
+		shown := from.runAsRoot("backup", "show", dir, "-o", "json")
+		if !strings.Contains(shown, `"name":"ada"`) || strings.Contains(shown, "stored_key") {
 			t.Errorf("backup show printed %s, want user ada and no stored_key", shown)
 		}
 		manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
@@ -66,7 +68,8 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		g, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
+		g := startAuthFixture(t)
+		dir := filepath.Join(t.TempDir(), "backup")
 		g.runAsRoot("cluster", "finalize")
 		keeper := g.writeFile("keeper", "third")
 		g.runAsRoot("user", "create", "keeper", "--read", "*", "--password-file", keeper)
@@ -77,7 +80,8 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 		if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "without their SCRAM credentials") {
 			t.Fatalf("backup as a non-admin = %+v, want ExitOK with 'without their SCRAM credentials'", r)
 		}
-		if b, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
+		b, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
+		if err != nil || strings.Contains(string(b), "stored_key") || !strings.Contains(string(b), `"name": "keeper"`) {
 			t.Errorf("ReadFile(manifest.json) = %s, %v, want user keeper and no stored_key", b, err)
 		}
 		to := startAuthFixture(t)

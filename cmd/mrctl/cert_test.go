@@ -79,7 +79,8 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("Stat(%s.key) = mode %v, %v, want 0600", tc.name, info.Mode(), err)
 		}
-		if r := c.run(nil, args...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
+		r := c.run(nil, args...)
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
 			t.Errorf("creating certificate %s again = %+v, want ExitFailed with 'already exists'", tc.name, r)
 		}
 	}
@@ -107,7 +108,8 @@ func TestCertErrorMessages(t *testing.T) {
 		if strings.HasPrefix(want, "the CA") || strings.HasPrefix(want, `"host`) {
 			code = cli.ExitFailed
 		}
-		if r := c.run(nil, append([]string{"cert"}, args...)...); r.exitCode != code || !strings.Contains(r.stderr, want) {
+		r := c.run(nil, append([]string{"cert"}, args...)...)
+		if r.exitCode != code || !strings.Contains(r.stderr, want) {
 			t.Errorf("mrctl cert %v = %+v, want exit code %d and %q in stderr", args, r, code, want)
 		}
 	}
@@ -122,7 +124,8 @@ func TestTLSMisconfigurationErrors(t *testing.T) {
 			t.Errorf("cluster status with only --tls-cert = %+v, want ExitUsage with '--tls-key is missing'", r)
 		}
 		t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
-		if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
+		r := c.run(nil, "cluster", "status", "--timeout", "2s")
+		if r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
 			t.Errorf("cluster status over TLS to a plaintext node = %+v, want ExitUnreachable with 'does not use TLS'", r)
 		}
 	})

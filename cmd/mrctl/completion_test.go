@@ -12,7 +12,8 @@ import (
 func TestCompletionScriptsAreValid(t *testing.T) {
 	for shell, want := range map[string]string{"bash": "__start_mrctl", "zsh": "#compdef mrctl", "fish": "complete -c mrctl"} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs); code != cli.ExitOK || !strings.Contains(out.String(), want) || errs.Len() > 0 {
+		code := run(t.Context(), []string{"completion", shell}, nil, &out, &errs)
+		if code != cli.ExitOK || !strings.Contains(out.String(), want) || errs.Len() > 0 {
 			t.Errorf("completion %s: exit code %d, %d bytes of script, stderr %q, want ExitOK, %q in the script and empty stderr", shell, code, out.Len(), errs.String(), want)
 		}
 		path, err := exec.LookPath(shell)

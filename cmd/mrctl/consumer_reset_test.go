@@ -76,7 +76,8 @@ func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 	if out := collapseSpaces(c.mustRun("", "consumer", "delete", "g")); out != "GROUP STATUS g DELETED" {
 		t.Errorf("consumer delete printed %q, want 'GROUP STATUS g DELETED'", out)
 	}
-	if r := c.run(nil, "consumer", "delete", "g"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
+	r := c.run(nil, "consumer", "delete", "g")
+	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
 		t.Errorf("second consumer delete = %+v, want ExitFailed with UNKNOWN_CONSUMER_GROUP", r)
 	}
 }

@@ -14,7 +14,10 @@ import (
 // and has no member. Partition 1 has a member, but its offsets are unknown because its leader does
 // not respond.
 func sampleConsumerGroup() *multiraftv1.DescribeConsumerGroupResponse {
-	committed, end, lag, millis := int64(7), int64(9), int64(2), int64(61_900)
+	committed := int64(7)
+	end := int64(9)
+	lag := int64(2)
+	millis := int64(61_900)
 	return &multiraftv1.DescribeConsumerGroupResponse{Group: "billing", State: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE, Coordinator: 1,
 		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "biller-1", ClientId: "biller", Host: "10.0.0.7", Partitions: []*multiraftv1.TopicPartition{{Topic: "orders", TopicId: 1, Partition: 1}}}},
 		Positions: []*multiraftv1.ConsumerPosition{{Topic: "orders", TopicId: 1, Committed: &committed, End: &end, Lag: &lag, LagMs: &millis, Cause: multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER},
@@ -37,7 +40,8 @@ func TestConsumerListAndDescribe(t *testing.T) {
 		"consumer describe billing  -o json": `"partitions":[{"topic":"orders","partition":0,"committed":7,"end":9,"lag":2,"lag_seconds":61,"cause":"no_member","member":"","catches_up_seconds":null,"high_watermark":null,"total_lag":null,"total_lag_seconds":null},` +
 			`{"topic":"orders","partition":1,"committed":null,"end":null,"lag":null,"lag_seconds":null,"cause":"","member":"biller-1","catches_up_seconds":null,"high_watermark":null,"total_lag":null,"total_lag_seconds":null}],"notes":[{"what":`,
 	} {
-		if out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " "); !strings.Contains(out, want) {
+		out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " ")
+		if !strings.Contains(out, want) {
 			t.Errorf("mrctl %s printed %q, want it to contain %q", args, out, want)
 		}
 	}
@@ -59,7 +63,8 @@ func TestConsumerListAndDescribe(t *testing.T) {
 
 func TestConsumerDescribeUnknownGroup(t *testing.T) {
 	c := startCluster(t, 1)
-	if r := c.run(nil, "consumer", "describe", "nobody"); r.exitCode != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, client.UnknownConsumerGroup.Error()) || !strings.Contains(r.stderr, "nobody") {
+	r := c.run(nil, "consumer", "describe", "nobody")
+	if r.exitCode != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, client.UnknownConsumerGroup.Error()) || !strings.Contains(r.stderr, "nobody") {
 		t.Errorf("consumer describe of an unknown group = %+v, want ExitFailed, UnknownConsumerGroup with the group name, and empty stdout", r)
 	}
 }

@@ -40,7 +40,8 @@ func corruptLastCopy(t *testing.T, dir, text string) {
 func TestDropCorruptPackCommand(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	ctx, cluster := testkit.Context(t), nodes.Start(t, 1, nodes.WithDiskStore(t))
+	ctx := testkit.Context(t)
+	cluster := nodes.Start(t, 1, nodes.WithDiskStore(t))
 	mrctl := func(args string, wantCode int, want string) error {
 		var stdout, stderr bytes.Buffer
 		code := run(ctx, strings.Fields("--addr "+cluster.Configs[1].ClientAddr+" "+args), nil, &stdout, &stderr)

@@ -27,7 +27,8 @@ func validateExampleCommandLine(t *testing.T, line string) string {
 	t.Helper()
 	args := splitShellWords(line + "\n")
 	args = args[slices.Index(args, "mrctl")+1:]
-	if end := slices.IndexFunc(args, func(w string) bool { return slices.Contains([]string{"<", ">", "|", "#"}, w) }); end >= 0 {
+	end := slices.IndexFunc(args, func(w string) bool { return slices.Contains([]string{"<", ">", "|", "#"}, w) })
+	if end >= 0 {
 		args = args[:end]
 	}
 	root := newTestCommandTree()

@@ -73,7 +73,8 @@ func TestAppendAndReadPreserveBytes(t *testing.T) {
 	long := strings.Repeat("x", 1_400_000)
 	for _, in := range []string{"a\n\nb\r\n\x00\xff\n" + long + "\n\n", "last line without an end"} {
 		r := c.run(strings.NewReader(in), "append", "t")
-		if want := fmt.Sprintf("appended %d records\n", strings.Count(in, "\n")+boolToInt(!strings.HasSuffix(in, "\n"))); r.exitCode != 0 || !strings.HasSuffix(r.stderr, want) || r.stdout != "" {
+		want := fmt.Sprintf("appended %d records\n", strings.Count(in, "\n")+boolToInt(!strings.HasSuffix(in, "\n")))
+		if r.exitCode != 0 || !strings.HasSuffix(r.stderr, want) || r.stdout != "" {
 			t.Fatalf("append = %+v, want ExitOK, empty stdout and stderr ending in %q", r, want)
 		}
 	}
@@ -126,7 +127,8 @@ func TestAppendPrintsAckForEveryOffset(t *testing.T) {
 	next := 0
 	for line := range strings.Lines(out) {
 		var partition, offset, count, term, index, fsynced int
-		if n, err := fmt.Sscanf(line, "%d\t%d\t%d\t%d\t%d\t%d\n", &partition, &offset, &count, &term, &index, &fsynced); n != 6 || offset != next || fsynced != 2 {
+		n, err := fmt.Sscanf(line, "%d\t%d\t%d\t%d\t%d\t%d\n", &partition, &offset, &count, &term, &index, &fsynced)
+		if n != 6 || offset != next || fsynced != 2 {
 			t.Fatalf("append --receipt printed %q (parse error %v), want 6 fields with offset %d and 2 fsynced replicas", line, err, next)
 		}
 		next += count
@@ -135,7 +137,8 @@ func TestAppendPrintsAckForEveryOffset(t *testing.T) {
 		t.Fatalf("append --receipt acknowledged %d records, want 3000", next)
 	}
 	var j records.AppendReceipt
-	if err := json.Unmarshal([]byte(c.mustRun("x", "append", "t", "--receipt", "-o", "json")), &j); err != nil || j.Offset != 3000 || j.RecordCount != 1 {
+	err := json.Unmarshal([]byte(c.mustRun("x", "append", "t", "--receipt", "-o", "json")), &j)
+	if err != nil || j.Offset != 3000 || j.RecordCount != 1 {
 		t.Fatalf("append --receipt -o json = %+v, %v, want 1 record at offset 3000", j, err)
 	}
 }
@@ -205,7 +208,8 @@ func TestReadSkipsPartitionsEndingBeforeStart(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"--from", "11"}, {"--from", "8", "--partition", "0"}} {
-		if r := c.run(nil, append([]string{"read", "t"}, args...)...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
+		r := c.run(nil, append([]string{"read", "t"}, args...)...)
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
 			t.Errorf("read %v = %+v, want ExitFailed with OFFSET_OUT_OF_RANGE", args, r)
 		}
 	}
@@ -276,12 +280,14 @@ func TestExitCodes(t *testing.T) {
 			{cli.ExitOK, []string{"completion", "bash"}},
 			{cli.ExitOK, []string{"version"}},
 		} {
-			if r := c.run(strings.NewReader("x\n"), tt.args...); r.exitCode != tt.want || r.exitCode > 0 && (r.stderr == "" || r.stdout != "") {
+			r := c.run(strings.NewReader("x\n"), tt.args...)
+			if r.exitCode != tt.want || r.exitCode > 0 && (r.stderr == "" || r.stdout != "") {
 				t.Errorf("mrctl %v = %+v, want exit code %d and, on failure, output on stderr only", tt.args, r, tt.want)
 			}
 		}
 		c.cluster.StopNode(2)
-		if r := c.run(nil, "cluster", "health", "-o", "json"); r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
+		r := c.run(nil, "cluster", "health", "-o", "json")
+		if r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
 			t.Errorf("cluster health with a stopped node = %+v, want ExitCheckFailed and healthy false with a reason", r)
 		}
 	})
@@ -380,7 +386,8 @@ func TestAppendExitCodeWhenStdoutIsClosed(t *testing.T) {
 	in, feed := io.Pipe()
 	defer feed.Close()
 	go fmt.Fprintln(feed, "one") // stdin stays open after this line
-	if r := c.runWithClosedStdout(in, "append", "t", "--receipt"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
+	r := c.runWithClosedStdout(in, "append", "t", "--receipt")
+	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
 		t.Errorf("append --receipt with stdout closed and stdin open = %+v, want ExitFailed with 'before the end of stdin' and 1 record appended", r)
 	}
 }
@@ -415,12 +422,14 @@ func TestOutputColumnsAndJSONFields(t *testing.T) {
 		"2 2 true replicate 9 10 true false 0 none":                       "group describe 1",
 		"9 2 appends 3 120 2023-11-14T22:13:20.000Z":                      "group describe 1",
 	} {
-		if out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " "); !strings.Contains(out, columns) {
+		out := strings.Join(strings.Fields(c.mustRun("", strings.Fields(args)...)), " ")
+		if !strings.Contains(out, columns) {
 			t.Errorf("mrctl %s printed %q, want it to contain %q", args, out, columns)
 		}
 	}
 	var desc topic.Description
-	if err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "orders", "-o", "json")), &desc); err != nil || len(desc.Partitions) != 2 || len(desc.Partitions[1].Replicas) != 3 {
+	err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "orders", "-o", "json")), &desc)
+	if err != nil || len(desc.Partitions) != 2 || len(desc.Partitions[1].Replicas) != 3 {
 		t.Errorf("topic describe = %+v, %v, want 2 partitions with 3 replicas", desc, err)
 	}
 	for args, want := range map[string]string{

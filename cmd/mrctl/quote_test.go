@@ -50,7 +50,8 @@ func TestSuggestedCommandsRunInShell(t *testing.T) {
 			}
 		}
 		for line := range strings.Lines(g.runAsRoot("acl", "list")) {
-			if out := g.runAsRoot(suggestedArgs(t, line, "mrctl acl", "\n")...); !strings.Contains(out, "there already") {
+			out := g.runAsRoot(suggestedArgs(t, line, "mrctl acl", "\n")...)
+			if !strings.Contains(out, "there already") {
 				t.Errorf("running the listed command %q printed %q, want it to report an existing ACL", line, out)
 			}
 		}
@@ -62,7 +63,8 @@ func TestConsumerOutputEscapesControlCharacters(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("orders", 2)
 	group := sampleConsumerGroup()
-	group.Group, group.Positions[1].MemberId = name, name
+	group.Group = name
+	group.Positions[1].MemberId = name
 	group.Members = []*multiraftv1.ConsumerGroupMember{{MemberId: name, Instance: name, ClientId: name}}
 	group.Notes = []*multiraftv1.HealthReason{{What: name, Why: name, Try: name}}
 	c.cluster.SetConsumerGroup(group)
@@ -73,7 +75,8 @@ func TestConsumerOutputEscapesControlCharacters(t *testing.T) {
 		{[]string{"consumer", "list"}, 1}, {[]string{"consumer", "describe", name}, 8}, {[]string{"consumer", "delete", name}, 1},
 	} {
 		r := c.run(nil, tt.args...)
-		if out := r.stdout + r.stderr; strings.Count(out, escaped) != tt.wantCount || strings.ContainsAny(out, "\x1b\r") {
+		out := r.stdout + r.stderr
+		if strings.Count(out, escaped) != tt.wantCount || strings.ContainsAny(out, "\x1b\r") {
 			t.Errorf("mrctl %q printed %q, want the escaped name %d times and no raw ESC or CR", tt.args, out, tt.wantCount)
 		}
 	}

@@ -30,7 +30,8 @@ func TestReadSeesKeyCompactedDuringRead(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		ctx, cluster := testkit.Context(t), nodes.Start(t, 1)
+		ctx := testkit.Context(t)
+		cluster := nodes.Start(t, 1)
 		c := cluster.Client(client.Config{})
 		_, _, err := c.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 2, Replicas: 1,
 			Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}})

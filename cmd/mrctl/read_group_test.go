@@ -38,7 +38,8 @@ func TestReadWithGroupResumesAtCommit(t *testing.T) {
 			if step.out == "x\n" {
 				c.mustRun("x", "append", "t")
 			}
-			if out := c.mustRun("", append([]string{"read", "t", "--group", "g"}, strings.Fields(step.args)...)...); out != step.out {
+			out := c.mustRun("", append([]string{"read", "t", "--group", "g"}, strings.Fields(step.args)...)...)
+			if out != step.out {
 				t.Errorf("read --group g %s printed %q, want %q", step.args, out, step.out)
 			}
 		}
@@ -111,7 +112,8 @@ func TestReadWithGroupRejectsConflictingFlags(t *testing.T) {
 		"--group g --from 0":      "mrctl consumer reset",
 		"--group=":                "needs a consumer group name",
 	} {
-		if r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, want) {
+		r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...)
+		if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("read %s = %+v, want ExitUsage with %q", args, r, want)
 		}
 	}

@@ -42,7 +42,8 @@ func TestReadPrefersReplicaInRack(t *testing.T) {
 		} {
 			t.Setenv("MULTIRAFT_RACK", tt.env)
 			r := c.run(strings.NewReader(""), strings.Fields("read t "+tt.flags)...)
-			if inRack := readInRack.Swap(false); r != (runResult{cli.ExitOK, in, tt.wantStderr}) || inRack != tt.wantInRack {
+			inRack := readInRack.Swap(false)
+			if r != (runResult{cli.ExitOK, in, tt.wantStderr}) || inRack != tt.wantInRack {
 				t.Errorf("read = %+v, served from rack c: %t, want ExitOK, all records and %+v", r, inRack, tt)
 			}
 		}

@@ -69,7 +69,8 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 		}
 		calls := 0
 		c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-			if calls++; calls == 3 { // break the stream after the first response with records
+			calls++
+			if calls == 3 { // break the stream after the first response with records
 				return clienttest.BreakBefore
 			}
 			return clienttest.None
@@ -82,7 +83,8 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 		}}
 		code := run(c.Context(), []string{"--addr", c.cluster.Addrs()[0], "read", "t"},
 			nil, &stdout, &stderr, nodes.DialOption(t))
-		if want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"; code != cli.ExitOK || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
+		want := "t/0: retention deleted offsets 1 to 3 before they were read; continuing at offset 4\n"
+		if code != cli.ExitOK || stderr.String() != want || stdout.String() != strings.Repeat(record+"\n", 2) {
 			t.Errorf("read overtaken by retention: exit code %d, %d bytes, stderr %q, want ExitOK, 2 records and %q", code, stdout.Len(), stderr.String(), want)
 		}
 	})

@@ -17,7 +17,8 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		ctx, cluster := testkit.Context(t), nodes.Start(t, 1)
+		ctx := testkit.Context(t)
+		cluster := nodes.Start(t, 1)
 		_, _, err := cluster.Client(client.Config{}).CreateTopic(ctx, "t", 1, 1)
 		testkit.Must(t, err)
 		producer, err := kgo.NewClient(kgo.SeedBrokers(cluster.Configs[1].KafkaAddrs...), kgo.Dialer(testkit.NetworkOf(t).DialContext),
@@ -46,8 +47,9 @@ func TestReadOmitsUncommittedRecords(t *testing.T) {
 			}
 		}
 		var out bytes.Buffer
-		if code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t", "--group", "b", "--uncommitted"},
-			nil, &out, &out, nodes.DialOption(t)); code != cli.ExitUsage {
+		code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t", "--group", "b", "--uncommitted"},
+			nil, &out, &out, nodes.DialOption(t))
+		if code != cli.ExitUsage {
 			t.Errorf("read --group --uncommitted exited with %d, want ExitUsage; output: %s", code, &out)
 		}
 	})

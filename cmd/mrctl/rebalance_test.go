@@ -80,7 +80,10 @@ func TestRebalanceCommands(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		// Nodes 1, 2 and 3 are in racks a, a and b. A node that joins later has ID 0 in its
 		// configuration, which puts it in rack c.
-		inRack := func(cfg *node.Config) { cfg.Rack, cfg.RebalanceAfter = "caab"[cfg.ID:cfg.ID+1], time.Hour }
+		inRack := func(cfg *node.Config) {
+			cfg.Rack = "caab"[cfg.ID : cfg.ID+1]
+			cfg.RebalanceAfter = time.Hour
+		}
 		f := multiRackClusterFixture{nodes.Start(t, 3, inRack), t}
 		f.awaitOutput("cluster health", cli.ExitOK, "fewer than three racks")
 		f.wantOutput("topic create t --partitions 1 --replicas 3", cli.ExitOK, "")

@@ -18,7 +18,8 @@ func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
 		on := func(want string) {
 			t.Helper()
 			var desc topic.Description
-			if err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "t", "-o", "json")), &desc); err != nil || fmt.Sprint(desc.Partitions[0].Replicas) != want {
+			err := json.Unmarshal([]byte(c.mustRun("", "topic", "describe", "t", "-o", "json")), &desc)
+			if err != nil || fmt.Sprint(desc.Partitions[0].Replicas) != want {
 				t.Fatalf("topic describe = %+v, %v, want partition 0 on nodes %s", desc, err, want)
 			}
 		}
@@ -43,7 +44,8 @@ func TestTopicAlterReplicationFactor(t *testing.T) {
 		c := startCluster(t, 3)
 		c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
 		r := c.run(nil, "topic", "alter", "t", "--replicas", "2", "--retention", "1h", "-o", "json")
-		if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.exitCode != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
+		want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"
+		if r.exitCode != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
 			t.Fatalf("topic alter --replicas 2 = %+v, want ExitOK, '2 of 2 partitions have 2 replicas' and stdout %s", r, want)
 		}
 		if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
@@ -59,7 +61,8 @@ func TestTopicAlterReplicationFactor(t *testing.T) {
 func TestTopicAlterCannotReducePartitions(t *testing.T) {
 	c := startCluster(t, 1)
 	c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "1", "--retention", "1h")
-	if out := c.mustRun("", "topic", "alter", "t", "--partitions", "5", "-o", "json"); out != `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"partitions":5}`+"\n" {
+	out := c.mustRun("", "topic", "alter", "t", "--partitions", "5", "-o", "json")
+	if out != `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"partitions":5}`+"\n" {
 		t.Errorf("topic alter --partitions 5 printed %s, want 5 partitions and the 1h retention unchanged", out)
 	}
 	c.mustRun("x\n", "append", "t", "--partition", "4")
@@ -74,14 +77,17 @@ func TestMoveCancelRejectsOtherFlags(t *testing.T) {
 	c := startCluster(t, 3)
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	for _, more := range [][]string{{"--to", "1"}, {"--fewer-copies"}} {
-		if r := c.run(nil, append([]string{"partition", "move", "t", "0", "--cancel"}, more...)...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--cancel") {
+		r := c.run(nil, append([]string{"partition", "move", "t", "0", "--cancel"}, more...)...)
+		if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--cancel") {
 			t.Errorf("partition move --cancel %v = %+v, want ExitUsage naming --cancel", more, r)
 		}
 	}
-	if r := c.run(nil, "partition", "move", "t", "0"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
+	r := c.run(nil, "partition", "move", "t", "0")
+	if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
 		t.Errorf("partition move without flags = %+v, want ExitUsage with 'needs --to or --cancel'", r)
 	}
-	if out := c.mustRun("", "partition", "move", "t", "0", "--cancel"); !strings.Contains(out, "NOT MOVING") || !strings.Contains(out, "[1 2 3]") {
+	out := c.mustRun("", "partition", "move", "t", "0", "--cancel")
+	if !strings.Contains(out, "NOT MOVING") || !strings.Contains(out, "[1 2 3]") {
 		t.Errorf("partition move --cancel with no move in progress printed %q, want NOT MOVING and replicas [1 2 3]", out)
 	}
 }

@@ -23,7 +23,8 @@ func TestTopicRetentionCreateAlterDelete(t *testing.T) {
 		t.Fatalf("topic delete -o json printed %q, want only name t and ID 1", out)
 	}
 	for _, args := range [][]string{{"topic", "delete", "t"}, {"topic", "alter", "t", "--retention", "1h"}} {
-		if r := c.run(nil, args...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || r.stdout != "" {
+		r := c.run(nil, args...)
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || r.stdout != "" {
 			t.Fatalf("mrctl %v on a deleted topic = %+v, want ExitFailed with UNKNOWN_TOPIC and empty stdout", args, r)
 		}
 	}

@@ -29,7 +29,8 @@ func TestAppendTextConvertsToUTF8(t *testing.T) {
 	} {
 		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
-		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.exitCode != cli.ExitOK || r.stderr != "appended 3 records\n" {
+		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";")
+		if r.exitCode != cli.ExitOK || r.stderr != "appended 3 records\n" {
 			t.Errorf("append --input text (%s) = %+v, want ExitOK and only 'appended 3 records' in stderr", name, r)
 		}
 		if got := c.mustRun("", "read", "t", "--print", "offset,key,value"); got != want {
@@ -71,7 +72,8 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 		for _, args := range [][]string{{}, {"--input", "bytes"}} {
 			r := c.run(strings.NewReader(tt.stdin), append([]string{"append", "t"}, args...)...)
 			warnings, _, _ := strings.Cut(r.stderr, "appended ")
-			if wants := tt.warning != "" && len(args) == 0; r.exitCode != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants || !wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
+			wants := tt.warning != "" && len(args) == 0
+			if r.exitCode != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants || !wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
 				t.Errorf("append %v with stdin %q = %+v, want ExitOK and only the warning %q (none with --input bytes)", args, tt.stdin, r, tt.warning)
 			}
 		}
@@ -94,7 +96,8 @@ func TestAppendTextWarnsAboutCROnlyLineEndings(t *testing.T) {
 	}{
 		{"a\rb\r", cli.ExitOK}, {encodeUTF16("a\rb", "\xff\xfe"), cli.ExitOK}, {strings.Repeat("a\r", 5<<20), cli.ExitFailed},
 	} {
-		if r := c.run(strings.NewReader(tt.stdin), "append", "t", "--input", "text"); r.exitCode != tt.exitCode || strings.Count(r.stderr, "CR-only line endings") != 1 {
+		r := c.run(strings.NewReader(tt.stdin), "append", "t", "--input", "text")
+		if r.exitCode != tt.exitCode || strings.Count(r.stderr, "CR-only line endings") != 1 {
 			t.Errorf("append --input text with stdin %.20q = %+v, want exit code %d and one CR-only warning", tt.stdin, r, tt.exitCode)
 		}
 	}
@@ -110,7 +113,8 @@ func TestAppendKeySeparatorRejectsUTF16(t *testing.T) {
 	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("append --key-separator with UTF-16 input = %+v, want ExitFailed with 'cannot split UTF-16' and 0 records appended", r)
 	}
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.exitCode != cli.ExitOK {
+	r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes")
+	if r.exitCode != cli.ExitOK {
 		t.Errorf("append --key-separator --input bytes with UTF-16 input = %+v, want ExitOK", r)
 	}
 }
@@ -124,7 +128,8 @@ func TestAppendKeySeparatorAcceptsTab(t *testing.T) {
 	if got := c.mustRun("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
 		t.Errorf("read --print key,value printed %q, want 3 records with key k and value v", got)
 	}
-	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
+	r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";")
+	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
 		t.Errorf("append with a key separator absent from the input = %+v, want ExitOK and a warning about it", r)
 	}
 }

@@ -50,12 +50,14 @@ func TestTopicCompactionCommands(t *testing.T) {
 			{"", "topic alter u --config retention.ms=1 --retention 1h", cli.ExitUsage, "cannot be used together"},
 			{"", "append u --tombstone", cli.ExitUsage, "requires --key"},
 		} {
-			if code, output := mrctl(step.stdin, step.args); code != step.exitCode || !strings.Contains(output, step.output) {
+			code, output := mrctl(step.stdin, step.args)
+			if code != step.exitCode || !strings.Contains(output, step.output) {
 				t.Fatalf("mrctl %s exits with %d and prints %q, want %d and %q", step.args, code, output, step.exitCode, step.output)
 			}
 		}
 		// Only --tombstone makes an empty value null.
-		if _, output := mrctl("", "read t --print json"); !strings.Contains(output, `"key":"b","value":""`) || !strings.Contains(output, `"key":"c","value":null`) {
+		_, output := mrctl("", "read t --print json")
+		if !strings.Contains(output, `"key":"b","value":""`) || !strings.Contains(output, `"key":"c","value":null`) {
 			t.Errorf("read printed %s, want an empty value for b and a tombstone for c", output)
 		}
 	})
@@ -65,7 +67,8 @@ func TestTopicSettingsFailOnOlderRelease(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.SetPlainOnly(true)
 	for _, args := range []string{"create a --config segment.ms=1", "create b --config cleanup.policy=compact", "alter a --config segment.ms=1", "alter b --compaction on"} {
-		if r := c.run(nil, strings.Fields("topic "+args)...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "earlier release") {
+		r := c.run(nil, strings.Fields("topic "+args)...)
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "earlier release") {
 			t.Errorf("mrctl topic %s on an old cluster = %+v, want ExitFailed with 'earlier release'", args, r)
 		}
 	}

@@ -45,7 +45,8 @@ func TestTopicCreateDefaults(t *testing.T) {
 		if r.exitCode != cli.ExitOK || collapseSpaces(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
 			t.Errorf("topic create %s on %d nodes = %+v, want ExitOK, status OK and the notice %q", tt.flags, tt.nodes, r, notice)
 		}
-		if got := c.mustRun("", "topic", "describe", "t", "-o", "json"); strings.Count(got, `"partition":`) != tt.partitions {
+		got := c.mustRun("", "topic", "describe", "t", "-o", "json")
+		if strings.Count(got, `"partition":`) != tt.partitions {
 			t.Errorf("case %+v: topic describe printed %s, want %d partitions", tt, got, tt.partitions)
 		}
 	}
@@ -78,7 +79,8 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 				if r := g.runAs("", "", "", "topic", "create", "manual"); r.exitCode != cli.ExitOK {
 					t.Fatalf("topic create without flags = %+v, want ExitOK", r)
 				}
-				if got := parsePartitionsAndReplicas(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
+				got := parsePartitionsAndReplicas(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout)
+				if got["auto"] == "" || got["manual"] != got["auto"] {
 					t.Errorf("topic list shows partitions x replicas %v, want the same for topics auto and manual", got)
 				}
 			})
@@ -110,7 +112,8 @@ func TestCreateIfNotExists(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthFixture(t)
-		first, second := g.writeFile("first", "first password"), g.writeFile("second", "second password")
+		first := g.writeFile("first", "first password")
+		second := g.writeFile("second", "second password")
 		g.runAsRoot("topic", "create", "t", "--partitions=1", "--if-not-exists")
 		g.runAsRoot("user", "create", "app", "--new-password-file", first, "--read=t", "--if-not-exists")
 		if got := collapseSpaces(g.runAsRoot("topic", "create", "t", "--partitions=2", "--if-not-exists")); got != "TOPIC STATUS t EXISTS" {
@@ -119,10 +122,12 @@ func TestCreateIfNotExists(t *testing.T) {
 		if got := collapseSpaces(g.runAsRoot("user", "create", "app", "--new-password-file", second, "--if-not-exists")); got != "USER STATUS app exists" {
 			t.Errorf("second user create --if-not-exists printed %q, want 'USER STATUS app exists'", got)
 		}
-		if got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout); !strings.HasPrefix(got["t"], "1") {
+		got := parsePartitionsAndReplicas(t, g.runAs("app", first, "", "topic", "list", "-o", "json").stdout)
+		if !strings.HasPrefix(got["t"], "1") {
 			t.Errorf("topic list shows partitions x replicas %v, want t to keep 1 partition", got)
 		}
-		if r := g.runAs("app", first, "", "topic", "create", "other", "--if-not-exists"); r.exitCode != cli.ExitAccessDenied {
+		r := g.runAs("app", first, "", "topic", "create", "other", "--if-not-exists")
+		if r.exitCode != cli.ExitAccessDenied {
 			t.Errorf("topic create --if-not-exists without an ACL = %+v, want ExitAccessDenied", r)
 		}
 	})

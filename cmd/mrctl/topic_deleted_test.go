@@ -18,14 +18,16 @@ func TestTopicUndeleteRestoresRecords(t *testing.T) {
 		t.Fatalf("topic delete = %+v, want ExitOK, status DELETED and a hint to undelete within 24h", r)
 	}
 	var list []topic.DeletedTopicSummary
-	if err := json.Unmarshal([]byte(c.mustRun("", "topic", "list", "--deleted", "-o", "json")), &list); err != nil || len(list) != 1 || list[0].Name != "t" || list[0].UndeleteDeadline == "" {
+	err := json.Unmarshal([]byte(c.mustRun("", "topic", "list", "--deleted", "-o", "json")), &list)
+	if err != nil || len(list) != 1 || list[0].Name != "t" || list[0].UndeleteDeadline == "" {
 		t.Fatalf("topic list --deleted = %+v, %v, want only t, with an undelete deadline", list, err)
 	}
 	c.mustRun("", "topic", "undelete", "t")
 	if got := c.mustRun("", "read", "t"); got != "a\nb\n" {
 		t.Errorf("read after undelete printed %q, want records a and b", got)
 	}
-	if r := c.run(nil, "topic", "undelete", "t"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
+	r := c.run(nil, "topic", "undelete", "t")
+	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
 		t.Errorf("second topic undelete = %+v, want ExitFailed with 'no deleted topic named t'", r)
 	}
 }
@@ -37,7 +39,8 @@ func TestTopicUndeleteUnderNewName(t *testing.T) {
 		c.mustRun("", "topic", "delete", "t")
 	}
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	if r := c.run(nil, "topic", "undelete", "t"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
+	r := c.run(nil, "topic", "undelete", "t")
+	if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
 		t.Fatalf("topic undelete with the name in use = %+v, want ExitFailed with TOPIC_EXISTS", r)
 	}
 	if out := c.mustRun("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(out, "\nu ") {

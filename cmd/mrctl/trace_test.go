@@ -46,7 +46,8 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 			}
 		}
 		var tree trace.SpanTree
-		if r = ctl("", "trace", id[1], "-o", "json"); json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
+		r = ctl("", "trace", id[1], "-o", "json")
+		if json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
 			t.Errorf("trace -o json = %+v, want the requested trace with at least 9 spans", r)
 		}
 		for _, c := range []struct {

@@ -14,13 +14,15 @@ func TestTxnCommandsAndACLBackup(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		g, dir := startAuthFixture(t), filepath.Join(t.TempDir(), "backup")
+		g := startAuthFixture(t)
+		dir := filepath.Join(t.TempDir(), "backup")
 		g.runAsRoot("cluster", "finalize")
 		if out := g.runAsRoot("txn", "list", "--all", "-o", "json"); out != "[]\n" {
 			t.Errorf("txn list -o json without transactions printed %q, want []", out)
 		}
 		for _, command := range []string{"describe", "abort"} {
-			if r := g.runAs("root", g.rootPasswordFile, "", "txn", command, "none"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "unknown transactional ID") {
+			r := g.runAs("root", g.rootPasswordFile, "", "txn", command, "none")
+			if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "unknown transactional ID") {
 				t.Errorf("txn %s none = %+v, want ExitFailed with 'unknown transactional ID'", command, r)
 			}
 		}
@@ -30,13 +32,16 @@ func TestTxnCommandsAndACLBackup(t *testing.T) {
 		g.runAsRoot("backup", dir)
 		// Check that the backup uses format version 4, the lowest that can hold a transactional-ID ACL.
 		// Older mrctl releases also write such an ACL with version 4.
-		if manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json")); err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
+		manifest, err := os.ReadFile(filepath.Join(dir, "manifest.json"))
+		if err != nil || !strings.Contains(collapseSpaces(string(manifest)), `"version": 4`) {
 			t.Errorf("ReadFile(manifest.json) = %s, %v, want format version 4", manifest, err)
 		}
 		g.runAsRoot("acl", "remove", "User:ada", "write", "transactional-id:app-*")
 		g.runAsRoot("topic", "delete", "t")
 		g.runAsRoot("restore", dir)
-		if got, want := collapseSpaces(g.runAsRoot("acl", "list")), "mrctl acl allow User:ada write 'transactional-id:app-*'"; got != want {
+		got := collapseSpaces(g.runAsRoot("acl", "list"))
+		want := "mrctl acl allow User:ada write 'transactional-id:app-*'"
+		if got != want {
 			t.Errorf("acl list after the restore printed %q, want %q", got, want)
 		}
 	})

@@ -36,7 +36,9 @@ func TestUsageErrorsNameTheProblem(t *testing.T) {
 
 func TestVersionFlagAndCommandAgree(t *testing.T) {
 	c := startCluster(t, 1)
-	if flag, command := c.mustRun("", "--version"), c.mustRun("", "version"); flag != command || !strings.HasPrefix(flag, "mrctl ") {
+	flag := c.mustRun("", "--version")
+	command := c.mustRun("", "version")
+	if flag != command || !strings.HasPrefix(flag, "mrctl ") {
 		t.Errorf("--version printed %q and version printed %q, want the same text, starting with mrctl", flag, command)
 	}
 }

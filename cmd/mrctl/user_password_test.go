@@ -86,7 +86,8 @@ func TestOnlyPasswordFileShadowsGlobalFlag(t *testing.T) {
 			}
 		})
 	})
-	if got := strings.Join(shadows, ", "); got != "mrctl user create --password-file, mrctl user password --password-file" {
+	got := strings.Join(shadows, ", ")
+	if got != "mrctl user create --password-file, mrctl user password --password-file" {
 		t.Errorf("flags that shadow a global flag = %q, want only --password-file of user create and user password", got)
 	}
 }
@@ -99,7 +100,10 @@ func TestLostAdminPasswordCanBeReset(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := nodes.Start(t, 1, func(cfg *node.Config) {
-			cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "lost"
+			cfg.Authorization = true
+			cfg.Admins = []string{"User:root"}
+			cfg.User = "root"
+			cfg.Password = "lost"
 		})
 		g := &authFixture{T: t, addr: c.Nodes[1].ClientAddr()}
 		lost := g.writeFile("lost", "lost")

@@ -35,7 +35,8 @@ func TestUserQuotaSetsAppendAndReadSeparately(t *testing.T) {
 		}
 		// The cases are independent, so their order does not matter.
 		for args, want := range map[string]int{"": cli.ExitUsage, "billing --all": cli.ExitUsage, "--all --read default": cli.ExitUsage, "billing --append 0 --read x": cli.ExitUsage, "nobody --append 1MB": cli.ExitFailed} {
-			if r := g.runAs("root", g.rootPasswordFile, "", append([]string{"user", "quota"}, strings.Fields(args)...)...); r.exitCode != want {
+			r := g.runAs("root", g.rootPasswordFile, "", append([]string{"user", "quota"}, strings.Fields(args)...)...)
+			if r.exitCode != want {
 				t.Errorf("mrctl user quota %s = %+v, want exit code %d", args, r, want)
 			}
 		}

@@ -23,7 +23,8 @@ func TestTrialRestoreVerifiesBackupAndCleansUp(t *testing.T) {
 	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	appendBulkRecords(ctx, t, c, "bulk", 20_000)
 	mrctlStdout(ctx, t, c, "read", "kinds", "--group", "readers", "--max", "500")
-	dir, work := filepath.Join(t.TempDir(), "backup"), t.TempDir()
+	dir := filepath.Join(t.TempDir(), "backup")
+	work := t.TempDir()
 	mrctlStdout(ctx, t, c, "backup", dir, "--keep", "3")
 	var res struct {
 		Same           bool

@@ -35,7 +35,8 @@ func mrctlStdout(ctx context.Context, t *testing.T, c *localcluster.Cluster, arg
 func runMrctlAllowingFailure(ctx context.Context, c *localcluster.Cluster, args ...string) (stdout, stderr string, err error) {
 	var out, errOut strings.Builder
 	cmd := c.MrctlCommand(ctx, args...)
-	cmd.Stdout, cmd.Stderr = &out, &errOut
+	cmd.Stdout = &out
+	cmd.Stderr = &errOut
 	err = cmd.Run()
 	return out.String(), errOut.String(), err
 }
@@ -58,7 +59,8 @@ func digestRecords(ctx context.Context, t *testing.T, c *localcluster.Cluster, t
 	must(t, err)
 	must(t, cmd.Start())
 	var p outputDigest
-	hash, buf := sha256.New(), make([]byte, 1<<20)
+	hash := sha256.New()
+	buf := make([]byte, 1<<20)
 	for err == nil {
 		var n int
 		n, err = out.Read(buf)
@@ -215,7 +217,9 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 	}
 	mrctlStdout(ctx, t, c, args...)
 	for p := range 2 {
-		if want, got := digestRecords(ctx, t, c, "t", p, "end"), digestRecords(ctx, t, c, "again", p, "end"); got != want || got.lineCount == 0 {
+		want := digestRecords(ctx, t, c, "t", p, "end")
+		got := digestRecords(ctx, t, c, "again", p, "end")
+		if got != want || got.lineCount == 0 {
 			t.Errorf("read of partition %d after the resumed restore printed %d bytes, want the source's nonempty output (%d bytes)", p, got.byteCount, want.byteCount)
 		}
 	}
@@ -256,7 +260,8 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 	if _, err := os.Stat(dir + "2"); err == nil {
 		t.Error("the failed backup left its directory, want it removed")
 	}
-	if out := mrctlStdout(ctx, t, c, "backup", "verify", dir); !strings.Contains(out, "small") || strings.Contains(out, "large") {
+	out := mrctlStdout(ctx, t, c, "backup", "verify", dir)
+	if !strings.Contains(out, "small") || strings.Contains(out, "large") {
 		t.Errorf("backup verify after a failed incremental backup printed:\n%s\nwant topic small but not large", out)
 	}
 }

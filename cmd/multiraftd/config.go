@@ -44,7 +44,8 @@ func loadConfig(flags *pflag.FlagSet, stderr io.Writer) (node.Config, *slog.Logg
 		return node.Config{}, nil, &node.UsageError{Faults: []string{fileErr}}
 	}
 	cfg, logger, more := buildConfig(e, stderr)
-	if problems = append(problems, more...); len(problems) > 0 {
+	problems = append(problems, more...)
+	if len(problems) > 0 {
 		return node.Config{}, nil, &node.UsageError{Faults: problems}
 	}
 	var err error
@@ -131,17 +132,20 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	}
 	var err error
 	if s := settings.Text("bootstrap"); s != "" {
-		if cfg.Bootstrap, err = node.ParseBootstrap(s); err != nil {
+		cfg.Bootstrap, err = node.ParseBootstrap(s)
+		if err != nil {
 			bad("%s: %v", settings.flagNameWithSource("bootstrap"), err)
 		}
 	}
 	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = settings.commaSeparatedValues("join"), settings.commaSeparatedValues("kafka-addr"), settings.commaSeparatedValues("advertise-kafka")
 	settings.applyDurationSettings(&cfg, bad)
 	settings.applySizeSettings(&cfg, bad)
-	if cfg.ClientConnectionsMax, err = strconv.Atoi(settings.Text("client-connections-max")); err != nil {
+	cfg.ClientConnectionsMax, err = strconv.Atoi(settings.Text("client-connections-max"))
+	if err != nil {
 		bad("%s %q: want a number", settings.flagNameWithSource("client-connections-max"), settings.Text("client-connections-max"))
 	}
-	if cfg.MemoryBytes, err = settings.memoryLimitBytes(); err != nil {
+	cfg.MemoryBytes, err = settings.memoryLimitBytes()
+	if err != nil {
 		bad("%v", err)
 	}
 	if _, err = settings.keepRunningOnStorageFailure(); err != nil {
@@ -155,14 +159,16 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 		key string
 		to  *bool
 	}{{"insecure", &cfg.Insecure}, {"tls-optional", &cfg.TLSOptional}, {"metrics-open", &cfg.MetricsOpen}, {"http-open", &cfg.HTTPOpen}, {"kafka-auto-create", &create}, {"bootstrap-or-join", &cfg.BootstrapOrJoin}} {
-		if *b.to, err = strconv.ParseBool(settings.Text(b.key)); err != nil {
+		*b.to, err = strconv.ParseBool(settings.Text(b.key))
+		if err != nil {
 			bad("%s %q: want true or false", settings.flagNameWithSource(b.key), settings.Text(b.key))
 		}
 	}
 	cfg.KafkaNoAutoCreate = !create
 	problems = append(problems, settings.applyAuthSettings(&cfg)...)
 	cfg.Tracing.Endpoint = settings.Text("otlp-endpoint")
-	if cfg.Tracing.Ratio, err = tracing.Ratio(settings.Text("trace-ratio"), cfg.Tracing.Endpoint); err != nil {
+	cfg.Tracing.Ratio, err = tracing.Ratio(settings.Text("trace-ratio"), cfg.Tracing.Endpoint)
+	if err != nil {
 		bad("%s", settings.addSettingSourceToError(err.Error()))
 	}
 	logger, more := newLogger(stderr, settings.Text("log-level"), settings.Text("log-format"))
@@ -182,15 +188,18 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 // applyDurationSettings sets the durations in cfg, and calls bad for each invalid one.
 func (e mergedSettings) applyDurationSettings(cfg *node.Config, bad func(string, ...any)) {
 	var err error
-	if cfg.ReplaceAfter, err = cliutil.ParseDuration(e.Text("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
+	cfg.ReplaceAfter, err = cliutil.ParseDuration(e.Text("replace-after"))
+	if err != nil || cfg.ReplaceAfter < 0 {
 		bad("%s %q: want a duration such as 5m, or 0 for never", e.flagNameWithSource("replace-after"), e.Text("replace-after"))
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
-	if cfg.RebalanceAfter, err = cliutil.ParseDuration(e.Text("rebalance-after")); err != nil || cfg.RebalanceAfter <= 0 {
+	cfg.RebalanceAfter, err = cliutil.ParseDuration(e.Text("rebalance-after"))
+	if err != nil || cfg.RebalanceAfter <= 0 {
 		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause", e.flagNameWithSource("rebalance-after"), e.Text("rebalance-after"))
 	}
-	if cfg.ElectionTimeout, err = cliutil.ParseDuration(e.Text("election-timeout")); err != nil {
+	cfg.ElectionTimeout, err = cliutil.ParseDuration(e.Text("election-timeout"))
+	if err != nil {
 		bad("%s %q: want a duration such as 1s", e.flagNameWithSource("election-timeout"), e.Text("election-timeout"))
 	}
 
@@ -209,7 +218,8 @@ func (e mergedSettings) applySizeSettings(cfg *node.Config, bad func(format stri
 		key string
 		to  *int
 	}{{"record-bytes-max", &cfg.RecordBytesMax}, {"snapshot-rate", &cfg.SnapshotBytesPerSecond}, {"compaction-rate", &cfg.CompactionBytesPerSecond}} {
-		if *size.to, err = parseByteSize(e.Text(size.key)); err != nil {
+		*size.to, err = parseByteSize(e.Text(size.key))
+		if err != nil {
 			bad("%s %q: %v", e.flagNameWithSource(size.key), e.Text(size.key), err)
 		}
 	}

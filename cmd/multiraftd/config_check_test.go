@@ -33,7 +33,8 @@ func fileSizesAndModTimes(t *testing.T, dir string) map[string]string {
 func TestConfigCheckPredictsStartFailures(t *testing.T) {
 	testkit.Integration(t)
 	t.Chdir(t.TempDir())
-	peer, spare := testkit.ReserveAddr(t), testkit.ReserveAddr(t)
+	peer := testkit.ReserveAddr(t)
+	spare := testkit.ReserveAddr(t)
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer func() { must(t, busy.Close()) }()

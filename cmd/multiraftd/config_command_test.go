@@ -73,18 +73,21 @@ log-level: loud
 
 func TestConfigCheckRejectsMalformedFile(t *testing.T) {
 	for text, want := range map[string]string{"- a\n": ":1: the configuration file must have one setting per line", "a: [\n": "line ", "just text": ":1: the configuration file must have one setting per line"} {
-		if code, _, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, text)); code != exitUsage || !strings.Contains(stderr, want) {
+		code, _, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, text))
+		if code != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("config check of %q: exit code %d, stderr %q, want exitUsage with %q", text, code, stderr, want)
 		}
 	}
-	if code, _, stderr := runCommand(t, "config", "check", "--config", "no such file"); code != exitUsage || !strings.Contains(stderr, "--config no such file") {
+	code, _, stderr := runCommand(t, "config", "check", "--config", "no such file")
+	if code != exitUsage || !strings.Contains(stderr, "--config no such file") {
 		t.Errorf("config check of a missing file: exit code %d, stderr %q, want exitUsage with the flag and file name", code, stderr)
 	}
 }
 
 func TestConfigRejectsSecondYAMLDocument(t *testing.T) {
 	for _, text := range []string{"---\n" + minimalConfig, minimalConfig + "...\n# the end\n"} {
-		if code, _, stderr := runCommand(t, "config", "check", "--settings-only", "--config", writeConfigFile(t, text)); code != exitOK {
+		code, _, stderr := runCommand(t, "config", "check", "--settings-only", "--config", writeConfigFile(t, text))
+		if code != exitOK {
 			t.Errorf("config check of %q: exit code %d, stderr %q, want exitOK", text, code, stderr)
 		}
 	}
@@ -129,7 +132,8 @@ func TestCompletionRequiresKnownShell(t *testing.T) {
 			t.Errorf("multiraftd %v: exit code %d, stdout %q, stderr %q, want exitUsage and output on stderr only", args, code, stdout, stderr)
 		}
 	}
-	if code, stdout, _ := runCommand(t, "completion", "bash"); code != exitOK || !strings.Contains(stdout, "__start_multiraftd") {
+	code, stdout, _ := runCommand(t, "completion", "bash")
+	if code != exitOK || !strings.Contains(stdout, "__start_multiraftd") {
 		t.Errorf("completion bash: exit code %d, stdout %q, want exitOK and a script with __start_multiraftd", code, stdout)
 	}
 }
@@ -138,7 +142,8 @@ func TestConfigRequiresSubcommand(t *testing.T) {
 	if code, stdout, stderr := runCommand(t, "config"); code != exitUsage || stdout != "" || !strings.Contains(stderr, "check or show") {
 		t.Errorf("config without a subcommand: exit code %d, stdout %q, stderr %q, want exitUsage, empty stdout and 'check or show'", code, stdout, stderr)
 	}
-	if code, _, stderr := runCommand(t, "config", "show", "-o", "xml"); code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
+	code, _, stderr := runCommand(t, "config", "show", "-o", "xml")
+	if code != exitUsage || !strings.Contains(stderr, "-o must be text or json") {
 		t.Errorf("config show -o xml: exit code %d, stderr %q, want exitUsage with '-o must be text or json'", code, stderr)
 	}
 }

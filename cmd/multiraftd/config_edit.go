@@ -103,7 +103,8 @@ func loadFileSettings(name string) (mergedSettings, error) {
 	if fileErr != "" {
 		problems = append(problems, fileErr)
 	}
-	if problems = append(problems, e.expandPaths()...); len(problems) > 0 {
+	problems = append(problems, e.expandPaths()...)
+	if len(problems) > 0 {
 		return nil, &node.UsageError{Faults: problems}
 	}
 	return e, nil

@@ -34,7 +34,8 @@ func (e mergedSettings) applyConfigFile(name string) (problems []string, fileErr
 	}
 	lines := map[string]int{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
-		key, n := root.Content[i], root.Content[i+1]
+		key := root.Content[i]
+		n := root.Content[i+1]
 		if key.Kind != yaml.ScalarNode || !isSetting(key.Value) || key.Value == "config" {
 			bad(key.Line, "unknown key %q%s", key.Value, suggestSimilarConfigKeys(key.Value))
 			continue

@@ -48,7 +48,8 @@ func yamlValueToFlagText(n *yaml.Node, allowList bool) (text, problem string) {
 	}
 	var parts []string
 	for _, part := range n.Content {
-		if part = resolveYAMLAlias(part); part.Kind == yaml.MappingNode {
+		part = resolveYAMLAlias(part)
+		if part.Kind == yaml.MappingNode {
 			text, problem = yamlMappingToFlagText(part)
 		} else {
 			text, problem = yamlValueToFlagText(part, false)

@@ -239,7 +239,8 @@ func TestPaperCommittedEntryIsNotOverwritten(t *testing.T) {
 		{prevLog: logPos{4, 3}, entryTerms: []uint64{4}},
 		{prevLog: logPos{4, 1}, entryTerms: []uint64{4}},
 	} {
-		a.term, a.leaderCommit = 4, 4
+		a.term = 4
+		a.leaderCommit = 4
 		reply, err := n.peer3.callAppendEntries(a)
 		if err != nil || reply.success || reply.term != 4 {
 			t.Fatalf("AppendEntries(%+v) conflicting with committed entries = %+v, %v, want a rejection in term 4", a, reply, err)

@@ -53,7 +53,8 @@ func TestPaperCandidateWinsWithMajority(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2)
 	term := n.becomeCandidate()
-	two, three := n.peer2.awaitVoteRequest(term), n.peer3.awaitVoteRequest(term)
+	two := n.peer2.awaitVoteRequest(term)
+	three := n.peer3.awaitVoteRequest(term)
 	for _, v := range []*raftv1.Envelope{two, three} {
 		if got := (logPos{v.GetIndex(), v.GetLogTerm()}); got != (logPos{3, 2}) {
 			t.Fatalf("vote request = %v, want last index 3 and log term 2", v)
@@ -156,7 +157,8 @@ func TestPaperClientResponseNeedsMajority(t *testing.T) {
 	term, before := n.becomeLeaderAndCommitAll()
 	answer := n.proposeCommand()
 	for _, p := range []*fakePeer{n.peer2, n.peer3} {
-		if a := p.awaitAppendEntries(term, before.lastIndex); len(a.GetEntries()) != 1 || a.GetCommit() != before.commitIndex {
+		a := p.awaitAppendEntries(term, before.lastIndex)
+		if len(a.GetEntries()) != 1 || a.GetCommit() != before.commitIndex {
 			t.Fatalf("AppendEntries to node %d = %v, want 1 entry and commit index %d", p.id, a, before.commitIndex)
 		}
 	}
@@ -181,7 +183,8 @@ func (n *nodeUnderTest) becomeLeaderAndCommitAll() (term uint64, s raftState) {
 	n.t.Helper()
 	term = n.becomeLeader()
 	testkit.Eventually(n.t, "the leader is registered, and everything committed and acknowledged", func() bool {
-		two, three := n.peer2.ackAllAppendEntries(), n.peer3.ackAllAppendEntries()
+		two := n.peer2.ackAllAppendEntries()
+		three := n.peer3.ackAllAppendEntries()
 		st, err := n.client.admin.ClusterStatus(n.ctx, &multiraftv1.ClusterStatusRequest{})
 		must(n.t, err)
 		s = n.raftStateOnceIdle()

@@ -239,7 +239,8 @@ func (n *nodeUnderTest) wantLogTerms(terms ...uint64) {
 		n.t.Fatalf("the log has %d entries %v, want %d with terms %v and then a no-op", len(log), log, len(terms), terms)
 	}
 	for i, e := range log[:len(terms)] {
-		if want := entryData(uint64(i)+2, terms[i]); e.GetIndex() != uint64(i)+2 || e.GetTerm() != terms[i] || string(e.GetData()) != string(want) {
+		want := entryData(uint64(i)+2, terms[i])
+		if e.GetIndex() != uint64(i)+2 || e.GetTerm() != terms[i] || string(e.GetData()) != string(want) {
 			n.t.Fatalf("log entry = %v, want index %d, term %d and data %q", e, i+2, terms[i], want)
 		}
 	}

@@ -51,7 +51,8 @@ func parseCitations(t *testing.T) map[string]paperCitation {
 func TestConformanceDocListsEveryTest(t *testing.T) {
 	page, err := os.ReadFile(conformanceDocPath)
 	must(t, err)
-	want, cases := parseCitations(t), map[string]bool{}
+	want := parseCitations(t)
+	cases := map[string]bool{}
 	if len(want) < 20 {
 		t.Fatalf("found %d conformance tests, want at least 20", len(want))
 	}

@@ -146,7 +146,8 @@ func (p *fakePeer) Exchange(stream grpc.BidiStreamingServer[raftv1.ExchangeReque
 func (p *fakePeer) enqueueMessages(messages []*raftv1.Envelope) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.unconsumedMessages, p.receivedMessages = append(p.unconsumedMessages, messages...), append(p.receivedMessages, messages...)
+	p.unconsumedMessages = append(p.unconsumedMessages, messages...)
+	p.receivedMessages = append(p.receivedMessages, messages...)
 	select {
 	case p.messageArrived <- struct{}{}:
 	default: // a wakeup is already pending
@@ -157,7 +158,8 @@ func (p *fakePeer) enqueueMessages(messages []*raftv1.Envelope) {
 func (p *fakePeer) reconnect(conn *grpc.ClientConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rpcClient, p.stream = raftv1.NewRaftServiceClient(conn), nil
+	p.rpcClient = raftv1.NewRaftServiceClient(conn)
+	p.stream = nil
 }
 
 func (p *fakePeer) raftClient() raftv1.RaftServiceClient {
@@ -186,7 +188,9 @@ func (p *fakePeer) handshake() *raftv1.Handshake {
 // IDs.
 func (p *fakePeer) metadataGroupHeader() *raftv1.Header {
 	h := p.rpcHeader()
-	h.GroupId, h.FromReplica, h.ToReplica = 1, p.id, 1
+	h.GroupId = 1
+	h.FromReplica = p.id
+	h.ToReplica = 1
 	return h
 }
 
@@ -248,7 +252,9 @@ func (p *fakePeer) send(e *raftv1.Envelope) {
 		}
 		p.stream = stream
 	}
-	e.GroupId, e.FromReplica, e.ToReplica = 1, p.id, 1
+	e.GroupId = 1
+	e.FromReplica = p.id
+	e.ToReplica = 1
 	must(p.t, p.stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{
 		Frame: &raftv1.Frame{Header: p.rpcHeader(), Envelopes: []*raftv1.Envelope{e}}}}))
 }

@@ -183,7 +183,8 @@ func TestPaperSnapshotResumesOnNewStream(t *testing.T) {
 		t.Fatalf("InstallSnapshot resumed at offset 30 = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 20, commitIndex: 20})
-	if reply, err := n.peer2.installSnapshot(s, 0, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
+	reply, err := n.peer2.installSnapshot(s, 0, 1000)
+	if err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("InstallSnapshot of an installed snapshot = %+v, %v, want success in term 6", reply, err)
 	}
 }
@@ -192,7 +193,8 @@ func TestPaperSnapshotResumesOnNewStream(t *testing.T) {
 func TestPaperSnapshotDiscardsOlderPartial(t *testing.T) {
 	n := startNodeUnderTest(t)
 	n.seedLog(2, 2, 3)
-	smaller, larger := newSnapshot(6, 20, 5, 5, 5), newSnapshot(6, 30, 5, 5)
+	smaller := newSnapshot(6, 20, 5, 5, 5)
+	larger := newSnapshot(6, 30, 5, 5)
 	larger.id = 2
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(smaller, 0, 30))
 	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(larger, 0, 20))
@@ -203,7 +205,8 @@ func TestPaperSnapshotDiscardsOlderPartial(t *testing.T) {
 		t.Fatalf("resuming the newer snapshot = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
-	if reply, err := n.peer2.installSnapshot(smaller, 0, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
+	reply, err := n.peer2.installSnapshot(smaller, 0, 1000)
+	if err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("resending the older snapshot = %+v, %v, want success in term 6", reply, err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
@@ -329,7 +332,8 @@ func (p *fakePeer) InstallSnapshot(stream grpc.ClientStreamingServer[raftv1.Inst
 		if err != nil {
 			return err
 		}
-		if all = append(all, req); req.GetDone() {
+		all = append(all, req)
+		if req.GetDone() {
 			to <- all
 			return stream.SendAndClose(&raftv1.InstallSnapshotResponse{Term: req.GetTerm(), Success: true, MatchIndex: req.GetLastIncludedIndex()})
 		}
@@ -357,7 +361,8 @@ func TestSnapshotCorruptChunkCanBeResent(t *testing.T) {
 		t.Fatalf("InstallSnapshot with a corrupt chunk = %v, want DataLoss", err)
 	}
 	n.wantRaftState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
-	if reply, err := n.peer2.installSnapshot(s, 20, 40); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
+	reply, err := n.peer2.installSnapshot(s, 20, 40)
+	if err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("InstallSnapshot resumed after a corrupt chunk = %+v, %v, want success in term 6", reply, err)
 	}
 }
@@ -376,9 +381,12 @@ func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 		"a hard state": func(r *raftv1.InstallSnapshotRequest) {
 			r.Data = appendSnapshotKeyValue(slices.Clone(r.Data), "N", []byte{1})
 		},
-		"too large":            func(r *raftv1.InstallSnapshotRequest) { r.Data = make([]byte, 1<<20+1) },
-		"another leader's":     func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 3 },
-		"another node's":       func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 3, 3 },
+		"too large":        func(r *raftv1.InstallSnapshotRequest) { r.Data = make([]byte, 1<<20+1) },
+		"another leader's": func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 3 },
+		"another node's": func(r *raftv1.InstallSnapshotRequest) {
+			r.Header.FromReplica = 3
+			r.LeaderId = 3
+		},
 		"a term out of reach":  func(r *raftv1.InstallSnapshotRequest) { r.Term = 1 << 50 },
 		"an entry of no term":  func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 0 },
 		"an entry of the next": func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 7 },

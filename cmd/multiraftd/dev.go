@@ -94,7 +94,8 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 	o.dataDirIsTemp = o.dataDir == ""
 	if o.dataDirIsTemp {
 		var dir string
-		if dir, err = os.MkdirTemp("", "multiraftd-dev-"); err != nil {
+		dir, err = os.MkdirTemp("", "multiraftd-dev-")
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
@@ -164,7 +165,8 @@ func (o *devClusterOptions) validate(stderr io.Writer) (*slog.Logger, error) {
 	logger, more := newLogger(stderr, o.logLevel, "text")
 	problems = append(problems, more...)
 	var err error
-	if o.tracing.Ratio, err = tracing.Ratio("", ""); err != nil {
+	o.tracing.Ratio, err = tracing.Ratio("", "")
+	if err != nil {
 		problems = append(problems, err.Error())
 	}
 	if len(problems) > 0 {
@@ -185,7 +187,8 @@ func (o *devClusterOptions) startNodes(ctx context.Context, logger *slog.Logger)
 	for i := 1; i <= o.nodeCount; i++ {
 		set[raftcore.NodeID(i)] = o.listenAddr(devPeerPortOffset, i)
 	}
-	nodes, errs := make([]*node.Node, o.nodeCount), make([]error, o.nodeCount)
+	nodes := make([]*node.Node, o.nodeCount)
+	errs := make([]error, o.nodeCount)
 	var wg sync.WaitGroup
 	for i := 1; i <= o.nodeCount; i++ {
 		wg.Go(func() {

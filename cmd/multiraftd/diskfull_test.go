@@ -70,7 +70,10 @@ func fillDisk(ctx context.Context, t *testing.T, cl *client.Client, topic string
 func awaitDiskSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, topic string) {
 	t.Helper()
 	began := time.Now()
-	testkit.Eventually(t, "disk space is reclaimed", func() bool { n, _ := fillDisk(ctx, t, cl, topic, 1); return n == 1 }, testkit.WaitTimeout(e2eTimeout))
+	testkit.Eventually(t, "disk space is reclaimed", func() bool {
+		n, _ := fillDisk(ctx, t, cl, topic, 1)
+		return n == 1
+	}, testkit.WaitTimeout(e2eTimeout))
 	t.Logf("appends resumed after %v, with %d MiB free", time.Since(began).Round(100*time.Millisecond), freeBytes(t, dir)>>20)
 }
 
@@ -138,7 +141,8 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 		t.Fatalf("cluster health on a full disk = %v, want a failure with 'nearly full' and a 'topic alter' hint: %s", err, out)
 	}
 
-	if out, err = c.MrctlCommand(ctx, "topic", "alter", "a", "--retention-bytes", "64MiB").CombinedOutput(); err != nil {
+	out, err = c.MrctlCommand(ctx, "topic", "alter", "a", "--retention-bytes", "64MiB").CombinedOutput()
+	if err != nil {
 		t.Fatalf("topic alter --retention-bytes on a full disk failed: %v: %s", err, out)
 	}
 	awaitDiskSpace(ctx, t, cl, dir, "b")
@@ -166,7 +170,8 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	if !full {
 		t.Fatalf("appending %d more MiB after the restart succeeded, want DiskFull", more)
 	}
-	if out, err = c.MrctlCommand(ctx, "topic", "delete", "b").CombinedOutput(); err != nil {
+	out, err = c.MrctlCommand(ctx, "topic", "delete", "b").CombinedOutput()
+	if err != nil {
 		t.Fatalf("topic delete on a full disk failed: %v: %s", err, out)
 	}
 	awaitDiskSpace(ctx, t, cl, dir, "a")

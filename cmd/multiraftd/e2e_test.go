@@ -284,7 +284,8 @@ func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 func awaitPartitionZeroLeader(ctx context.Context, t *testing.T, c *localcluster.Cluster, topic string) (leader int) {
 	t.Helper()
 	testkit.Eventually(t, "topic "+topic+" has a leader", func() (err error) {
-		if leader, _, err = c.Leader(ctx, topic, 0); err == nil && leader == 0 {
+		leader, _, err = c.Leader(ctx, topic, 0)
+		if err == nil && leader == 0 {
 			return errors.New("no leader is known")
 		}
 		return err

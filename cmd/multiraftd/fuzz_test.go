@@ -72,7 +72,8 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 	}
 	// Clear the fields that differ even for equal settings, so that callers can compare the
 	// results.
-	cfg.Logger, cfg.StartSettings = nil, ""
+	cfg.Logger = nil
+	cfg.StartSettings = ""
 	return cfg, err
 }
 

@@ -89,7 +89,9 @@ func startSteadyLoad(ctx context.Context, t *testing.T, cl *client.Client, parti
 	const pause = 5 * time.Millisecond
 	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{OnAck: s.recordAck})
 	must(t, err)
-	stop, done, n := make(chan struct{}), make(chan error, 1), 0
+	stop := make(chan struct{})
+	done := make(chan error, 1)
+	n := 0
 	go func() {
 		tick := time.NewTicker(pause)
 		defer tick.Stop()
@@ -100,7 +102,8 @@ func startSteadyLoad(ctx context.Context, t *testing.T, cl *client.Client, parti
 				return
 			case <-tick.C:
 			}
-			if _, err := p.Append(ctx, int(partition), client.Record{Value: fmt.Appendf(nil, "record %d", n)}); err != nil {
+			_, err := p.Append(ctx, int(partition), client.Record{Value: fmt.Appendf(nil, "record %d", n)})
+			if err != nil {
 				done <- err
 				return
 			}
@@ -165,9 +168,11 @@ func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 			if code, err := c.Wait(ctx, id); err != nil || code != exitOK {
 				t.Errorf("Wait(node %d) after SIGTERM = %d, %v, want exitOK:\n%s", id, code, err, c.LogTail(id))
 			}
-			output, n := c.LogTail(id), 0
+			output := c.LogTail(id)
+			n := 0
 			last := output[max(0, strings.LastIndex(output, "leadership handed over")):]
-			if _, err := fmt.Sscanf(last, fmt.Sprintf("leadership handed over\" node=%d groups=%%d took=", id), &n); err != nil {
+			_, err := fmt.Sscanf(last, fmt.Sprintf("leadership handed over\" node=%d groups=%%d took=", id), &n)
+			if err != nil {
 				t.Errorf("node %d did not log its leadership transfers: %v\n%s", id, err, output)
 			}
 			moved += n

@@ -126,7 +126,8 @@ func (m *installedNode) managedBySystemd() bool {
 
 func (m *installedNode) runSystemctl(ctx context.Context, verb string) error {
 	cmd := exec.CommandContext(ctx, "systemctl", verb, systemdUnitName)
-	cmd.Stdout, cmd.Stderr = m.out, m.out
+	cmd.Stdout = m.out
+	cmd.Stderr = m.out
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("systemctl %s %s: %w; see journalctl -u %s for the cause", verb, systemdUnitName, err, systemdUnitName)
 	}

@@ -99,7 +99,8 @@ func checkTCPReachable(ctx context.Context, address string) error {
 // the join file for this machine. If that file has no node certificate, or the node already has
 // one, installCert only checks that the existing certificate matches the host name.
 func (m *installedNode) installCert(join joinFile) error {
-	cert, key := m.pathInConfigDir("tls", "node.crt"), m.pathInConfigDir("tls", "node.key")
+	cert := m.pathInConfigDir("tls", "node.crt")
+	key := m.pathInConfigDir("tls", "node.key")
 	if join.NodeCertPEM == nil || pathExists(cert) {
 		return m.verifyCertMatchesHost(join.Host)
 	}

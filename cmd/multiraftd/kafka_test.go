@@ -18,7 +18,8 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 	const records = 3000
 	requireBinaries(t)
 	ctx := testkit.Context(t)
-	brokers, flags := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}, map[int][]string{}
+	brokers := []string{testkit.ReserveAddr(t), testkit.ReserveAddr(t), testkit.ReserveAddr(t)}
+	flags := map[int][]string{}
 	for i, addr := range brokers {
 		flags[i+1] = []string{"--kafka-addr", addr}
 	}
@@ -33,7 +34,8 @@ func TestKafkaClientSurvivesLeaderKill(t *testing.T) {
 		kgo.MetadataMinAge(100*time.Millisecond))
 	must(t, err)
 	defer producer.Close()
-	leader, acks := awaitPartitionZeroLeader(ctx, t, c, "t"), kgo.AbortingFirstErrPromise(producer)
+	leader := awaitPartitionZeroLeader(ctx, t, c, "t")
+	acks := kgo.AbortingFirstErrPromise(producer)
 	for i := range records {
 		producer.Produce(ctx, kgo.StringRecord(fmt.Sprint("record ", i)), acks.Promise())
 		if i == records/2 {

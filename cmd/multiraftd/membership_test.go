@@ -147,7 +147,8 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	// Node 1 has been removed from the cluster, so it must refuse to start on its old data
 	// directory and print what to do instead.
 	must(t, c.Start(1))
-	if logTail := wantExitWithDataDirError(ctx, t, c, 1); !strings.Contains(logTail, "was removed") || !strings.Contains(logTail, "--join") {
+	logTail := wantExitWithDataDirError(ctx, t, c, 1)
+	if !strings.Contains(logTail, "was removed") || !strings.Contains(logTail, "--join") {
 		t.Fatalf("removed node 1 logged:\n%s\nwant 'was removed' and a --join hint", logTail)
 	}
 }
@@ -172,7 +173,8 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 		}
 		cmd := c.MrctlCommand(ctx, append(args, "--timeout", "60s")...)
 		var output bytes.Buffer
-		cmd.Stdout, cmd.Stderr = &output, &output
+		cmd.Stdout = &output
+		cmd.Stderr = &output
 		must(t, cmd.Start())
 		l.waitForMoreAcks(t, 20) // give the move or drain time to start
 		must(t, killNode(c, controller))
@@ -214,7 +216,8 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 	output, err := cmd.StderrPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	lines, why := bufio.NewScanner(output), false
+	lines := bufio.NewScanner(output)
+	why := false
 	for lines.Scan() {
 		t.Log(lines.Text())
 		if !why && strings.Contains(lines.Text(), "waiting for node 4, which is not alive") {
@@ -222,7 +225,8 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 			must(t, c.Start(4))
 		}
 	}
-	if must(t, lines.Err()); !why {
+	must(t, lines.Err())
+	if !why {
 		t.Error("partition move to a stopped node never printed 'waiting for node 4, which is not alive'")
 	}
 	if err := cmd.Wait(); err != nil {
@@ -337,7 +341,8 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	l := startBackgroundProducer(ctx, t, cl, "t")
 	l.waitForMoreAcks(t, 200)
 	code, err := c.Stop(3)
-	if must(t, err); code != 0 {
+	must(t, err)
+	if code != 0 {
 		t.Fatalf("Stop(node 3) = exit code %d, want 0", code)
 	}
 	copied := filepath.Join(t.TempDir(), "copy")
@@ -358,7 +363,8 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 			}
 		}
 		must(t, c.Start(3))
-		if logTail := wantExitWithDataDirError(ctx, t, c, 3); !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
+		logTail := wantExitWithDataDirError(ctx, t, c, 3)
+		if !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
 			t.Fatalf("start %d on a stale data directory logged:\n%s\nwant 'started from a copy' and a 'node remove 3 --force' hint", try+1, logTail)
 		}
 	}

@@ -57,7 +57,8 @@ func (e mergedSettings) memoryLimitBytes() (int64, error) {
 // to match it if necessary.
 func applyMemoryLimit(configuredBytes int64, readCgroupLimit func() (uint64, error), logger *slog.Logger) int64 {
 	setGCPercent()
-	limit, heap := cmp.Or(configuredBytes, containerMemoryLimit(readCgroupLimit, logger)), debug.SetMemoryLimit(-1)
+	limit := cmp.Or(configuredBytes, containerMemoryLimit(readCgroupLimit, logger))
+	heap := debug.SetMemoryLimit(-1)
 	switch given := heap != math.MaxInt64; {
 	case given && limit == 0:
 		limit = heap / heapLimitPercent * 100

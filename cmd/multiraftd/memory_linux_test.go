@@ -56,13 +56,16 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 				must(t, os.WriteFile(filepath.Join(root, file), []byte(text), 0o644))
 			}
 			cmd := exec.CommandContext(t.Context(), "/multiraftd", "start", "--data-dir", "/", "--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0", "--join", "127.0.0.1:1")
-			cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Chroot: root}
+			cmd.Dir = "/"
+			cmd.Env = []string{}
+			cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root}
 			out, err := cmd.CombinedOutput()
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || exit.ExitCode() != exitDataDirError {
 				t.Errorf("multiraftd start --data-dir / = %v, want exit code %d", err, exitDataDirError)
 			}
-			if want := fmt.Sprintf(`msg="memory limit applied" bytes=%d `, 512<<20); !strings.Contains(string(out), want) {
+			want := fmt.Sprintf(`msg="memory limit applied" bytes=%d `, 512<<20)
+			if !strings.Contains(string(out), want) {
 				t.Errorf("multiraftd start output lacks %q:\n%s", want, out)
 			}
 		})

@@ -14,11 +14,13 @@ func TestSetGCPercentRespectsGOGC(t *testing.T) {
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)
 	t.Setenv("GOGC", "100")
-	if setGCPercent(); debug.SetGCPercent(100) != 100 {
+	setGCPercent()
+	if debug.SetGCPercent(100) != 100 {
 		t.Error("setGCPercent() with GOGC=100 changed the GC percent, want it left at 100")
 	}
 	t.Setenv("GOGC", "")
-	if setGCPercent(); debug.SetGCPercent(100) != gcPercent {
+	setGCPercent()
+	if debug.SetGCPercent(100) != gcPercent {
 		t.Errorf("setGCPercent() without GOGC did not set the GC percent to %d", gcPercent)
 	}
 }

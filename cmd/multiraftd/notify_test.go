@@ -21,7 +21,8 @@ func listenForNotifications(t *testing.T) (socket string, notifications <-chan s
 	socket = filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	must(t, err)
-	all, ended := make(chan string, 1000), make(chan struct{})
+	all := make(chan string, 1000)
+	ended := make(chan struct{})
 	t.Cleanup(func() {
 		must(t, conn.Close())
 		<-ended
@@ -46,7 +47,8 @@ func awaitNotification(ctx context.Context, t *testing.T, notifications <-chan s
 	for {
 		select {
 		case s := <-notifications:
-			if all = append(all, s); strings.HasPrefix(s, prefix) {
+			all = append(all, s)
+			if strings.HasPrefix(s, prefix) {
 				return all
 			}
 		case <-ctx.Done():
@@ -87,8 +89,12 @@ func TestSystemdNotificationSequence(t *testing.T) {
 
 func TestWatchdogPingsOnlyOnProgress(t *testing.T) {
 	var pings int
-	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(string) (bool, error) { pings++; return true, nil }}
-	tick, failed := make(chan time.Time), make(chan struct{})
+	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(string) (bool, error) {
+		pings++
+		return true, nil
+	}}
+	tick := make(chan time.Time)
+	failed := make(chan struct{})
 	ticks := make(chan uint64, 1)
 	ended := make(chan struct{})
 	go func() {
@@ -108,7 +114,10 @@ func TestWatchdogPingsOnlyOnProgress(t *testing.T) {
 
 func TestSystemdStatusIsOneLine(t *testing.T) {
 	var got string
-	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(state string) (bool, error) { got = state; return true, nil }}
+	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(state string) (bool, error) {
+		got = state
+		return true, nil
+	}}
 	s.notifyNotReadyReason(errors.Join(context.DeadlineExceeded, errors.New("READY=1")))
 	if want := "STATUS=not ready yet: context deadline exceeded READY=1"; got != want {
 		t.Errorf("notifyNotReadyReason() sent %q, want %q", got, want)

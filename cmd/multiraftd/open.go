@@ -89,7 +89,8 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 // loadOrCreateCA returns this machine's CA, creating it if needed. It returns nil if the node uses
 // certificates from an external CA.
 func (m *installedNode) loadOrCreateCA() (*issue.Authority, error) {
-	cert, key := m.pathInConfigDir("ca", "ca.crt"), m.pathInConfigDir("ca", "ca.key")
+	cert := m.pathInConfigDir("ca", "ca.crt")
+	key := m.pathInConfigDir("ca", "ca.key")
 	if pathExists(key) {
 		return issue.OpenAuthority(cert, key)
 	}
@@ -109,7 +110,8 @@ func (m *installedNode) loadOrCreateCA() (*issue.Authority, error) {
 // ensureNodeCert issues a node certificate for host. If the node already has a certificate, or uses
 // an external CA, ensureNodeCert only checks that the existing certificate matches host.
 func (m *installedNode) ensureNodeCert(ca *issue.Authority, host string) error {
-	cert, key := m.pathInConfigDir("tls", "node.crt"), m.pathInConfigDir("tls", "node.key")
+	cert := m.pathInConfigDir("tls", "node.crt")
+	key := m.pathInConfigDir("tls", "node.key")
 	if ca == nil || pathExists(cert) {
 		return m.verifyCertMatchesHost(host)
 	}
@@ -149,8 +151,10 @@ func (m *installedNode) writeJoinFile(ca *issue.Authority, newHost, clusterAddr 
 		if err != nil {
 			return err
 		}
-		join.NodeCertPEM, join.NodeKeyPEM = pair.Cert, pair.Key
-		if join.CACertPEM, err = os.ReadFile(m.pathInConfigDir("ca", "ca.crt")); err != nil {
+		join.NodeCertPEM = pair.Cert
+		join.NodeKeyPEM = pair.Key
+		join.CACertPEM, err = os.ReadFile(m.pathInConfigDir("ca", "ca.crt"))
+		if err != nil {
 			return err
 		}
 	}

@@ -70,7 +70,8 @@ func TestRemoteAccessRejectsBadHost(t *testing.T) {
 }
 
 func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
-	first, second := createFakePackageInstall(t), createFakePackageInstall(t)
+	first := createFakePackageInstall(t)
+	second := createFakePackageInstall(t)
 	cluster, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer cluster.Close()

@@ -122,14 +122,16 @@ func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []
 		return err
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
-	if r.localRecoveryReport, err = recovery.BuildReport(kv, partition.Limits{}); err != nil {
+	r.localRecoveryReport, err = recovery.BuildReport(kv, partition.Limits{})
+	if err != nil {
 		return &node.DataError{Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", r.dataDir, err)}
 	}
 	all, err := r.collectRecoveryReports()
 	if err != nil {
 		return err
 	}
-	if r.recoveryPlan, err = recovery.BuildPlan(all, lostNodes); err != nil {
+	r.recoveryPlan, err = recovery.BuildPlan(all, lostNodes)
+	if err != nil {
 		return &node.DataError{Reason: err.Error()}
 	}
 	if !r.applyChanges {
@@ -176,7 +178,8 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 			return nil, err
 		}
 		if other.Node != r.localRecoveryReport.Node {
-			reports, r.reportPathByNode[other.Node] = append(reports, other), file
+			reports = append(reports, other)
+			r.reportPathByNode[other.Node] = file
 			continue
 		}
 

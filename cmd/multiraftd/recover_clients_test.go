@@ -22,7 +22,8 @@ func TestClientsHandleOffsetsReusedByRecovery(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	awaitCoordinatorRaftGroups(ctx, t, c)
-	cl, options := openClusterClient(t, c), backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
+	cl := openClusterClient(t, c)
+	options := backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
 	mustCreateTopic(t, ctx, cl, "t", 1)
 	appendRange := func(value string, from, to int) {
 		p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{})

@@ -21,7 +21,8 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
-	cl, options := openClusterClient(t, c), backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
+	cl := openClusterClient(t, c)
+	options := backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
 	_, _, err := cl.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 1, Replicas: 3,
 		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1", "delete.retention.ms": "0"}})
 	must(t, err)
@@ -50,7 +51,8 @@ func TestCompactedBackupFailsAfterDataLoss(t *testing.T) {
 		must(t, err)
 		deleteKeyAndAwaitCompaction(ctx, t, cl)
 	}
-	if out := mrctlStdout(ctx, t, c, "backup", "rehearse", options.Dir, "--work-dir", t.TempDir(), "-o", "json"); !strings.Contains(out, `"records":1,`) {
+	out := mrctlStdout(ctx, t, c, "backup", "rehearse", options.Dir, "--work-dir", t.TempDir(), "-o", "json")
+	if !strings.Contains(out, `"records":1,`) {
 		t.Errorf("backup rehearse of the new backup printed %s, want 1 record", out)
 	}
 }

@@ -121,7 +121,10 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 	fmt.Fprintln(w, "GROUP\tWHAT\tNEWEST COPY\tALL IS THERE BELOW\tNEXT OFFSET\tSURELY LOST")
 	for i := range r.recoveryPlan.GroupRecoveries {
 		g := &r.recoveryPlan.GroupRecoveries[i]
-		where, sure, end, lost := fmt.Sprintf("node %d", g.SoleVoterNode), "-", "-", "-"
+		where := fmt.Sprintf("node %d", g.SoleVoterNode)
+		sure := "-"
+		end := "-"
+		lost := "-"
 		if g.RecreateEmpty {
 			where = fmt.Sprintf("no replica survives; node %d will create an empty replica", g.SoleVoterNode)
 		}
@@ -129,7 +132,8 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica", g.CorruptReplicaNode, g.SoleVoterNode)
 		}
 		if g.TopicID != 0 {
-			sure, end = fmt.Sprint(g.IntactEndOffset()), fmt.Sprint(g.EndOffsetAfterRecovery)
+			sure = fmt.Sprint(g.IntactEndOffset())
+			end = fmt.Sprint(g.EndOffsetAfterRecovery)
 		}
 		if g.EndOffsetBeforeLoss > g.EndOffsetAfterRecovery {
 			lost = fmt.Sprintf("%d to %d", g.EndOffsetAfterRecovery, g.EndOffsetBeforeLoss-1)

@@ -147,7 +147,8 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 		must(t, c.Start(id))
 	}
 	for _, id := range []int{2, 3} {
-		if code, err := c.Wait(ctx, id); code != exitDataDirError || err != nil || !strings.Contains(c.LogTail(id), "must not be started again") {
+		code, err := c.Wait(ctx, id)
+		if code != exitDataDirError || err != nil || !strings.Contains(c.LogTail(id), "must not be started again") {
 			t.Errorf("lost node %d, restarted on its old disk, exited with %d, %v, want exitDataDirError with 'must not be started again':\n%s", id, code, err, c.LogTail(id))
 		}
 	}
@@ -204,7 +205,8 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 			t.Errorf("output of multiraftd recover %v does not contain %q:\n%s", args, words, output)
 		}
 	}
-	one, all := c.DataDir(1), []string{"--data-dir", c.DataDir(1), "--lost", "2,3", "--apply"}
+	one := c.DataDir(1)
+	all := []string{"--data-dir", c.DataDir(1), "--lost", "2,3", "--apply"}
 	refused(exitDataDirError, "in use by another process", "--data-dir", one)
 	_, err := c.Kill(1)
 	must(t, err)

@@ -172,7 +172,8 @@ func (f *previewFixture) recoverNodes(survivors ...raftcore.NodeID) (text string
 
 // firstOffsets returns the first offset of each record value in a partition.
 func (f *previewFixture) firstOffsets(cfg client.ReadConfig) map[string]int64 {
-	cfg.From, cfg.To = client.Start(), client.End()
+	cfg.From = client.Start()
+	cfg.To = client.End()
 	reader, err := f.client.NewReader(f.ctx, "t", cfg)
 	must(f.t, err)
 	defer reader.Close()

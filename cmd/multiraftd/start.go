@@ -48,7 +48,8 @@ func startCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		cfg.LogLinesLost, cfg.MemoryBytes = droppedLinesCounter(cmd.ErrOrStderr()), applyMemoryLimit(cfg.MemoryBytes, memlimit.FromCgroup, logger)
+		cfg.LogLinesLost = droppedLinesCounter(cmd.ErrOrStderr())
+		cfg.MemoryBytes = applyMemoryLimit(cfg.MemoryBytes, memlimit.FromCgroup, logger)
 		tracing.LogErrors(logger)
 		// Errors in the settings can be ignored, because loadConfig has validated them.
 		settings, _, _ := collectSettings(cmd.Flags())
@@ -67,7 +68,8 @@ func startCommand() *cobra.Command {
 
 // runNode runs one node until ctx is done or the node fails.
 func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, logger *slog.Logger) error {
-	begin, notifier := time.Now(), newSystemdNotifier(logger)
+	begin := time.Now()
+	notifier := newSystemdNotifier(logger)
 	notifier.notifyStarting()
 	n, err := node.Start(ctx, cfg)
 	if err != nil {

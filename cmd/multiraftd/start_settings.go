@@ -38,10 +38,12 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 		if v.source == sourceDefault {
 			continue
 		}
-		text, isURL := v.text, strings.Contains(v.text, "://")
+		text := v.text
+		isURL := strings.Contains(v.text, "://")
 		if def.isPath && text != "" && !isURL && !filepath.IsAbs(text) {
 			var err error
-			if text, err = filepath.Abs(text); err != nil {
+			text, err = filepath.Abs(text)
+			if err != nil {
 				return "", err
 			}
 		}
@@ -86,7 +88,8 @@ func (s *startSettings) restartCommand(dataDir string) (command string, envVars 
 	words := []string{"multiraftd", "start", "--data-dir", quote.Word(dataDir)}
 	omitted := []string{"data-dir", "config"}
 	if info, err := os.Stat(s.Values["config"]); err == nil && info.Mode().IsRegular() {
-		words, omitted = append(words, "--config", quote.Word(s.Values["config"])), append(omitted, s.SettingsFromConfigFile...)
+		words = append(words, "--config", quote.Word(s.Values["config"]))
+		omitted = append(omitted, s.SettingsFromConfigFile...)
 	}
 	return s.buildCommandLine(words, omitted, nil)
 }

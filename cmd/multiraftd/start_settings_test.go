@@ -40,7 +40,8 @@ func TestStartCommandsOmitSecrets(t *testing.T) {
 		`--rack "$(printf 'it\047s\012here')" --log-level warn --user root --insecure`+envVars {
 		t.Errorf("restartCommand() = %s, want the settings as shell-quoted flags and the secrets as variables %s", got, envVars)
 	}
-	if got := fmt.Sprint(s.replacementNodeCommand("[::1]:1")); got != "multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr 'HOST:PORT,HOST:PORT' --kafka-auto-create=false "+
+	got := fmt.Sprint(s.replacementNodeCommand("[::1]:1"))
+	if got != "multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr 'HOST:PORT,HOST:PORT' --kafka-auto-create=false "+
 		"--rack RACK --log-level warn --user root --insecure --join '[::1]:1'"+envVars {
 		t.Errorf("replacementNodeCommand() = %s, want placeholders for per-node settings, --join and the variables %s", got, envVars)
 	}
@@ -60,8 +61,10 @@ func FuzzStartSettings(f *testing.F) {
 // startInShell runs a command line in dir. awaitReady waits until the node at httpAddr is ready.
 func startInShell(t *testing.T, dir, line, httpAddr string, env ...string) (process *localcluster.Process, awaitReady func()) {
 	t.Helper()
-	cmd, log := exec.Command("sh", "-c", "exec "+line), filepath.Join(t.TempDir(), "log")
-	cmd.Dir, cmd.Env = dir, append(append(os.Environ(), env...), "PATH="+binDir)
+	cmd := exec.Command("sh", "-c", "exec "+line)
+	log := filepath.Join(t.TempDir(), "log")
+	cmd.Dir = dir
+	cmd.Env = append(append(os.Environ(), env...), "PATH="+binDir)
 	process, err := localcluster.StartProcess(cmd, log)
 	must(t, err)
 	t.Cleanup(func() {
@@ -87,13 +90,20 @@ func startInShell(t *testing.T, dir, line, httpAddr string, env ...string) (proc
 func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	t.Parallel()
 	requireBinaries(t)
-	dir, addr := filepath.Join(t.TempDir(), "it's $HOME"), func() string { return testkit.ReserveAddr(t) }
+	dir := filepath.Join(t.TempDir(), "it's $HOME")
+	addr := func() string { return testkit.ReserveAddr(t) }
 	ca, caPair, err := issue.NewAuthority(daysFromNow(1))
 	must(t, err)
 	pair, err := ca.Node(0, []string{"127.0.0.1"}, daysFromNow(1))
 	must(t, err)
-	cert, key, dataDir := filepath.Join(dir, "node.crt"), filepath.Join(dir, "node.key"), filepath.Join(dir, "1")
-	peer1, peer2, http1, http2, kafka := addr(), addr(), addr(), addr(), addr()
+	cert := filepath.Join(dir, "node.crt")
+	key := filepath.Join(dir, "node.key")
+	dataDir := filepath.Join(dir, "1")
+	peer1 := addr()
+	peer2 := addr()
+	http1 := addr()
+	http2 := addr()
+	kafka := addr()
 	config := fmt.Sprintf("bootstrap: 1=%s,2=%s\nelection-timeout: 300ms\nclient-tls-cert: node.crt\nclient-tls-key: node.key\nclient-tls-ca: ca.crt\n", peer1, peer2)
 	must(t, errors.Join(os.Mkdir(dir, 0o700), pair.Write(cert, key), os.WriteFile(filepath.Join(dir, "ca.crt"), caPair.Cert, 0o600), os.WriteFile(filepath.Join(dir, "node.yaml"), []byte(config), 0o600)))
 	const common = "multiraftd start --config node.yaml --data-dir %d --node-id %[1]d --client-addr %s --peer-addr %s --kafka-addr %s"
@@ -118,7 +128,8 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	must(t, err)
 	must(t, conn.NetConn().Close())
 
-	newDir, http3 := t.TempDir(), addr()
+	newDir := t.TempDir()
+	http3 := addr()
 	line := strings.NewReplacer("NEW_DIR", quote.Word(newDir), "CERT_FILE", quote.Word(cert), "KEY_FILE", quote.Word(key), "--http-addr HOST:PORT", "--http-addr "+http3).Replace(lines[1])
 	for range 3 { // replace the placeholders for the client, peer and Kafka addresses
 		line = strings.Replace(line, "HOST:PORT", addr(), 1)
@@ -133,7 +144,8 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 func verifyConfigCheckOnLiveNode(t *testing.T, dataDir, ownAddr, otherAddr string) {
 	t.Helper()
 	for arg, want := range map[string]string{"--node-id=1": "ok\n", "--node-id=2": "belongs to node 1", "--http-addr=" + otherAddr: "already in use"} {
-		if _, stdout, stderr := runCommand(t, "config", "check", "--data-dir", dataDir, "--client-addr=127.0.0.1:0", "--peer-addr", ownAddr, arg); !strings.Contains(stdout+stderr, want) {
+		_, stdout, stderr := runCommand(t, "config", "check", "--data-dir", dataDir, "--client-addr=127.0.0.1:0", "--peer-addr", ownAddr, arg)
+		if !strings.Contains(stdout+stderr, want) {
 			t.Errorf("config check %s on a running node printed %q, want it to contain %q", arg, stdout+stderr, want)
 		}
 	}

@@ -106,7 +106,8 @@ func (q *stderrQueue) writeLoop() {
 		if !ok {
 			return
 		}
-		if unreported += s.droppedLines; unreported > 0 {
+		unreported += s.droppedLines
+		if unreported > 0 {
 			if _, err := q.dest.Write(notice(unreported)); err == nil {
 				unreported = 0
 			}

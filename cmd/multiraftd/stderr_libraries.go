@@ -24,7 +24,9 @@ func newGRPCLogger(w io.Writer) grpclog.LoggerV2 {
 	if strings.EqualFold(os.Getenv("GRPC_GO_LOG_FORMATTER"), "json") {
 		w = grpcJSONLogWriter{w}
 	}
-	infos, warnings, errs := io.Discard, io.Discard, io.Discard
+	infos := io.Discard
+	warnings := io.Discard
+	errs := io.Discard
 	switch strings.ToLower(os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) {
 	case "", "error":
 		errs = w

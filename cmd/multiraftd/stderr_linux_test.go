@@ -68,11 +68,17 @@ func TestUnreadStderrDoesNotBlockNode(t *testing.T) {
 			defer cancel()
 			r, w := newFullPipe(t)
 			cmd, cl, http := startSingleNode(ctx, t, w)
-			testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "before", 1, 1); return err == nil && ready })
+			testkit.Eventually(t, "a topic", func() bool {
+				_, ready, err := cl.CreateTopic(ctx, "before", 1, 1)
+				return err == nil && ready
+			})
 			if gone {
 				must(t, r.Close())
 			}
-			testkit.Eventually(t, "another topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "after", 1, 1); return err == nil && ready })
+			testkit.Eventually(t, "another topic", func() bool {
+				_, ready, err := cl.CreateTopic(ctx, "after", 1, 1)
+				return err == nil && ready
+			})
 			if gone {
 				testkit.Eventually(t, "lost lines are counted", func() bool { return droppedLinesMetricPattern.MatchString(scrapeMetrics(ctx, t, http)) })
 			}
@@ -98,10 +104,14 @@ func TestCrashExitsDespiteFullStderr(t *testing.T) {
 			defer cancel()
 			_, w := newFullPipe(t)
 			cmd, cl, _ := startSingleNode(ctx, t, w)
-			testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
+			testkit.Eventually(t, "a topic", func() bool {
+				_, ready, err := cl.CreateTopic(ctx, "t", 1, 1)
+				return err == nil && ready
+			})
 			must(t, cmd.Process.Signal(signal))
 			var exit *exec.ExitError
-			if err := cmd.Wait(); !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGABRT {
+			err := cmd.Wait()
+			if !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGABRT {
 				t.Errorf("Wait() after signal %q = %v, want termination by SIGABRT", signal, err)
 			}
 			if ctx.Err() != nil {
@@ -120,7 +130,10 @@ func TestStderrIsFlushedOnShutdown(t *testing.T) {
 	must(t, err)
 	defer log.Close()
 	cmd, cl, _ := startSingleNode(ctx, t, log)
-	testkit.Eventually(t, "a topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "t", 1, 1); return err == nil && ready })
+	testkit.Eventually(t, "a topic", func() bool {
+		_, ready, err := cl.CreateTopic(ctx, "t", 1, 1)
+		return err == nil && ready
+	})
 	must(t, cmd.Process.Signal(syscall.SIGTERM))
 	must(t, cmd.Wait())
 	text, err := os.ReadFile(log.Name())

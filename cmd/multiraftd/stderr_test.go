@@ -45,7 +45,8 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 	if len(problems) > 0 {
 		t.Fatalf("newLogger() reported %v, want no problems", problems)
 	}
-	padding, lines := strings.Repeat("x", 1000), 0
+	padding := strings.Repeat("x", 1000)
+	lines := 0
 	for ; droppedLinesCounter(q)() < 3; lines++ {
 		logger.Error("line", "n", lines, "padding", padding)
 	}
@@ -77,7 +78,8 @@ func TestStderrQueueResumesAfterWriteError(t *testing.T) {
 		fmt.Fprintln(q, "line", i)
 	}
 	q.close(e2eTimeout)
-	if all := v.lines(); len(all) != 2 || all[0] != "multiraftd: 2 "+droppedLinesMessage || all[1] != "line 2" || droppedLinesCounter(q)() != 2 {
+	all := v.lines()
+	if len(all) != 2 || all[0] != "multiraftd: 2 "+droppedLinesMessage || all[1] != "line 2" || droppedLinesCounter(q)() != 2 {
 		t.Errorf("after write errors, the queue dropped %d lines and wrote %q, want 2 dropped, then the drop notice and 'line 2'", droppedLinesCounter(q)(), all)
 	}
 }

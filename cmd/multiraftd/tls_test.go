@@ -37,7 +37,8 @@ func newTestCA(ctx context.Context, t *testing.T) *testCA {
 
 func (o *testCA) runCertCommand(args ...string) {
 	o.t.Helper()
-	if out, err := exec.CommandContext(o.ctx, filepath.Join(binDir, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
+	out, err := exec.CommandContext(o.ctx, filepath.Join(binDir, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput()
+	if err != nil {
 		o.t.Fatalf("mrctl cert %v failed: %v\n%s", args, err, out)
 	}
 }
@@ -148,7 +149,8 @@ func TestTLSClusterJoinsAndForwardsRequests(t *testing.T) {
 	for id := 1; id <= 4; id++ {
 		// Read through each node to test forwarding over TLS. Every node forwards Describe to the
 		// leader. Node 4 has no replica, so it forwards all requests.
-		if out := mrctlCombinedOutput(ctx, t, c, "read", "t", "--from", "start", "--to", "end", "--addr", c.ClientAddr(id)); strings.Count(out, "record ") != n {
+		out := mrctlCombinedOutput(ctx, t, c, "read", "t", "--from", "start", "--to", "end", "--addr", c.ClientAddr(id))
+		if strings.Count(out, "record ") != n {
 			t.Errorf("read through node %d returned %d records, want %d", id, strings.Count(out, "record "), n)
 		}
 	}
@@ -256,7 +258,8 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	must(t, c.WaitHealthy(ctx))
 	l.waitForMoreAcks(t, 200) // existing connections keep working
 	for _, id := range []int{1, 3} {
-		if out := scrapeMetrics(ctx, t, c.HTTPAddr(id)); !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
+		out := scrapeMetrics(ctx, t, c.HTTPAddr(id))
+		if !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
 			t.Errorf("node %d counted no peer reload in multiraft_tls_reloads_total after the rotation, want at least 1:\n%s", id, c.LogTail(id))
 		}
 	}

@@ -26,7 +26,8 @@ type mrctlProcess struct {
 func startMrctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, stdin io.Reader, args ...string) *mrctlProcess {
 	t.Helper()
 	r := &mrctlProcess{cmd: c.MrctlCommand(ctx, args...)}
-	r.cmd.Stdin, r.cmd.Stderr = stdin, &r.stderr
+	r.cmd.Stdin = stdin
+	r.cmd.Stderr = &r.stderr
 	out, err := r.cmd.StdoutPipe()
 	must(t, err)
 	r.lines = bufio.NewScanner(out)

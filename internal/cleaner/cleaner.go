@@ -145,12 +145,14 @@ func (c *cleaner) tick() {
 	}
 	c.rateLimitBytesAvailable = min(c.rateLimitBytesAvailable+perTick, perTick)
 	c.queuedJobs = slices.DeleteFunc(c.queuedJobs, func(j queuedJob) bool { return j.Canceled() })
-	due, oldestTick := len(c.queuedJobs), c.nowTicks
+	due := len(c.queuedJobs)
+	oldestTick := c.nowTicks
 	if due > 0 {
 		oldestTick = c.queuedJobs[0].queuedAtTick
 	}
 	if c.currentCompaction != nil {
-		due, oldestTick = due+1, min(oldestTick, c.currentCompaction.queuedAtTick)
+		due = due + 1
+		oldestTick = min(oldestTick, c.currentCompaction.queuedAtTick)
 	}
 	c.cfg.Counters.PartitionsDue.Store(int64(due))
 	c.cfg.Counters.DelaySeconds.Store(int64((c.nowTicks - oldestTick) * 60 / c.cfg.TicksPerMinute))
@@ -164,7 +166,8 @@ func (c *cleaner) abandonCompactionIfStalled(ctx actor.Context) {
 	if r == nil || r.ticksWaitingForCommit < 0 {
 		return
 	}
-	if r.ticksWaitingForCommit++; r.ticksWaitingForCommit > c.cfg.TicksPerMinute && len(c.queuedJobs) > 0 {
+	r.ticksWaitingForCommit++
+	if r.ticksWaitingForCommit > c.cfg.TicksPerMinute && len(c.queuedJobs) > 0 {
 		c.currentCompaction = nil
 		c.failJob(ctx, r.queuedJob, errStalled)
 	}
@@ -210,7 +213,8 @@ func (c *cleaner) takeMostUrgentJob() queuedJob {
 func (c *cleaner) startNextCompaction(ctx actor.Context) {
 	j := c.takeMostUrgentJob()
 	err := c.withPartitionView(j.CompactionJob, func(s *compaction.Source) (err error) {
-		if j.plan, err = j.Policy.Plan(s, j.NowMillis); err == nil && j.plan.Due {
+		j.plan, err = j.Policy.Plan(s, j.NowMillis)
+		if err == nil && j.plan.Due {
 			c.currentCompaction = &runningCompaction{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits), ticksWaitingForCommit: -1}
 		}
 		return err
@@ -254,7 +258,8 @@ func (c *cleaner) runCompactionStep(ctx actor.Context) {
 		return
 	}
 
-	step.Commands, r.ticksWaitingForRoom = commands, 0
+	step.Commands = commands
+	r.ticksWaitingForRoom = 0
 	c.proposeCompactionCommands(ctx, &step)
 }
 
@@ -267,7 +272,8 @@ func (c *cleaner) proposeCompactionCommands(ctx actor.Context, step *compaction.
 	}
 	c.rateLimitBytesAvailable = min(c.rateLimitBytesAvailable, c.bytesPerTick()) - c.lastProposalBytes
 
-	c.currentCompaction.stepAwaitingCommit, c.currentCompaction.ticksWaitingForCommit = step, max(c.currentCompaction.ticksWaitingForCommit, 0)
+	c.currentCompaction.stepAwaitingCommit = step
+	c.currentCompaction.ticksWaitingForCommit = max(c.currentCompaction.ticksWaitingForCommit, 0)
 	ctx.Send(m.Job.Replica, m)
 }
 
@@ -280,10 +286,12 @@ func (c *cleaner) onCompactionResult(m *actors.CompactionStored) {
 		c.cfg.Counters.BytesWritten.Add(uint64(len(command.Payload)))
 		c.cfg.Counters.RecordsRemoved.Add(uint64(command.RecordsRemoved))
 	}
-	if r.pass.Advance(m.AcceptedCommands); m.AcceptedCommands > 0 {
+	r.pass.Advance(m.AcceptedCommands)
+	if m.AcceptedCommands > 0 {
 		r.ticksWaitingForCommit = -1
 	}
-	if r.stepAwaitingCommit = nil; r.pass.Finished() {
+	r.stepAwaitingCommit = nil
+	if r.pass.Finished() {
 		c.cfg.Counters.Passes.Add(1)
 		c.currentCompaction = nil
 		r.Finish(0)

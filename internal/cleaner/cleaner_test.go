@@ -13,8 +13,10 @@ import (
 func TestCleanerCompactsOnlyWhenDue(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
-	due, tooYoung := f.newJob(2, "abab"), f.newJob(3, "abab")
-	tooYoung.Policy.MinLagMillis, tooYoung.Policy.HeadMillis = 500, 4000
+	due := f.newJob(2, "abab")
+	tooYoung := f.newJob(3, "abab")
+	tooYoung.Policy.MinLagMillis = 500
+	tooYoung.Policy.HeadMillis = 4000
 	f.deliver(due, tooYoung)
 	if got := f.runAllCompactions(); !slices.Equal(got, []raftcore.GroupID{2}) {
 		t.Errorf("compacted the groups %v, want only group 2", got)
@@ -22,7 +24,8 @@ func TestCleanerCompactsOnlyWhenDue(t *testing.T) {
 	f.wantJobFinished(due, 0)
 	f.wantJobFinished(tooYoung, nowMillis+2000)
 	f.wantCompactionCounts(1, 0)
-	if c := &f.counters; c.RecordsRemoved.Load() != 2 || c.BytesRead.Load() < 4*valueBytes || c.BytesWritten.Load()/valueBytes != 2 {
+	c := &f.counters
+	if c.RecordsRemoved.Load() != 2 || c.BytesRead.Load() < 4*valueBytes || c.BytesWritten.Load()/valueBytes != 2 {
 		t.Errorf("removed %d records, read %d bytes and wrote %d, want 2 of 4 records removed", c.RecordsRemoved.Load(), c.BytesRead.Load(), c.BytesWritten.Load())
 	}
 }
@@ -42,7 +45,9 @@ func TestCleanerOrdersJobsByUrgency(t *testing.T) {
 			f.deliver(f.newJob(2, "abc"), f.newJob(3, "a"), f.newJob(4, "abcdefg"))
 			f.runAllCompactions()
 			f.deliver(f.newJob(9, "a")) // keeps the cleaner busy while the other jobs wait
-			quarterDirty, halfDirty, overdue := f.newJob(2, "a"), f.newJob(3, "a"), f.newJob(4, "a")
+			quarterDirty := f.newJob(2, "a")
+			halfDirty := f.newJob(3, "a")
+			overdue := f.newJob(4, "a")
 			overdue.Policy.MaxLagMillis = 0
 			f.deliver(quarterDirty, halfDirty, overdue)
 			f.cleaner.nowTicks += c.waitSeconds
@@ -87,7 +92,9 @@ func TestCleanerExportsBacklogMetrics(t *testing.T) {
 func TestCleanerDropsCanceledJobs(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, BytesPerSecondDefault)
-	running, waiting, next := f.newJob(2, "ab"), f.newJob(3, "ab"), f.newJob(4, "ab")
+	running := f.newJob(2, "ab")
+	waiting := f.newJob(3, "ab")
+	next := f.newJob(4, "ab")
 	f.deliver(running, waiting, next)
 	lateResponse := f.applyProposal(f.takeProposal())
 	running.Cancel()
@@ -147,7 +154,8 @@ func TestCleanerContinuesAfterReadError(t *testing.T) {
 	t.Parallel()
 	for _, err := range []error{errors.New("injected error"), store.ErrDamaged} {
 		f := newFixture(t, BytesPerSecondDefault)
-		inPass, inPlanning := f.newJob(2, "ab"), f.newJob(3, "ab")
+		inPass := f.newJob(2, "ab")
+		inPlanning := f.newJob(3, "ab")
 		f.deliver(inPass)
 		f.advanceSeconds(1)
 		f.viewErr = err

@@ -102,7 +102,9 @@ func (f *fixture) appendAndApplyEntry(g raftcore.GroupID, payload []byte) raftco
 	var b store.Batch
 	r.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
 	outcomes := r.stateMachine.Apply(at, &e, &b)
-	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.LatestSupportedVersion
+	state.AppliedIndex = at.Index
+	state.AppliedTerm = at.Term
+	state.ClusterVersion = raftcore.LatestSupportedVersion
 	r.log.PutAppliedStateKeepingEntries(&b, state, r.stateMachine.TakeEntriesToRetain())
 	testkit.Must(f.t, f.Commit(&b, true))
 	return outcomes[0].Verdict
@@ -201,7 +203,9 @@ func (f *fixture) wantCompactionCounts(passes, failures uint64) {
 
 func (f *fixture) wantBacklogGauges(partitionsDue, delaySeconds int64) {
 	f.t.Helper()
-	if due, delay := f.counters.PartitionsDue.Load(), f.counters.DelaySeconds.Load(); due != partitionsDue || delay != delaySeconds {
+	due := f.counters.PartitionsDue.Load()
+	delay := f.counters.DelaySeconds.Load()
+	if due != partitionsDue || delay != delaySeconds {
 		f.t.Errorf("%d partitions are due with a delay of %d s, want %d and %d s", due, delay, partitionsDue, delaySeconds)
 	}
 }

@@ -26,7 +26,8 @@ func TestCleanerWritesNoRecordsWithoutRoom(t *testing.T) {
 
 	f.wantCompactionCounts(0, 1)
 	f.wantJobFinished(job, nowMillis+(90+roomWaitSecondsMax)*1000+retryDelayMillis)
-	removed, written := f.counters.RecordsRemoved.Load(), f.counters.BytesWritten.Load()
+	removed := f.counters.RecordsRemoved.Load()
+	written := f.counters.BytesWritten.Load()
 	if removed == 0 || written >= valueBytes {
 		t.Errorf("removed %d records and wrote %d bytes, want some removed and none written", removed, written)
 	}

@@ -71,7 +71,8 @@ func (l *leaderPlanner) balanceLeaders() {
 		}
 	}
 	excluded := l.excludeNodesWithoutKafka(leaders)
-	l.raftGroupsByLeaderNode, l.leadersPerNodeMax = map[raftcore.NodeID][]raftcore.GroupID{}, math.MaxInt
+	l.raftGroupsByLeaderNode = map[raftcore.NodeID][]raftcore.GroupID{}
+	l.leadersPerNodeMax = math.MaxInt
 	for _, g := range slices.Sorted(maps.Keys(c.leaderReports)) {
 		if report := c.leaderReport(g); report != nil {
 			node := report.leaderNode
@@ -203,7 +204,8 @@ func (l *leaderPlanner) findLeaderTransferCandidate(from, to raftcore.NodeID) (f
 			return l.controller.leaderReport(id), successor
 		}
 		if found == nil && successor != 0 {
-			found, replica = l.controller.leaderReport(id), successor
+			found = l.controller.leaderReport(id)
+			replica = successor
 		}
 	}
 	return found, replica
@@ -292,7 +294,8 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 		if report.snapshotRefusal(raftcore.ReplicaID(r)) != nil {
 			continue
 		}
-		if g, _ := l.clusterMetadata.Group(id); g.Open.Automatic() && slices.Contains(report.GetConfState().GetLearners(), r) {
+		g, _ := l.clusterMetadata.Group(id)
+		if g.Open.Automatic() && slices.Contains(report.GetConfState().GetLearners(), r) {
 			continue
 		}
 		n := l.controller.nodeOfReplica(replicaKey{id, raftcore.ReplicaID(r)})
@@ -302,7 +305,8 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 		if _, failed := l.controller.failedReplicas[replicaKey{id, raftcore.ReplicaID(r)}]; failed {
 			continue
 		}
-		if _, member := l.clusterMetadata.Node(n); !member || !l.controller.isAlive(n) || l.controller.nowTicks-report.laggingSinceTick[r] < lagWarningElectionTimeouts*l.controller.cfg.ElectionTicks {
+		_, member := l.clusterMetadata.Node(n)
+		if !member || !l.controller.isAlive(n) || l.controller.nowTicks-report.laggingSinceTick[r] < lagWarningElectionTimeouts*l.controller.cfg.ElectionTicks {
 			continue
 		}
 		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"

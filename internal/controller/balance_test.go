@@ -26,7 +26,8 @@ func TestLeadersBalancedDuringAutomaticMoves(t *testing.T) {
 	}
 	takeLeadersFromNode3 := func() {
 		for i, id := range groups {
-			r.groups[id].leader, r.groups[id].term = raftcore.NodeID(1+i%2), r.groups[id].term+1
+			r.groups[id].leader = raftcore.NodeID(1 + i%2)
+			r.groups[id].term = r.groups[id].term + 1
 		}
 		r.controllerActionLog = nil
 		r.tick(300)

@@ -193,9 +193,15 @@ func (w *ClusterTick) metadataLeaderTerm() uint64 {
 // metadata Raft group. Term 0 means that the node is not the leader, and deactivates the
 // controller.
 func (c *controller) resetForTerm(term uint64) {
-	c.metadataLeaderTerm, c.termStartTick, c.pendingProposalCount, c.lastEmergencyPurgeTick = term, c.nowTicks, 0, 0
-	c.nodeReports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupLeaderReport{}
-	c.failedReplicas, c.lastLeaderChangeTick, c.leaderDrainStartTick = map[replicaKey]replicaFailure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
+	c.metadataLeaderTerm = term
+	c.termStartTick = c.nowTicks
+	c.pendingProposalCount = 0
+	c.lastEmergencyPurgeTick = 0
+	c.nodeReports = map[raftcore.NodeID]*nodeReport{}
+	c.leaderReports = map[raftcore.GroupID]*groupLeaderReport{}
+	c.failedReplicas = map[replicaKey]replicaFailure{}
+	c.lastLeaderChangeTick = map[raftcore.GroupID]int{}
+	c.leaderDrainStartTick = map[raftcore.GroupID]int{}
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
 	c.rebalancing = rebalanceState{}
 	c.space = newSpaceLedger()
@@ -249,7 +255,8 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 		}
 		report := &groupLeaderReport{receivedTick: c.nowTicks, leaderNode: from, LedGroup: g, laggingSinceTick: before.lagStartTickByReplica(g, c.nowTicks)}
 		if before != nil && before.leaderNode == from {
-			report.leaderTransferTarget, report.transfersDueToCorruption = before.leaderTransferTarget, before.transfersDueToCorruption
+			report.leaderTransferTarget = before.leaderTransferTarget
+			report.transfersDueToCorruption = before.transfersDueToCorruption
 		} else if before != nil {
 			c.lastLeaderChangeTick[id] = c.nowTicks
 		}

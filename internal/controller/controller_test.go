@@ -32,7 +32,8 @@ func TestControllerWaitsForLeadershipAndWarmup(t *testing.T) {
 	}
 	r.tick(200)
 	r.wantReplicasOn(2, 2, 3, 4)
-	r.isMetadataLeader, r.metadataTerm = false, 6
+	r.isMetadataLeader = false
+	r.metadataTerm = 6
 	r.tick(1)
 	r.controllerActionLog = nil
 	r.drainNode(2)
@@ -60,7 +61,9 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 		return slices.IndexFunc(r.controllerActionLog, func(l string) bool { return strings.HasPrefix(l, what) })
 	}
 	for _, g := range groups {
-		if asked, moved := first(fmt.Sprintf("transfer %d from 1", g)), first(fmt.Sprintf("target %d ", g)); asked >= 0 && moved >= 0 && asked > moved {
+		asked := first(fmt.Sprintf("transfer %d from 1", g))
+		moved := first(fmt.Sprintf("target %d ", g))
+		if asked >= 0 && moved >= 0 && asked > moved {
 			t.Errorf("drain moved the replica of group %d before its leadership, want the leader transfer first; actions: %v", g, r.controllerActionLog)
 		}
 	}
@@ -128,7 +131,8 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 	r.ticksSinceLastMessage[2] = 1
 	for _, g := range r.groups {
 		if g.leader == 2 {
-			g.leader, g.term = g.members[1].Node, g.term+1
+			g.leader = g.members[1].Node
+			g.term = g.term + 1
 		}
 	}
 	r.tick(75)
@@ -245,7 +249,8 @@ func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	r.tick(40)
 	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
 	target := out.Value.(*metadata.Target)
-	r.groups[2].leader, r.groups[2].term = 2, 9
+	r.groups[2].leader = 2
+	r.groups[2].term = 9
 	// Node 3 is a deposed leader that still reports leading the Raft group.
 	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
 		rep.Led = append(rep.Led, &raftv1.LedGroup{GroupId: 2, Term: 2, TargetId: target.ID, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 4}}})
@@ -284,14 +289,16 @@ func TestLeaderBalancingAvoidsUnhealthyNodes(t *testing.T) {
 	r.stoppingNodes = []raftcore.NodeID{2}
 	for _, g := range groups {
 		if r.groups[g].leader == 2 {
-			r.groups[g].leader, r.groups[g].term = 1+2*(raftcore.NodeID(g)%2), r.groups[g].term+1
+			r.groups[g].leader = 1 + 2*(raftcore.NodeID(g)%2)
+			r.groups[g].term = r.groups[g].term + 1
 		}
 	}
 	r.tick(150)
 	if len(r.controllerActionLog) != moves {
 		t.Fatalf("controller actions while node 2 is stopping = %v, want none", r.controllerActionLog[moves:])
 	}
-	r.stoppingNodes, r.possiblyDownNodes = nil, []raftcore.NodeID{2}
+	r.stoppingNodes = nil
+	r.possiblyDownNodes = []raftcore.NodeID{2}
 	r.tick(150)
 	if len(r.controllerActionLog) != moves {
 		t.Fatalf("controller actions while node 2 may be down = %v, want none", r.controllerActionLog[moves:])
@@ -310,7 +317,8 @@ func TestLeaderBalancingRespectsCooldown(t *testing.T) {
 	groups := r.createTopic("t", 12, 3)
 	moveAllLeadersToNode3 := func() {
 		for _, g := range groups {
-			r.groups[g].leader, r.groups[g].term = 3, r.groups[g].term+1
+			r.groups[g].leader = 3
+			r.groups[g].term = r.groups[g].term + 1
 		}
 	}
 	moveAllLeadersToNode3()

@@ -77,7 +77,8 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.metadataStateMachine, err = metadata.Open(v, store.StateMachineKeyPrefix(raftcore.MetadataGroup, 1)); err != nil {
+	r.metadataStateMachine, err = metadata.Open(v, store.StateMachineKeyPrefix(raftcore.MetadataGroup, 1))
+	if err != nil {
 		t.Fatal(err)
 	}
 	for i, rack := range racks {
@@ -213,7 +214,8 @@ func (r *testCluster) completeReplicaMoves() {
 	}
 	for id, g := range r.groups {
 		if t, ok := r.metadataStateMachine.State().Target(id); ok {
-			g.members, g.appliedReplicaSetID = t.Voters, t.ID
+			g.members = t.Voters
+			g.appliedReplicaSetID = t.ID
 			if !slices.ContainsFunc(g.members, func(m metadata.Member) bool { return m.Node == g.leader }) {
 				g.leader = g.members[0].Node
 				g.term++
@@ -252,14 +254,16 @@ func (r *testCluster) drainNode(n uint64) {
 func (r *testCluster) setReplicationFactor(topic uint64, replicas uint32) {
 	r.t.Helper()
 	r.clusterVersion = raftcore.Version3
-	if out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}}); out.Verdict != raftcore.Accepted {
+	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}})
+	if out.Verdict != raftcore.Accepted {
 		r.t.Fatalf("AlterTopic(replication factor %d) = %v, want Accepted", replicas, out)
 	}
 }
 
 func (r *testCluster) moveReplicas(g raftcore.GroupID, nodes ...uint64) {
 	r.t.Helper()
-	if out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}}); out.Verdict != raftcore.Accepted {
+	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}})
+	if out.Verdict != raftcore.Accepted {
 		r.t.Fatalf("SetTarget(group %d, nodes %v) = %v, want Accepted", g, nodes, out)
 	}
 }

@@ -34,7 +34,8 @@ func (c *controller) recordCorruptReplicas(from raftcore.NodeID, rep *raftv1.Nod
 		if !ok {
 			known.firstReportedTick = c.nowTicks
 		}
-		c.corruptReplicas[k], named[k] = replicaCorruption{from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing()}, true
+		c.corruptReplicas[k] = replicaCorruption{from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing()}
+		named[k] = true
 	}
 	round := c.ticksToListAllFailedReplicas(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
 	for k, r := range c.corruptReplicas { // entries are independent: the order does not matter

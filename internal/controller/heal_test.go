@@ -19,7 +19,8 @@ func newClusterWithCorruptReplica(t *testing.T, v raftcore.Version) *testCluster
 	if v >= raftcore.Version4 {
 		r.applyMetadataCommand(metadata.NewRaiseVersionCommand(v, "c"))
 	}
-	r.groups[2].leader, r.groups[2].laggingReplicas = 1, []uint64{3}
+	r.groups[2].leader = 1
+	r.groups[2].laggingReplicas = []uint64{3}
 	r.nodeReportMutators[3] = func(rep *raftv1.NodeReport) {
 		rep.Failed = []*raftv1.FailedReplica{{GroupId: 2, ReplicaId: 3, Reason: "x", Damage: "000007.seg"}}
 	}
@@ -40,10 +41,12 @@ func TestCorruptReplicaReplacedOnSameNode(t *testing.T) {
 	r.blockReplicaMoves = true
 	r.tick(warmupElectionTimeouts*testElectionTicks + 10)
 	g := r.mustGetGroup(2)
-	if want := []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}, {ID: 4, Node: 3}}; !slices.Equal(g.Open.Voters, want) || g.Open.ID != 1 {
+	want := []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}, {ID: 4, Node: 3}}
+	if !slices.Equal(g.Open.Voters, want) || g.Open.ID != 1 {
 		t.Fatalf("move target for a corrupt replica = %+v, want target ID 1 with voters %v", g.Open, want)
 	}
-	r.blockReplicaMoves, r.groups[2].laggingReplicas = false, nil
+	r.blockReplicaMoves = false
+	r.groups[2].laggingReplicas = nil
 	r.tick(20)
 	r.wantReplicasOn(2, 1, 2, 3)
 	r.confirmReplicaDeletions()
@@ -91,11 +94,13 @@ func TestPartialNodeReportKeepsKnownFailures(t *testing.T) {
 	if f := c.failedReplicas[replicaKey{2, 3}]; f.corruptFile != "x" || f.firstReportedTick != 0 {
 		t.Fatalf("failed replicas after partial reports omitting replica 3 = %+v, want its failure kept unchanged", c.failedReplicas)
 	}
-	if report(2, 9); c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
+	report(2, 9)
+	if c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
 		t.Errorf("got %+v after a full round of reports, want the failure expired", c.failedReplicas)
 	}
 	report(2, 3)
-	if report(1, 9); c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
+	report(1, 9)
+	if c.failedReplicas[replicaKey{2, 3}] != (replicaFailure{}) {
 		t.Errorf("failed replicas after a complete report omitting replica 3 = %+v, want its failure cleared", c.failedReplicas)
 	}
 }
@@ -123,7 +128,8 @@ func TestReplaceCorruptNeedsHealthyMajority(t *testing.T) {
 		"another node is silent":    {func(r *testCluster) { r.ticksSinceLastMessage[2] = 1 }, false},
 	} {
 		r := newClusterWithCorruptReplica(t, raftcore.Version4)
-		r.blockReplicaMoves, r.groups[2].laggingReplicas = true, nil
+		r.blockReplicaMoves = true
+		r.groups[2].laggingReplicas = nil
 		r.reportCorruptReplica(3, false)
 		c.arrange(r)
 		r.tick(60)
@@ -152,7 +158,8 @@ func TestCorruptLeaderTransfersLeadership(t *testing.T) {
 // never be tried.
 func TestCorruptLeaderTransferRetriesAreSpaced(t *testing.T) {
 	r := newClusterWithCorruptReplica(t, raftcore.Version4)
-	r.blockReplicaMoves, r.ignoreLeaderTransfers = true, true
+	r.blockReplicaMoves = true
+	r.ignoreLeaderTransfers = true
 	r.tick(30)
 	r.reportCorruptReplica(1, false)
 	const ticks, longestTransferTicks = 90, testElectionTicks * 3 / 2

@@ -23,7 +23,8 @@ func TestLeaderlessPartitionsDoNotBlockMoves(t *testing.T) {
 		if len(g.members) == 1 {
 			delete(r.groups, id)
 		} else {
-			g.leader, g.term = g.members[1].Node, g.term+1
+			g.leader = g.members[1].Node
+			g.term = g.term + 1
 		}
 	}
 	r.tick(300)

@@ -53,7 +53,8 @@ func (c *controller) onSpaceRequest(m *SpaceRequest) SpaceResponse {
 			continue
 		}
 
-		disk, format := c.diskFor(g.ID, n), diskspace.FormatBytes
+		disk := c.diskFor(g.ID, n)
+		format := diskspace.FormatBytes
 		err := fmt.Errorf("node %d needs %s more free disk space for a replica of %s "+
 			"(%s free, %s reserved for other moves)",
 			n, format(missing), format(c.replicaSize(g).Bytes), format(disk.FreeBytes), format(disk.ReservedBytes))

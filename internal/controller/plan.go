@@ -66,7 +66,10 @@ type unmovableReplicas struct {
 func newPlanningRound(c *controller) *planningRound {
 	p := new(planningRound)
 	p.initPlanners()
-	p.controller, p.clusterMetadata, p.replicasPerNode, p.unmovableReplicasByNode = c, c.latestClusterTick.ClusterMetadata, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*unmovableReplicas{}
+	p.controller = c
+	p.clusterMetadata = c.latestClusterTick.ClusterMetadata
+	p.replicasPerNode = map[raftcore.NodeID]int{}
+	p.unmovableReplicasByNode = map[raftcore.NodeID]*unmovableReplicas{}
 	p.spaceShortagesBySource = map[raftcore.NodeID]spaceShortage{}
 	p.racks = metadata.NewRackLayout(p.clusterMetadata.Nodes())
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
@@ -148,7 +151,8 @@ func (s *sharedPlannerState) setTargetReplicas(g raftcore.GroupID, nodes []raftc
 // the set must itself be replaced, for example because its node has died, it chooses a different
 // set.
 func (p *planningRound) planOngoingReplicaMove(g metadata.Group) {
-	if report := p.controller.leaderReport(g.ID); report != nil && report.GetTargetId() == g.Open.ID && hasTargetMembership(report, g.Open) {
+	report := p.controller.leaderReport(g.ID)
+	if report != nil && report.GetTargetId() == g.Open.ID && hasTargetMembership(report, g.Open) {
 		p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_GroupSettled{
 			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
 		return
@@ -200,7 +204,8 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 // moveLeaderOffDrainingNode requests a leadership transfer if the leader of g is on a draining
 // node. It returns true if the caller should wait for that transfer before it moves g's replicas.
 func (p *planningRound) moveLeaderOffDrainingNode(g metadata.Group) bool {
-	c, report := p.controller, p.controller.leaderReport(g.ID)
+	c := p.controller
+	report := p.controller.leaderReport(g.ID)
 	if report == nil || !p.isDraining(report.leaderNode) {
 		delete(c.leaderDrainStartTick, g.ID)
 		return false
@@ -241,7 +246,8 @@ func (s *sharedPlannerState) requestLeaderTransfer(report *groupLeaderReport, to
 // node. It is also false if the list still has a node that was removed from the cluster, because
 // such a list is invalid.
 func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
-	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
+	taken := map[raftcore.NodeID]bool{}
+	racks := map[string]int{}
 	for _, m := range members {
 		taken[m.Node] = true
 		if p.controller.evictionReason(g.ID, m) == "" {
@@ -267,7 +273,8 @@ func (p *planningRound) replaceEvictedReplicas(g metadata.Group, members []metad
 			next = append(next, m.Node)
 			continue
 		}
-		taken[n], changed = true, true
+		taken[n] = true
+		changed = true
 		racks[p.rackOf(n)]++
 		p.replicasPerNode[n]++
 		p.replicasPerNode[m.Node]--

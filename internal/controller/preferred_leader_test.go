@@ -53,7 +53,8 @@ func checkPinnedLeadersReturnAfter(t *testing.T, fault func(*testCluster, *raftv
 	}
 
 	clear(r.nodeReportMutators)
-	r.possiblyDownNodes, r.stoppingNodes = nil, nil
+	r.possiblyDownNodes = nil
+	r.stoppingNodes = nil
 	r.tick(1200)
 	if got := r.countLoggedActions("transfer"); got != len(groups) {
 		t.Errorf("leader transfers = %d, want %d", got, len(groups))

@@ -38,7 +38,8 @@ func (s *sharedPlannerState) automaticMovesAllowed() bool {
 // computes the plan even while rebalancing is off, so that an operator can see what turning it on
 // would do.
 func (r *rebalancePlanner) planAutomaticMoves() {
-	c, state := r.controller, &r.controller.rebalancing
+	c := r.controller
+	state := &r.controller.rebalancing
 	if !r.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) {
 		return
 	}
@@ -69,7 +70,8 @@ func isReplicaMoveCommand(c *metav1.Command) bool {
 // It omits nodes that are down or draining.
 func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 	c := r.controller
-	arriving, leaving := map[raftcore.NodeID]uint64{}, map[raftcore.NodeID]uint64{}
+	arriving := map[raftcore.NodeID]uint64{}
+	leaving := map[raftcore.NodeID]uint64{}
 	for _, m := range r.runningMoves {
 		arriving[m.To] += m.Bytes
 		leaving[m.From] += m.Bytes
@@ -84,7 +86,8 @@ func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 		node := rebalance.Node{ID: n.id, BytesToBeFreed: leaving[n.id], RefusesReplicas: true}
 		if latest := c.nodeReports[n.id]; latest != nil {
 			rep := latest.report
-			node.DiskBytes, node.RefusesReplicas = rep.GetDiskBytes(), rep.GetDiskFull() || rep.GetDiskStalled()
+			node.DiskBytes = rep.GetDiskBytes()
+			node.RefusesReplicas = rep.GetDiskFull() || rep.GetDiskStalled()
 			node.UsedBytes = rep.GetDiskBytes() - min(rep.GetDiskBytes(), rep.GetDiskFreeBytes()) + arriving[n.id]
 			node.Space = c.diskFor(0, n.id)
 		}
@@ -108,7 +111,8 @@ func (r *rebalancePlanner) raftGroupsForRebalancing() (groups []rebalance.Group)
 // isReadyToMove reports whether a Raft group has a leader and its full number of replicas, and no
 // replica is lagging, failed or corrupt.
 func (r *rebalancePlanner) isReadyToMove(g metadata.Group) bool {
-	c, report := r.controller, r.controller.leaderReport(g.ID)
+	c := r.controller
+	report := r.controller.leaderReport(g.ID)
 	if report == nil || len(report.GetLagging()) > 0 || g.Copies() != len(g.Current) {
 		return false
 	}
@@ -122,7 +126,8 @@ func (r *rebalancePlanner) isReadyToMove(g metadata.Group) bool {
 // startPlannedMoves starts planned replica moves until the limit on concurrent moves is reached.
 // Moves that affect the same Raft group start in their planned order.
 func (r *rebalancePlanner) startPlannedMoves() {
-	limits, state := r.controller.cfg.Plan, &r.controller.rebalancing
+	limits := r.controller.cfg.Plan
+	state := &r.controller.rebalancing
 	var waiting []rebalance.Move
 	visited := map[raftcore.GroupID]bool{}
 	for i, m := range state.plannedMoves {
@@ -148,7 +153,8 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	}
 	nodes := g.DesiredNodes()
 	to, _ := r.clusterMetadata.Node(m.To)
-	at, gain := slices.Index(nodes, m.From), r.racks.RackSpreadGain(nodes, m.From, m.To)
+	at := slices.Index(nodes, m.From)
+	gain := r.racks.RackSpreadGain(nodes, m.From, m.To)
 	switch {
 	case at < 0, slices.Contains(nodes, m.To), !r.acceptsReplicas(to), r.hasPendingReplicaDeletion(m.To, g.ID), gain < 0,
 		r.controller.shortfall(g, m.To) > 0,
@@ -227,7 +233,8 @@ func (c *controller) recordFinishedMoves(running []rebalance.Move) {
 			continue
 		}
 		if g, _ := c.latestClusterTick.ClusterMetadata.Group(id); slices.Contains(g.DesiredNodes(), m.To) {
-			state.completedMoveCount, state.movedBytes = state.completedMoveCount+1, state.movedBytes+m.Bytes
+			state.completedMoveCount = state.completedMoveCount + 1
+			state.movedBytes = state.movedBytes + m.Bytes
 			state.recentlyCompletedMoves = append(state.recentlyCompletedMoves, completedMove{m, c.nowTicks})
 		}
 	}

@@ -60,7 +60,9 @@ type completedMove struct {
 
 func (s *rebalanceState) recordStartedMove(m rebalance.Move) {
 	if s.isBalanced {
-		s.isBalanced, s.completedMoveCount, s.movedBytes = false, 0, 0
+		s.isBalanced = false
+		s.completedMoveCount = 0
+		s.movedBytes = 0
 	}
 	s.runningMoves[m.Group] = m
 }
@@ -75,7 +77,9 @@ func (c *controller) trackNodeChanges() {
 		nodes = append(nodes, observedNodeState{id, n.GetRack(), n.GetStartNumber(), n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, c.isDown(id)})
 	}
 	if s := &c.rebalancing; !slices.Equal(nodes, s.nodeStates) {
-		s.nodeStates, s.lastNodeChangeTick, s.nextPlanTick = nodes, c.nowTicks, c.nowTicks
+		s.nodeStates = nodes
+		s.lastNodeChangeTick = c.nowTicks
+		s.nextPlanTick = c.nowTicks
 	}
 }
 

@@ -32,7 +32,8 @@ func (r *testCluster) joinNodes(racks ...string) {
 	r.t.Helper()
 	for _, rack := range racks {
 		node := &metav1.Node{StoreId: string(rune('A' + len(r.metadataStateMachine.State().Nodes()))), Rack: rack, Rules: uint32(raftcore.Version8)}
-		if out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: node}}}); out.Verdict != raftcore.Accepted {
+		out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: node}}})
+		if out.Verdict != raftcore.Accepted {
 			r.t.Fatalf("JoinNode(rack %q) = %v, want Accepted", rack, out)
 		}
 	}
@@ -83,7 +84,8 @@ func TestNewNodesGetReplicasAfterRebalanceDelay(t *testing.T) {
 	}
 	r.tick(300)
 	r.wantReplicaCounts(12, 12, 12, 12, 12, 12)
-	if s := r.healthFindings.Rebalancing.Load(); r.countLoggedActions("settled") != 36 || s.CompletedMoves != 36 || len(s.Planned)+len(s.Running) > 0 {
+	s := r.healthFindings.Rebalancing.Load()
+	if r.countLoggedActions("settled") != 36 || s.CompletedMoves != 36 || len(s.Planned)+len(s.Running) > 0 {
 		t.Errorf("rebalancing completed %d moves with status %+v, want 36 completed and none planned or running", r.countLoggedActions("settled"), s)
 	}
 }
@@ -156,7 +158,8 @@ func TestRebalancingLimitsMovesAndCancelsStalled(t *testing.T) {
 	r.tick(testRebalanceAfterTicks - 10)
 	r.blockReplicaMoves = true
 	r.tick(50)
-	if running := r.healthFindings.Rebalancing.Load().Running; len(running) != concurrentMovesMax-movesReservedForFailedNodes {
+	running := r.healthFindings.Rebalancing.Load().Running
+	if len(running) != concurrentMovesMax-movesReservedForFailedNodes {
 		t.Fatalf("running rebalancing moves = %+v, want %d moves", running, concurrentMovesMax-movesReservedForFailedNodes)
 	}
 	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
@@ -210,7 +213,8 @@ func TestMetadataVotersSurviveLossOfAnyRack(t *testing.T) {
 		r := newRebalancingCluster(t, 0, c.first...)
 		r.joinNodes(c.later...)
 		r.tick(testRebalanceAfterTicks + 100)
-		if rack, exposed := r.rackLayout().RackWithMostVoters(r.metadataVoters); exposed || len(r.metadataVoters) != c.voters {
+		rack, exposed := r.rackLayout().RackWithMostVoters(r.metadataVoters)
+		if exposed || len(r.metadataVoters) != c.voters {
 			t.Errorf("racks %v then %v: metadata voters = %v, most in rack %s, want %d voters that survive the loss of any rack", c.first, c.later, r.metadataVoters, rack, c.voters)
 		}
 	}
@@ -223,7 +227,8 @@ func TestFiveMetadataVotersWhenRebalancingOff(t *testing.T) {
 	r := newRebalancingCluster(t, 0, "a", "a", "a")
 	r.setRebalancing(false)
 	r.joinNodes("b", "c")
-	if r.tick(50); len(r.metadataVoters) != 5 {
+	r.tick(50)
+	if len(r.metadataVoters) != 5 {
 		t.Errorf("metadata voters with rebalancing off = %v, want all five nodes", r.metadataVoters)
 	}
 }
@@ -233,7 +238,8 @@ func TestStaleDiskUsageCausesNoExtraReplicaMoves(t *testing.T) {
 	r.createTopic("t", 12, 1)
 	for n, free := range map[raftcore.NodeID]uint64{1: 900, 2: 250, 3: 900} { // the order does not matter
 		r.nodeReportMutators[n] = func(rep *raftv1.NodeReport) {
-			rep.DiskBytes, rep.DiskFreeBytes = 1000, free
+			rep.DiskBytes = 1000
+			rep.DiskFreeBytes = free
 			for _, g := range rep.GetLed() {
 				g.Bytes = 100
 			}

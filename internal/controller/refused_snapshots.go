@@ -31,7 +31,9 @@ func (l *leaderPlanner) reportRefusedSnapshots(report *groupLeaderReport) {
 		node, known := g.Node(raftcore.ReplicaID(refusal.GetReplicaId()))
 		name := fmt.Sprintf("Raft group %d (topic %s, partition %d)", id, g.Topic.GetName(), g.Partition)
 		if id == raftcore.MetadataGroup {
-			node, known, name = raftcore.NodeID(refusal.GetReplicaId()), true, "the metadata Raft group"
+			node = raftcore.NodeID(refusal.GetReplicaId())
+			known = true
+			name = "the metadata Raft group"
 		}
 		if !known {
 			continue
@@ -84,10 +86,12 @@ func (s *sharedPlannerState) refusedSnapshotAdvice(
 		nodes = append(nodes, fmt.Sprint(n))
 	}
 
-	action, suffix := "keep one replica fewer: ", " --fewer-copies"
+	action := "keep one replica fewer: "
+	suffix := " --fewer-copies"
 	if len(spare) > 0 {
 		inSameRack := slices.IndexFunc(spare, func(n raftcore.NodeID) bool { return s.rackOf(n) == s.rackOf(full) })
-		action, suffix = "move the replica: ", fmt.Sprintf(",%d", spare[max(0, inSameRack)])
+		action = "move the replica: "
+		suffix = fmt.Sprintf(",%d", spare[max(0, inSameRack)])
 	}
 
 	command := "mrctl partition move %s %s --to " + strings.Join(nodes, ",") + suffix

@@ -30,7 +30,8 @@ func TestRefusedSnapshotIsResolvedOrReported(t *testing.T) {
 		r.clusterVersion = c.version
 		r.applyMetadataCommand(metadata.NewRaiseVersionCommand(c.version, "c"))
 		r.blockReplicaMoves = true
-		r.groups[2].leader, r.groups[2].laggingReplicas = 1, c.lagging
+		r.groups[2].leader = 1
+		r.groups[2].laggingReplicas = c.lagging
 		r.nodeReportMutators[1] = func(rep *raftv1.NodeReport) {
 			for _, g := range rep.GetLed() {
 				if g.GetGroupId() == 2 {

@@ -22,7 +22,8 @@ func (c *replicaCountPlanner) resizeReplicaSet(g metadata.Group, nodes []raftcor
 	if len(nodes) > want {
 		return c.shrinkReplicaSet(g, nodes, want)
 	}
-	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
+	taken := map[raftcore.NodeID]bool{}
+	racks := map[string]int{}
 	for _, m := range g.Current {
 		taken[m.Node] = true
 	}

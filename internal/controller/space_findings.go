@@ -69,11 +69,13 @@ func (s *sharedPlannerState) recordZoneRepairShortage(g metadata.Group) {
 // reportSpaceShortages adds one health finding for each node whose replicas wait for disk space,
 // and one for all other replicas that wait.
 func (l *leaderPlanner) reportSpaceShortages() {
-	c, format := l.controller, diskspace.FormatBytes
+	c := l.controller
+	format := diskspace.FormatBytes
 
 	for _, from := range slices.Sorted(maps.Keys(l.spaceShortagesBySource)) {
 		shortage := l.spaceShortagesBySource[from]
-		g, to := shortage.largest, shortage.closestNode
+		g := shortage.largest
+		to := shortage.closestNode
 
 		purpose := "for a replication factor, a move or zone repair"
 		if from != 0 {

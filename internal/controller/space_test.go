@@ -49,7 +49,8 @@ func newDiskCluster(t *testing.T, partitions uint32, spareRacks ...string) *disk
 }
 
 func (d *diskCluster) addSizes(n raftcore.NodeID, rep *raftv1.NodeReport) {
-	rep.DiskBytes, rep.DiskFreeBytes = 100*gib, d.capacity[n]
+	rep.DiskBytes = 100 * gib
+	rep.DiskFreeBytes = d.capacity[n]
 	for id, g := range d.groups {
 		if slices.ContainsFunc(g.members, func(m metadata.Member) bool { return m.Node == n }) {
 			rep.DiskFreeBytes -= min(rep.DiskFreeBytes, d.sizes[id])

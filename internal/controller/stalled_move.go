@@ -103,7 +103,8 @@ func (p *planningRound) healthiestSource(g metadata.Group) raftcore.NodeID {
 // move that only adds replicas must stay open, because it records the higher replication factor.
 func (p *planningRound) redirectMove(g metadata.Group, full, source raftcore.NodeID) []raftcore.NodeID {
 	next := g.Open.Nodes()
-	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
+	taken := map[raftcore.NodeID]bool{}
+	racks := map[string]int{}
 
 	for _, m := range g.Current {
 		taken[m.Node] = true

@@ -18,7 +18,9 @@ func newRebuildingCluster(t *testing.T, partitions uint32, spareRacks ...string)
 	d := newDiskCluster(t, partitions, spareRacks...)
 	d.clusterVersion = raftcore.Version9
 	d.applyMetadataCommand(metadata.NewRaiseVersionCommand(raftcore.Version9, "c"))
-	d.blockReplicaMoves, d.ignoreLeaderTransfers, d.refusingNode = true, true, 3
+	d.blockReplicaMoves = true
+	d.ignoreLeaderTransfers = true
+	d.refusingNode = 3
 
 	d.nodeReportMutators[1] = func(rep *raftv1.NodeReport) {
 		d.addSizes(1, rep)
@@ -138,7 +140,8 @@ func TestSpaceAdviceForOpenMoveWorks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDiskCluster(t, 1, "c", "c")
 			d.capacity[5] = 0
-			d.blockReplicaMoves, d.refusingNode = true, 4
+			d.blockReplicaMoves = true
+			d.refusingNode = 4
 			cause(d)
 			d.tick(40)
 			d.wantFinding("Alternatively, delete a topic", "add a node")

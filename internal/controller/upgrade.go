@@ -18,7 +18,8 @@ func (p *planningRound) planClusterVersionUpgrade() {
 		p.metadataCommands = append(p.metadataCommands, metadata.NewRaiseVersionCommand(own, p.controller.cfg.Cluster))
 		return
 	}
-	if known, _ := p.clusterMetadata.KnownByAll(); known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 && p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {
+	known, _ := p.clusterMetadata.KnownByAll()
+	if known > p.clusterMetadata.Version() && p.controller.cfg.RaiseAfter > 0 && p.timeSinceLastNodeUpgrade() >= p.controller.cfg.RaiseAfter {
 		p.clusterVersionToFinalize = known
 	}
 }

@@ -36,7 +36,8 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 	}
 	// Normally, start a voter change only after the previous one has finished. Do not wait if the
 	// previous change chose a voter that is now draining or has been dead for too long.
-	if settled := sameSet(current, st.Voters) && !st.Joint; settled || slices.ContainsFunc(current, v.shouldRemoveVoter) {
+	settled := sameSet(current, st.Voters) && !st.Joint
+	if settled || slices.ContainsFunc(current, v.shouldRemoveVoter) {
 		v.setTargetReplicas(raftcore.MetadataGroup, next, false)
 	}
 }
@@ -63,7 +64,8 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 		best := slices.MinFunc(spare, func(a, b raftcore.NodeID) int {
 			return cmp.Compare(v.countNodesInSameRack(keep, a), v.countNodesInSameRack(keep, b))
 		})
-		keep, spare = append(keep, best), withoutNode(spare, best)
+		keep = append(keep, best)
+		spare = withoutNode(spare, best)
 	}
 	least := len(current)
 	if slices.ContainsFunc(current, v.isDraining) {

@@ -21,14 +21,16 @@ func Command(format string, values ...any) string {
 	if firstFlag < 0 {
 		firstFlag = len(words)
 	}
-	firstArg, needsSeparator := slices.Index(words, "%s"), false
+	firstArg := slices.Index(words, "%s")
+	needsSeparator := false
 	for i, w := range words {
 		if w != "%s" || len(values) == 0 {
 			continue
 		}
 		value := fmt.Sprint(values[0])
 		needsSeparator = needsSeparator || i < firstFlag && strings.HasPrefix(value, "-")
-		words[i], values = Word(value), values[1:]
+		words[i] = Word(value)
+		values = values[1:]
 	}
 	if needsSeparator {
 		words = slices.Concat(words[:firstArg], words[firstFlag:], []string{"--"}, words[firstArg:firstFlag])

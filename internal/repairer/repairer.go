@@ -151,7 +151,9 @@ func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
 			r.progressByGroup[ref.Group] = g
 		}
 		if g.unrepairedEntryCount == 0 || g.storageKeyVersion != ref.KeyGeneration {
-			g.corruptFile, g.storageKeyVersion, g.stallTimerStartTick = m.Corruption.File, ref.KeyGeneration, r.nowTicks
+			g.corruptFile = m.Corruption.File
+			g.storageKeyVersion = ref.KeyGeneration
+			g.stallTimerStartTick = r.nowTicks
 			r.cfg.Logger.Error("replica is corrupt; repairing its log entries from other nodes",
 				"group", ref.Group, "index", ref.Index, "file", m.Corruption.File, "err", m.Corruption)
 		}
@@ -264,7 +266,8 @@ func (r *repairer) finishEntryRepair(ctx actor.Context, ref store.EntryRef) {
 	delete(r.corruptEntries, ref)
 	g := r.progressByGroup[ref.Group]
 	g.stallTimerStartTick = r.nowTicks
-	if g.unrepairedEntryCount--; g.unrepairedEntryCount > 0 {
+	g.unrepairedEntryCount--
+	if g.unrepairedEntryCount > 0 {
 		return
 	}
 	delete(r.progressByGroup, ref.Group)
@@ -293,7 +296,9 @@ func (r *repairer) tick(ctx actor.Context) {
 func (r *repairer) sendRepairStatus(ctx actor.Context, id raftcore.GroupID) {
 	status := &actors.RepairStatus{Group: id}
 	if g := r.progressByGroup[id]; g != nil {
-		status.State, status.File, status.Generation = actors.Repairing, g.corruptFile, g.storageKeyVersion
+		status.State = actors.Repairing
+		status.File = g.corruptFile
+		status.Generation = g.storageKeyVersion
 		if r.nowTicks-g.stallTimerStartTick >= repairStallElectionTimeouts*r.cfg.ElectionTimeoutTicks {
 			status.State = actors.RepairStalled
 		}

@@ -87,7 +87,8 @@ func setPasswordForm(r *http.Request, v *visitor) (*formPage, error) {
 	if f.Subject == v.caller.User {
 		// Visitors who change their own password may not be allowed to list users, so Cancel leads
 		// to the home page instead of /users.
-		f.CancelURL, f.Text = "/", append(f.Text, "Your browser will ask you to log in again.")
+		f.CancelURL = "/"
+		f.Text = append(f.Text, "Your browser will ask you to log in again.")
 	}
 	return f, nil
 }
@@ -100,7 +101,8 @@ func (a userAndACLPages) setPassword(r *http.Request, v *visitor) (string, error
 	if keys == nil {
 		return "", usageError("cannot change the password: the new password is empty")
 	}
-	name, next := r.FormValue("name"), "/users"
+	name := r.FormValue("name")
+	next := "/users"
 	if name == v.caller.User {
 		next = "/"
 	}

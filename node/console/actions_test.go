@@ -123,7 +123,8 @@ func checkSettings(r *consoleFixture) {
 
 func checkDeleteAndUndelete(r *consoleFixture) {
 	id := r.createTopic("doomed", "kept")
-	topic, confirm := fmt.Sprint("?name=doomed&topic_id=", id), formValues("confirm", " doomed ", "partitions", "2", "setting", "retention.ms", "value", "1", "node", "1")
+	topic := fmt.Sprint("?name=doomed&topic_id=", id)
+	confirm := formValues("confirm", " doomed ", "partitions", "2", "setting", "retention.ms", "value", "1", "node", "1")
 	r.assertPageContains(400, "topic_id", "/delete-topic?name=doomed", confirm)
 	r.assertPageContains(400, "type the name", "/delete-topic"+topic, formValues("confirm", "Doomed"))
 	r.assertPageContains(200, "Undelete", "/delete-topic"+topic, confirm)
@@ -158,7 +159,8 @@ func checkConsumerGroup(r *consoleFixture) {
 }
 
 func checkUsersAndACLs(r *consoleFixture) {
-	if page := r.assertPageContains(400, "do not match", "/create-user", formValues("name", "eve", "password", "s3cret", "password_again", "other")); strings.Contains(page, "s3cret") {
+	page := r.assertPageContains(400, "do not match", "/create-user", formValues("name", "eve", "password", "s3cret", "password_again", "other"))
+	if strings.Contains(page, "s3cret") {
 		r.Error("the page repeats the password")
 	}
 	r.assertPageContains(200, ">eve<", "/create-user", formValues("name", "eve ", "password", "a", "password_again", "a"))
@@ -176,7 +178,8 @@ func checkUsersAndACLs(r *consoleFixture) {
 	r.assertPageContains(200, "was removed", remove, formValues("confirm", "User:eve"))
 	r.assertPageContains(400, "does not exist", remove, formValues("confirm", "User:eve"))
 	left, err := r.client.ListRules(r.ctx, "")
-	if must(r, err); len(left) != 1 || left[0].GetDeny() || !left[0].GetPrefixed() {
+	must(r, err)
+	if len(left) != 1 || left[0].GetDeny() || !left[0].GetPrefixed() {
 		r.Errorf("got ACLs %v, want only the allow ACL", left)
 	}
 	r.assertPageContains(400, "type the name", "/delete-user?name=eve", formValues("confirm", "ev"))
@@ -207,7 +210,8 @@ func checkPaging(r *consoleFixture) {
 	for p, count := range []int{40, 3, 17} {
 		records := make([]client.Record, count)
 		for i := range records {
-			records[i].TimestampMillis, want = int64(1000+len(want)), append(want, fmt.Sprintf("%d-%d", p, i))
+			records[i].TimestampMillis = int64(1000 + len(want))
+			want = append(want, fmt.Sprintf("%d-%d", p, i))
 		}
 		_, err := r.client.AppendOnce(r.ctx, "paged", p, records...)
 		must(r, err)
@@ -219,7 +223,8 @@ func checkPaging(r *consoleFixture) {
 			if strings.Contains(page, "<time>1970") {
 				r.Fatal("the column shows the record's timestamp instead of its storage time")
 			}
-			ids, next = append(ids, findAll(recordIDPattern, page)...), findAll(`rel="`+rel+`" href="(/topic.*?)"`, page)
+			ids = append(ids, findAll(recordIDPattern, page)...)
+			next = findAll(`rel="`+rel+`" href="(/topic.*?)"`, page)
 		}
 		return ids
 	}
@@ -249,7 +254,9 @@ func checkCompactedTopic(r *consoleFixture) {
 	must(r, err)
 	r.assertPageContains(200, "<b>1</b>", fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=", r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
 	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")
-	if got, want := findAll(recordIDPattern, r.assertPageContains(200, "", "/topic?name=keys&partition=0&from=1", nil)), []string{"0-2", "0-4", "0-5"}; !slices.Equal(got, want) {
+	got := findAll(recordIDPattern, r.assertPageContains(200, "", "/topic?name=keys&partition=0&from=1", nil))
+	want := []string{"0-2", "0-4", "0-5"}
+	if !slices.Equal(got, want) {
 		r.Errorf("records listed from a compacted offset = %v, want %v", got, want)
 	}
 	r.assertPageContains(400, "no record at offset 3", "/record?name=keys&offset=3", nil)

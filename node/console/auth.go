@@ -50,7 +50,8 @@ func (c *Console) authenticate(r *http.Request) (*visitor, error) {
 	if err == nil && who.User == "" && who.Node == 0 {
 		err = errLoginRequired
 	}
-	v.canListAllResources, v.hasDataAndAdminAccess = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil, true
+	v.canListAllResources = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil
+	v.hasDataAndAdminAccess = true
 	return v, err
 }
 

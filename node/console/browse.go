@@ -34,7 +34,8 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	remote := map[uint32]*partitionStatus{}
 	for i := range partitions {
 		if p := &partitions[i]; !p.hasLocalReplica && p.InSyncCount > len(p.Replicas)/2 {
-			req.Partitions, remote[p.PartitionNumber] = append(req.Partitions, p.PartitionNumber), p
+			req.Partitions = append(req.Partitions, p.PartitionNumber)
+			remote[p.PartitionNumber] = p
 		}
 	}
 	if len(remote) == 0 {
@@ -50,7 +51,9 @@ func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []part
 	}
 	for _, info := range resp.GetPartitions() {
 		if p := remote[info.GetPartition()]; p != nil {
-			p.Start, p.End, p.HasStatus = info.GetLogStart(), info.GetHighWatermark(), true
+			p.Start = info.GetLogStart()
+			p.End = info.GetHighWatermark()
+			p.HasStatus = true
 			p.lastStableOffsetLag = info.GetHighWatermark() - info.CommittedEnd()
 		}
 	}
@@ -84,7 +87,8 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 		req := p.newReadRequest(t.topic, offsetSpec{atOffset, from})
-		req.ToOffset, req.MaxBytes = &to, uint32(min(2*int64(limit)*averageBytes, readResponseBytesMax))
+		req.ToOffset = &to
+		req.MaxBytes = uint32(min(2*int64(limit)*averageBytes, readResponseBytesMax))
 		_, err = t.console.scanRecords(ctx, req, func(r *storedRecord) bool {
 			records = append(records, formatRecord(p.PartitionNumber, r))
 			return len(records) < limit
@@ -104,7 +108,8 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 // in each partition. The returned errors are indexed like the partitions. If looking up a time
 // fails in a partition, that partition gets an error and its log start offset.
 func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionStatus, at offsetSpec) (offsetCursor, []error) {
-	cursor, errs := make(offsetCursor, len(partitions)), make([]error, len(partitions))
+	cursor := make(offsetCursor, len(partitions))
+	errs := make([]error, len(partitions))
 	if at.kind == atNewest {
 		at.kind = atEnd
 	}
@@ -129,15 +134,19 @@ func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionSt
 func (t topicReader) readRecordPage(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()
-	newestFirst, link := at.kind == atNewest, cmp.Or(r.FormValue("before"), r.FormValue("after"))
-	backward, errs := newestFirst, make([]error, len(partitions))
+	newestFirst := at.kind == atNewest
+	link := cmp.Or(r.FormValue("before"), r.FormValue("after"))
+	backward := newestFirst
+	errs := make([]error, len(partitions))
 	var begin offsetCursor
-	if f.IsLaterPage = link != ""; !f.IsLaterPage {
+	f.IsLaterPage = link != ""
+	if !f.IsLaterPage {
 		begin, errs = t.resolveCursor(ctx, partitions, at)
 	} else if begin, err = parseOffsetCursor(link, len(partitions)); err != nil {
 		return err
 	} else {
-		backward, at = r.FormValue("before") != "", offsetSpec{}
+		backward = r.FormValue("before") != ""
+		at = offsetSpec{}
 	}
 	sources := make([]*recordSource, len(partitions))
 	for i := range partitions {
@@ -148,11 +157,13 @@ func (t topicReader) readRecordPage(r *http.Request, partitions []partitionStatu
 		}
 		sources[i].err = cmp.Or(sources[i].err, errs[i])
 	}
-	if f.Records = mergeRecords(ctx, sources, recordsPerPageMax); backward != newestFirst {
+	f.Records = mergeRecords(ctx, sources, recordsPerPageMax)
+	if backward != newestFirst {
 		slices.Reverse(f.Records)
 	}
 	t.linkAdjacentPages(partitions, begin, sources, f)
-	switch f.Caption = pluralize(len(f.Records), "record") + at.String(); {
+	f.Caption = pluralize(len(f.Records), "record") + at.String()
+	switch {
 	case len(f.Records) == 0:
 		f.Caption = "No records" + at.String()
 	case newestFirst:
@@ -169,18 +180,22 @@ func (t topicReader) readRecordPage(r *http.Request, partitions []partitionStatu
 // It also adds an error message to f for each partition that could not be read. The links keep such
 // a partition at the offset where reading stopped, so that none of its records is skipped.
 func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offsetCursor, sources []*recordSource, f *recordQueryResults) {
-	older, newer := make(offsetCursor, len(sources)), make(offsetCursor, len(sources))
+	older := make(offsetCursor, len(sources))
+	newer := make(offsetCursor, len(sources))
 	var hasOlder, hasNewer bool
 	for i, s := range sources {
 		p := &partitions[i]
 		if s.err != nil {
 			f.addReadProblem(p.PartitionNumber, s.err)
 		}
-		older[i], newer[i] = min(begin[i], s.boundaryOffset), max(begin[i], s.boundaryOffset)
+		older[i] = min(begin[i], s.boundaryOffset)
+		newer[i] = max(begin[i], s.boundaryOffset)
 		if s.backward {
-			hasOlder, hasNewer = hasOlder || s.hasMore(), hasNewer || newer[i] < p.End
+			hasOlder = hasOlder || s.hasMore()
+			hasNewer = hasNewer || newer[i] < p.End
 		} else {
-			hasOlder, hasNewer = hasOlder || older[i] > p.Start, hasNewer || s.hasMore()
+			hasOlder = hasOlder || older[i] > p.Start
+			hasNewer = hasNewer || s.hasMore()
 		}
 	}
 	if hasOlder {
@@ -264,7 +279,8 @@ func (t topicReader) fillLiveTailPage(ctx context.Context, partitions []partitio
 			page.addReadProblem(partitions[i].PartitionNumber, s.err)
 			continue
 		}
-		if next[i] = partitions[i].End; isPoll && s.hasMore() && page.SkippedURL == "" {
+		next[i] = partitions[i].End
+		if isPoll && s.hasMore() && page.SkippedURL == "" {
 			page.SkippedURL = t.pageURL("/topic", page.recordQueryResults, "after", after) + "#records"
 		}
 	}

@@ -71,9 +71,11 @@ func (k *resultCache[T]) fetchAndStore(ctx context.Context) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lastFetchAt = time.Now()
-	k.fetchDuration, k.result.Err = k.lastFetchAt.Sub(began), err
+	k.fetchDuration = k.lastFetchAt.Sub(began)
+	k.result.Err = err
 	if err == nil {
-		k.result.Value, k.result.FetchedAt = v, k.lastFetchAt
+		k.result.Value = v
+		k.result.FetchedAt = k.lastFetchAt
 	}
 	close(k.fetchDone)
 	k.fetchDone = nil
@@ -99,7 +101,9 @@ func (k *resultCache[T]) expireIfUnused() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if time.Since(k.lastUsedAt) > cacheIdleTimeout && k.fetchDone == nil {
-		k.result, k.lastFetchAt, k.fetchDuration = cachedResult[T]{}, time.Time{}, 0
+		k.result = cachedResult[T]{}
+		k.lastFetchAt = time.Time{}
+		k.fetchDuration = 0
 	}
 }
 

@@ -52,9 +52,11 @@ func newHTTPClient(t *testing.T) *http.Client {
 // VALUE".
 func (r *consoleFixture) requestPage(path string, form url.Values, headers ...string) (code int, page string) {
 	r.Helper()
-	method, body := http.MethodGet, io.Reader(nil)
+	method := http.MethodGet
+	body := io.Reader(nil)
 	if form != nil {
-		method, body = http.MethodPost, strings.NewReader(form.Encode())
+		method = http.MethodPost
+		body = strings.NewReader(form.Encode())
 	}
 	req, err := http.NewRequestWithContext(r.ctx, method, "http://"+r.node.HTTPAddr()+path, body)
 	must(r, err)
@@ -63,7 +65,8 @@ func (r *consoleFixture) requestPage(path string, form url.Values, headers ...st
 	}
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
-		if req.Header.Set(name, value); name == "Host" {
+		req.Header.Set(name, value)
+		if name == "Host" {
 			req.Host = value
 		}
 	}
@@ -120,7 +123,8 @@ func TestRemoteDataAccessDeniedWithoutAuth(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		here, open := newFixture(t, func(*node.Config) {}), newFixture(t, func(c *node.Config) { c.HTTPOpen = true })
+		here := newFixture(t, func(*node.Config) {})
+		open := newFixture(t, func(c *node.Config) { c.HTTPOpen = true })
 		form := url.Values{"name": {"orders"}, "value": {"by hand"}}
 		for _, r := range []*consoleFixture{here, open} {
 			r.createTopic("orders", "secret")
@@ -155,7 +159,10 @@ func TestPagesEnforceACLs(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		r := newFixture(t, func(c *node.Config) {
-			c.Authorization, c.Admins, c.User, c.Password = true, []string{"User:root"}, "root", "secret"
+			c.Authorization = true
+			c.Admins = []string{"User:root"}
+			c.User = "root"
+			c.Password = "secret"
 		})
 		r.createTopic("orders", "one")
 		r.createTopic("salaries", "two")
@@ -165,7 +172,8 @@ func TestPagesEnforceACLs(t *testing.T) {
 		if code, page := r.requestPage("/", nil); code != 401 || strings.Contains(page, "orders") {
 			t.Errorf("unauthenticated request: got status %d, want 401 without topic names: %s", code, page)
 		}
-		if r.userAndPassword = "ada:wrong"; statusCodeOnly(r.requestPage("/", nil)) != 401 {
+		r.userAndPassword = "ada:wrong"
+		if statusCodeOnly(r.requestPage("/", nil)) != 401 {
 			t.Error("GET / with a wrong password did not return status 401")
 		}
 		r.userAndPassword = "ada:pw"
@@ -206,11 +214,13 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 		must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
 		// Map order does not matter.
 		for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0", "earliest": "0:0", "latest": "0:4", "+9223372036854775807": "0:4", "-9223372036854775808": "0:0"} {
-			if code, page := r.requestPage("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
+			code, page := r.requestPage("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil)
+			if code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
 				t.Errorf("GET /reset?to=%s = status %d, want 200 with the target %s:\n%s", to, code, want, page)
 			}
 		}
-		if code, page := r.requestPage("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}}); code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
+		code, page := r.requestPage("/reset", url.Values{"group": {"billing"}, "topic_id": {fmt.Sprint(id)}, "to": {"0:1"}})
+		if code != 200 || !strings.Contains(page, "The consumer group will resume from the new offsets.") {
 			t.Errorf("POST /reset = status %d, want 200 with a confirmation: %s", code, page)
 		}
 		g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
@@ -238,7 +248,8 @@ func TestSearchResumesFromCursor(t *testing.T) {
 		if !strings.Contains(page, "25 records searched, 25 found. The search paused at offset 25 in partition 0, whose end offset is 40.") {
 			t.Fatalf("search did not report 25 matches and a pause at offset 25 of 40:\n%s", page)
 		}
-		if _, page = r.requestPage("/topic?name=hay&find=needle&on=0.25", nil); !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
+		_, page = r.requestPage("/topic?name=hay&find=needle&on=0.25", nil)
+		if !strings.Contains(page, "15 records searched, 15 found. The search is complete") {
 			t.Fatalf("search resumed at offset 25 did not report 15 matches and completion:\n%s", page)
 		}
 	})

@@ -57,7 +57,8 @@ func TestFormatValueDetectsKind(t *testing.T) {
 		{[]byte{0, 1, 0xff}, "binary", "0001ff", "00000000  00 01 ff                                          |...|\n"},
 		{[]byte("\x1b[2Jgone"), "binary", "1b5b324a676f6e65", "00000000  1b 5b 32 4a 67 6f 6e 65                           |.[2Jgone|\n"},
 	} {
-		if v := formatValue(tc.bytes); v.Kind != tc.kind || v.Preview != tc.line || v.Expanded != tc.whole || v.Bytes != len(tc.bytes) {
+		v := formatValue(tc.bytes)
+		if v.Kind != tc.kind || v.Preview != tc.line || v.Expanded != tc.whole || v.Bytes != len(tc.bytes) {
 			t.Errorf("formatValue(%q) = %+v, want kind %s, preview %q, expanded %q, %d bytes", tc.bytes, v, tc.kind, tc.line, tc.whole, len(tc.bytes))
 		}
 	}
@@ -75,7 +76,9 @@ func TestSplitCommandsMarksShellCommands(t *testing.T) {
 			marked.WriteString("[" + p.Code + "]")
 		}
 	}
-	if got, want := marked.String(), "start it again. If that is lost: [mrctl node remove 3 --force], then [multiraftd start --join 127.0.0.1:7071]. Or wait"; got != want {
+	got := marked.String()
+	want := "start it again. If that is lost: [mrctl node remove 3 --force], then [multiraftd start --join 127.0.0.1:7071]. Or wait"
+	if got != want {
 		t.Errorf("splitTextAndCommands(), commands in brackets:\ngot  %s\nwant %s", got, want)
 	}
 }

@@ -39,7 +39,9 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	for _, p := range resp.GetPositions() {
 		// Show the total lag, which includes open transactions. An older coordinator omits it.
 		if p.TotalLag != nil {
-			p.End, p.Lag, p.LagMs = p.HighWatermark, p.TotalLag, p.TotalLagMs
+			p.End = p.HighWatermark
+			p.Lag = p.TotalLag
+			p.LagMs = p.TotalLagMs
 		}
 
 		all = append(all, consumerPosition{p})
@@ -64,7 +66,8 @@ func (c *Console) deleteConsumerGroup(r *http.Request, v *visitor) (string, erro
 	if err := checkConfirmation(r, name); err != nil {
 		return "", err
 	}
-	if _, err := c.consumerClient.DeleteConsumerGroup(v.ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: name}); err != nil {
+	_, err := c.consumerClient.DeleteConsumerGroup(v.ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: name})
+	if err != nil {
 		return "", err
 	}
 	c.consumerLagCache.invalidate()

@@ -55,7 +55,8 @@ type activityHistory struct {
 // updateActivityHistory samples the node's local state and records the changes. It queries no other
 // node.
 func (c *Console) updateActivityHistory(now time.Time) {
-	here, l := endOffsetsSample{now, c.cfg.Services.StandingHere()}, &c.history
+	here := endOffsetsSample{now, c.cfg.Services.StandingHere()}
+	l := &c.history
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.recordNodeChanges(c, now)
@@ -77,13 +78,16 @@ func (l *activityHistory) addEvent(at time.Time, isProblem bool, format string, 
 
 // recordNodeChanges records nodes that joined, left, restarted or changed reachability.
 func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
-	alive, starts, nodes := map[raftcore.NodeID]bool{}, map[raftcore.NodeID]uint64{}, c.cfg.Meta().Nodes()
+	alive := map[raftcore.NodeID]bool{}
+	starts := map[raftcore.NodeID]uint64{}
+	nodes := c.cfg.Meta().Nodes()
 	if len(nodes) == 0 {
 		return // the node has just started and has no metadata yet
 	}
 	for _, n := range nodes {
 		id := raftcore.NodeID(n.GetNodeId())
-		alive[id], starts[id] = id == c.cfg.Node || c.cfg.Alive(id), n.GetStartNumber()
+		alive[id] = id == c.cfg.Node || c.cfg.Alive(id)
+		starts[id] = n.GetStartNumber()
 		was, known := l.nodeAlive[id]
 		switch {
 		case l.nodeAlive == nil:
@@ -102,7 +106,8 @@ func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
 			l.addEvent(now, false, "node %d was removed", id)
 		}
 	}
-	l.nodeAlive, l.nodeRestartCounters = alive, starts
+	l.nodeAlive = alive
+	l.nodeRestartCounters = starts
 }
 
 // recordLeaderChanges adds events for the Raft groups whose leader has changed. Raft groups with
@@ -111,7 +116,8 @@ func (l *activityHistory) recordLeaderChanges(before, now []api.Standing, at tim
 	type move struct{ from, to raftcore.NodeID }
 	moves := map[move]int{}
 	for _, g := range now {
-		if was, ok := findRaftGroupStatus(before, g.Group); ok && was.Leader != g.Leader && g.Group != raftcore.MetadataGroup {
+		was, ok := findRaftGroupStatus(before, g.Group)
+		if ok && was.Leader != g.Leader && g.Group != raftcore.MetadataGroup {
 			moves[move{was.Leader, g.Leader}]++
 		}
 	}
@@ -140,7 +146,8 @@ func (l *activityHistory) recordDiskChanges(nodes []nodeStats, now time.Time) {
 		l.diskSpaceLevels = map[raftcore.NodeID]multiraftv1.DiskSpace{}
 	}
 	for _, n := range nodes {
-		id, space := raftcore.NodeID(n.GetNodeId()), n.StatusResponse.GetDiskSpace()
+		id := raftcore.NodeID(n.GetNodeId())
+		space := n.StatusResponse.GetDiskSpace()
 		if space == multiraftv1.DiskSpace_DISK_SPACE_UNSPECIFIED {
 			continue
 		}

@@ -49,7 +49,8 @@ func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	if v.canListAllResources {
 		var rates []float64
 		h.Events, rates = c.history.copyEventsAndRates()
-		h.Events, h.AppendRateChart = h.Events[:min(len(h.Events), eventsShownMax)], newRateChart(rates)
+		h.Events = h.Events[:min(len(h.Events), eventsShownMax)]
+		h.AppendRateChart = newRateChart(rates)
 	}
 	h.LaggingGroups, h.CaughtUpGroupCount = h.Groups.Value.mostLaggingConsumerGroups(v)
 	h.Topics = c.listTopics(r, v, h.Stats.Value, h.Groups.Value)
@@ -80,7 +81,8 @@ func summarizeLag(g *multiraftv1.ConsumerGroupSummary, v *visitor) laggingConsum
 	sum := laggingConsumerGroup{ConsumerGroupSummary: g}
 	for _, t := range g.GetBehind() {
 		if v.canSeeTopic(t.GetTopic()) {
-			sum.MostLaggingTopic, sum.RecordLag = cmp.Or(sum.MostLaggingTopic, t), max(sum.RecordLag, t.GetLag())
+			sum.MostLaggingTopic = cmp.Or(sum.MostLaggingTopic, t)
+			sum.RecordLag = max(sum.RecordLag, t.GetLag())
 		}
 	}
 	return sum
@@ -107,7 +109,8 @@ func (l pagedList[T]) queryWith(name, value string) template.URL {
 	v := maps.Clone(l.params)
 	v.Del("page")
 	v.Del("done")
-	if v.Set(name, value); value == "" {
+	v.Set(name, value)
+	if value == "" {
 		v.Del(name)
 	}
 	return template.URL(v.Encode())
@@ -138,7 +141,8 @@ func paginate[T any](rows []T, r *http.Request, totalRows int) pagedList[T] {
 // searchAndPaginate returns the requested page of the rows whose text contains the search text,
 // ignoring case. It reuses the memory of rows.
 func searchAndPaginate[T any](rows []T, r *http.Request, textOf func(T) string) pagedList[T] {
-	query, totalRows := strings.ToLower(r.FormValue("q")), len(rows)
+	query := strings.ToLower(r.FormValue("q"))
+	totalRows := len(rows)
 	if query != "" {
 		rows = slices.DeleteFunc(rows, func(row T) bool { return !strings.Contains(strings.ToLower(textOf(row)), query) })
 	}
@@ -151,7 +155,8 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 	if f == nil {
 		return paginate[topicStats](nil, r, 0)
 	}
-	query, all := strings.ToLower(r.FormValue("q")), 0
+	query := strings.ToLower(r.FormValue("q"))
+	all := 0
 	// List the topics from the metadata instead of the cached statistics. The list then reflects a
 	// created or deleted topic before the statistics are refreshed.
 	topics := c.cfg.Meta().TopicsByName()
@@ -160,7 +165,8 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 		if !v.canSeeTopic(t.GetName()) {
 			continue
 		}
-		if all++; strings.Contains(strings.ToLower(t.GetName()), query) {
+		all++
+		if strings.Contains(strings.ToLower(t.GetName()), query) {
 			found = append(found, f.statsOf(t))
 		}
 	}
@@ -202,14 +208,16 @@ func (t topicStats) consumerLagMs() int64 {
 func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	awaitRefreshes(r.Context(), c.consumerLagCache.refreshIfStale(c))
 	last := c.consumerLagCache.lastResult()
-	query, all := strings.ToLower(r.FormValue("q")), 0
+	query := strings.ToLower(r.FormValue("q"))
+	all := 0
 	var found []laggingConsumerGroup
 	if last.Value != nil {
 		for _, g := range last.Value.Groups {
 			if !v.canSeeConsumerGroup(g.GetGroup()) {
 				continue
 			}
-			if all++; strings.Contains(strings.ToLower(g.GetGroup()), query) {
+			all++
+			if strings.Contains(strings.ToLower(g.GetGroup()), query) {
 				found = append(found, laggingConsumerGroup{ConsumerGroupSummary: g})
 			}
 		}

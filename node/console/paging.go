@@ -30,7 +30,8 @@ func (c offsetCursor) String() string {
 // parseOffsetCursor parses a cursor such as "40.3.17", which has one offset for each of n
 // partitions. A partition that was added after the cursor was created gets offset 0.
 func parseOffsetCursor(s string, n int) (offsetCursor, error) {
-	cursor, i := make(offsetCursor, n), 0
+	cursor := make(offsetCursor, n)
+	i := 0
 	for part := range strings.SplitSeq(s, ".") {
 		offset, err := strconv.ParseUint(part, 10, 63)
 		if err != nil || i == n {
@@ -71,7 +72,8 @@ func (s *recordSource) fillBuffer(ctx context.Context, count int) {
 	if len(s.buffered) > 0 || s.unreadStartOffset >= s.unreadEndOffset || s.err != nil {
 		return
 	}
-	if count = min(count, s.recordsPerReadMax); s.backward {
+	count = min(count, s.recordsPerReadMax)
+	if s.backward {
 		s.err = s.fillBackward(ctx, count)
 	} else {
 		s.err = s.fillForward(ctx, count)
@@ -83,7 +85,9 @@ func (s *recordSource) fillForward(ctx context.Context, count int) error {
 	if err != nil {
 		return err
 	}
-	if s.buffered, s.unreadStartOffset = records, s.unreadEndOffset; len(records) == count {
+	s.buffered = records
+	s.unreadStartOffset = s.unreadEndOffset
+	if len(records) == count {
 		s.unreadStartOffset = records[count-1].Offset + 1
 	}
 	return nil
@@ -106,7 +110,8 @@ func (s *recordSource) fillBackward(ctx context.Context, count int) error {
 			window = max(1, (s.unreadEndOffset-floor)/2)
 		case len(records) > 0:
 			slices.Reverse(records)
-			s.buffered, s.unreadEndOffset = records, s.unreadEndOffset-window
+			s.buffered = records
+			s.unreadEndOffset = s.unreadEndOffset - window
 			return nil
 		default:
 			s.unreadEndOffset -= window
@@ -118,7 +123,9 @@ func (s *recordSource) fillBackward(ctx context.Context, count int) error {
 
 func (s *recordSource) takeNextRecord() displayRecord {
 	r := s.buffered[0]
-	if s.buffered, s.boundaryOffset = s.buffered[1:], r.Offset; !s.backward {
+	s.buffered = s.buffered[1:]
+	s.boundaryOffset = r.Offset
+	if !s.backward {
 		s.boundaryOffset++
 	}
 	return r
@@ -128,7 +135,8 @@ func (s *recordSource) takeNextRecord() displayRecord {
 // direction of reading. Records are ordered by the time at which the leader stored them. That time
 // has a resolution of one second, so the records' own timestamps break ties.
 func (s *recordSource) precedes(other *recordSource) bool {
-	a, b := &s.buffered[0], &other.buffered[0]
+	a := &s.buffered[0]
+	b := &other.buffered[0]
 	order := cmp.Or(cmp.Compare(a.StoredMs, b.StoredMs), cmp.Compare(a.TimeMs, b.TimeMs), cmp.Compare(a.Partition, b.Partition))
 	return order < 0 != s.backward
 }
@@ -141,7 +149,8 @@ func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page
 	for bytes := 0; len(page) < limit && bytes < pageBytesMax; {
 		var next *recordSource
 		for _, s := range sources {
-			if s.fillBuffer(ctx, limit-len(page)); len(s.buffered) > 0 && (next == nil || s.precedes(next)) {
+			s.fillBuffer(ctx, limit-len(page))
+			if len(s.buffered) > 0 && (next == nil || s.precedes(next)) {
 				next = s
 			}
 		}

@@ -36,15 +36,19 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 	random := testkit.Rand()
 	for range 100 {
 		n := 1 + random.IntN(30)
-		logs, ends, want := make([][]displayRecord, n), make(offsetCursor, n), []int64(nil)
+		logs := make([][]displayRecord, n)
+		ends := make(offsetCursor, n)
+		want := []int64(nil)
 		for i := range int64(random.IntN(200)) {
 			p := min(random.IntN(n), random.IntN(n))
 			ends[p] += []int64{0, 0, 0, 1, 30, 1 << 40}[random.IntN(6)]
-			logs[p], want = append(logs[p], displayRecord{Partition: uint32(p), Offset: ends[p], StoredMs: i}), append(want, i)
+			logs[p] = append(logs[p], displayRecord{Partition: uint32(p), Offset: ends[p], StoredMs: i})
+			want = append(want, i)
 			ends[p] += 1 + []int64{0, 0, 0, 1 << 20}[random.IntN(4)]
 		}
 		for _, backward := range []bool{false, true} {
-			cursor, got := make(offsetCursor, n), []int64(nil)
+			cursor := make(offsetCursor, n)
+			got := []int64(nil)
 			if backward {
 				cursor = slices.Clone(ends)
 				slices.Reverse(want)
@@ -52,7 +56,8 @@ func TestMergeRecordsWithOffsetGaps(t *testing.T) {
 			for len(got) < len(want) {
 				sources := make([]*recordSource, n)
 				for p := range sources {
-					if sources[p] = newSliceRecordSource(logs[p], cursor[p], ends[p], false); backward {
+					sources[p] = newSliceRecordSource(logs[p], cursor[p], ends[p], false)
+					if backward {
 						sources[p] = newSliceRecordSource(logs[p], 0, cursor[p], true)
 					}
 				}

@@ -159,7 +159,8 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 			return next, err
 		}
 		if !begun {
-			next, req.ToOffset = resp.GetNextOffset(), new(resp.GetEndOffset())
+			next = resp.GetNextOffset()
+			req.ToOffset = new(resp.GetEndOffset())
 		}
 		for _, b := range resp.GetBatches() {
 			header, err := recordbatch.ParseStoredHeader(b)
@@ -178,7 +179,8 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 				if seconds := uint32(header.LeaderEpoch); seconds > leaderEpochMax {
 					r.storedAtMs = int64(seconds) * 1000
 				}
-				if next = r.Offset + 1; !f(r) {
+				next = r.Offset + 1
+				if !f(r) {
 					return next, nil
 				}
 			}
@@ -239,7 +241,8 @@ func (s *recordSearch) searchPartition(p *partitionStatus, at offsetSpec) (next 
 	ctx, cancel := context.WithTimeout(s.visitor.ctx, readTimeout)
 	defer cancel()
 	next, err := s.console.scanRecords(ctx, p.newReadRequest(s.topic, at), func(r *storedRecord) bool {
-		if s.recordsScanned++; recordContains(&r.Record, s.lowercaseQuery) {
+		s.recordsScanned++
+		if recordContains(&r.Record, s.lowercaseQuery) {
 			s.results.Records = append(s.results.Records, formatRecord(p.PartitionNumber, r))
 		}
 		return len(s.results.Records) < recordsPerPageMax && time.Now().Before(s.deadline)
@@ -271,7 +274,10 @@ func (c *Console) serveRecordDownload(w http.ResponseWriter, r *http.Request, v 
 	to := offset + 1
 	var found *storedRecord
 	if _, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: partitions[0].PartitionNumber, From: &multiraftv1.ReadRequest_Offset{Offset: offset}, ToOffset: &to},
-		func(r *storedRecord) bool { found = r; return false }); err != nil {
+		func(r *storedRecord) bool {
+			found = r
+			return false
+		}); err != nil {
 		return nil, err
 	}
 	if found == nil {

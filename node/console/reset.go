@@ -81,7 +81,8 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 	}
 	for _, info := range topic.GetPartitions() {
 		m := offsetReset{Partition: info.GetPartition(), CommittedOffset: was[info.GetPartition()], StartOffset: info.GetLogStart(), EndOffset: info.CommittedEnd()}
-		if m.NewOffset, err = c.resolveOffset(ctx, p.TopicID, m, to); err != nil {
+		m.NewOffset, err = c.resolveOffset(ctx, p.TopicID, m, to)
+		if err != nil {
 			return nil, err
 		}
 
@@ -118,7 +119,10 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 		return found, nil
 	}
 	_, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &m.EndOffset, MaxBytes: 1, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.value}},
-		func(r *storedRecord) bool { found = r.Offset; return false })
+		func(r *storedRecord) bool {
+			found = r.Offset
+			return false
+		})
 	return found, err
 }
 

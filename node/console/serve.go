@@ -59,7 +59,9 @@ type pageToRender struct {
 type pageFunc func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error)
 
 func (c *Console) routes() http.Handler {
-	mux, topics, users := http.NewServeMux(), topicAdminPages{c}, userAndACLPages{c}
+	mux := http.NewServeMux()
+	topics := topicAdminPages{c}
+	users := userAndACLPages{c}
 	// Map order does not matter.
 	for name, kind := range map[string]string{"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {

@@ -134,7 +134,8 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		}
 	}
 	for i := range partitions {
-		if open := partitions[i].OldestTransaction; open != nil && c.cfg.Gate.Sees(v.ctx, acl.Resource{Kind: acl.TransactionalID, Name: open.GetTransactionalId()}) {
+		open := partitions[i].OldestTransaction
+		if open != nil && c.cfg.Gate.Sees(v.ctx, acl.Resource{Kind: acl.TransactionalID, Name: open.GetTransactionalId()}) {
 			partitions[i].BlockingID = open.GetTransactionalId()
 		}
 	}
@@ -162,13 +163,17 @@ func sumPartitionStats(t *metav1.Topic, partitions []partitionStatus) topicStats
 // partitionStatuses returns the status of a topic's partitions. For a partition without a local
 // replica, it uses the cached cluster statistics.
 func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
-	all, cached := make([]partitionStatus, len(t.GetPartitions())), cmp.Or(c.statsCache.lastResult().Value, &clusterStats{})
-	live, queried := c.liveNodes(), cached.statsOf(t)
+	all := make([]partitionStatus, len(t.GetPartitions()))
+	cached := cmp.Or(c.statsCache.lastResult().Value, &clusterStats{})
+	live := c.liveNodes()
+	queried := cached.statsOf(t)
 	for i, placed := range t.GetPartitions() {
-		id, p := raftcore.GroupID(placed.GetGroupId()), &all[i]
+		id := raftcore.GroupID(placed.GetGroupId())
+		p := &all[i]
 		p.PartitionNumber = uint32(i)
 		p.Standing, p.hasLocalReplica = c.cfg.Services.Standing(id)
-		if p.HasStatus = p.hasLocalReplica; !p.HasStatus {
+		p.HasStatus = p.hasLocalReplica
+		if !p.HasStatus {
 			p.Standing, p.HasStatus = findRaftGroupStatus(cached.raftGroupStatuses, id)
 			p.OldestTransaction = cached.oldestTransactions[id]
 		} else if p.OldestTransaction = c.cfg.Services.OldestTransaction(id); p.OldestTransaction != nil {
@@ -225,7 +230,8 @@ func formatCleanupPolicy(cfg *metav1.TopicConfig) string {
 
 // formatRetention describes a topic's retention limits.
 func formatRetention(cfg *metav1.TopicConfig) string {
-	age, bytes := formatDuration(time.Duration(cfg.GetRetentionMs())*time.Millisecond), formatBytes(cfg.GetRetentionBytes())
+	age := formatDuration(time.Duration(cfg.GetRetentionMs()) * time.Millisecond)
+	bytes := formatBytes(cfg.GetRetentionBytes())
 	switch {
 	case cfg.GetRetentionMs() == 0 && cfg.GetRetentionBytes() == 0:
 		return "unlimited"

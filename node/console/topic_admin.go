@@ -153,7 +153,8 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 		Fields:    []formField{{Name: "value", Label: s.Name, Value: s.Value, Hint: "Default: " + cmp.Or(s.DefaultValue, "empty")}},
 		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name), CancelURL: pageURL("/settings", "name", t.GetName())}
 	if settingCanDeleteRecords(s.Name) {
-		f.ConfirmName, f.Text = t.GetName(), append(f.Text, "Changing or resetting this setting can delete records permanently.")
+		f.ConfirmName = t.GetName()
+		f.Text = append(f.Text, "Changing or resetting this setting can delete records permanently.")
 		f.Text = append(f.Text, implicitRetentionWarnings(t, s.Name, a.console.cfg.Meta().Version())...)
 	}
 	return f, nil

@@ -84,8 +84,10 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 		return
 	}
 	slices.SortStableFunc(spans, func(a, b spanWithNodeID) int { return cmp.Compare(a.GetStartUnixNano(), b.GetStartUnixNano()) })
-	begin, end := spans[0].GetStartUnixNano(), int64(0)
-	known, below := map[string]bool{}, map[string][]spanWithNodeID{}
+	begin := spans[0].GetStartUnixNano()
+	end := int64(0)
+	known := map[string]bool{}
+	below := map[string][]spanWithNodeID{}
 	for _, s := range spans {
 		known[string(s.GetSpanId())] = true
 		end = max(end, s.GetEndUnixNano())
@@ -110,7 +112,8 @@ func (d *traceDiagram) layOutBars(spans []spanWithNodeID) {
 		}
 	}
 	add("", 0)
-	d.Duration, d.Height = formatNanos(end-begin), len(d.Bars)*rowHeight+24
+	d.Duration = formatNanos(end - begin)
+	d.Height = len(d.Bars)*rowHeight + 24
 	for i := range 5 {
 		d.AxisTicks = append(d.AxisTicks, timeAxisTick{svgLength(timeAxisStartX + timeAxisWidth*float64(i)/4), formatNanos((end - begin) * int64(i) / 4)})
 	}
@@ -121,7 +124,8 @@ func (d *traceDiagram) addBar(s spanWithNodeID, depth int, begin int64, scale fl
 		Indent: svgLength(min(depth, indentDepthMax) * 10), Y: svgLength(len(d.Bars)*rowHeight + 22), FailureMessage: s.GetFailure()}
 	b.X = svgLength(timeAxisStartX + float64(s.GetStartUnixNano()-begin)*scale)
 	b.Width = svgLength(max(float64(s.GetEndUnixNano()-s.GetStartUnixNano())*scale, 1.5))
-	switch b.LabelPosition = "after"; {
+	b.LabelPosition = "after"
+	switch {
 	case b.Width > timeAxisWidth/2:
 		b.LabelPosition = "inside"
 	case b.LabelAfterX() > timeAxisStartX+timeAxisWidth-40:

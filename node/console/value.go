@@ -35,14 +35,18 @@ func formatValue(b []byte) displayValue {
 	case len(b) == 0:
 		v.Kind = "empty"
 	case !isPrintable(b):
-		v.Kind, v.Preview = "binary", hex.EncodeToString(b[:min(len(b), previewBytesMax/4)])
-		v.Expanded, v.Truncated = hex.Dump(b[:min(len(b), hexDumpBytesMax)]), len(b) > hexDumpBytesMax
+		v.Kind = "binary"
+		v.Preview = hex.EncodeToString(b[:min(len(b), previewBytesMax/4)])
+		v.Expanded = hex.Dump(b[:min(len(b), hexDumpBytesMax)])
+		v.Truncated = len(b) > hexDumpBytesMax
 	default:
 		v.Kind = "text"
 		v.Preview = string(bytes.Join(bytes.Fields(truncateUTF8(b, previewBytesMax)), []byte(" ")))
-		v.Expanded, v.Truncated = string(truncateUTF8(b, expandedValueBytesMax)), len(b) > expandedValueBytesMax
+		v.Expanded = string(truncateUTF8(b, expandedValueBytesMax))
+		v.Truncated = len(b) > expandedValueBytesMax
 		if indented := indentJSON(b); indented != "" {
-			v.Kind, v.Expanded = "JSON", indented
+			v.Kind = "JSON"
+			v.Expanded = indented
 		} else if len(b) <= previewBytesMax && !bytes.ContainsAny(b, "\n\t") {
 			v.Expanded = ""
 		}
@@ -71,7 +75,8 @@ func isPrintable(b []byte) bool {
 
 // indentJSON returns b indented if it is a JSON object or array of moderate size, and "" otherwise.
 func indentJSON(b []byte) string {
-	if b = bytes.TrimSpace(b); len(b) == 0 || len(b) > expandedValueBytesMax || b[0] != '{' && b[0] != '[' {
+	b = bytes.TrimSpace(b)
+	if len(b) == 0 || len(b) > expandedValueBytesMax || b[0] != '{' && b[0] != '[' {
 		return ""
 	}
 	var out bytes.Buffer

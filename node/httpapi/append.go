@@ -78,12 +78,14 @@ func encodeBatch(template recordbatch.Record, body []byte, split string) ([]byte
 		template.Value = body
 		batch.Add(&template)
 	case "lines":
-		if body = bytes.TrimSuffix(body, []byte("\n")); len(body) == 0 {
+		body = bytes.TrimSuffix(body, []byte("\n"))
+		if len(body) == 0 {
 			return nil, errors.New("the request body is empty, but split=lines requires at least one line")
 		}
 		for line := range bytes.SplitSeq(body, []byte("\n")) {
 			template.Value = bytes.TrimSuffix(line, []byte("\r"))
-			if batch.Add(&template); batch.Len() > batchBytesMax {
+			batch.Add(&template)
+			if batch.Len() > batchBytesMax {
 				break
 			}
 		}

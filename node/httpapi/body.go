@@ -77,7 +77,8 @@ const (
 
 // readBody reads a request body of at most bodyBytesMax bytes.
 func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
-	conn, from := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, bodyBytesMax)
+	conn := http.NewResponseController(w)
+	from := http.MaxBytesReader(w, r.Body, bodyBytesMax)
 	// Start with a non-nil slice, because a nil slice would store an empty body as a null value.
 	body := bytes.NewBuffer([]byte{})
 	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {

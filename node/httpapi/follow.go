@@ -82,8 +82,10 @@ func checkStreamPartitionLimit(t *multiraftv1.DescribeResponse, partitions int) 
 func (s *sseStream) startPartitionReaders(ctx context.Context, partitions []int, from []startPositionSetter) error {
 	opened := make(chan partitionReadEvent, len(partitions))
 	for i, p := range partitions {
-		params, index := s.params, len(s.nextOffsets)
-		params.setStartPosition, s.nextOffsets = from[i], append(s.nextOffsets, 0)
+		params := s.params
+		index := len(s.nextOffsets)
+		params.setStartPosition = from[i]
+		s.nextOffsets = append(s.nextOffsets, 0)
 		s.partitionReaders.Go(func() { s.tailPartition(ctx, params, index, p, opened) })
 	}
 	for range partitions {
@@ -129,7 +131,8 @@ func (s *sseStream) tailPartition(ctx context.Context, params readParams, index,
 // or a read fails. The first event has only an ID. That lets a client resume even if it disconnects
 // before the first record.
 func (s *sseStream) writeEvents(ctx context.Context, w http.ResponseWriter, allPartitions bool) {
-	alive, grow := time.NewTicker(keepAliveInterval), time.NewTicker(partitionCheckInterval)
+	alive := time.NewTicker(keepAliveInterval)
+	grow := time.NewTicker(partitionCheckInterval)
 	defer alive.Stop()
 	defer grow.Stop()
 	if !allPartitions {
@@ -153,7 +156,8 @@ func (s *sseStream) writeEvents(ctx context.Context, w http.ResponseWriter, allP
 		case <-grow.C:
 			failure = s.startReadingNewPartitions(ctx)
 		case e := <-s.events:
-			if failure = e.err; failure == nil {
+			failure = e.err
+			if failure == nil {
 				s.nextOffsets[e.partitionIndex] = e.nextOffset
 				text = appendRecordEvent(s.appendEventID(text), uint32(s.params.partitions[e.partitionIndex]), e.record)
 				sent++
@@ -178,9 +182,11 @@ func (s *sseStream) startReadingNewPartitions(ctx context.Context) error {
 	var added []int
 	var from []startPositionSetter
 	for p := len(s.nextOffsets); p < len(t.GetPartitions()); p++ {
-		added, from = append(added, p), append(from, startAtPosition(multiraftv1.Position_POSITION_START))
+		added = append(added, p)
+		from = append(from, startAtPosition(multiraftv1.Position_POSITION_START))
 	}
-	s.params.topic, s.params.partitions = t, append(s.params.partitions, added...)
+	s.params.topic = t
+	s.params.partitions = append(s.params.partitions, added...)
 	return s.startPartitionReaders(ctx, added, from)
 }
 

@@ -34,10 +34,12 @@ func TestRejectLetsEventSourceReconnect(t *testing.T) {
 		accept     string
 		code, want int
 	}{{"text/event-stream", 503, 200}, {"text/event-stream", 429, 200}, {"text/event-stream", 404, 404}, {"*/*", 503, 503}} {
-		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+		w := httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Header.Set("Accept", c.accept)
 		Reject(w, r, "the reason", c.code)
-		if text := w.Body.String(); w.Code != c.want || !strings.Contains(text, "the reason") || strings.HasPrefix(text, "retry: ") != (c.want == 200) {
+		text := w.Body.String()
+		if w.Code != c.want || !strings.Contains(text, "the reason") || strings.HasPrefix(text, "retry: ") != (c.want == 200) {
 			t.Errorf("Reject(%d, Accept %s) = %d %q, want %d with the reason (retry field: %t)", c.code, c.accept, w.Code, text, c.want, c.want == 200)
 		}
 	}

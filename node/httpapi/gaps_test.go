@@ -13,7 +13,8 @@ func TestReadCompactedTopic(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		s, ctx := newFixture(t), testkit.Context(t)
+		s := newFixture(t)
+		ctx := testkit.Context(t)
 		_, _, err := s.client.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "c", Partitions: 1, Replicas: 1,
 			Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}})
 		must(t, err)

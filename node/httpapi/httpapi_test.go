@@ -28,8 +28,10 @@ type httpAPIFixture struct {
 
 func newFixture(t *testing.T) *httpAPIFixture {
 	t.Helper()
-	ctx, cluster := testkit.Context(t), nodes.Start(t, 1)
-	n, c := cluster.Nodes[1], cluster.Client(client.Config{})
+	ctx := testkit.Context(t)
+	cluster := nodes.Start(t, 1)
+	n := cluster.Nodes[1]
+	c := cluster.Client(client.Config{})
 	_, _, err := c.CreateTopic(ctx, "t", 2, 1)
 	must(t, err)
 	for p := range 2 { // Each append also waits until its partition has a leader.
@@ -131,7 +133,8 @@ func TestInvalidRequestsGetHelpfulErrors(t *testing.T) {
 		s.assertResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
 		for _, query := range []string{"key=%zz", "key=a;b", "x=%", "key=a&key=b", "partition=0&partition=1", "split=lines&split=",
 			"partition=%0A", "header=a", "header=:b", "header=%FF:b", strings.Repeat("header=a:b&", 101)} {
-			if code, text := s.sendHTTPRequest("POST", "/v1/topics/t/records?"+query, "x"); code != 400 || strings.Contains(text, "\n") {
+			code, text := s.sendHTTPRequest("POST", "/v1/topics/t/records?"+query, "x")
+			if code != 400 || strings.Contains(text, "\n") {
 				t.Errorf("POST records?%s = %d %q, want 400 with a one-line error", query, code, text)
 			}
 		}
@@ -187,7 +190,8 @@ func (s *httpAPIFixture) readServerSentEvents(count int, lastEventID string, aft
 		if text, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
 			lastEventID = text
 		} else if strings.HasPrefix(lines.Text(), "data: ") {
-			ids, data = append(ids, lastEventID), data+lines.Text()
+			ids = append(ids, lastEventID)
+			data = data + lines.Text()
 		}
 	}
 	return ids, data
@@ -246,7 +250,8 @@ func TestAppendRejectsIncompleteBody(t *testing.T) {
 			_, err = io.WriteString(conn, "POST /v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\n"+rest)
 			must(t, errors.Join(err, conn.(interface{ CloseWrite() error }).CloseWrite()))
 			status, err := bufio.NewReader(conn).ReadString('\n')
-			if must(t, errors.Join(err, conn.Close())); !strings.Contains(status, " 400 ") {
+			must(t, errors.Join(err, conn.Close()))
+			if !strings.Contains(status, " 400 ") {
 				t.Errorf("POST with the incomplete body %q = %q, want status 400", rest, status)
 			}
 		}
@@ -288,7 +293,8 @@ func TestAppendManyLinesOnEveryNode(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		ctx, cluster := testkit.Context(t), nodes.Start(t, 2)
+		ctx := testkit.Context(t)
+		cluster := nodes.Start(t, 2)
 		c := cluster.Client(client.Config{})
 		_, _, err := c.CreateTopic(ctx, "t", 1, 2)
 		must(t, err)

@@ -43,7 +43,9 @@ func fetchOpenAPI(t *testing.T) (doc openAPI) {
 // openapi.json must list exactly the routes that the handler serves, and exactly the path and query
 // parameters of each route.
 func TestOpenAPIMatchesRoutes(t *testing.T) {
-	doc, documented, served := fetchOpenAPI(t), map[string][]string{}, map[string][]string{}
+	doc := fetchOpenAPI(t)
+	documented := map[string][]string{}
+	served := map[string][]string{}
 	for urlPath, operations := range doc.Paths { // map order does not matter
 		for method, operation := range operations { // map order does not matter
 			var names []string
@@ -75,7 +77,8 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 	for _, b := range [][]byte{[]byte("text"), {0xff}} {
 		testkit.Must(t, recordjson.Write(&records, 0, &recordbatch.Record{Key: b, Value: b, Headers: []recordbatch.Header{{Key: string(b), Value: b}}}))
 	}
-	record, header := map[string]any{}, map[string]any{}
+	record := map[string]any{}
+	header := map[string]any{}
 	for line := range bytes.Lines(records.Bytes()) {
 		testkit.Must(t, json.Unmarshal(line, &record))
 		maps.Copy(header, record["headers"].([]any)[0].(map[string]any))
@@ -87,7 +90,9 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 		testkit.Must(t, err)
 		var fields map[string]any
 		testkit.Must(t, json.Unmarshal(text, &fields))
-		if got, want := slices.Sorted(maps.Keys(schemas[name].Properties)), slices.Sorted(maps.Keys(fields)); !slices.Equal(got, want) {
+		got := slices.Sorted(maps.Keys(schemas[name].Properties))
+		want := slices.Sorted(maps.Keys(fields))
+		if !slices.Equal(got, want) {
 			t.Errorf("schema %s has %v, but responses have %v", name, got, want)
 		}
 	}

@@ -15,7 +15,8 @@ func TestStartPositionAcceptsKafkaKeywords(t *testing.T) {
 			t.Fatalf("parseStartPosition(%q) failed: %v", text, err)
 		}
 		req := new(multiraftv1.ReadRequest)
-		if setStart(req, nil); req.GetPosition() != want {
+		setStart(req, nil)
+		if req.GetPosition() != want {
 			t.Errorf("parseStartPosition(%q) built request %v, want position %v", text, req, want)
 		}
 	}

@@ -27,7 +27,8 @@ const (
 // parseQuery parses a query string. It returns the parameters that are listed in known, and the
 // sorted names of all other parameters. A known parameter may be repeated only with the same value.
 func parseQuery(rawQuery string, known []string) (q url.Values, unknown []string, err error) {
-	if q, err = url.ParseQuery(rawQuery); err != nil {
+	q, err = url.ParseQuery(rawQuery)
+	if err != nil {
 		return nil, nil, fmt.Errorf("invalid query string: %w; write %% as %%25 and ; as %%3B", err)
 	}
 	for name := range q { // the names are sorted below, so map order does not matter

@@ -41,7 +41,8 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values
 			params.partitions = append(params.partitions, i)
 		}
 	}
-	if params.recordLimit, err = strconv.Atoi(orDefault(q.Get("limit"), "0")); err != nil || params.recordLimit < 0 {
+	params.recordLimit, err = strconv.Atoi(orDefault(q.Get("limit"), "0"))
+	if err != nil || params.recordLimit < 0 {
 		writeBadRequest(w, "invalid parameter limit=%.100q: use a non-negative number of records", q.Get("limit"))
 		return
 	}
@@ -58,7 +59,8 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values
 	if follows {
 		start = "end"
 	}
-	if params.setStartPosition, err = parseStartPosition(orDefault(q.Get("from"), start)); err != nil {
+	params.setStartPosition, err = parseStartPosition(orDefault(q.Get("from"), start))
+	if err != nil {
 		writeBadRequest(w, "invalid parameter from=%.100q: %v", q.Get("from"), err)
 		return
 	}
@@ -89,7 +91,8 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 			if err := recordjson.Write(w, uint32(p), rec); err != nil {
 				return err
 			}
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				return errRecordLimitReached
 			}
 			return nil
@@ -130,12 +133,14 @@ func (h *Handler) readPartition(ctx context.Context, params readParams, partitio
 			return err
 		}
 		if next < 0 { // the first response has no records, only the start offset
-			if next = resp.GetNextOffset(); onStart(next) != nil {
+			next = resp.GetNextOffset()
+			if onStart(next) != nil {
 				return ctx.Err()
 			}
 		}
 		for _, b := range resp.GetBatches() {
-			if next, err = forEachRecord(b, next, f); err != nil {
+			next, err = forEachRecord(b, next, f)
+			if err != nil {
 				return err
 			}
 		}

@@ -66,11 +66,18 @@ func startCollectors(t *testing.T) *fakeCollectors {
 	coltrace.RegisterTraceServiceServer(s, c)
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = s.Serve(lis) }) // a failure shows up as missing spans
-	t.Cleanup(func() { s.Stop(); serving.Wait() })
-	web, secure := httptest.NewServer(c), httptest.NewUnstartedServer(c)
+	t.Cleanup(func() {
+		s.Stop()
+		serving.Wait()
+	})
+	web := httptest.NewServer(c)
+	secure := httptest.NewUnstartedServer(c)
 	secure.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	secure.StartTLS()
-	t.Cleanup(func() { web.Close(); secure.Close() })
+	t.Cleanup(func() {
+		web.Close()
+		secure.Close()
+	})
 	c.grpcAddr, c.httpAddr, c.httpsURL = lis.Addr().String(), web.Listener.Addr().String(), secure.URL
 	key, err := x509.MarshalPKCS8PrivateKey(secure.TLS.Certificates[0].PrivateKey)
 	must(t, err)
@@ -125,7 +132,8 @@ func (c *fakeCollectors) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	compressed := r.Header.Get("Content-Encoding") == "gzip"
 	if compressed {
 		var err error
-		if body, err = gzip.NewReader(body); err != nil {
+		body, err = gzip.NewReader(body)
+		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
@@ -343,7 +351,8 @@ func TestExportTimesOutOnSlowCollector(t *testing.T) {
 	for _, name := range []string{"OTEL_EXPORTER_OTLP_TIMEOUT", "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_BSP_EXPORT_TIMEOUT"} {
 		c := startCollectors(t)
 		c.neverRespond = true
-		if _, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: "50"}); !strings.Contains(log, "level=WARN") {
+		_, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: "50"})
+		if !strings.Contains(log, "level=WARN") {
 			t.Errorf("export to a hung collector with %s=50 logged %q, want a warning", name, log)
 		}
 	}

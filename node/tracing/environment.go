@@ -57,7 +57,8 @@ func (e *otelEnvReader) readBool(names ...string) bool {
 // in lowercase, or "" if the variable is unset or invalid.
 func (e *otelEnvReader) readChoice(choices []string, names ...string) string {
 	v, _ := readEnv(e, func(s string) (string, error) {
-		if s = strings.ToLower(s); !slices.Contains(choices, s) {
+		s = strings.ToLower(s)
+		if !slices.Contains(choices, s) {
 			return "", fmt.Errorf("the value must be one of %s", strings.Join(choices, ", "))
 		}
 		return s, nil

@@ -51,7 +51,8 @@ func newExporter(ctx context.Context, c Config) (*exporter, error) {
 			return nil, nil
 		}
 		var err error
-		if to, err = e.newOTLPExporter(ctx, at); err != nil {
+		to, err = e.newOTLPExporter(ctx, at)
+		if err != nil {
 			return nil, fmt.Errorf("cannot create the OTLP trace exporter: %w", err)
 		}
 	}
@@ -108,7 +109,8 @@ func LogErrors(l *slog.Logger) {
 	otel.SetLogger(logr.FromSlogHandler(sdkLogFilter{l.Handler()}))
 	var last atomic.Pointer[string]
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		text, level := err.Error(), slog.LevelDebug
+		text := err.Error()
+		level := slog.LevelDebug
 		if before := last.Swap(&text); before == nil || *before != text {
 			level = slog.LevelWarn
 		}

@@ -37,7 +37,8 @@ var testParentSpanContext = trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{
 func TestRatioSamplesOnlyAppendsWithoutParent(t *testing.T) {
 	const tries = 20_000
 	for ratio, bounds := range map[float64][2]int{0: {0, 0}, 0.01: {100, 320}, 0.5: {9_500, 10_500}, 1: {tries, tries}} {
-		tr, n := newTracer(t, Config{Ratio: ratio}), 0
+		tr := newTracer(t, Config{Ratio: ratio})
+		n := 0
 		for range tries {
 			if tr.Start(trace.SpanAppend, trace.Context{}) != nil {
 				n++
@@ -70,7 +71,8 @@ func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
 }
 
 func TestRareOperationsAreRateLimited(t *testing.T) {
-	tr, n := newTracer(t, Config{}), 0
+	tr := newTracer(t, Config{})
+	n := 0
 	for range 100 {
 		if tr.sampleRareOperation(7) {
 			n++

@@ -45,7 +45,9 @@ func ParseSubscription(metadata []byte) (Subscription, error) {
 // AppendSubscription appends the encoding of s to dst. It is the inverse of ParseSubscription.
 func AppendSubscription(dst []byte, s Subscription) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
-	m.Version, m.Topics = 1, s.Topics // version 1 is the first with owned partitions
+	// version 1 is the first with owned partitions
+	m.Version = 1
+	m.Topics = s.Topics
 	for _, o := range s.Owned {
 		owned := kmsg.NewConsumerMemberMetadataOwnedPartition()
 		owned.Topic = o.Topic

@@ -21,7 +21,8 @@ func TestAssignmentRoundTrip(t *testing.T) {
 func TestParseSubscriptionAllVersions(t *testing.T) {
 	for version := range int16(4) {
 		m := kmsg.NewConsumerMemberMetadata()
-		m.Version, m.Topics = version, []string{"a", "b"}
+		m.Version = version
+		m.Topics = []string{"a", "b"}
 		m.OwnedPartitions = []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: "a", Partitions: []int32{3}}}
 		want := Subscription{Topics: m.Topics}
 		if version >= 1 {

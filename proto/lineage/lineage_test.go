@@ -35,7 +35,9 @@ func TestStartupIDsDetectCopiedDataDir(t *testing.T) {
 		{"so much later that it could not show it", simulateStartups(1, 2), Start{Number: 3 + EarlierMax, ID: testStartupID(9)}, false, true},
 		{"no id at all, as the header of a unary call of an old node", simulateStartups(1, 2), Start{Number: 2}, false, false},
 	} {
-		if forked, follows := row.claim.ForkedFrom(row.known), row.claim.Follows(row.known); forked != row.forked || follows != row.follows {
+		forked := row.claim.ForkedFrom(row.known)
+		follows := row.claim.Follows(row.known)
+		if forked != row.forked || follows != row.follows {
 			t.Errorf("%s: ForkedFrom() = %v, Follows() = %v, want %v, %v", row.what, forked, follows, row.forked, row.follows)
 		}
 	}
@@ -44,7 +46,8 @@ func TestStartupIDsDetectCopiedDataDir(t *testing.T) {
 func TestEarlierStartupIDsAreBounded(t *testing.T) {
 	s := Start{Number: 7} // a data directory from an older build has a start number but no IDs
 	for b := range byte(2*EarlierMax + 1) {
-		if s = s.Next(testStartupID(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
+		s = s.Next(testStartupID(b))
+		if len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
 			t.Fatalf("Next() = start %d with %d earlier IDs, want a valid start with %d", s.Number, len(s.Earlier), min(int(b), EarlierMax))
 		}
 	}
@@ -71,7 +74,8 @@ func TestStartupIDsDetectRandomDataDirCopies(t *testing.T) {
 			}
 			return s
 		}
-		original, copied := grow(common, "original", 100, 149), grow(common, "copied", 150, 199)
+		original := grow(common, "original", 100, 149)
+		copied := grow(common, "copied", 150, 199)
 		if original.ForkedFrom(common) || original.Number > common.Number && common.ForkedFrom(original) {
 			t.Fatal("ForkedFrom() between two starts of one data directory = true, want false")
 		}

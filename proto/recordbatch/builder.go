@@ -24,7 +24,8 @@ func (b *Builder) Grow(bytes int) {
 func (b *Builder) Add(r *Record) {
 	if b.recordCount == 0 {
 		b.encodedBatch = append(b.encodedBatch, make([]byte, HeaderBytes)...)
-		b.firstTimestampMillis, b.maxTimestampMillis = r.TimestampMillis, r.TimestampMillis
+		b.firstTimestampMillis = r.TimestampMillis
+		b.maxTimestampMillis = r.TimestampMillis
 	}
 	if need := len(b.encodedBatch) + r.EncodedBytesMax(); need > cap(b.encodedBatch) {
 		b.Grow(max(need, 2*cap(b.encodedBatch), builderCapacityBytesMin))

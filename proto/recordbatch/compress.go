@@ -146,11 +146,13 @@ func compressGzip(out *bytes.Buffer, level int, records []byte) error {
 }
 
 func compressLZ4(out *bytes.Buffer, level int, records []byte) error {
-	writers, mode := &lz4FastWriters, lz4.Fast
+	writers := &lz4FastWriters
+	mode := lz4.Fast
 	if level != 0 && level != lz4FastLevel {
 		// Use the library's lowest high-compression level, which already tries 512 matches per
 		// position. Its higher levels gain little, and can be very slow on repetitive data.
-		writers, mode = &lz4HighCompressionWriters, lz4.Level1
+		writers = &lz4HighCompressionWriters
+		mode = lz4.Level1
 	}
 	return compressStream(out, writers, records, func() (reusableCompressor, error) {
 		w := lz4.NewWriter(nil)
@@ -163,7 +165,8 @@ func compressLZ4(out *bytes.Buffer, level int, records []byte) error {
 func compressStream(out *bytes.Buffer, writers *sync.Pool, records []byte, newWriter func() (reusableCompressor, error)) (err error) {
 	w, ok := writers.Get().(reusableCompressor)
 	if !ok {
-		if w, err = newWriter(); err != nil {
+		w, err = newWriter()
+		if err != nil {
 			return err
 		}
 	}

@@ -120,7 +120,8 @@ type fieldReader struct {
 }
 
 func (r *fieldReader) markFailed() {
-	r.remainingBytes, r.failed = nil, true
+	r.remainingBytes = nil
+	r.failed = true
 }
 
 func (r *fieldReader) readVarint() int64 {

@@ -47,7 +47,8 @@ func encode(dst []byte, p Producer, rs []Record, keepOffsets bool) ([]byte, erro
 	dst = slices.Grow(dst, bytesMax)
 	start := len(dst)
 	dst = dst[:start+HeaderBytes]
-	first, latest := rs[0].TimestampMillis, rs[0].TimestampMillis
+	first := rs[0].TimestampMillis
+	latest := rs[0].TimestampMillis
 	for i := range rs {
 		latest = max(latest, rs[i].TimestampMillis)
 		delta := i

@@ -49,7 +49,10 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 	// Allocated only when a kept record follows a removed one; until then, the kept records are a
 	// prefix of b.
 	var out []byte
-	prefixBytes, count, lastDelta, latest := HeaderBytes, 0, int64(0), int64(math.MinInt64)
+	prefixBytes := HeaderBytes
+	count := 0
+	lastDelta := int64(0)
+	latest := int64(math.MinInt64)
 	r := newRecordReader(b, &info)
 	for i := range info.Count {
 		var rec partlyDecodedRecord
@@ -70,7 +73,9 @@ func Filter(b []byte, keep func(KeyedRecord) bool) ([]byte, error) {
 		default:
 			out = append(out, b[begin:end]...)
 		}
-		count, lastDelta, latest = count+1, rec.offsetDelta, max(latest, info.recordTimestamp(rec.timestampDelta))
+		count = count + 1
+		lastDelta = rec.offsetDelta
+		latest = max(latest, info.recordTimestamp(rec.timestampDelta))
 	}
 	switch err := r.checkNoTrailingBytes(); {
 	case err != nil || count == 0:

@@ -36,7 +36,10 @@ func offsetMaskFilter(mask uint8) func(KeyedRecord) bool {
 
 func TestKeysDistinguishesNullFromEmpty(t *testing.T) {
 	var got []KeyedRecord
-	err := Keys(batchWithNullAndEmptyFields(t), func(r KeyedRecord) bool { got = append(got, r); return true })
+	err := Keys(batchWithNullAndEmptyFields(t), func(r KeyedRecord) bool {
+		got = append(got, r)
+		return true
+	})
 	want := []KeyedRecord{{100, []byte("a"), false}, {101, []byte("a"), true}, {102, nil, false}, {103, []byte{}, true}, {104, []byte("b"), false}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("Keys() = %+v, %v, want %+v", got, err, want)
@@ -65,7 +68,8 @@ func checkFilter(t *testing.T, b []byte, mask uint8) {
 	got, err := Decode(out)
 	header, headerErr := ParseStoredHeader(out)
 	computed, invalid := ValidateStored(out, noSizeLimits)
-	if err = errors.Join(err, headerErr, invalid); err != nil || !reflect.DeepEqual(got, want) || header != computed || header.EndOffset() != want[len(want)-1].Offset+1 {
+	err = errors.Join(err, headerErr, invalid)
+	if err != nil || !reflect.DeepEqual(got, want) || header != computed || header.EndOffset() != want[len(want)-1].Offset+1 {
 		t.Fatalf("Filter(mask %b) = header %+v, records %+v, %v, want %+v with a matching header", mask, header, got, err, want)
 	}
 }
@@ -85,7 +89,8 @@ func TestOffsetGapsAllowedOnlyInStoredBatches(t *testing.T) {
 		compressed, err := Compress(b, codec)
 		info, checkErr := CheckStored(compressed)
 		plain, inflateErr := Inflate(compressed)
-		if err = errors.Join(err, checkErr, inflateErr); err != nil || !info.HasGaps() || info.EndOffset() != 104 || !bytes.Equal(plain, b) {
+		err = errors.Join(err, checkErr, inflateErr)
+		if err != nil || !info.HasGaps() || info.EndOffset() != 104 || !bytes.Equal(plain, b) {
 			t.Errorf("%v round trip of a batch with gaps = %+v, %v, want gaps, end offset 104 and the original bytes", codec, info, err)
 		}
 	}
@@ -110,7 +115,8 @@ func FuzzFilter(f *testing.F) {
 	f.Add(batchWithNullAndEmptyFields(f), uint8(0b01010000))
 	f.Add(sparse, uint8(0b10000000))
 	f.Fuzz(func(t *testing.T, b []byte, mask uint8) {
-		if b = slices.Clone(b); len(b) >= HeaderBytes {
+		b = slices.Clone(b)
+		if len(b) >= HeaderBytes {
 			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			updateChecksum(b)
 		}

@@ -31,7 +31,8 @@ func FuzzDecode(f *testing.F) {
 	f.Add(mustEncode(f, None, thousandSmallRecords()[:40]...), true)
 	f.Add([]byte{}, true)
 	f.Fuzz(func(t *testing.T, b []byte, fixHeader bool) {
-		if b = slices.Clone(b); fixHeader && len(b) >= HeaderBytes {
+		b = slices.Clone(b)
+		if fixHeader && len(b) >= HeaderBytes {
 			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			updateChecksum(b)
 		}

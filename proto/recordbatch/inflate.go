@@ -136,7 +136,8 @@ func decompressSnappy(out *bytes.Buffer, b []byte, decode snappyDecodeFunc) erro
 			return io.ErrUnexpectedEOF
 		}
 		n := binary.BigEndian.Uint32(b)
-		if b = b[4:]; int64(n) > int64(len(b)) {
+		b = b[4:]
+		if int64(n) > int64(len(b)) {
 			return io.ErrUnexpectedEOF
 		}
 		if err := decompressSnappyBlock(out, b[:n], decode); err != nil {

@@ -21,7 +21,8 @@ import (
 // would.
 func compressLikeKafkaClient(t testing.TB, b []byte, codec Codec) []byte {
 	t.Helper()
-	records, out := b[HeaderBytes:], bytes.NewBuffer(slices.Clone(b[:HeaderBytes]))
+	records := b[HeaderBytes:]
+	out := bytes.NewBuffer(slices.Clone(b[:HeaderBytes]))
 	var w io.WriteCloser
 	var err error
 	switch codec {

@@ -26,7 +26,8 @@ func TestEncodeAndValidateDoNotAllocate(t *testing.T) {
 }
 
 func BenchmarkEncode1000Records(b *testing.B) {
-	rs, buf := thousandSmallRecords(), make([]byte, 0, 1<<20)
+	rs := thousandSmallRecords()
+	buf := make([]byte, 0, 1<<20)
 	for b.Loop() {
 		if _, err := Encode(buf, None, rs); err != nil {
 			b.Fatal(err)

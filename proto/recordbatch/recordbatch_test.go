@@ -51,7 +51,8 @@ func mustEncode(t testing.TB, p Producer, rs ...Record) []byte {
 
 func TestEncodeDecodeRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		rs, p := recordsGenerator().Draw(t, "records"), producerGenerator().Draw(t, "producer")
+		rs := recordsGenerator().Draw(t, "records")
+		p := producerGenerator().Draw(t, "producer")
 		prefix := rapid.SliceOf(rapid.Byte()).Draw(t, "what was in the buffer")
 		dst, err := Encode(prefix, p, rs)
 		if err != nil {
@@ -61,7 +62,8 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 			t.Fatalf("Encode() = %v, want it to keep the buffer's prefix %v", dst, prefix)
 		}
 		b := dst[len(prefix):]
-		base, epoch := rapid.Int64Min(0).Draw(t, "base"), rapid.Int32().Draw(t, "leader epoch")
+		base := rapid.Int64Min(0).Draw(t, "base")
+		epoch := rapid.Int32().Draw(t, "leader epoch")
 		SetBase(b, base, epoch)
 		info, err := Validate(b, noSizeLimits)
 		if err != nil {
@@ -85,7 +87,8 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 
 func TestEncodeIsReadableByKmsg(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		rs, p := recordsGenerator().Draw(t, "records"), producerGenerator().Draw(t, "producer")
+		rs := recordsGenerator().Draw(t, "records")
+		p := producerGenerator().Draw(t, "producer")
 		b, err := Encode(nil, p, rs)
 		if err != nil {
 			t.Fatal(err)
@@ -145,10 +148,16 @@ func updateChecksum(b []byte) {
 
 func TestParseHeaderErrorNamesInvalidField(t *testing.T) {
 	put16 := func(at int, v uint16) func([]byte) []byte {
-		return func(b []byte) []byte { binary.BigEndian.PutUint16(b[at:], v); return b }
+		return func(b []byte) []byte {
+			binary.BigEndian.PutUint16(b[at:], v)
+			return b
+		}
 	}
 	put32 := func(at int, v uint32) func([]byte) []byte {
-		return func(b []byte) []byte { binary.BigEndian.PutUint32(b[at:], v); return b }
+		return func(b []byte) []byte {
+			binary.BigEndian.PutUint32(b[at:], v)
+			return b
+		}
 	}
 	for _, c := range []struct {
 		name, field string
@@ -159,7 +168,10 @@ func TestParseHeaderErrorNamesInvalidField(t *testing.T) {
 		{"cut", "length", func(b []byte) []byte { return b[:len(b)-1] }},
 		{"followed by something", "length", func(b []byte) []byte { return append(b, 0) }},
 		{"a negative length", "length", put32(batchLengthAt, 1<<31)},
-		{"magic 1", "magic", func(b []byte) []byte { b[magicAt] = 1; return b }},
+		{"magic 1", "magic", func(b []byte) []byte {
+			b[magicAt] = 1
+			return b
+		}},
 		{"a codec that does not exist", "attributes", put16(attributesAt, 5)},
 		{"log append time with a codec that does not exist", "attributes", put16(attributesAt, 1<<3|5)},
 		{"transactional", "attributes", put16(attributesAt, 1<<4)},
@@ -200,7 +212,12 @@ func TestValidateRejectsMalformedRecords(t *testing.T) {
 		"value of length -2":    func(b []byte) { b[5] = 3 },
 		"a header not there":    func(b []byte) { b[len(b)-1] = 2 },
 		"headers negative":      func(b []byte) { b[len(b)-1] = 1 },
-		"an endless varint":     func(b []byte) { b[2] = 0xff; b[3] = 0xff; b[4] = 0xff; b[5] = 0xff },
+		"an endless varint": func(b []byte) {
+			b[2] = 0xff
+			b[3] = 0xff
+			b[4] = 0xff
+			b[5] = 0xff
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := mustEncode(t, None, Record{Value: []byte("ab")})
@@ -325,7 +342,8 @@ func TestSetMaxTimestampRepairsHeader(t *testing.T) {
 	if err != nil || info.MaxTimestamp != 9 {
 		t.Fatalf("Validate(batch with a wrong max timestamp) = %+v, %v, want MaxTimestamp 9", info, err)
 	}
-	if SetMaxTimestamp(b, info.MaxTimestamp); !bytes.Equal(b, right) {
+	SetMaxTimestamp(b, info.MaxTimestamp)
+	if !bytes.Equal(b, right) {
 		t.Errorf("batch after SetMaxTimestamp(9) = %x, want the original %x", b, right)
 	}
 }

@@ -49,7 +49,8 @@ func ToCreateTime(b []byte) ([]byte, error) {
 	for i := range info.Count {
 		record := fieldReader{remainingBytes: r.readBytes(r.readVarint())}
 		attributes := record.readBytes(1)
-		if record.readVarint(); record.failed { // skip the timestamp delta
+		record.readVarint()
+		if record.failed { // skip the timestamp delta
 			return nil, malformedError("records", "record %d is truncated", i)
 		}
 		out = appendVarint(out, int64(2+len(record.remainingBytes)))

@@ -52,7 +52,8 @@ func FuzzToCreateTime(f *testing.F) {
 	f.Add(mustEncode(f, None, Record{Key: []byte("k"), Headers: []Header{{"h", nil}}}, Record{TimestampMillis: 1 << 50}))
 	f.Add(mustEncode(f, Producer{1, 2, 3}, thousandSmallRecords()[:40]...))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if b = slices.Clone(b); len(b) >= HeaderBytes {
+		b = slices.Clone(b)
+		if len(b) >= HeaderBytes {
 			binary.BigEndian.PutUint32(b[batchLengthAt:], uint32(len(b)-leaderEpochAt))
 			b[attributesAt+1] &^= compressionMask
 			SetLogAppendTime(b, 777)

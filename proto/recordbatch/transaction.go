@@ -6,7 +6,8 @@ import "encoding/binary"
 // must have passed CheckStored, and must not be a commit or abort marker. To be made transactional,
 // b must have a producer ID.
 func SetTransactional(b []byte, transactional bool) {
-	if b[attributesAt+1] &^= transactionalFlag; transactional {
+	b[attributesAt+1] &^= transactionalFlag
+	if transactional {
 		b[attributesAt+1] |= transactionalFlag
 	}
 	setCodecAndChecksum(b, Codec(b[attributesAt+1]&compressionMask))

@@ -16,7 +16,8 @@ func TestSetTransactionalKeepsBatchValid(t *testing.T) {
 	if _, err := Check(b); !errors.Is(err, ErrMalformed) {
 		t.Errorf("Check(transactional batch) = %v, want ErrMalformed", err)
 	}
-	if SetTransactional(b, false); !bytes.Equal(b, original) {
+	SetTransactional(b, false)
+	if !bytes.Equal(b, original) {
 		t.Errorf("batch after SetTransactional(false) = %x, want %x", b, original)
 	}
 	b = mustEncode(t, None, Record{})

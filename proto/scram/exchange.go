@@ -56,7 +56,8 @@ func (x *Exchange) parseClientFirstBare() (err error) {
 			return malformedErrorf("delegation tokens are not supported")
 		}
 	}
-	if x.nonce = fields[1][2:]; x.nonce == "" {
+	x.nonce = fields[1][2:]
+	if x.nonce == "" {
 		return malformedErrorf("empty nonce")
 	}
 	x.user, err = unescapeUserName(fields[0][2:])
@@ -95,7 +96,8 @@ func (x *Exchange) User() string { return x.user }
 // Challenge returns the response to the client's first message. nonce must be random, new for this
 // exchange, printable and free of commas.
 func (x *Exchange) Challenge(k Keys, nonce string) []byte {
-	x.keys, x.nonce = k, x.nonce+nonce
+	x.keys = k
+	x.nonce = x.nonce + nonce
 	x.serverFirstMessage = fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(k.Salt), k.Iterations)
 	return []byte(x.serverFirstMessage)
 }

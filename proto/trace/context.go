@@ -98,7 +98,8 @@ func ParseID(s string) (id [16]byte, ok bool) {
 // valid. s must be twice as long as dst.
 func decodeLowerHex(dst []byte, s string) bool {
 	for i := range dst {
-		hi, lo := hexDigitValue(s[2*i]), hexDigitValue(s[2*i+1])
+		hi := hexDigitValue(s[2*i])
+		lo := hexDigitValue(s[2*i+1])
 		if hi > 15 || lo > 15 {
 			return false
 		}

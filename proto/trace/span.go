@@ -119,7 +119,8 @@ func (s *Span) EndAt(end time.Time) {
 	if s == nil || s.ended {
 		return
 	}
-	if s.Over = end; end.Before(s.Began) {
+	s.Over = end
+	if end.Before(s.Began) {
 		s.Over = s.Began
 	}
 	s.End()

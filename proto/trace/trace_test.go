@@ -33,7 +33,8 @@ func TestParseTraceparent(t *testing.T) {
 			t.Errorf("Parse(%q) = %v, %v, want decision %v, with a valid context exactly if sampled", in, c, got, want)
 		}
 	}
-	if c, _ := Parse(exampleTraceparent); c.Traceparent() != exampleTraceparent || c.ID() != "0af7651916cd43dd8448eb211c80319c" {
+	c, _ := Parse(exampleTraceparent)
+	if c.Traceparent() != exampleTraceparent || c.ID() != "0af7651916cd43dd8448eb211c80319c" {
 		t.Errorf("Parse(%q) has Traceparent() %q and ID() %q, want the input and its trace ID", exampleTraceparent, c.Traceparent(), c.ID())
 	}
 }

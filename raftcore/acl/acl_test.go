@@ -52,15 +52,18 @@ func decideByLinearScan(rules map[Rule]bool, caller Caller, op Operation, resour
 
 func TestDecideMatchesLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		rules, model := new(Rules), map[Rule]bool{}
+		rules := new(Rules)
+		model := map[Rule]bool{}
 		for range rapid.IntRange(0, 25).Draw(t, "changes") {
 			r := drawRule(t)
-			before, was := rules, rules.List()
+			before := rules
+			was := rules.List()
 			if model[r] {
 				rules = rules.Without(r)
 				delete(model, r)
 			} else {
-				rules, model[r] = rules.With(r), true
+				rules = rules.With(r)
+				model[r] = true
 			}
 			if got := before.List(); !equalRules(got, was) {
 				t.Fatalf("With or Without changed its receiver to %v, want it unchanged: %v", got, was)
@@ -95,7 +98,8 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, caller Caller
 	somewhere := false
 	for _, name := range []string{"o", "or", "orders", "orders.eu", "orders.eu.x", "payments", "payments2", "else"} {
 		on := Resource{kind, name}
-		d, want := rules.Decide(caller, op, on), decideByLinearScan(model, caller, op, on)
+		d := rules.Decide(caller, op, on)
+		want := decideByLinearScan(model, caller, op, on)
 		if d.Allowed != want || d.Allowed && d.By == nil || d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !naivePatternMatches(d.By.Pattern, on)) {
 			t.Fatalf("Decide(%v, %v, %v) = %v by ACL %v, want %v by a matching ACL of %v", caller, op, on, d.Allowed, d.By, want, rules.List())
 		}

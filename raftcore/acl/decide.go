@@ -79,7 +79,8 @@ func (r *Rules) Overrides(principal string, allow Rule) (overridden bool) {
 
 // rulesForCaller returns the ACLs for the caller's principal and for the wildcard principal.
 func (r *Rules) rulesForCaller(caller Caller) []Rule {
-	own, all := r.Of(caller.Principal), r.Of(AnyPrincipal)
+	own := r.Of(caller.Principal)
+	all := r.Of(AnyPrincipal)
 	if len(own) == 0 {
 		return all
 	}

@@ -46,7 +46,8 @@ func ParseHost(host string) (canonical string, r HostRange, err error) {
 	if err != nil {
 		return "", r, fmt.Errorf("the host %.80q is not an IP address or a CIDR range such as 10.0.0.0/8; host names, ports, lists and partial wildcards are not supported", host)
 	}
-	switch addr = addr.Unmap(); {
+	addr = addr.Unmap()
+	switch {
 	case !isPossibleClientAddr(addr):
 		return "", r, fmt.Errorf("no client connects from the address %.80q; to match all clients, omit the host or use %s", host, AnyHost)
 	case needsIPv6Zone(addr) && addr.Zone() == "":

@@ -71,14 +71,16 @@ func TestLegacyTextCIDRMatchesNoClient(t *testing.T) {
 		{"2001:db8::/32", "2001:db8:1::1", true}, {"2001:db8::/32", "2001:db9::1", false}, {"fe80::/10", "fe80::1%eth0", true},
 	} {
 		inactive := Rule{Principal: "User:ada", Host: tt.host, Operation: Read, Pattern: Pattern{Resource: orders}}
-		active, caller := inactive, Caller{"User:ada", tt.client}
+		active := inactive
+		caller := Caller{"User:ada", tt.client}
 		active.HostRange = ParseStoredHostRange(tt.host)
 		rules := New([]Rule{inactive})
 		if rules.Has(active) || rules.Decide(caller, Read, orders).Allowed {
 			t.Errorf("legacy ACL with host text %s equals the CIDR ACL or matches client %q, want neither", tt.host, tt.client)
 		}
 		rules = rules.With(active)
-		if got := rules.Decide(caller, Read, orders).Allowed; got != tt.want || rules.Somewhere(caller, Read, Topic).Allowed != tt.want {
+		got := rules.Decide(caller, Read, orders).Allowed
+		if got != tt.want || rules.Somewhere(caller, Read, Topic).Allowed != tt.want {
 			t.Errorf("ACL for %s, client %q: Decide() = %v, want %v from both Decide and Somewhere", tt.host, tt.client, got, tt.want)
 		}
 	}

@@ -88,7 +88,8 @@ func (r *Rules) withPrincipalRules(principal string, rules []Rule) *Rules {
 	if next.byPrincipal == nil {
 		next.byPrincipal = map[string]*principalRules{}
 	}
-	if next.byPrincipal[principal] = newPrincipalRules(rules); len(rules) == 0 {
+	next.byPrincipal[principal] = newPrincipalRules(rules)
+	if len(rules) == 0 {
 		delete(next.byPrincipal, principal)
 	}
 	return next

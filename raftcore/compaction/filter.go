@@ -48,12 +48,14 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	if err == nil {
 		plain, err = recordbatch.Filter(plain, func(r recordbatch.KeyedRecord) bool { return f.shouldKeepRecord(r, &out) })
 	}
-	switch out.uncompressedBytes = len(plain); {
+	out.uncompressedBytes = len(plain)
+	switch {
 	case err != nil || out.removedRecordCount == 0:
 	case plain == nil:
 		out.Data = nil
 	default:
-		if out.Data, err = recordbatch.Compress(plain, recordbatch.Codec(b.Info.Compression)); err == nil {
+		out.Data, err = recordbatch.Compress(plain, recordbatch.Codec(b.Info.Compression))
+		if err == nil {
 			out.Info, err = recordbatch.ParseStoredHeader(out.Data)
 		}
 	}

@@ -80,7 +80,9 @@ func (f *fixture) appendAndApplyEntry(payloads ...[]byte) []raftcore.Outcome {
 	var b store.Batch
 	f.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
 	outcomes := f.machine.Apply(at, &e, &b)
-	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.LatestSupportedVersion
+	state.AppliedIndex = at.Index
+	state.AppliedTerm = at.Term
+	state.ClusterVersion = raftcore.LatestSupportedVersion
 	if i := f.machine.Discarded(); i > state.LastTruncated.Index {
 		state.LastTruncated = raftcore.Position{Index: i, Term: must(f.log.Term(uint64(i)))}
 	}
@@ -160,7 +162,8 @@ func (f *fixture) compact(p Policy) (passes int) {
 		for !pass.Finished() {
 			f.runCompactionStep(pass, func() {})
 		}
-		if passes++; passes > len(f.appendedRecords)+2 {
+		passes++
+		if passes > len(f.appendedRecords)+2 {
 			f.t.Fatalf("compaction is still due after %d passes, want it finished", passes)
 		}
 	}

@@ -131,7 +131,8 @@ func (m *keyMap) hasLaterOffset(key []byte, offset raftcore.Offset) bool {
 	if m.keyCount == 0 {
 		return false
 	}
-	if distance := offset - m.relativeOffsetBase; offset > m.relativeOffsetBase && int64(distance/8) < int64(len(m.supersededBitset)) {
+	distance := offset - m.relativeOffsetBase
+	if offset > m.relativeOffsetBase && int64(distance/8) < int64(len(m.supersededBitset)) {
 		return m.supersededBitset[distance/8]&(1<<(distance%8)) != 0
 	}
 	slot := m.find(m.hash(key, offset))

@@ -115,8 +115,10 @@ func (m *model) truncate() {
 }
 
 func (m *model) checkInvariants() {
-	s, served := m.machine.Summary(), m.readAll(m.rng.IntN(500))
-	rest, hasOlderRecord := served, map[string]bool{}
+	s := m.machine.Summary()
+	served := m.readAll(m.rng.IntN(500))
+	rest := served
+	hasOlderRecord := map[string]bool{}
 	for i, r := range m.appendedRecords {
 		if len(rest) > 0 && rest[0].Offset == r.Offset {
 			if !reflect.DeepEqual(rest[0], r) {
@@ -125,7 +127,8 @@ func (m *model) checkInvariants() {
 			if r.Key != nil && hasOlderRecord[string(r.Key)] && raftcore.Offset(r.Offset) < s.CleanEnd {
 				m.t.Fatalf("key %x occurs twice before CleanEnd %d, want at most once", r.Key, s.CleanEnd)
 			}
-			rest, hasOlderRecord[string(r.Key)] = rest[1:], r.Key != nil || hasOlderRecord[""]
+			rest = rest[1:]
+			hasOlderRecord[string(r.Key)] = r.Key != nil || hasOlderRecord[""]
 			continue
 		}
 		superseded := r.Key != nil && slices.ContainsFunc(m.appendedRecords[i+1:], func(later storedRecord) bool {
@@ -147,7 +150,8 @@ func (m *model) checkInvariants() {
 }
 
 func (m *model) checkTimestampSearch(s *Source, served []storedRecord) {
-	millis, latest := m.rng.Int64N(110), int64(-1)
+	millis := m.rng.Int64N(110)
+	latest := int64(-1)
 	for _, r := range served {
 		latest = max(latest, r.TimestampMillis)
 	}
@@ -197,7 +201,8 @@ func (m *model) checkEntriesKeptAfterTruncation(s *Source) {
 }
 
 func (m *model) checkFullyCompacted() {
-	served, s := m.readAll(1<<20), m.machine.Summary()
+	served := m.readAll(1 << 20)
+	s := m.machine.Summary()
 	if s.DirtyStart() != s.HighWatermark || s.RowBytes != 0 {
 		m.t.Fatalf("summary after full compaction = %+v, want no dirty range and RowBytes 0", s)
 	}

@@ -116,7 +116,8 @@ func (p *Pass) Advance(accepted int) {
 	if accepted < len(p.progressBeforeCommand) {
 		p.passProgress = p.progressBeforeCommand[accepted]
 	}
-	p.progressBeforeCommand, p.hasAcceptedCommand = p.progressBeforeCommand[:0], p.hasAcceptedCommand || accepted > 0
+	p.progressBeforeCommand = p.progressBeforeCommand[:0]
+	p.hasAcceptedCommand = p.hasAcceptedCommand || accepted > 0
 }
 
 // Step does a limited amount of work on the current state of the partition, and returns at most
@@ -139,13 +140,15 @@ func (p *Pass) Step(current *Source, commandsMax int) (step StepResult, err erro
 	for p.phase != phaseFinished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {
 		var c commandBuilder
 		err := p.buildCommand(&s, &c)
-		if step.BytesRead += c.bytesRead; err != nil || !c.mustPropose && len(step.Commands) == 0 {
+		step.BytesRead += c.bytesRead
+		if err != nil || !c.mustPropose && len(step.Commands) == 0 {
 			return step, err
 		}
 		if c.mustPropose {
 			step.Commands = append(step.Commands, c.command)
 			p.assumeCommandAccepted()
-			s.Revision, s.PackedEnd = p.expectedRevision, max(s.PackedEnd, p.proposedEndOffset)
+			s.Revision = p.expectedRevision
+			s.PackedEnd = max(s.PackedEnd, p.proposedEndOffset)
 		}
 	}
 	return step, nil
@@ -165,12 +168,15 @@ func (p *Pass) assumeCommandAccepted() {
 // buildCommand does the next unit of work in the current phase of the pass. If that work produces a
 // command to propose, buildCommand encodes it in c and sets c.mustPropose.
 func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
-	p.filter.logStart, p.resumeOffset = s.LogStart, max(p.resumeOffset, s.LogStart)
+	p.filter.logStart = s.LogStart
+	p.resumeOffset = max(p.resumeOffset, s.LogStart)
 	if p.phase == phaseBuildKeyMap && p.resumeOffset >= p.dirtyRangeEnd {
-		p.phase, p.resumeOffset = phaseCompactNewBatches, s.LogStart
+		p.phase = phaseCompactNewBatches
+		p.resumeOffset = s.LogStart
 	}
 	if p.phase == phaseCompactNewBatches && s.RowsStart() >= p.dirtyRangeEnd {
-		p.phase, p.leftoverBatches = phaseRecompactOldEntries, nil
+		p.phase = phaseRecompactOldEntries
+		p.leftoverBatches = nil
 	}
 	switch p.phase {
 	case phaseBuildKeyMap:
@@ -180,12 +186,14 @@ func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 	case phaseRecompactOldEntries:
 		err = p.recompactOldEntries(s, c)
 	case phaseFinishing:
-		c.mustPropose, c.replacement.CleanEnd = true, p.dirtyRangeEnd
+		c.mustPropose = true
+		c.replacement.CleanEnd = p.dirtyRangeEnd
 	}
 	if err != nil || !c.mustPropose {
 		return err
 	}
-	c.replacement.Horizon, p.proposedEndOffset = p.dirtyRangeEnd, c.replacement.To
+	c.replacement.Horizon = p.dirtyRangeEnd
+	p.proposedEndOffset = c.replacement.To
 	c.command.HasRecords = !c.replacement.Batches.IsEmpty()
 	c.command.Payload, err = c.replacement.Encode(s.view, s.keyPrefix, s.appliedIndex, &s.Summary)
 	return err
@@ -229,7 +237,8 @@ func (p *Pass) addBatchToKeyMap(b *partition.StoredBatch) error {
 	err = recordbatch.Keys(plain, func(r recordbatch.KeyedRecord) bool {
 		offset := raftcore.Offset(r.Offset)
 		if offset >= p.resumeOffset && offset < p.dirtyRangeEnd && r.Key != nil {
-			if keys = append(keys, p.filter.keys.hash(r.Key, offset)); len(keys) == keyInsertBatchSize {
+			keys = append(keys, p.filter.keys.hash(r.Key, offset))
+			if len(keys) == keyInsertBatchSize {
 				put()
 			}
 		}
@@ -244,12 +253,14 @@ func (p *Pass) addBatchToKeyMap(b *partition.StoredBatch) error {
 // entries.
 func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error) {
 	r := &c.replacement
-	if r.From, r.To, c.mustPropose = s.RowsStart(), s.RowsStart(), true; r.From != p.proposedEndOffset {
+	r.From, r.To, c.mustPropose = s.RowsStart(), s.RowsStart(), true
+	if r.From != p.proposedEndOffset {
 		p.leftoverBatches = nil
 	}
 	for r.To < p.dirtyRangeEnd && c.bytesRead < p.readBytesMax() {
 		if len(p.leftoverBatches) == 0 {
-			if p.leftoverBatches, err = partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, r.To, p.limits.PackBytes); err != nil {
+			p.leftoverBatches, err = partition.ReadStoredBatches(s.view, s.keyPrefix, s.entries, r.To, p.limits.PackBytes)
+			if err != nil {
 				return err
 			}
 		}
@@ -259,7 +270,8 @@ func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error)
 			return err
 		}
 		c.add(b, &kept)
-		r.To, p.leftoverBatches = b.EndOffset(), p.leftoverBatches[1:]
+		r.To = b.EndOffset()
+		p.leftoverBatches = p.leftoverBatches[1:]
 	}
 	return nil
 }
@@ -268,7 +280,8 @@ func (p *Pass) compactOldestNewBatches(s *Source, c *commandBuilder) (err error)
 // compaction pass wrote. It rewrites the pack only if the pack loses a record or is small. The new
 // pack also absorbs as many of the following packs as fit.
 func (p *Pass) recompactOldEntries(s *Source, c *commandBuilder) error {
-	r, packBytes := &c.replacement, int64(p.limits.PackBytes)
+	r := &c.replacement
+	packBytes := int64(p.limits.PackBytes)
 	pack, found, err := p.nextOldCompactedEntry(s, p.resumeOffset, p.mayRemoveRecordsFrom)
 	if err != nil || !found {
 		p.phase = phaseFinishing
@@ -280,10 +293,12 @@ func (p *Pass) recompactOldEntries(s *Source, c *commandBuilder) error {
 			return err
 		}
 		r.To = pack.EndOffset
-		if c.mustPropose = c.mustPropose || c.command.RecordsRemoved > 0; !c.mustPropose && pack.UncompressedBytes >= packBytes/2 {
+		c.mustPropose = c.mustPropose || c.command.RecordsRemoved > 0
+		if !c.mustPropose && pack.UncompressedBytes >= packBytes/2 {
 			break
 		}
-		if pack, found, err = p.nextOldCompactedEntry(s, r.To, nil); err != nil {
+		pack, found, err = p.nextOldCompactedEntry(s, r.To, nil)
+		if err != nil {
 			return err
 		}
 		if !found || !r.Batches.HasRoomFor(pack.UncompressedBytes, packBytes) || c.bytesRead >= p.readBytesMax() {

@@ -12,7 +12,9 @@ import (
 // of a million. The reported throughput counts the bytes of the new records.
 func BenchmarkPass(b *testing.B) {
 	const keys, batchRecords = 1_000_000, 1000
-	f, rng, value := newFixture(b, Limits{}), rand.New(rand.NewPCG(1, 1)), make([]byte, 92)
+	f := newFixture(b, Limits{})
+	rng := rand.New(rand.NewPCG(1, 1))
+	value := make([]byte, 92)
 	update := func() {
 		records := make([]recordbatch.Record, batchRecords)
 		for range keys / batchRecords {

@@ -58,7 +58,8 @@ func TestLastRecordStaysEvenIfExpiredTombstone(t *testing.T) {
 
 func TestRecordYoungerThanMinLagSupersedesNothing(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), compactImmediatelyPolicy
+	f := newFixture(t, Limits{})
+	p := compactImmediatelyPolicy
 	p.MinLagMillis = 100
 	f.appendKeyValues("a", "1", "a", "2")
 	f.nowMillis += 100
@@ -108,7 +109,8 @@ func TestOldLeaderCompactionInvalidatesNewCommands(t *testing.T) {
 		}
 		return commands
 	}
-	earlier, later := firstCommands(Limits{PackBytes: 200}), firstCommands(Limits{PackBytes: 100})
+	earlier := firstCommands(Limits{PackBytes: 200})
+	later := firstCommands(Limits{PackBytes: 100})
 	for _, c := range append(earlier[:1], later...) {
 		f.appendAndApplyEntry(c.Payload)
 	}
@@ -117,7 +119,8 @@ func TestOldLeaderCompactionInvalidatesNewCommands(t *testing.T) {
 
 func TestUndeleteRestartsTombstoneRetention(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), compactImmediatelyPolicy
+	f := newFixture(t, Limits{})
+	p := compactImmediatelyPolicy
 	f.appendKeyValues("a", "-", "b", "1")
 	f.compact(p)
 	f.nowMillis += 5000
@@ -155,7 +158,8 @@ func TestCompactionDueByAgeOrDirtyRatio(t *testing.T) {
 // then abandoned.
 func TestCompactionFinishesWithNoBatchAtLogEnd(t *testing.T) {
 	t.Parallel()
-	f, p := newFixture(t, Limits{}), &modelProducer{transactionCount: 1}
+	f := newFixture(t, Limits{})
+	p := &modelProducer{transactionCount: 1}
 	f.appendKeyValues("a", "1")
 	aborted := must(recordbatch.Encode(nil, p.Producer, []recordbatch.Record{{Key: []byte("a")}}))
 	recordbatch.SetTransactional(aborted, true)

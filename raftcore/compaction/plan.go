@@ -53,7 +53,8 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	// until the compactable records span half of HeadMillis or, below, fill half of HeadBytes.
 	accumulated := plan.checkDeadline(addMillis(addMillis(oldestMillis, max(p.MinLagMillis, p.HeadMillis)), p.HeadMillis/2), nowMillis)
 	overdue := plan.checkDeadline(addMillis(oldestMillis, p.MaxLagMillis), nowMillis)
-	if plan.Limit, err = p.cleanableEnd(s, nowMillis); err != nil || plan.Limit <= s.DirtyStart() {
+	plan.Limit, err = p.cleanableEnd(s, nowMillis)
+	if err != nil || plan.Limit <= s.DirtyStart() {
 		return err
 	}
 	bytes, err := partition.UncompactedBytesBefore(s.view, s.keyPrefix, plan.Limit)
@@ -99,7 +100,8 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 		return err
 	}
 	_, found, err := partition.FindPack(s.view, s.keyPrefix, s.LogStart, func(p *partition.Pack) bool { return p.FirstTombstoneOffset < plan.ExpiredEnd })
-	plan.Due, plan.Overdue = plan.Due || found, plan.Overdue || found
+	plan.Due = plan.Due || found
+	plan.Overdue = plan.Overdue || found
 	return err
 }
 

@@ -30,7 +30,8 @@ func TestTransactionalReadsMatchReferenceModel(t *testing.T) {
 			if m.compactsAndTruncates && (pass == nil || pass.Finished()) && rng.IntN(8) == 0 {
 				pass = m.startPass(compactImmediatelyPolicy)
 			}
-			if m.applyRandomChange(); pass != nil && !pass.Finished() {
+			m.applyRandomChange()
+			if pass != nil && !pass.Finished() {
 				m.runCompactionStep(pass, m.applyRandomChange)
 			}
 			if step%4 == 3 {
@@ -107,7 +108,9 @@ func (m *transactionModel) randomPayload() []byte {
 		if p.openTransaction != nil { // beginning a new transaction aborts the open one, without a marker
 			p.openTransaction.result = transaction.Aborted
 		}
-		p.ID, p.transactionCount, p.openTransaction = int64(id), p.transactionCount+1, &modelTransaction{}
+		p.ID = int64(id)
+		p.transactionCount = p.transactionCount + 1
+		p.openTransaction = &modelTransaction{}
 		return p.transactionCommand(transaction.NotEnded)
 	case n < 12:
 		b := m.randomBatch(p.Producer, p.openTransaction)
@@ -126,7 +129,8 @@ func (p *modelProducer) transactionCommand(result coordinatorv1.TransactionResul
 }
 
 func (m *transactionModel) endTransaction(p *modelProducer, result coordinatorv1.TransactionResult) []byte {
-	if p.openTransaction.result = result; p.openTransaction.hasRecords {
+	p.openTransaction.result = result
+	if p.openTransaction.hasRecords {
 		m.records = append(m.records, modelRecord{modelTransaction: p.openTransaction, isMarker: true})
 	}
 	p.openTransaction = nil
@@ -142,7 +146,8 @@ func (m *transactionModel) randomBatch(p recordbatch.Producer, t *modelTransacti
 		if m.rng.IntN(5) > 0 {
 			records[i].Value = []byte{byte(len(m.records))}
 		}
-		m.records, t.hasRecords = append(m.records, modelRecord{Record: records[i], modelTransaction: t}), true
+		m.records = append(m.records, modelRecord{Record: records[i], modelTransaction: t})
+		t.hasRecords = true
 	}
 	return must(recordbatch.Compress(must(recordbatch.Encode(nil, p, records)), recordbatch.Codec(2*(m.rng.IntN(8)/7))))
 }
@@ -159,7 +164,8 @@ func (m *transactionModel) truncate() {
 			return
 		}
 		retention := partition.Retention{Millis: m.rng.Int64N(2) * 2000, Bytes: m.rng.Int64N(2) * 700}
-		if t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis); t.To > s.LastStable {
+		t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis)
+		if t.To > s.LastStable {
 			m.t.Fatalf("retention truncates to %d, beyond the last stable offset %d", t.To, s.LastStable)
 		}
 	})
@@ -256,7 +262,8 @@ func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Of
 			m.t.Fatalf("the search for timestamp %d found %+v (%v), want element %d of %v", millis, got, ok, i, offsets)
 		}
 	}
-	millis, latest := m.rng.Int64N(110), int64(0)
+	millis := m.rng.Int64N(110)
+	latest := int64(0)
 	for _, o := range offsets {
 		latest = max(latest, m.records[o].TimestampMillis)
 	}

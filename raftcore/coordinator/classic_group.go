@@ -53,12 +53,15 @@ type classicGroup struct {
 
 // restoreFromGeneration resets g to its last stored generation.
 func (g *classicGroup) restoreFromGeneration(stored *coordinatorv1.Generation) {
-	g.generation, g.protocolType = stored.GetNumber(), stored.GetProtocolType()
+	g.generation = stored.GetNumber()
+	g.protocolType = stored.GetProtocolType()
 	g.generationsToSkip = int64((g.coordinator.term-stored.GetTerm())%generationSkipTermsModulus) * generationsSkippedPerTerm
 	if len(stored.GetMembers()) == 0 {
 		return
 	}
-	g.state, g.protocol, g.leaderID = Stable, stored.GetProtocol(), stored.GetLeader()
+	g.state = Stable
+	g.protocol = stored.GetProtocol()
+	g.leaderID = stored.GetLeader()
 	for _, s := range stored.GetMembers() {
 		m := &classicMember{Member: s}
 		g.addMember(m)
@@ -227,7 +230,9 @@ func (g *classicGroup) evictUnsyncedMembers() {
 // The retention period of the consumer group's offsets starts at that time.
 func (g *classicGroup) becomeEmpty() {
 	g.transitionTo(Empty)
-	g.generation, g.protocol, g.leaderID = g.nextGeneration(), "", ""
+	g.generation = g.nextGeneration()
+	g.protocol = ""
+	g.leaderID = ""
 	g.storeEmptyGeneration()
 }
 

@@ -130,7 +130,8 @@ func (r *HeartbeatRequest) serveOnCoordinator(c *Coordinator) {
 	}
 	g, m, err := c.findMemberInGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	if err == nil {
-		if g.renewSession(m); g.state == PreparingRebalance {
+		g.renewSession(m)
+		if g.state == PreparingRebalance {
 			err = ErrRebalancing
 		}
 	}
@@ -164,7 +165,8 @@ func (g *classicGroup) handleLeaveGroup(identity MemberIdentity) error {
 	m := g.memberByInstanceID(identity.InstanceID)
 	if m == nil || identity.MemberID != "" {
 		var err error
-		if m, err = g.findMember(identity.MemberID, identity.InstanceID); err != nil {
+		m, err = g.findMember(identity.MemberID, identity.InstanceID)
+		if err != nil {
 			return err
 		}
 	}

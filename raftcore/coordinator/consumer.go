@@ -146,7 +146,8 @@ func (g *serverAssignedGroup) memberByInstanceID(name string) *serverAssignedMem
 func (g *serverAssignedGroup) findMember(id, instance string) (*serverAssignedMember, error) {
 	m := g.members[id]
 	if instance != "" {
-		if m = g.memberByInstanceID(instance); m != nil && m.GetId() != id {
+		m = g.memberByInstanceID(instance)
+		if m != nil && m.GetId() != id {
 			return nil, ErrFencedInstance
 		}
 	}
@@ -168,7 +169,8 @@ func (g *serverAssignedGroup) reconcileAssignment(m *serverAssignedMember, relea
 		delete(g.partitionOwners, p)
 		delete(m.assignmentEpochByPartition, p)
 	}
-	left, kept := m.partitionsPendingRevocation.without(released), m.assignedPartitions.without(released)
+	left := m.partitionsPendingRevocation.without(released)
+	kept := m.assignedPartitions.without(released)
 	reads := m.targetAssignment.filter(func(p Partition) bool { return g.partitionOwners[p] == nil || kept.has(p) })
 	revoked := left.union(kept.without(reads))
 	fresh := reads.without(kept)
@@ -185,7 +187,8 @@ func (g *serverAssignedGroup) reconcileAssignment(m *serverAssignedMember, relea
 	if len(revoked) == 0 {
 		m.revocationDeadlineMillis = 0
 	}
-	m.assignedPartitions, m.partitionsPendingRevocation = reads, revoked
+	m.assignedPartitions = reads
+	m.partitionsPendingRevocation = revoked
 	for _, p := range m.assignedAndRevokingPartitions() {
 		g.partitionOwners[p] = m
 	}

@@ -99,12 +99,14 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 	// The new member replaces a static member with the same group.instance.id, and inherits its
 	// partitions.
 	if before != nil {
-		next.assignedPartitions, next.targetAssignment = before.assignedPartitions, before.targetAssignment
+		next.assignedPartitions = before.assignedPartitions
+		next.targetAssignment = before.targetAssignment
 		g.epoch = max(g.epoch, before.epoch+1)
 		g.removeMember(before)
 	}
 	g.addMember(next)
-	g.assignmentsStale, g.dirtyMemberIDs[r.MemberID] = true, true
+	g.assignmentsStale = true
+	g.dirtyMemberIDs[r.MemberID] = true
 	return next, nil
 }
 
@@ -125,8 +127,10 @@ func (g *serverAssignedGroup) checkMemberLimits(id string) error {
 // updateFromHeartbeat copies the metadata and subscription in a heartbeat to the member.
 func (g *serverAssignedGroup) updateFromHeartbeat(m *serverAssignedMember, r *ConsumerHeartbeatRequest) error {
 	next := proto.CloneOf(m.Consumer)
-	next.Rack, next.Assignor = cmp.Or(r.Rack, next.Rack), cmp.Or(r.Assignor, next.Assignor)
-	next.ClientId, next.Host = cmp.Or(r.ClientID, next.ClientId), cmp.Or(r.ClientHost, next.Host)
+	next.Rack = cmp.Or(r.Rack, next.Rack)
+	next.Assignor = cmp.Or(r.Assignor, next.Assignor)
+	next.ClientId = cmp.Or(r.ClientID, next.ClientId)
+	next.Host = cmp.Or(r.ClientHost, next.Host)
 	if r.RebalanceTimeoutMillis > 0 {
 		next.RebalanceMs = min(RebalanceTimeoutMillisMax, r.RebalanceTimeoutMillis)
 	}
@@ -178,7 +182,8 @@ func (r *ConsumerHeartbeatRequest) prepareReply(g *serverAssignedGroup, m *serve
 		g.reconcileAssignment(m, r.releasedPartitions(m))
 	}
 	a := ConsumerHeartbeatResponse{MemberID: m.GetId(), MemberEpoch: m.epoch, HeartbeatIntervalMillis: g.heartbeatIntervalMillis(m)}
-	if fullRequest := r.RebalanceTimeoutMillis > 0 && r.OwnedPartitions != nil && (r.SubscribedTopics != nil || r.TopicPattern != nil); fullRequest || r.MemberEpoch != m.epoch || before != m.epoch {
+	fullRequest := r.RebalanceTimeoutMillis > 0 && r.OwnedPartitions != nil && (r.SubscribedTopics != nil || r.TopicPattern != nil)
+	if fullRequest || r.MemberEpoch != m.epoch || before != m.epoch {
 		a.Assignment = append([]Partition{}, m.assignedPartitions...)
 	}
 	return func() { r.Reply(a, nil) }

@@ -12,7 +12,8 @@ func (r *DescribeGroupRequest) serveOnCoordinator(c *Coordinator) {
 }
 
 func (c *Coordinator) describeGroup(id string) GroupDescription {
-	g, s := c.classicGroups[id], c.stateMachine.groups[id]
+	g := c.classicGroups[id]
+	s := c.stateMachine.groups[id]
 	switch {
 	case c.serverAssignedGroups[id] != nil:
 		return c.serverAssignedGroups[id].describe()
@@ -47,7 +48,8 @@ func (g *serverAssignedGroup) describe() GroupDescription {
 		// Do not report Stable while the member has not been sent some of its partitions, because
 		// an open transaction may still change their offsets. Some clients exit once they have read
 		// all their partitions, and they take Stable to mean that their assignment is complete.
-		if live := g.members[id]; live != nil && slices.ContainsFunc(live.withheldPartitions, live.assignedPartitions.has) {
+		live := g.members[id]
+		if live != nil && slices.ContainsFunc(live.withheldPartitions, live.assignedPartitions.has) {
 			d.State = Reconciling
 		}
 	}

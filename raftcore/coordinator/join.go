@@ -117,7 +117,8 @@ func (g *classicGroup) issueMemberID(r *JoinRequest) {
 }
 
 func (g *classicGroup) addNewMember(r *JoinRequest, id string) {
-	g.protocolType, g.lastJoinMillis = r.ProtocolType, g.coordinator.nowMillis
+	g.protocolType = r.ProtocolType
+	g.lastJoinMillis = g.coordinator.nowMillis
 	g.addMember(&classicMember{Member: r.toMember(id, nil), joinGroupCallback: r.Reply})
 	g.rebalance()
 }
@@ -143,7 +144,8 @@ func (g *classicGroup) rejoin(m *classicMember, r *JoinRequest) {
 	m.failPendingRequests(ErrRebalancing)
 	next := r.toMember(m.GetId(), m.GetAssignment())
 	next.Instance = m.GetInstance() // a static member stays static even if the request omits its instance ID
-	m.Member, m.joinGroupCallback = next, r.Reply
+	m.Member = next
+	m.joinGroupCallback = r.Reply
 	g.rebalance()
 }
 
@@ -188,8 +190,10 @@ func (g *classicGroup) staticJoinResponse(m *classicMember, r *JoinRequest) Join
 	if j.LeaderID != j.MemberID {
 		return j
 	}
-	if j.SkipAssignment = r.SupportsSkipAssignment; !j.SkipAssignment {
-		j.LeaderID, j.Members = "", nil
+	j.SkipAssignment = r.SupportsSkipAssignment
+	if !j.SkipAssignment {
+		j.LeaderID = ""
+		j.Members = nil
 	}
 	return j
 }

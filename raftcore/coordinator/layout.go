@@ -67,9 +67,11 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 // and the key space byte.
 func (m *StateMachine) loadKeySpace(v store.View, space byte, add func(key, value []byte) error) error {
 	var bad error
-	lo, hi := append(slices.Clone(m.keyPrefix), space), append(slices.Clone(m.keyPrefix), space+1)
+	lo := append(slices.Clone(m.keyPrefix), space)
+	hi := append(slices.Clone(m.keyPrefix), space+1)
 	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
-		if bad = add(key[len(lo):], value); bad != nil {
+		bad = add(key[len(lo):], value)
+		if bad != nil {
 			bad = fmt.Errorf("load the consumer group record with database key %x: %w", key, bad)
 		}
 		return bad == nil
@@ -114,7 +116,8 @@ func (m *StateMachine) loadServerAssignedMember(key, value []byte) error {
 		return fmt.Errorf("%w: the database key of a consumer group member is too short to contain a consumer group ID", ErrCorrupt)
 	}
 	group := string(key[2 : len(key)-len(c.GetId())])
-	if g := m.groups[group]; g == nil || !g.generation.GetBalanced() || c.GetId() == "" || !slices.Equal(consumerKey(nil, group, c.GetId())[1:], key) {
+	g := m.groups[group]
+	if g == nil || !g.generation.GetBalanced() || c.GetId() == "" || !slices.Equal(consumerKey(nil, group, c.GetId())[1:], key) {
 		return fmt.Errorf("%w: cannot load consumer %q: its database key is invalid, or its consumer group is missing or does not use the KIP-848 protocol", ErrCorrupt, c.GetId())
 	}
 	m.groups[group].consumers[c.GetId()] = c

@@ -62,7 +62,8 @@ func TestLimitsRejectOffsetCommitsAndJoins(t *testing.T) {
 
 func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 	r := newFixture(t)
-	r.limits, r.topics = Limits{Members: 3, Groups: 2, GenerationBytes: 1000}, func() Topics { return singleTestTopic }
+	r.limits = Limits{Members: 3, Groups: 2, GenerationBytes: 1000}
+	r.topics = func() Topics { return singleTestTopic }
 	r.startNewTerm()
 	join := func(group, member string, topics ...string) (got error) {
 		r.coordinator.Serve(&ConsumerHeartbeatRequest{Group: group, MemberID: member, SubscribedTopics: append([]string{"t"}, topics...), Reply: func(_ ConsumerHeartbeatResponse, err error) { got = err }})

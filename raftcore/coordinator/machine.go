@@ -114,7 +114,8 @@ func (m *StateMachine) getOrCreateGroup(id string) *storedGroup {
 }
 
 func (m *StateMachine) setOffsetInMemory(group string, o *coordinatorv1.Committed) {
-	g, p := m.getOrCreateGroup(group), partitionOf(o)
+	g := m.getOrCreateGroup(group)
+	p := partitionOf(o)
 	if g.offsets[p] == nil {
 		m.committedOffsetCount++
 	}

@@ -35,10 +35,12 @@ func TestMachineRefusesDeletingActiveGroup(t *testing.T) {
 	r := newFixture(t)
 	generation := encodeCommand(t, newStoreGenerationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, Members: []*coordinatorv1.Member{{Id: "a"}}}))
 	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
-	if o := r.applyCommands(generation, forget, []byte("nonsense"), nil); o[0].Verdict != raftcore.Accepted || o[1].Verdict != raftcore.Invalid || o[2].Verdict != raftcore.Invalid || o[3].Verdict != raftcore.Invalid {
+	o := r.applyCommands(generation, forget, []byte("nonsense"), nil)
+	if o[0].Verdict != raftcore.Accepted || o[1].Verdict != raftcore.Invalid || o[2].Verdict != raftcore.Invalid || o[3].Verdict != raftcore.Invalid {
 		t.Errorf("Apply(generation, delete active group, garbage, empty) = %v, want Accepted and 3 Invalid", o)
 	}
-	if r.reopenStateMachine(); r.machine.groups["g"] == nil {
+	r.reopenStateMachine()
+	if r.machine.groups["g"] == nil {
 		t.Error("group g is missing after a rejected deletion and a restart, want it kept")
 	}
 }
@@ -53,7 +55,8 @@ func FuzzApply(f *testing.F) {
 	leave := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 2}, Follows: 1, Gone: []string{"a"}}
 	f.Add(encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: join}}), encodeCommand(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: leave}}))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		steady, restarting := newFixture(t), newFixture(t)
+		steady := newFixture(t)
+		restarting := newFixture(t)
 		for _, command := range [][]byte{first, second, first} {
 			steady.applyCommands(command)
 			restarting.applyCommands(command)

@@ -34,7 +34,9 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 		}
 		next := newServerAssignedMember(&coordinatorv1.Consumer{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), RebalanceMs: m.GetRebalanceMs(),
 			Topics: subscription.Topics, Classic: &coordinatorv1.Classic{SessionMs: m.GetSessionMs(), Protocols: m.GetProtocols()}})
-		next.epoch, next.assignedPartitions, next.targetAssignment = cmp.Or(m.GetGeneration(), g.generation), reads, reads
+		next.epoch = cmp.Or(m.GetGeneration(), g.generation)
+		next.assignedPartitions = reads
+		next.targetAssignment = reads
 		next.assignmentEpochByPartition.set(reads, next.epoch)
 		all = append(all, next)
 	}
@@ -173,7 +175,8 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 		return nil, ErrInconsistentProtocol
 	}
 	id := cmp.Or(r.MemberID, r.GeneratedMemberID)
-	before, m := g.memberByInstanceID(r.InstanceID), g.members[id]
+	before := g.memberByInstanceID(r.InstanceID)
+	m := g.members[id]
 	if before != nil && before != m && r.MemberID != "" {
 		return nil, ErrFencedInstance
 	}
@@ -186,14 +189,16 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 	}
 	next := proto.CloneOf(m.Consumer)
 	next.Instance, next.ClientId, next.Host, next.RebalanceMs = r.InstanceID, r.ClientID, r.ClientHost, r.toMember("", nil).GetRebalanceMs()
-	next.Topics, next.Classic = subscription.Topics, &coordinatorv1.Classic{SessionMs: r.SessionTimeoutMillis, Protocols: r.Protocols}
+	next.Topics = subscription.Topics
+	next.Classic = &coordinatorv1.Classic{SessionMs: r.SessionTimeoutMillis, Protocols: r.Protocols}
 	next.Pattern = "" // the classic protocol subscribes only by name
 	if err := g.setMemberMetadata(m, next); err != nil {
 		return nil, err
 	}
 	if isNew {
 		if before != nil { // a static member has restarted
-			m.assignedPartitions, m.targetAssignment = before.assignedAndRevokingPartitions(), before.targetAssignment
+			m.assignedPartitions = before.assignedAndRevokingPartitions()
+			m.targetAssignment = before.targetAssignment
 			g.removeMember(before)
 		}
 		g.addMember(m)

@@ -98,7 +98,8 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 	// During a rebalance, a member must not commit until it has its new assignment. A transactional
 	// commit is allowed anyway: it is sent by a producer, and producers cannot handle
 	// ErrRebalancing.
-	if g.renewSession(m); g.state == CompletingRebalance && r.Producer == nil {
+	g.renewSession(m)
+	if g.state == CompletingRebalance && r.Producer == nil {
 		return ErrRebalancing
 	}
 	return nil

@@ -62,7 +62,8 @@ func setNested[A, B comparable, V any](m *map[A]map[B]V, a A, b B, v V) {
 }
 
 func deleteNested[A, B comparable, V any](m map[A]map[B]V, a A, b B) {
-	if delete(m[a], b); len(m[a]) == 0 {
+	delete(m[a], b)
+	if len(m[a]) == 0 {
 		delete(m, a)
 	}
 }
@@ -124,7 +125,8 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.Command, term ui
 }
 
 func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCommit, b *store.Batch) raftcore.Outcome {
-	group, producer := c.GetCommit().GetGroup(), transaction.ProducerOf(c.GetProducer())
+	group := c.GetCommit().GetGroup()
+	producer := transaction.ProducerOf(c.GetProducer())
 	switch {
 	case !isValidGroupID(group):
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
@@ -169,7 +171,8 @@ func (m *StateMachine) storePendingOffsets(at groupPartition, entries []*coordin
 	if len(entries)+len(m.pendingOffsets.entries(at)) == 0 {
 		return
 	}
-	if m.pendingOffsets.set(at, entries); len(entries) == 0 {
+	m.pendingOffsets.set(at, entries)
+	if len(entries) == 0 {
 		b.Delete(pendingOffsetKey(m.keyPrefix, at))
 		return
 	}

@@ -121,17 +121,20 @@ func TestOpenTransactionBlocksGroupDeletion(t *testing.T) {
 	}
 	r.coordinator.Serve(&DeleteGroupRequest{Group: "g", Reply: func(err error) { deleteErr = err }})
 	forget := encodeCommand(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
-	if r.applyCommands(forget); !errors.Is(deleteErr, ErrGroupNotEmpty) {
+	r.applyCommands(forget)
+	if !errors.Is(deleteErr, ErrGroupNotEmpty) {
 		t.Errorf("DeleteGroup with an open transaction = %v, want ErrGroupNotEmpty", deleteErr)
 	}
 	r.checkOffsetsAfterRestart("1", false)
 }
 
 func TestTxnOffsetCommitWritesPartitionOnce(t *testing.T) {
-	r, b := newTransactionFixture(t), new(store.Batch)
+	r := newTransactionFixture(t)
+	b := new(store.Batch)
 	offsets := []*coordinatorv1.Committed{{TopicId: 1, Offset: 4}, {TopicId: 1, Offset: 5}}
 	r.machine.applyTransactionalCommit(&coordinatorv1.TransactionalCommit{Producer: &coordinatorv1.ProducerIdentity{Id: 1}, Commit: &coordinatorv1.Commit{Group: "g", Offsets: offsets}}, b)
-	if got := r.machine.pendingOffsets.entries(groupPartition{"g", Partition{TopicID: 1}}); len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
+	got := r.machine.pendingOffsets.entries(groupPartition{"g", Partition{TopicID: 1}})
+	if len(b.Ops()) != 1 || len(got) != 1 || got[0].GetOffset().GetOffset() != 5 {
 		t.Errorf("TxnOffsetCommit listing a partition twice made %d writes and pending offsets %v, want one write of offset 5", len(b.Ops()), got)
 	}
 }
@@ -170,7 +173,8 @@ func FuzzTransactionCommand(f *testing.F) {
 		for _, command := range [][]byte{pending, first, second, first} {
 			r.applyCommands(command)
 			before := summarize(r.machine)
-			if r.reopenStateMachine(); summarize(r.machine) != before {
+			r.reopenStateMachine()
+			if summarize(r.machine) != before {
 				t.Fatalf("state after a restart = %s, want it unchanged: %s", summarize(r.machine), before)
 			}
 		}

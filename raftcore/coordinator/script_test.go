@@ -198,7 +198,8 @@ func (c *scriptRunner) sendJoinGroup(t *testing.T, clientName string, d *datadri
 		d.ScanArgs(t, "protocols", &names)
 	}
 	metadata := []byte(says)
-	if d.MaybeScanArgs(t, "wants", &c.clients[clientName].subscribedTopic); c.clients[clientName].subscribedTopic != "" {
+	d.MaybeScanArgs(t, "wants", &c.clients[clientName].subscribedTopic)
+	if c.clients[clientName].subscribedTopic != "" {
 		metadata = c.encodeSubscription(c.clients[clientName], d.HasArg("keeps"))
 	}
 	for _, name := range strings.Split(names, "+") {
@@ -217,12 +218,15 @@ func (c *scriptRunner) sendJoinGroup(t *testing.T, clientName string, d *datadri
 func (c *scriptRunner) handleJoinResponse(clientName, instance string, j JoinResponse, err error) {
 	x := c.clients[clientName]
 	if err != nil {
-		if c.printf("%s: %v", clientName, err); j.MemberID != "" {
+		c.printf("%s: %v", clientName, err)
+		if j.MemberID != "" {
 			x.memberID = j.MemberID
 		}
 		return
 	}
-	x.memberID, x.groupInstanceID, x.generation = j.MemberID, instance, j.Generation
+	x.memberID = j.MemberID
+	x.groupInstanceID = instance
+	x.generation = j.Generation
 	var members []string
 	for _, m := range j.Members {
 		members = append(members, m.GetId())

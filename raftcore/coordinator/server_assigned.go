@@ -63,8 +63,12 @@ func (c *Coordinator) loadServerAssignedGroup(id string) *serverAssignedGroup {
 // before the reset. A member that is still in the consumer group keeps its session deadline and
 // topic filter.
 func (g *serverAssignedGroup) restoreFromStoredState(previousMembers map[string]*serverAssignedMember) {
-	g.members, g.partitionOwners, g.dirtyMemberIDs = map[string]*serverAssignedMember{}, map[Partition]*serverAssignedMember{}, map[string]bool{}
-	g.assignmentsStale, g.topicsAtLastAssignment, g.memberMetadataBytes = true, nil, 0
+	g.members = map[string]*serverAssignedMember{}
+	g.partitionOwners = map[Partition]*serverAssignedMember{}
+	g.dirtyMemberIDs = map[string]bool{}
+	g.assignmentsStale = true
+	g.topicsAtLastAssignment = nil
+	g.memberMetadataBytes = 0
 	s := g.coordinator.stateMachine.groups[g.id]
 	if s == nil {
 		return
@@ -96,7 +100,8 @@ func (g *serverAssignedGroup) serveQueuedRequests() {
 	}
 	requests := g.queuedRequests
 	g.queuedRequests = nil
-	members, errs := make([]*serverAssignedMember, len(requests)), make([]error, len(requests))
+	members := make([]*serverAssignedMember, len(requests))
+	errs := make([]error, len(requests))
 	for i, r := range requests {
 		members[i], errs[i] = r.updateMembers(g)
 	}
@@ -107,7 +112,8 @@ func (g *serverAssignedGroup) serveQueuedRequests() {
 		if m := members[i]; m != nil && m.removedFromGroup { // removed by a later request in this batch
 			err = ErrUnknownMember
 		}
-		if replies[i] = func() { r.Refuse(err) }; err == nil {
+		replies[i] = func() { r.Refuse(err) }
+		if err == nil {
 			replies[i] = r.prepareReply(g, members[i])
 		}
 	}
@@ -129,13 +135,16 @@ func (g *serverAssignedGroup) recomputeTargetAssignments() {
 	if !g.assignmentsStale && now == g.topicsAtLastAssignment {
 		return
 	}
-	g.assignmentsStale, g.topicsAtLastAssignment = false, now
+	g.assignmentsStale = false
+	g.topicsAtLastAssignment = now
 	ids := slices.Sorted(maps.Keys(g.members))
 	w := newSubscriptionResolver(now, g.members)
-	subscriptions, current := make([][]Topic, len(ids)), make([]partitionSet, len(ids))
+	subscriptions := make([][]Topic, len(ids))
+	current := make([]partitionSet, len(ids))
 	for i, id := range ids {
 		m := g.members[id]
-		subscriptions[i], current[i] = w.resolve(m), m.targetAssignment
+		subscriptions[i] = w.resolve(m)
+		current[i] = m.targetAssignment
 	}
 	p := newPartitionAssignment(subscriptions, current)
 	assignors[g.selectAssignor()].assign(p)
@@ -186,7 +195,8 @@ func (g *serverAssignedGroup) storeMemberChanges(onDone func(error)) {
 func (g *serverAssignedGroup) propose(command *coordinatorv1.Consumers, onDone func(error)) {
 	g.writeInFlight = true
 	g.coordinator.proposeCommand(&coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: command}}, func(err error) {
-		if g.writeInFlight = false; err != nil && g.isStillActive() {
+		g.writeInFlight = false
+		if err != nil && g.isStillActive() {
 			g.rollBackUncommittedChanges()
 		}
 		onDone(err)

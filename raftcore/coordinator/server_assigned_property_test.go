@@ -80,7 +80,8 @@ func (c *consumerGroupSim) addMember() {
 
 func (s *simMember) takeNewMemberID() {
 	s.sim.memberIDsIssued++
-	s.id, s.memberEpoch = fmt.Sprintf("m%d", s.sim.memberIDsIssued), 0
+	s.id = fmt.Sprintf("m%d", s.sim.memberIDsIssued)
+	s.memberEpoch = 0
 	if s.usesClassicProtocol {
 		s.memberEpoch = -1
 	}
@@ -173,7 +174,11 @@ func (s *simMember) runClientTick() {
 		s.ownedPartitions = s.ownedPartitions.intersect(s.assignedPartitions)
 	}
 	if s.sim.simTimeMillis-s.lastSuccessfulRequestMillis > s.requestTimeoutMillis() { // the coordinator may have evicted the member
-		s.ownedPartitions, s.assignedPartitions, s.awaitingResponse, s.awaitingSyncGroup, s.lastSuccessfulRequestMillis = nil, nil, false, false, s.sim.simTimeMillis
+		s.ownedPartitions = nil
+		s.assignedPartitions = nil
+		s.awaitingResponse = false
+		s.awaitingSyncGroup = false
+		s.lastSuccessfulRequestMillis = s.sim.simTimeMillis
 		s.takeNewMemberID()
 	}
 	if s.memberEpoch > 0 && len(s.ownedPartitions) > 0 && s.sim.shouldInjectFault(20) {
@@ -225,7 +230,9 @@ func (s *simMember) commitOffsets() {
 // ignored if the member has already timed out.
 func (s *simMember) sendWithFaults(serve func(answer func(err error, then func()))) {
 	s.awaitingResponse = true
-	sent, name, answered := s.sim.simTimeMillis, s.id, false
+	sent := s.sim.simTimeMillis
+	name := s.id
+	answered := false
 	gone := func() { s.awaitingResponse = s.awaitingResponse && s.id != name }
 	if s.sim.shouldInjectFault(12) {
 		gone()
@@ -237,7 +244,8 @@ func (s *simMember) sendWithFaults(serve func(answer func(err error, then func()
 			gone()
 			return
 		}
-		answered, s.awaitingResponse = true, false
+		answered = true
+		s.awaitingResponse = false
 		if err == nil {
 			s.lastSuccessfulRequestMillis = sent
 		}
@@ -252,7 +260,8 @@ func (s *simMember) sendNextGroupRequest() {
 	}
 	r := ConsumerHeartbeatRequest{Group: "g", MemberID: s.id, MemberEpoch: s.memberEpoch, RebalanceTimeoutMillis: simRebalanceMillis}
 	if s.memberEpoch == 0 || s.sim.rnd.IntN(2) == 0 {
-		r.SubscribedTopics, r.OwnedPartitions = []string{"t", "u"}, append([]Partition{}, s.ownedPartitions...)
+		r.SubscribedTopics = []string{"t", "u"}
+		r.OwnedPartitions = append([]Partition{}, s.ownedPartitions...)
 	}
 	if s.sim.shouldInjectFault(10) { // redeliver the request later and ignore its response
 		again := r
@@ -268,12 +277,15 @@ func (s *simMember) sendNextGroupRequest() {
 func (s *simMember) handleAssignment(a ConsumerHeartbeatResponse, err error) {
 	switch {
 	case errors.Is(err, ErrUnknownMember), errors.Is(err, ErrFencedEpoch):
-		s.ownedPartitions, s.assignedPartitions = nil, nil
-		if s.memberEpoch = 0; errors.Is(err, ErrUnknownMember) {
+		s.ownedPartitions = nil
+		s.assignedPartitions = nil
+		s.memberEpoch = 0
+		if errors.Is(err, ErrUnknownMember) {
 			s.takeNewMemberID()
 		}
 	case err == nil:
-		if s.memberEpoch = a.MemberEpoch; a.Assignment != nil {
+		s.memberEpoch = a.MemberEpoch
+		if a.Assignment != nil {
 			s.assignedPartitions = a.Assignment
 			s.partitionReleaseTimeMillis = s.sim.simTimeMillis + s.sim.rnd.Int64N(3000)
 			s.startConsumingAssignment()
@@ -291,7 +303,8 @@ func (s *simMember) startConsumingAssignment() {
 			s.ownershipSeqByPartition[p] = s.sim.ownerChangeCounts[p]
 		}
 	}
-	s.ownedPartitions, s.epochWhenReadingBegan = s.ownedPartitions.union(s.assignedPartitions), s.memberEpoch
+	s.ownedPartitions = s.ownedPartitions.union(s.assignedPartitions)
+	s.epochWhenReadingBegan = s.memberEpoch
 }
 
 // sendClassicRequest sends the next request of a classic member. The member uses eager rebalancing:
@@ -316,7 +329,10 @@ func (s *simMember) sendClassicRequest() {
 }
 
 func (s *simMember) prepareRejoin(err error) {
-	s.ownedPartitions, s.assignedPartitions, s.memberEpoch, s.awaitingSyncGroup = nil, nil, -1, false
+	s.ownedPartitions = nil
+	s.assignedPartitions = nil
+	s.memberEpoch = -1
+	s.awaitingSyncGroup = false
 	if errors.Is(err, ErrUnknownMember) {
 		s.takeNewMemberID()
 	}
@@ -332,7 +348,8 @@ func (s *simMember) sendJoinGroup() {
 				if err != nil {
 					return
 				}
-				s.memberEpoch, s.awaitingSyncGroup = j.Generation, true
+				s.memberEpoch = j.Generation
+				s.awaitingSyncGroup = true
 				if j.LeaderID == j.MemberID {
 					s.sendSyncGroup(j.Members)
 				}
@@ -347,7 +364,8 @@ func (s *simMember) sendJoinGroup() {
 
 // hasMember reports whether the test's consumer group, "g", has a member with this ID.
 func (c *Coordinator) hasMember(id string) bool {
-	g, b := c.classicGroups["g"], c.serverAssignedGroups["g"]
+	g := c.classicGroups["g"]
+	b := c.serverAssignedGroups["g"]
 	return g != nil && g.memberByID(id) != nil || b != nil && b.members[id] != nil
 }
 
@@ -375,7 +393,8 @@ func (s *simMember) sendSyncGroup(others []*coordinatorv1.Member) {
 				if err != nil {
 					s.sim.t.Fatal(err)
 				}
-				s.assignedPartitions, s.awaitingSyncGroup = s.sim.coordinator.resolveTopicNamesToIDs(all), false
+				s.assignedPartitions = s.sim.coordinator.resolveTopicNamesToIDs(all)
+				s.awaitingSyncGroup = false
 				s.startConsumingAssignment()
 			})
 		}
@@ -407,7 +426,8 @@ func TestAssignmentIsExclusiveAndConverges(t *testing.T) {
 				return n
 			}
 			for range 10_000 {
-				if c.tick(); c.countOwnedPartitions() == all() {
+				c.tick()
+				if c.countOwnedPartitions() == all() {
 					return
 				}
 			}

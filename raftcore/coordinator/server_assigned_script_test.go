@@ -60,7 +60,8 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 		pattern := stringArg(t, d, "pattern")
 		r.TopicPattern = &pattern
 	}
-	r.Assignor, r.InstanceID = stringArg(t, d, "assignor"), cmp.Or(stringArg(t, d, "instance"), x.groupInstanceID)
+	r.Assignor = stringArg(t, d, "assignor")
+	r.InstanceID = cmp.Or(stringArg(t, d, "instance"), x.groupInstanceID)
 	d.MaybeScanArgs(t, "rebalance", &r.RebalanceTimeoutMillis)
 	if d.HasArg("epoch") {
 		epoch := 0
@@ -82,7 +83,9 @@ func (c *scriptRunner) sendConsumerGroupHeartbeat(t *testing.T, clientName strin
 			return
 		}
 		x := c.clients[clientName]
-		x.memberID, x.groupInstanceID, x.generation = a.MemberID, r.InstanceID, a.MemberEpoch
+		x.memberID = a.MemberID
+		x.groupInstanceID = r.InstanceID
+		x.generation = a.MemberEpoch
 		if a.Assignment == nil {
 			c.printf("%s: epoch %d, again in %d ms", clientName, a.MemberEpoch, a.HeartbeatIntervalMillis)
 			return

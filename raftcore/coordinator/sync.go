@@ -28,7 +28,8 @@ func (r *SyncRequest) serveOnCoordinator(c *Coordinator) {
 		return
 	}
 	m.replyToSyncGroup(SyncResponse{}, ErrRebalancing) // a retry supersedes the member's earlier SyncGroup
-	m.syncGroupCallback, m.awaitingSyncGroup = r.Reply, false
+	m.syncGroupCallback = r.Reply
+	m.awaitingSyncGroup = false
 	if m.GetId() == g.leaderID && !g.assignmentWriteInFlight {
 		g.storeAssignment(r.Assignments)
 	}

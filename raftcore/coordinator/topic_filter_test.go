@@ -18,7 +18,8 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	topics := &testTopics{[]Topic{{1, "open", 2}, {2, "secret", 5}}}
 	r.topics = func() Topics { return topics }
 	r.startNewTerm()
-	pattern, last := ".*", map[string]ConsumerHeartbeatResponse{}
+	pattern := ".*"
+	last := map[string]ConsumerHeartbeatResponse{}
 	heartbeat := func(member string, filter TopicFilter) []Partition {
 		r.coordinator.Serve(&ConsumerHeartbeatRequest{Group: "g", MemberID: member, MemberEpoch: last[member].MemberEpoch, RebalanceTimeoutMillis: 60_000,
 			TopicPattern: &pattern, TopicFilter: filter, OwnedPartitions: append([]Partition{}, last[member].Assignment...),
@@ -38,8 +39,10 @@ func TestTopicFilterHoldsAcrossLeaderChange(t *testing.T) {
 	r.startNewTerm()
 	r.coordinator.AdvanceClock(1)
 	r.completeProposals(nil)
-	a, b := heartbeat("a", excludeTopicFilter("secret")), heartbeat("b", excludeTopicFilter("secret"))
-	if _, _, rebalances := r.coordinator.GroupStats(); rebalances != 0 || !slices.Equal(a, []Partition{{1, 0}}) || !slices.Equal(b, []Partition{{1, 1}}) {
+	a := heartbeat("a", excludeTopicFilter("secret"))
+	b := heartbeat("b", excludeTopicFilter("secret"))
+	_, _, rebalances := r.coordinator.GroupStats()
+	if rebalances != 0 || !slices.Equal(a, []Partition{{1, 0}}) || !slices.Equal(b, []Partition{{1, 1}}) {
 		t.Errorf("after a leader change: %d rebalances, assignments %v and %v, want 0, [{1 0}] and [{1 1}]", rebalances, a, b)
 	}
 	if b := heartbeat("b", nil); !slices.Contains(b, Partition{2, 4}) {

@@ -74,7 +74,8 @@ func sameCredential(a, b *metav1.Credential) bool { return proto.Equal(a, b) }
 // cluster default. An unknown user gets the default.
 func (a *Access) QuotaOf(name string) *metav1.Quota {
 	u, _ := a.User(name)
-	own, all := u.GetQuota(), a.settings.GetQuota()
+	own := u.GetQuota()
+	all := a.settings.GetQuota()
 	if own == nil {
 		return all
 	}

@@ -129,7 +129,8 @@ func (m *stateLoader) loadUser(ids []uint64, value []byte) error {
 	}
 	a := m.state.accessControl
 	i, twice := slices.BinarySearchFunc(a.users, u.GetName(), compareUser)
-	if err := ValidateUser(u); err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
+	err := ValidateUser(u)
+	if err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
 		return corruptRecordError("user", u.GetUserId(), ids, err)
 	}
 	a.users = slices.Insert(a.users, i, u)
@@ -142,7 +143,8 @@ func (m *stateLoader) loadACL(ids []uint64, value []byte) error {
 		return err
 	}
 	_, twice := m.idByACL[RuleFromProto(r)]
-	if err := ValidateRule(r); err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.accessControl.settings.GetNextId() {
+	err := ValidateRule(r)
+	if err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.accessControl.settings.GetNextId() {
 		return corruptRecordError("ACL", r.GetRuleId(), ids, err)
 	}
 	m.idByACL[RuleFromProto(r)] = r.GetRuleId()

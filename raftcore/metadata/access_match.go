@@ -23,7 +23,8 @@ func NormalizeNewRule(r acl.Rule) (acl.Rule, error) {
 	if err != nil {
 		return r, invalidFieldErrorf("host", "%v", err)
 	}
-	r.Host, r.HostRange = host, hostRange
+	r.Host = host
+	r.HostRange = hostRange
 	return r, cmp.Or(checkPrincipalCanMatch(r.Principal), checkPatternCanMatch(r.Pattern))
 }
 
@@ -104,7 +105,9 @@ func (a *Access) RulesToRemove(r acl.Rule, exact bool) (stored []acl.Rule) {
 		return stored
 	}
 	canonical := r
-	if canonical.Host, canonical.HostRange = host, hostRange; canonical != r && a.rules.Has(canonical) {
+	canonical.Host = host
+	canonical.HostRange = hostRange
+	if canonical != r && a.rules.Has(canonical) {
 		stored = append(stored, canonical)
 	}
 	return stored

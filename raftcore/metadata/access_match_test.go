@@ -60,7 +60,8 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	rule := allowReadRule("ada", "orders.")
-	rule.Host, rule.HostIsRange = "10.0.0.0/8", true
+	rule.Host = "10.0.0.0/8"
+	rule.HostIsRange = true
 	for _, c := range []*metav1.ChangeAccess{{Rules: []*metav1.Rule{rule}}, {AuthenticationRequired: new(true)}} {
 		w.entryClusterVersion = raftcore.Version7
 		if err := mustBeRejected(t, w.applyCommand(changeUsersAndACLsCmd(c))); !errors.Is(err, ErrInvalid) {
@@ -82,7 +83,8 @@ func TestCIDRACLAndRequiredAuthNeedVersion8(t *testing.T) {
 func TestTransactionalIDRuleNeedsVersion8(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	rule := allowReadRule("ada", "app-")
-	rule.Kind, rule.Operation = uint32(acl.TransactionalID), uint32(acl.Write)
+	rule.Kind = uint32(acl.TransactionalID)
+	rule.Operation = uint32(acl.Write)
 	command := changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{rule}})
 	w.entryClusterVersion = raftcore.Version7
 	if err := mustBeRejected(t, w.applyCommand(command)); !errors.Is(err, ErrInvalid) {
@@ -91,7 +93,8 @@ func TestTransactionalIDRuleNeedsVersion8(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version8
 	w.mustApplyCommand(command)
 	w.reopenStateMachine()
-	if d := w.machine.State().Access().Rules().Decide(acl.Caller{Principal: "User:ada"}, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: "app-1"}); !d.Allowed {
+	d := w.machine.State().Access().Rules().Decide(acl.Caller{Principal: "User:ada"}, acl.Describe, acl.Resource{Kind: acl.TransactionalID, Name: "app-1"})
+	if !d.Allowed {
 		t.Error("Decide(ada, Describe, transactional ID app-1) after a restart is denied, want allowed")
 	}
 }

@@ -91,7 +91,8 @@ func TestUpdateUserKeepsIDAndACLs(t *testing.T) {
 	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{changed}}))
 	w.reopenStateMachine()
 	a := w.machine.State().Access()
-	if after, _ := a.User("ada"); after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 || len(a.Rules().Of("User:ada")) != 1 {
+	after, _ := a.User("ada")
+	if after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 || len(a.Rules().Of("User:ada")) != 1 {
 		t.Errorf("user %v after an update = %v with ACLs %v, want the same ID, append quota 5 and its ACL kept", before, after, a.Rules().List())
 	}
 }
@@ -136,7 +137,8 @@ func TestColonInPrincipalNeedsVersion8(t *testing.T) {
 func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	w := newAccessControlFixture(t)
 	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Quota: &metav1.Quota{ReadBytes: 9}, Authorization: proto.Bool(true)}))
-	own, partly := testUser("ada"), testUser("eve")
+	own := testUser("ada")
+	partly := testUser("eve")
 	own.Quota, partly.Quota = &metav1.Quota{ReadBytes: 3}, &metav1.Quota{AppendBytes: 5, ReadBytes: 3, ReadsAsAll: true}
 	w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Users: []*metav1.User{own, partly}}))
 	w.reopenStateMachine()
@@ -144,7 +146,8 @@ func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	if got := a.QuotaOf("eve"); got.GetAppendBytes() != 5 || got.GetReadBytes() != 9 {
 		t.Errorf("QuotaOf(eve) = %v, want the user's append quota 5 and the default read quota 9", got)
 	}
-	if got := []uint64{a.QuotaOf("ada").GetReadBytes(), a.QuotaOf("bob").GetReadBytes(), a.QuotaOf("nobody").GetReadBytes()}; fmt.Sprint(got) != "[3 9 9]" || !a.Authorization() {
+	got := []uint64{a.QuotaOf("ada").GetReadBytes(), a.QuotaOf("bob").GetReadBytes(), a.QuotaOf("nobody").GetReadBytes()}
+	if fmt.Sprint(got) != "[3 9 9]" || !a.Authorization() {
 		t.Errorf("read quotas of ada, bob and an unknown user = %v, Authorization() = %v, want [3 9 9], true", got, a.Authorization())
 	}
 }

@@ -46,7 +46,8 @@ func TestAssignmentSurvivesRestart(t *testing.T) {
 		undeleteCmd(1, "t"),
 	} {
 		w.mustApplyCommand(command)
-		state, loads := dumpState(w.machine.state), w.machine.nodeLoads
+		state := dumpState(w.machine.state)
+		loads := w.machine.nodeLoads
 
 		w.reopenStateMachine()
 		if got := dumpState(w.machine.state); got != state || !slices.Equal(w.machine.nodeLoads, loads) {

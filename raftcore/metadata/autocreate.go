@@ -78,7 +78,8 @@ func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *stor
 	if err := ValidateAutoCreateBlocks(c.GetBlocks()); err != nil {
 		return refusedOutcome(err)
 	}
-	next, changed := m.state.autoCreateBlocks, false
+	next := m.state.autoCreateBlocks
+	changed := false
 	next.Listed = slices.Clone(next.Listed)
 	for _, block := range c.GetBlocks() {
 		_, exists := m.state.TopicByName(block.GetName())
@@ -92,7 +93,8 @@ func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *stor
 		case next.Overflowed:
 			continue
 		default:
-			next.Overflowed, block = true, &metav1.AutoCreateBlock{Name: blocklistOverflowKeyName}
+			next.Overflowed = true
+			block = &metav1.AutoCreateBlock{Name: blocklistOverflowKeyName}
 		}
 		putProtoMessage(b, m.autoCreateBlockKey(block.GetName()), block)
 		changed = true

@@ -131,7 +131,8 @@ func FuzzOpenAutoCreateBlock(f *testing.F) {
 		var b store.Batch
 		b.Set(w.machine.autoCreateBlockKey(name), value)
 		w.commitBatch(&b)
-		if m, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) && (err != nil || !m.State().AutoCreateBlocks().Blocks(name)) {
+		m, err := w.openStateMachine()
+		if !errors.Is(err, ErrCorrupt) && (err != nil || !m.State().AutoCreateBlocks().Blocks(name)) {
 			t.Errorf("Open() with a stored auto-create block = %v, want ErrCorrupt, or nil and %q blocked", err, name)
 		}
 	})

@@ -39,7 +39,8 @@ func TestAlterTopicTurnsCompactionOnAndOff(t *testing.T) {
 		w.entryClusterVersion = x.version
 		o := w.applyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.settings)...), Compacting: x.compacting, RetentionMs: x.retentionMs}))
 		w.reopenStateMachine()
-		if topic, _ := w.machine.State().Topic(1); (o.Verdict == raftcore.Refused) != x.refused || topic.GetConfig().GetCompacting() != x.wantActive {
+		topic, _ := w.machine.State().Topic(1)
+		if (o.Verdict == raftcore.Refused) != x.refused || topic.GetConfig().GetCompacting() != x.wantActive {
 			t.Fatalf("%s: AlterTopic = %v, %v with config %v, want refused %v and compacting %v", x.name, o.Verdict, o.Value, topic.GetConfig(), x.refused, x.wantActive)
 		}
 	}

@@ -150,7 +150,8 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 		return m.undeleteMissingTopicOutcome(c)
 	}
 	t := shallowCopyTopic(d.GetTopic())
-	t.Name, t.UndeletedMs = cmp.Or(c.GetName(), t.GetName()), c.GetTimeMs()
+	t.Name = cmp.Or(c.GetName(), t.GetName())
+	t.UndeletedMs = c.GetTimeMs()
 	t.RequestId = m.unusedCreateRequestID(t.GetRequestId())
 	if err := m.validateUndelete(t); err != nil {
 		return refusedOutcome(err)
@@ -167,7 +168,8 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 	b.Delete(m.storeKeyForIDs(deletedTopicKeySpace, t.GetTopicId()))
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), t)
 	for _, p := range t.GetPartitions() {
-		if m.nodeLoads.adjustLoadForPartition(p, 1); p.GetTargetId() > 0 {
+		m.nodeLoads.adjustLoadForPartition(p, 1)
+		if p.GetTargetId() > 0 {
 			putProtoMessage(b, m.storeKeyForIDs(partitionKeySpace, p.GetGroupId()), p)
 		}
 	}
@@ -209,7 +211,8 @@ func (m *topicCommandHandler) unusedCreateRequestID(id []byte) []byte {
 	for m.topicIDByCreateRequest[string(id)] != 0 {
 		id = slices.Clone(id)
 		for i := len(id) - 1; i >= 0; i-- {
-			if id[i]++; id[i] != 0 {
+			id[i]++
+			if id[i] != 0 {
 				break
 			}
 		}

@@ -55,7 +55,8 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	hosts := slices.Clone(w.machine.nodeLoads)
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	w.reopenStateMachine()
-	if s := w.machine.State(); len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 || w.countReplicaRemovals() != 0 {
+	s := w.machine.State()
+	if len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 || w.countReplicaRemovals() != 0 {
 		t.Fatalf("after a soft delete: %d replica removals, want no removals, topics or partitions, and only group 2 soft-deleted; state:\n%s", w.countReplicaRemovals(), dumpState(s))
 	}
 	// Create a newer topic, which gets higher Raft group IDs. The undelete must then insert the
@@ -66,7 +67,8 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 	w.reopenStateMachine()
 	after, _ := w.machine.State().Topic(1)
 	want := shallowCopyTopic(before)
-	if want.UndeletedMs = 77; !proto.Equal(want, after) {
+	want.UndeletedMs = 77
+	if !proto.Equal(want, after) {
 		t.Errorf("undeleted topic = %v\nwant %v", after, want)
 	}
 	if !slices.Equal(hosts, w.machine.nodeLoads) {
@@ -97,7 +99,8 @@ func TestUndeleteUnderNewName(t *testing.T) {
 	}
 	back := w.mustApplyCommand(undeleteCmd(1, "old")).(*metav1.Topic)
 	w.reopenStateMachine()
-	if o := w.applyCommand(createTopicCmd(1, "t", 1, 3)); o.Verdict != raftcore.Duplicate || o.Value.(*metav1.Topic).GetTopicId() != again.GetTopicId() {
+	o := w.applyCommand(createTopicCmd(1, "t", 1, 3))
+	if o.Verdict != raftcore.Duplicate || o.Value.(*metav1.Topic).GetTopicId() != again.GetTopicId() {
 		t.Errorf("retried CreateTopic = %v, %v, want Duplicate with topic %d", o.Verdict, o.Value, again.GetTopicId())
 	}
 	if got, _ := w.machine.State().TopicByName("old"); got.GetTopicId() != 1 || back.GetTopicId() != 1 {
@@ -127,7 +130,8 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	if want := []string{"User:ada false", "User:eve true"}; !slices.Equal(got, want) {
 		t.Errorf("ACLs on the undeleted topic's new name = %v, want %v", got, want)
 	}
-	if now := w.machine.State().Access().Revision(); now != revision+1 || len(w.machine.State().Access().RulesOn("t")) != 3 {
+	now := w.machine.State().Access().Revision()
+	if now != revision+1 || len(w.machine.State().Access().RulesOn("t")) != 3 {
 		t.Errorf("after the undelete: ACL revision %d, ACLs on the old name %v, want revision %d and 3 ACLs", now, w.machine.State().Access().RulesOn("t"), revision+1)
 	}
 }
@@ -142,7 +146,8 @@ func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
 		}
 	}
 	w.mustApplyCommand(undeleteCmd(1, ""))
-	if o := w.applyCommand(purgeDeletedTopicCmd(1, 5)); o.Verdict != raftcore.Duplicate || len(w.machine.State().Topics()) != 1 {
+	o := w.applyCommand(purgeDeletedTopicCmd(1, 5))
+	if o.Verdict != raftcore.Duplicate || len(w.machine.State().Topics()) != 1 {
 		t.Fatalf("purge of an undeleted topic = %v, want Duplicate and the topic kept", o.Verdict)
 	}
 	w.mustApplyCommand(softDeleteCmd(1, 8))
@@ -209,7 +214,8 @@ func TestRemoveNodeBlockedByDeletedTopic(t *testing.T) {
 	w.mustApplyCommand(softDeleteCmd(1, 5))
 	w.mustApplyCommand(removeNodeCmd(uint64(nodes[0]), false)) // two of the three replicas remain
 	var use *NodeInUseError
-	if err := mustBeRejected(t, w.applyCommand(removeNodeCmd(uint64(nodes[1]), false))); !errors.As(err, &use) || use.DeletedTopic != "t" {
+	err := mustBeRejected(t, w.applyCommand(removeNodeCmd(uint64(nodes[1]), false)))
+	if !errors.As(err, &use) || use.DeletedTopic != "t" {
 		t.Fatalf("RemoveNode that breaks a soft-deleted topic's quorum = %v, want a NodeInUseError for topic t", err)
 	}
 	w.mustApplyCommand(purgeDeletedTopicCmd(1, 5))

@@ -61,7 +61,8 @@ func (x *fuzzRunner) run() {
 // nextFuzzedCommand decodes a command that changes nodes, placement, topics, access or the cluster
 // version.
 func (x *fuzzRunner) nextFuzzedCommand() []byte {
-	node, group := uint64(x.nextByte()%9), uint64(x.nextByte()%12)
+	node := uint64(x.nextByte() % 9)
+	group := uint64(x.nextByte() % 12)
 	switch x.nextByte() % 14 {
 	case 12:
 		return softDeleteCmd(group%5, int64(node%3))
@@ -108,11 +109,14 @@ func (x *fuzzRunner) nextFuzzedCommand() []byte {
 // applyEntry applies the commands to both replicas and checks that they agree.
 func (x *fuzzRunner) applyEntry(commands [][]byte) {
 	before := x.neverRestartedReplica.machine.State()
-	outcomes, others := x.neverRestartedReplica.applyCommands(commands...), x.restartingReplica.applyCommands(commands...)
+	outcomes := x.neverRestartedReplica.applyCommands(commands...)
+	others := x.restartingReplica.applyCommands(commands...)
 	if !slices.EqualFunc(outcomes, others, sameOutcome) {
 		x.t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", others, outcomes)
 	}
-	if a, b := dumpState(x.neverRestartedReplica.machine.State()), dumpState(x.restartingReplica.machine.State()); a != b || !slices.Equal(x.neverRestartedReplica.machine.nodeLoads, x.restartingReplica.machine.nodeLoads) {
+	a := dumpState(x.neverRestartedReplica.machine.State())
+	b := dumpState(x.restartingReplica.machine.State())
+	if a != b || !slices.Equal(x.neverRestartedReplica.machine.nodeLoads, x.restartingReplica.machine.nodeLoads) {
 		x.t.Fatalf("state and node loads of the restarted replica:\n%s%v\nwant, as without restarts:\n%s%v", b, x.restartingReplica.machine.nodeLoads, a, x.neverRestartedReplica.machine.nodeLoads)
 	}
 	accepted := false
@@ -192,7 +196,9 @@ func FuzzOpen(f *testing.F) {
 		}
 		return all
 	}
-	nodes, topics, allocators := values(nodeKeySpace, 1, 2), values(topicKeySpace, 1, 2), values(allocatorKeySpace, 0)[0]
+	nodes := values(nodeKeySpace, 1, 2)
+	topics := values(topicKeySpace, 1, 2)
+	allocators := values(allocatorKeySpace, 0)[0]
 	f.Add(allocators, uint64(1), nodes[0], uint64(2), nodes[1], uint64(1), topics[0], uint64(2), topics[1])
 	f.Add(allocators, uint64(2), nodes[0], uint64(1), nodes[1], uint64(2), topics[0], uint64(1), topics[1])
 	f.Add(allocators, uint64(1), nodes[0], uint64(2), nodes[0], uint64(1), topics[1], uint64(2), topics[1])
@@ -243,7 +249,8 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 			t.Errorf("Nodes() contains %v (validation error %v), want valid nodes in ascending ID order", n, err)
 		}
 	}
-	names, requests := map[string]bool{}, map[string]bool{}
+	names := map[string]bool{}
+	requests := map[string]bool{}
 	last := raftcore.MetadataGroup
 	for _, topic := range s.Topics() {
 		if err := ValidateTopic(topic.GetName(), uint32(len(topic.GetPartitions())), topic.GetReplicas()); err != nil {
@@ -252,7 +259,8 @@ func checkStateInvariants(t *testing.T, m *StateMachine) {
 		if names[topic.GetName()] || requests[string(topic.GetRequestId())] {
 			t.Errorf("loaded topic %v repeats a name or request ID, want both unique", topic)
 		}
-		names[topic.GetName()], requests[string(topic.GetRequestId())] = true, true
+		names[topic.GetName()] = true
+		requests[string(topic.GetRequestId())] = true
 		for _, p := range topic.GetPartitions() {
 			if g := raftcore.GroupID(p.GetGroupId()); g <= last || len(p.GetReplicas()) == 0 {
 				t.Errorf("loaded partition %v has Raft group %d, want a group above %d and at least one replica", p, g, last)

@@ -27,7 +27,8 @@ func TestCreateTopicIsIdempotent(t *testing.T) {
 	}
 	w.reopenStateMachine()
 	again := w.applyCommand(createTopicCmd(1, "orders", 3, 3))
-	if topic, ok := again.Value.(*metav1.Topic); again.Verdict != raftcore.Duplicate || !ok || !proto.Equal(topic, first) {
+	topic, ok := again.Value.(*metav1.Topic)
+	if again.Verdict != raftcore.Duplicate || !ok || !proto.Equal(topic, first) {
 		t.Fatalf("retried CreateTopic = %v, %v, want Duplicate with %v", again.Verdict, again.Value, first)
 	}
 	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(2, "orders", 3, 3))); !errors.Is(err, ErrTopicExists) {
@@ -43,7 +44,8 @@ func TestRefusedCreateLeavesStateUnchanged(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "")
 	before := w.machine.State()
 	var e *NotEnoughNodesError
-	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(1, "orders", 1, 3))); !errors.Is(err, ErrNotEnoughNodes) || !errors.As(err, &e) || e.AvailableNodes != 2 || e.RequiredNodes != 3 {
+	err := mustBeRejected(t, w.applyCommand(createTopicCmd(1, "orders", 1, 3)))
+	if !errors.Is(err, ErrNotEnoughNodes) || !errors.As(err, &e) || e.AvailableNodes != 2 || e.RequiredNodes != 3 {
 		t.Fatalf("CreateTopic(3 replicas) on 2 nodes = %v, want a NotEnoughNodesError with those counts", err)
 	}
 	if w.machine.State() != before {
@@ -58,7 +60,8 @@ func TestCreateTopicEnforcesPartitionLimit(t *testing.T) {
 	for i := range ClusterPartitionsMax / PartitionsMax {
 		w.mustApplyCommand(createTopicCmd(i, "t"+strings.Repeat("x", i), PartitionsMax, 1))
 	}
-	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(9999, "last", 1, 1))); !errors.Is(err, ErrClusterLimitReached) {
+	err := mustBeRejected(t, w.applyCommand(createTopicCmd(9999, "last", 1, 1)))
+	if !errors.Is(err, ErrClusterLimitReached) {
 		t.Fatalf("CreateTopic above ClusterPartitionsMax = %v, want ErrClusterLimitReached", err)
 	}
 }
@@ -97,7 +100,8 @@ func TestInvalidErrorNamesField(t *testing.T) {
 		{"rack", node(func(n *metav1.Node) { n.Rack = long })},
 	} {
 		var e *InvalidError
-		if err := mustBeRejected(t, newFixture(t).applyCommand(c.command)); !errors.Is(err, ErrInvalid) || !errors.As(err, &e) || e.Field != c.field {
+		err := mustBeRejected(t, newFixture(t).applyCommand(c.command))
+		if !errors.Is(err, ErrInvalid) || !errors.As(err, &e) || e.Field != c.field {
 			t.Errorf("Apply(invalid command) = %v, want an InvalidError for field %s", err, c.field)
 		}
 	}
@@ -135,7 +139,8 @@ func TestRegisterRejectsClonedDataDirectory(t *testing.T) {
 	}
 	var invalid *InvalidError
 	short := &metav1.RegisterNode{Node: &metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 7, BootId: id(7)}, EarlierBootIds: [][]byte{{1}}}
-	if err := mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: short}}))); !errors.As(err, &invalid) || invalid.Field != "earlier_boot_ids" {
+	err := mustBeRejected(t, w.applyCommand(encodeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: short}})))
+	if !errors.As(err, &invalid) || invalid.Field != "earlier_boot_ids" {
 		t.Errorf("RegisterNode(1-byte earlier boot ID) = %v, want an InvalidError for earlier_boot_ids", err)
 	}
 	w.mustApplyCommand(start(7, 7, 6))
@@ -151,7 +156,8 @@ func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "b", StartNumber: 4}))); !errors.Is(err, ErrDataDirChanged) {
 		t.Fatalf("RegisterNode(different store ID) = %v, want ErrDataDirChanged", err)
 	}
-	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2}))); !errors.Is(err, ErrDataDirOutdated) {
+	err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2})))
+	if !errors.Is(err, ErrDataDirOutdated) {
 		t.Fatalf("RegisterNode(lower start number) = %v, want ErrDataDirOutdated", err)
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 4, PeerAddr: "new:1"}))
@@ -170,7 +176,8 @@ func TestRegisterRejectsWipedOrStaleDisk(t *testing.T) {
 
 func TestRegisterEnforcesNodeLimit(t *testing.T) {
 	w := newFixtureWithNodes(t, make([]string, NodesMax)...)
-	if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: NodesMax + 1, StoreId: "s", StartNumber: 1}))); !errors.Is(err, ErrClusterLimitReached) {
+	err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: NodesMax + 1, StoreId: "s", StartNumber: 1})))
+	if !errors.Is(err, ErrClusterLimitReached) {
 		t.Fatalf("RegisterNode above NodesMax = %v, want ErrClusterLimitReached", err)
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: NodesMax, StoreId: "s", StartNumber: 2}))
@@ -182,7 +189,8 @@ func TestProducerIDsAreNeverReused(t *testing.T) {
 		t.Fatalf("first producer ID allocation = %+v, want 10 IDs from 1", got)
 	}
 	w.reopenStateMachine()
-	if got := *w.mustApplyCommand(allocateProducerIDsCmd(ProducerIDsPerCommandMax)).(*ProducerIDRange); got != (ProducerIDRange{11, ProducerIDsPerCommandMax}) {
+	got := *w.mustApplyCommand(allocateProducerIDsCmd(ProducerIDsPerCommandMax)).(*ProducerIDRange)
+	if got != (ProducerIDRange{11, ProducerIDsPerCommandMax}) {
 		t.Fatalf("producer ID allocation after a restart = %+v, want %d IDs from 11", got, ProducerIDsPerCommandMax)
 	}
 	w.machine.state = withIDAllocators(w.machine.state, Allocators{1, 2, math.MaxInt64 - 1, 1, 0})
@@ -347,7 +355,8 @@ func drawCommands(t *rapid.T) (commands [][]byte) {
 // drawRandomUpdateCmd generates a random command that changes existing nodes, topics, replica
 // placement, users or ACLs.
 func drawRandomUpdateCmd(t *rapid.T) []byte {
-	node, group := rapid.Uint64Range(0, 8), rapid.Uint64Range(1, 9)
+	node := rapid.Uint64Range(0, 8)
+	group := rapid.Uint64Range(1, 9)
 	nodes := rapid.SliceOfN(node, 0, 4)
 	some := rapid.Byte()
 	switch rapid.IntRange(0, 23).Draw(t, "change") {
@@ -417,7 +426,8 @@ func randomDeletedTopicCmd(topic uint64, choice byte) []byte {
 
 func TestApplyIsDeterministicAcrossRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		steady, restarting := newFixture(t), newFixture(t)
+		steady := newFixture(t)
+		restarting := newFixture(t)
 		steady.entryClusterVersion = rapid.SampledFrom([]raftcore.Version{0, raftcore.LatestSupportedVersion}).Draw(t, "by")
 		restarting.entryClusterVersion = steady.entryClusterVersion
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
@@ -425,7 +435,8 @@ func TestApplyIsDeterministicAcrossRestarts(t *testing.T) {
 			if rapid.Bool().Draw(t, "restart") {
 				restarting.reopenStateMachine()
 			}
-			a, b := steady.applyCommands(commands...), restarting.applyCommands(commands...)
+			a := steady.applyCommands(commands...)
+			b := restarting.applyCommands(commands...)
 			if !slices.EqualFunc(a, b, sameOutcome) {
 				t.Fatalf("Apply() on the restarted replica = %v\nwant %v as without restarts", b, a)
 			}

@@ -122,11 +122,13 @@ func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 // Partition fields.
 func RaftGroupOfPartition(p *metav1.Partition) Group {
 	g := Group{ID: raftcore.GroupID(p.GetGroupId()), Replicas: membersOf(p.GetReplicas()), Pinned: p.GetPinned()}
-	if g.Current = g.Replicas; len(p.GetMembers()) > 0 {
+	g.Current = g.Replicas
+	if len(p.GetMembers()) > 0 {
 		g.Current = membersOf(p.GetMembers())
 	}
 	if p.GetTarget() != nil {
-		g.Moving, g.Open = true, targetMembershipOf(p)
+		g.Moving = true
+		g.Open = targetMembershipOf(p)
 	}
 	g.Leaving = membersOf(p.GetLeaving())
 	return g

@@ -55,7 +55,8 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 	if _, open := s.Target(2); open || !slices.Equal(s.Removals(1), []Removal{{2, 1}}) || s.Removals(2) != nil {
 		t.Fatalf("after the move: in progress %v, removals %v on node 1 and %v on node 2, want false, [{2 1}] and none", open, s.Removals(1), s.Removals(2))
 	}
-	if g := w.partitionRaftGroup(); !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{4, 2, 3}) || !slices.Equal(nodesOf(g.Replicas), []raftcore.NodeID{1, 2, 3}) {
+	g := w.partitionRaftGroup()
+	if !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{4, 2, 3}) || !slices.Equal(nodesOf(g.Replicas), []raftcore.NodeID{1, 2, 3}) {
 		t.Fatalf("Group(2) after the move = %+v, want current nodes [4 2 3] and initial nodes [1 2 3]", g)
 	}
 	if !s.Vouches(2, 4, 4) || s.Vouches(2, 1, 1) || s.Vouches(2, 4, 1) {
@@ -63,7 +64,8 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 	}
 	// A move back to node 1 is refused until that node confirms that it has deleted its old
 	// replica. It then gets a replica with a new ID.
-	if err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 1, 2, 3))); !errors.Is(err, ErrReplicaRemovalPending) {
+	err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 1, 2, 3)))
+	if !errors.Is(err, ErrReplicaRemovalPending) {
 		t.Fatalf("move back to node 1 before its old replica is deleted = %v, want ErrReplicaRemovalPending", err)
 	}
 	w.mustApplyCommand(replicaDeletedCmd(1, 2, 1))
@@ -80,7 +82,8 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	w.mustApplyCommand(moveReplicasCmd(2, 2, 3, 4))
 	var open *MoveInProgressError
-	if err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 2, 3, 5))); !errors.As(err, &open) || open.Target.ID != 1 {
+	err := mustBeRejected(t, w.applyCommand(moveReplicasCmd(2, 2, 3, 5)))
+	if !errors.As(err, &open) || open.Target.ID != 1 {
 		t.Fatalf("second move without Supersede = %v, want a MoveInProgressError for target 1", err)
 	}
 	if o := w.applyCommand(moveReplicasCmd(2, 4, 3, 2)); o.Verdict != raftcore.Duplicate || o.Value.(*Target).ID != 1 {
@@ -102,7 +105,8 @@ func TestConcurrentMoveRequiresSupersedeFlag(t *testing.T) {
 	if o := w.applyCommand(replicaMoveCompletedCmd(2, 2)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("completing a move twice = %v, want Duplicate", o.Verdict)
 	}
-	if got := w.machine.State().Removals(4); !slices.Equal(got, []Removal{{2, 4}}) || w.machine.State().Removals(1) != nil {
+	got := w.machine.State().Removals(4)
+	if !slices.Equal(got, []Removal{{2, 4}}) || w.machine.State().Removals(1) != nil {
 		t.Fatalf("removals after the canceled move = %v on node 4 and %v on node 1, want [{2 4}] and none", got, w.machine.State().Removals(1))
 	}
 	if o := w.applyCommand(moveReplicasCmd(2, 3, 2, 1)); o.Verdict != raftcore.Duplicate {
@@ -125,7 +129,8 @@ func TestOperatorMoveReordersVoters(t *testing.T) {
 	}
 	w.mustApplyCommand(replicaMoveCompletedCmd(2, 2))
 	w.reopenStateMachine()
-	if g := w.partitionRaftGroup(); g.Moving || !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{2, 3, 1}) || len(g.Leaving) > 0 {
+	g := w.partitionRaftGroup()
+	if g.Moving || !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{2, 3, 1}) || len(g.Leaving) > 0 {
 		t.Fatalf("Group(2) after reordering = %+v, want nodes [2 3 1], no move in progress and no leaving replicas", g)
 	}
 	for n := range raftcore.NodeID(5) {
@@ -190,11 +195,13 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 	// but its ID must not be given to a joining node.
 	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
 	node := w.mustApplyCommand(joinNodeCmd("x")).(*metav1.Node)
-	if again := w.applyCommand(joinNodeCmd("x")); node.GetNodeId() != 4 || again.Verdict != raftcore.Duplicate || again.Value.(*metav1.Node).GetNodeId() != 4 {
+	again := w.applyCommand(joinNodeCmd("x"))
+	if node.GetNodeId() != 4 || again.Verdict != raftcore.Duplicate || again.Value.(*metav1.Node).GetNodeId() != 4 {
 		t.Fatalf("join = %v and its retry = %v, %v, want node 4, then Duplicate with node 4", node, again.Verdict, again.Value)
 	}
 	w.reopenStateMachine()
-	if meta, ok := w.machine.State().Target(1); !ok || !slices.Equal(meta.Nodes(), []raftcore.NodeID{1, 2, 3}) || !slices.Equal(meta.Learners, []Member{{4, 4}}) {
+	meta, ok := w.machine.State().Target(1)
+	if !ok || !slices.Equal(meta.Nodes(), []raftcore.NodeID{1, 2, 3}) || !slices.Equal(meta.Learners, []Member{{4, 4}}) {
 		t.Fatalf("metadata group target after the join = %+v, want voters [1 2 3] and learner 4", meta)
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 3, StoreId: "late", StartNumber: 1}))
@@ -300,7 +307,8 @@ func TestDrainingNodeGetsNoNewPartitions(t *testing.T) {
 	}
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 2}))
 	w.reopenStateMachine()
-	if got := formatPlacement(w.mustApplyCommand(createTopicCmd(1, "a", 1, 3)).(*metav1.Topic)); !slices.Equal(got, []string{"[2 3 4]"}) {
+	got := formatPlacement(w.mustApplyCommand(createTopicCmd(1, "a", 1, 3)).(*metav1.Topic))
+	if !slices.Equal(got, []string{"[2 3 4]"}) {
 		t.Fatalf("placement while node 1 drains = %v, want [[2 3 4]]", got)
 	}
 	if err := mustBeRejected(t, w.applyCommand(createTopicCmd(2, "b", 1, 4))); !errors.Is(err, ErrNotEnoughNodes) {

@@ -35,7 +35,8 @@ func (m *nodeCommandHandler) registerNode(c *metav1.RegisterNode, b *store.Batch
 	if err := m.checkNodeVersion(n); err != nil {
 		return refusedOutcome(err)
 	}
-	if n.State = known.GetState(); ok && proto.Equal(known, n) {
+	n.State = known.GetState()
+	if ok && proto.Equal(known, n) {
 		return raftcore.Outcome{Value: known}
 	}
 	m.putNode(n, b)
@@ -134,7 +135,9 @@ func (m *nodeCommandHandler) joinNode(n *metav1.Node, b *store.Batch) raftcore.O
 	if err := m.checkNodeVersion(n); err != nil {
 		return refusedOutcome(err)
 	}
-	n.NodeId, n.StartNumber, n.State = uint64(m.state.idAllocators.Node), 0, metav1.NodeState_NODE_STATE_UNSPECIFIED
+	n.NodeId = uint64(m.state.idAllocators.Node)
+	n.StartNumber = 0
+	n.State = metav1.NodeState_NODE_STATE_UNSPECIFIED
 	m.putNode(n, b)
 	return raftcore.Outcome{Value: n}
 }
@@ -210,7 +213,8 @@ func (m *nodeCommandHandler) markNodeRemoved(id uint64, b *store.Batch) {
 // checked only when a node with an empty disk asks for a new node ID. A removed node that still has
 // data presents its old node ID instead, and is rejected.
 func (m *nodeCommandHandler) discardOldestRemovedNode(b *store.Batch) {
-	oldest, next := m.state.removedNodes[0], proto.CloneOf(m.state.removedNodes[1])
+	oldest := m.state.removedNodes[0]
+	next := proto.CloneOf(m.state.removedNodes[1])
 	next.Lower = true
 	m.state = withoutOldestRemovedNode(m.state, next)
 	b.Delete(m.storeKeyForIDs(removedNodeKeySpace, oldest.GetNodeId()))

@@ -86,7 +86,8 @@ func (m *stateLoader) loadKeySpace(v store.View, space byte, add func(ids []uint
 		for ; len(rest) >= 8; rest = rest[8:] {
 			ids = append(ids, binary.BigEndian.Uint64(rest))
 		}
-		if bad = add(ids, value); len(rest) > 0 {
+		bad = add(ids, value)
+		if len(rest) > 0 {
 			bad = corruptErrorf("a stored metadata key has an unexpected length of %d bytes", len(key))
 		}
 		if bad != nil {
@@ -227,7 +228,8 @@ func (m *stateLoader) loadTopic(ids []uint64, value []byte) error {
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
 		return corruptRecordError("topic", t.GetTopicId(), ids, err)
 	}
-	if _, twice := m.topicIDByCreateRequest[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
+	_, twice := m.topicIDByCreateRequest[string(t.GetRequestId())]
+	if twice || len(t.GetRequestId()) != RequestIDBytes {
 		return corruptErrorf("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
 	}
 	if err := validateOffsetRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {

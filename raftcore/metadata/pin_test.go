@@ -22,7 +22,8 @@ func TestMoveToCurrentNodesPinsPartition(t *testing.T) {
 	if o := w.applyCommand(operatorMoveCmd(2, 1, 2, 3)); o.Verdict != raftcore.Duplicate {
 		t.Errorf("repeated operator move = %+v, want Duplicate", o)
 	}
-	if got := w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{4, 4}) {
+	got := w.mustApplyCommand(operatorMoveCmd(2, 1, 2, 4)).(*Target)
+	if got.ID != 2 || got.Voters[2] != (Member{4, 4}) {
 		t.Errorf("move after pinning = %+v, want target 2 with replica 4 on node 4", got)
 	}
 }

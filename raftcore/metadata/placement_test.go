@@ -26,7 +26,8 @@ func TestPlacementByRackThenLoadThenID(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newFixtureWithNodes(t, c.racks...)
-			if got := formatPlacement(w.mustApplyCommand(createTopicCmd(1, "t", c.partitions, c.replicas)).(*metav1.Topic)); !slices.Equal(got, c.want) {
+			got := formatPlacement(w.mustApplyCommand(createTopicCmd(1, "t", c.partitions, c.replicas)).(*metav1.Topic))
+			if !slices.Equal(got, c.want) {
 				t.Fatalf("CreateTopic placed replicas on %v, want %v", got, c.want)
 			}
 		})
@@ -58,14 +59,16 @@ func TestPlacementPrefersNewNode(t *testing.T) {
 	w := newFixtureWithNodes(t, "", "", "")
 	w.mustApplyCommand(createTopicCmd(1, "old", 6, 3))
 	w.mustApplyCommand(registerNodeCmd(&metav1.Node{NodeId: 4, StoreId: "s", StartNumber: 1}))
-	if got := formatPlacement(w.mustApplyCommand(createTopicCmd(2, "new", 3, 2)).(*metav1.Topic)); !slices.Equal(got, []string{"[4 1]", "[4 2]", "[3 4]"}) {
+	got := formatPlacement(w.mustApplyCommand(createTopicCmd(2, "new", 3, 2)).(*metav1.Topic))
+	if !slices.Equal(got, []string{"[4 1]", "[4 2]", "[3 4]"}) {
 		t.Fatalf("placement after adding node 4 = %v, want [[4 1] [4 2] [3 4]]", got)
 	}
 }
 
 func TestPlacementIsSpreadEvenly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		perRack, racks := rapid.IntRange(1, 3).Draw(t, "nodes per rack"), rapid.IntRange(1, 4).Draw(t, "racks")
+		perRack := rapid.IntRange(1, 3).Draw(t, "nodes per rack")
+		racks := rapid.IntRange(1, 4).Draw(t, "racks")
 		var names []string
 		for i := range perRack * racks {
 			names = append(names, string(rune('a'+i%racks)))
@@ -78,7 +81,8 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 				checkRackSpread(t, p, names, racks, replicas)
 			}
 		}
-		least, most := w.machine.nodeLoads[0], w.machine.nodeLoads[0]
+		least := w.machine.nodeLoads[0]
+		most := w.machine.nodeLoads[0]
 		for _, h := range w.machine.nodeLoads {
 			least.replicaCount, most.replicaCount = min(least.replicaCount, h.replicaCount), max(most.replicaCount, h.replicaCount)
 			least.preferredLeaderCount, most.preferredLeaderCount = min(least.preferredLeaderCount, h.preferredLeaderCount), max(most.preferredLeaderCount, h.preferredLeaderCount)
@@ -92,7 +96,8 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 // checkRackSpread checks that the replicas are on distinct nodes, and that no rack has more than
 // replicas/racks of them, rounded up.
 func checkRackSpread(t *rapid.T, p *metav1.Partition, rackOf []string, racks, replicas int) {
-	nodes, inRack := map[uint64]bool{}, map[string]int{}
+	nodes := map[uint64]bool{}
+	inRack := map[string]int{}
 	for _, r := range p.GetReplicas() {
 		nodes[r.GetNodeId()] = true
 		inRack[rackOf[r.GetNodeId()-1]]++

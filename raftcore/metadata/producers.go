@@ -28,7 +28,8 @@ func NewAllocateProducerIDsCommand(count uint32, v raftcore.Version, cluster str
 }
 
 func (m *StateMachine) allocateProducerIDs(c *metav1.AllocateProducers, entryVersion raftcore.Version) raftcore.Outcome {
-	count, a := int64(c.GetCount()), m.state.idAllocators
+	count := int64(c.GetCount())
+	a := m.state.idAllocators
 	if count < 1 || count > ProducerIDsPerCommandMax {
 		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
 	}

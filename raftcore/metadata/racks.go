@@ -27,7 +27,8 @@ func NewRackLayout(nodes []*metav1.Node) RackLayout {
 			l.drainingNodes = append(l.drainingNodes, id)
 			continue
 		}
-		if l.nodeCountByRack[n.GetRack()]++; l.nodeCountByRack[n.GetRack()] == 1 {
+		l.nodeCountByRack[n.GetRack()]++
+		if l.nodeCountByRack[n.GetRack()] == 1 {
 			l.racks = append(l.racks, n.GetRack())
 		}
 	}

@@ -37,7 +37,9 @@ func (m *placementCommandHandler) pinWithoutMoving(p *metav1.Partition, b *store
 	next := proto.CloneOf(p)
 	// Pinning stores the partition in a database record of its own. Such a record is valid only
 	// with a nonzero replica move ID (TargetId), so use 1 if the partition has never moved.
-	next.Pinned, next.TargetId, next.NextReplicaId = true, max(1, p.GetTargetId()), nextReplicaID(p)
+	next.Pinned = true
+	next.TargetId = max(1, p.GetTargetId())
+	next.NextReplicaId = nextReplicaID(p)
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(desiredReplicas(next))}}
 }
@@ -52,7 +54,8 @@ func (m *placementCommandHandler) unpinPartitions(c *metav1.UnpinPartitions, b *
 	if count := len(t.GetPartitions()); int64(c.GetPartition()) >= int64(count) {
 		return refusedOutcome(invalidFieldErrorf("partition", "partition %d does not exist: the topic has %d partitions", c.GetPartition(), count))
 	}
-	changed, unpinned := shallowCopyTopic(t), 0
+	changed := shallowCopyTopic(t)
+	unpinned := 0
 	changed.Partitions = slices.Clone(t.GetPartitions())
 	for i, p := range t.GetPartitions() {
 		if !p.GetPinned() || c.Partition != nil && uint32(i) != c.GetPartition() {

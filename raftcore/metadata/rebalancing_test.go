@@ -77,7 +77,8 @@ func TestClusterSettingsAreIndependent(t *testing.T) {
 	if got := w.machine.State().KeepDeletedMillis(); got != 5 {
 		t.Errorf("undelete period after disabling rebalancing = %d ms, want 5", got)
 	}
-	if err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 4))); !errors.Is(err, ErrAutomaticMoveDisabled) {
+	err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 4)))
+	if !errors.Is(err, ErrAutomaticMoveDisabled) {
 		t.Errorf("automatic move while rebalancing is off = %v, want ErrAutomaticMoveDisabled", err)
 	}
 }
@@ -89,7 +90,8 @@ func TestOperatorMoveOverridesAutomaticMove(t *testing.T) {
 		w.checkPartitionPinned(false)
 		w.mustApplyCommand(operatorMoveCmd(2, nodes...))
 		w.checkPartitionPinned(true)
-		if open := w.partitionRaftGroup().Open; open.Automatic() || !slices.Contains(open.Nodes(), raftcore.NodeID(nodes[2])) {
+		open := w.partitionRaftGroup().Open
+		if open.Automatic() || !slices.Contains(open.Nodes(), raftcore.NodeID(nodes[2])) {
 			t.Errorf("target after an operator move to %v = %+v, want a non-automatic move to those nodes", nodes, open)
 		}
 		if err := mustBeRejected(t, w.applyCommand(operatorMoveCmd(2, 3, 4, 5))); !errors.Is(err, ErrMoveInProgress) {
@@ -118,7 +120,8 @@ func TestPartitionPinningAndUnpinning(t *testing.T) {
 	w.mustApplyCommand(softDeleteCmd(1, 1))
 	w.mustApplyCommand(undeleteCmd(1, ""))
 	w.checkPartitionPinned(true)
-	if err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 5))); !errors.Is(err, ErrAutomaticMoveDisabled) {
+	err := mustBeRejected(t, w.applyCommand(automaticMoveCmd(2, 1, 2, 5)))
+	if !errors.Is(err, ErrAutomaticMoveDisabled) {
 		t.Errorf("automatic move of a pinned partition = %v, want ErrAutomaticMoveDisabled", err)
 	}
 

@@ -86,7 +86,10 @@ const (
 // ID.
 func (t *machineState) skipIDsAfterRecovery() {
 	a := t.state.idAllocators
-	a.Topic, a.Group, a.Producer, a.Target = a.Topic+idsToSkipOnRecovery, a.Group+idsToSkipOnRecovery, a.Producer+idsToSkipOnRecovery, a.Target+idsToSkipOnRecovery
+	a.Topic = a.Topic + idsToSkipOnRecovery
+	a.Group = a.Group + idsToSkipOnRecovery
+	a.Producer = a.Producer + idsToSkipOnRecovery
+	a.Target = a.Target + idsToSkipOnRecovery
 	t.state = withIDAllocators(t.state, a)
 }
 
@@ -98,14 +101,16 @@ func (t *machineState) withIDsSkippedAfterRecovery(p *metav1.Partition) *metav1.
 		return p
 	}
 	next := proto.CloneOf(p)
-	next.TargetId, next.NextReplicaId = t.state.idAllocators.Target, nextReplicaID(p)+replicaIDsToSkipOnRecovery
+	next.TargetId = t.state.idAllocators.Target
+	next.NextReplicaId = nextReplicaID(p) + replicaIDsToSkipOnRecovery
 	return next
 }
 
 // resetToSurvivingReplica makes the replica in g the only member of its partition's Raft group, as
 // part of a disaster recovery. Any other surviving replicas are scheduled for removal.
 func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b *store.Batch) {
-	p, only := m.state.partition(raftcore.GroupID(g.GetGroupId())), g.GetReplica()
+	p := m.state.partition(raftcore.GroupID(g.GetGroupId()))
+	only := g.GetReplica()
 	ids := m.withIDsSkippedAfterRecovery(p)
 	next := &metav1.Partition{
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: []*metav1.Replica{only},

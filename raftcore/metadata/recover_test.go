@@ -22,7 +22,8 @@ func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
 	w.entryClusterVersion = raftcore.Version6
 	w.mustApplyCommand(disasterRecoveryCmd(2, 3))
 	for range 2 {
-		s, g := w.machine.State(), w.partitionRaftGroup()
+		s := w.machine.State()
+		g := w.partitionRaftGroup()
 		if g.Moving || !slices.Equal(g.Placed(), []Member{{1, 1}}) || g.Copies() != 3 {
 			t.Errorf("Group(2) after recovery = %+v with replication factor %d, want only replica 1 on node 1, no move and factor 3", g, g.Copies())
 		}

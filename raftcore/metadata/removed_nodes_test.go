@@ -51,10 +51,12 @@ func TestRemovedNodeRejectedAfterListOverflow(t *testing.T) {
 			t.Fatalf("removed-node list has %d entries, want %d", len(s.removedNodes), RemovedNodeHistoryMax)
 		}
 		for _, id := range []raftcore.NodeID{1, 4, 5, raftcore.NodeID(last + 1)} {
-			if _, removed := s.Removed(id); !removed || s.Vouches(raftcore.MetadataGroup, raftcore.ReplicaID(id), id) || s.Vouches(2, 1, id) {
+			_, removed := s.Removed(id)
+			if !removed || s.Vouches(raftcore.MetadataGroup, raftcore.ReplicaID(id), id) || s.Vouches(2, 1, id) {
 				t.Errorf("Removed(node %d) = %v, want true, and Vouches() false for its replicas", id, removed)
 			}
-			if err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: uint64(id), StoreId: "s", StartNumber: 9}))); !errors.Is(err, ErrNodeRemoved) {
+			err := mustBeRejected(t, w.applyCommand(registerNodeCmd(&metav1.Node{NodeId: uint64(id), StoreId: "s", StartNumber: 9})))
+			if !errors.Is(err, ErrNodeRemoved) {
 				t.Errorf("RegisterNode(removed node %d) = %v, want ErrNodeRemoved", id, err)
 			}
 			if o := w.applyCommand(removeNodeEvictingOldestCmd(uint64(id))); o.Verdict != raftcore.Duplicate {

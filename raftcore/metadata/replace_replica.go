@@ -34,7 +34,9 @@ func (m *placementCommandHandler) replaceReplica(c *metav1.ReplaceReplica, entry
 		return refusedOutcome(err)
 	}
 	next := withTargetReplicas(m.withIDsSkippedAfterRecovery(p), voters)
-	next.Target.Damage, next.ReplicasWish, next.Pinned = c.GetDamage(), p.GetReplicasWish(), p.GetPinned()
+	next.Target.Damage = c.GetDamage()
+	next.ReplicasWish = p.GetReplicasWish()
+	next.Pinned = p.GetPinned()
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: new(targetMembershipOf(next))}
 }

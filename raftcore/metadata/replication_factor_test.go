@@ -63,7 +63,8 @@ func TestAlterReplicationFactorRequiresVersion3(t *testing.T) {
 		t.Errorf("retention after a rejected AlterTopic = %d ms, want 0 (unchanged)", topic.GetConfig().GetRetentionMs())
 	}
 	w.entryClusterVersion = raftcore.Version3
-	if topic := w.mustApplyCommand(both).(*metav1.Topic); topic.GetReplicas() != 1 || topic.GetConfig().GetRetentionMs() != 7 {
+	topic := w.mustApplyCommand(both).(*metav1.Topic)
+	if topic.GetReplicas() != 1 || topic.GetConfig().GetRetentionMs() != 7 {
 		t.Errorf("AlterTopic at cluster version 3 = %v, want 1 replica and retention 7 ms", topic)
 	}
 }

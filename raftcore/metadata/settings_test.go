@@ -42,7 +42,8 @@ func TestSettingsPersistUntilDeleted(t *testing.T) {
 		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5)}))
 		w.reopenStateMachine()
 		topic, _ := w.machine.State().Topic(1)
-		if want := (&metav1.TopicConfig{RetentionMs: 5, Settings: parseSettings(strings.Fields(x.want)...)}); !proto.Equal(topic.GetConfig(), want) {
+		want := (&metav1.TopicConfig{RetentionMs: 5, Settings: parseSettings(strings.Fields(x.want)...)})
+		if !proto.Equal(topic.GetConfig(), want) {
 			t.Errorf("topic config after AlterTopic(%s) = %v, want %v", x.change, topic.GetConfig(), want)
 		}
 	}
@@ -54,7 +55,8 @@ func TestRetentionChangeUpdatesKafkaSettings(t *testing.T) {
 	w.mustApplyCommand(createTopicCmd(1, "t", 1, 1))
 	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5), Settings: parseSettings("retention.ms=5")}))
 	w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(7), RetentionBytes: proto.Int64(9)}))
-	if topic, _ := w.machine.State().Topic(1); !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: parseSettings("retention.ms=7")}) {
+	topic, _ := w.machine.State().Topic(1)
+	if !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: parseSettings("retention.ms=7")}) {
 		t.Errorf("topic config after a retention change = %v, want 7 ms, 9 bytes and only the setting retention.ms=7", topic.GetConfig())
 	}
 }
@@ -77,7 +79,8 @@ func TestAlterTopicRejectsInvalidSettings(t *testing.T) {
 		w.mustApplyCommand(createTopicCmd(1, "t", 1, 1))
 		w.mustApplyCommand(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.before)...)}))
 		before, _ := w.machine.State().Topic(1)
-		w.entryClusterVersion, x.change.TopicId = x.entryVersion, 1
+		w.entryClusterVersion = x.entryVersion
+		x.change.TopicId = 1
 		o := w.applyCommand(alterTopicCmd(x.change))
 		if err, ok := o.Value.(error); !ok || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: AlterTopic = %v, %v, want ErrInvalid", x.name, o.Verdict, o.Value)

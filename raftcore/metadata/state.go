@@ -114,7 +114,9 @@ func (s *State) Group(id raftcore.GroupID) (Group, bool) {
 
 func (s *State) raftGroupOfPartition(t *metav1.Topic, partition uint32) Group {
 	g := RaftGroupOfPartition(t.GetPartitions()[partition])
-	if g.Topic, g.Partition = t, partition; t == s.coordinatorTopic {
+	g.Topic = t
+	g.Partition = partition
+	if t == s.coordinatorTopic {
 		g.coordinatorReplicaCount = s.coordinatorReplicationFactor()
 	}
 	return g

@@ -92,7 +92,8 @@ func checkStateLookups(t testingT, s *State) {
 			t.Fatalf("TopicsAfter(%d) returned %d topics, want %d", topic.GetTopicId(), len(after), len(s.Topics())-i-1)
 		}
 	}
-	groups, last := 0, raftcore.MetadataGroup
+	groups := 0
+	last := raftcore.MetadataGroup
 	s.Groups(func(g Group) bool {
 		got, ok := s.Group(g.ID)
 		if !ok || g.ID <= last || got.Topic != g.Topic || got.Partition != g.Partition || !slices.Equal(got.Replicas, g.Replicas) {
@@ -125,12 +126,14 @@ func checkStateLookups(t testingT, s *State) {
 //   - The replicas that nodes must create (State.Births) are exactly those that a move has added
 //     and still needs.
 func checkGroupPlacement(t testingT, s *State, g Group) {
-	nodes, ids := map[raftcore.NodeID]bool{}, map[raftcore.ReplicaID]bool{}
+	nodes := map[raftcore.NodeID]bool{}
+	ids := map[raftcore.ReplicaID]bool{}
 	for _, m := range g.Placed() {
 		if nodes[m.Node] || ids[m.ID] {
 			t.Fatalf("group %d: Placed() = %v, want distinct nodes and replica IDs", g.ID, g.Placed())
 		}
-		nodes[m.Node], ids[m.ID] = true, true
+		nodes[m.Node] = true
+		ids[m.ID] = true
 		for _, r := range s.Removals(m.Node) {
 			if r.Group == g.ID && r.Replica == m.ID {
 				t.Fatalf("group %d: replica %d is in both Placed() and Removals(), want at most one", g.ID, m.ID)

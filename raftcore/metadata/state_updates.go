@@ -35,7 +35,8 @@ func withAccessControl(s *State, a *Access) *State {
 func withNode(s *State, n *metav1.Node) *State {
 	next := *s
 	i, ok := slices.BinarySearchFunc(s.nodes, n.GetNodeId(), compareNode)
-	if next.nodes = slices.Clone(s.nodes); ok {
+	next.nodes = slices.Clone(s.nodes)
+	if ok {
 		next.nodes[i] = n
 	} else {
 		next.nodes = slices.Insert(next.nodes, i, n)
@@ -100,7 +101,8 @@ func withCoordinatorTopic(s *State, t *metav1.Topic) *State {
 // others. If r continues the last range, the two are merged.
 func withRaftGroupRange(s *State, r raftGroupRange) *State {
 	next := *s
-	if n := len(s.raftGroupIDRanges); n > 0 && s.raftGroupIDRanges[n-1].topicID == r.topicID && s.raftGroupIDRanges[n-1].end() == r.firstGroup {
+	n := len(s.raftGroupIDRanges)
+	if n > 0 && s.raftGroupIDRanges[n-1].topicID == r.topicID && s.raftGroupIDRanges[n-1].end() == r.firstGroup {
 		next.raftGroupIDRanges = slices.Clone(s.raftGroupIDRanges)
 		next.raftGroupIDRanges[n-1].groupCount += r.groupCount
 	} else {
@@ -115,7 +117,8 @@ func withTopicReplaced(s *State, t *metav1.Topic) *State {
 		return withCoordinatorTopic(s, t)
 	}
 	next := *s
-	next.topics, next.topicsByName = slices.Clone(s.topics), slices.Clone(s.topicsByName)
+	next.topics = slices.Clone(s.topics)
+	next.topicsByName = slices.Clone(s.topicsByName)
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics[i] = t
 	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
@@ -146,7 +149,8 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
 	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
 	next.partitionCount += len(t.GetPartitions())
-	next.raftGroupIDRanges, next.movedRaftGroups = append(slices.Clone(s.raftGroupIDRanges), raftGroupRangesOf(t)...), slices.Clone(s.movedRaftGroups)
+	next.raftGroupIDRanges = append(slices.Clone(s.raftGroupIDRanges), raftGroupRangesOf(t)...)
+	next.movedRaftGroups = slices.Clone(s.movedRaftGroups)
 	slices.SortFunc(next.raftGroupIDRanges, func(a, b raftGroupRange) int { return cmp.Compare(a.firstGroup, b.firstGroup) })
 	for _, p := range t.GetPartitions() {
 		if p.GetTargetId() > 0 {
@@ -206,9 +210,11 @@ func withReplicaRemovals(s *State, replicas []replicaRemovalOnNode) *State {
 	cloned := map[raftcore.NodeID]bool{}
 	for _, o := range replicas {
 		if !cloned[o.node] {
-			next.pendingReplicaRemovals[o.node], cloned[o.node] = slices.Clone(next.pendingReplicaRemovals[o.node]), true
+			next.pendingReplicaRemovals[o.node] = slices.Clone(next.pendingReplicaRemovals[o.node])
+			cloned[o.node] = true
 		}
-		if i, ok := slices.BinarySearchFunc(next.pendingReplicaRemovals[o.node], o.Removal, compareReplicaRemovals); !ok {
+		i, ok := slices.BinarySearchFunc(next.pendingReplicaRemovals[o.node], o.Removal, compareReplicaRemovals)
+		if !ok {
 			next.pendingReplicaRemovals[o.node] = slices.Insert(next.pendingReplicaRemovals[o.node], i, o.Removal)
 		}
 	}
@@ -227,7 +233,8 @@ func withoutReplicaRemoval(s *State, o replicaRemovalOnNode) *State {
 	} else {
 		left = slices.DeleteFunc(slices.Clone(left), func(r Removal) bool { return r == o.Removal })
 	}
-	if next.pendingReplicaRemovals[o.node] = left; len(left) == 0 {
+	next.pendingReplicaRemovals[o.node] = left
+	if len(left) == 0 {
 		delete(next.pendingReplicaRemovals, o.node)
 	}
 	return &next

@@ -67,7 +67,8 @@ func (m *placementCommandHandler) startReplicaMove(c *metav1.SetTarget, entryVer
 	t, _, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
 	next.ReplicasWish = nextReplicationFactorRevision(t, p, c)
 	if supportsRebalancing {
-		next.Pinned, next.Target.Reason = c.GetOrdered(), c.GetReason()
+		next.Pinned = c.GetOrdered()
+		next.Target.Reason = c.GetReason()
 	}
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(next.GetTarget().GetVoters())}}
@@ -162,7 +163,8 @@ func newestReplicaOn(p *metav1.Partition, node uint64) (latest *metav1.Replica) 
 func withTargetNodes(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	voters := make([]*metav1.Replica, len(nodes))
 	for i, n := range nodes {
-		if voters[i] = newestReplicaOn(p, n); voters[i] == nil {
+		voters[i] = newestReplicaOn(p, n)
+		if voters[i] == nil {
 			voters[i] = &metav1.Replica{NodeId: n}
 		}
 	}

@@ -18,7 +18,8 @@ func (m *topicCommandHandler) createTopic(c *metav1.CreateTopic, entryVersion ra
 		t, _ := m.state.Topic(t)
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	if err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion), m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion)); err != nil {
+	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion), m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion))
+	if err != nil {
 		return refusedOutcome(err)
 	}
 	t := &metav1.Topic{TopicId: m.state.idAllocators.Topic, Name: c.GetName(), Replicas: c.GetReplicas(), RequestId: c.GetRequestId(), Config: c.GetConfig(),
@@ -85,7 +86,8 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 		if err := m.validateReplicationFactorChange(t, c.GetReplicas(), entryVersion); err != nil {
 			return refusedOutcome(err)
 		}
-		next.Replicas, next.ReplicasWish = c.GetReplicas(), t.GetReplicasWish()+1
+		next.Replicas = c.GetReplicas()
+		next.ReplicasWish = t.GetReplicasWish() + 1
 	}
 	m.state = withTopicReplaced(m.state, next)
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), next)
@@ -93,7 +95,8 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 }
 
 func hasSameConfig(a, b *metav1.Topic) bool {
-	x, y := a.GetConfig(), b.GetConfig()
+	x := a.GetConfig()
+	y := b.GetConfig()
 	return x.GetRetentionMs() == y.GetRetentionMs() && x.GetRetentionBytes() == y.GetRetentionBytes() &&
 		slices.EqualFunc(x.GetSettings(), y.GetSettings(), func(s, t *metav1.TopicSetting) bool {
 			return s.GetName() == t.GetName() && s.GetValue() == t.GetValue()
@@ -134,7 +137,8 @@ func (m *topicCommandHandler) validateAddPartitions(
 	if !entryVersion.Has(raftcore.FeatureAddPartitions) {
 		return invalidFieldErrorf("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
-	have, partitions := len(t.GetPartitions()), c.GetPartitions()
+	have := len(t.GetPartitions())
+	partitions := c.GetPartitions()
 	if int(partitions) < have {
 		return invalidFieldErrorf("partitions", "cannot reduce the partition count to %d: the topic already has %d partitions", partitions, have)
 	}
@@ -164,7 +168,8 @@ func (m *topicCommandHandler) deleteTopic(c *metav1.DeleteTopic, entryVersion ra
 	}
 	retain := c.GetWaits() && entryVersion.Has(raftcore.FeatureUndeleteTopic) && m.state.KeepDeletedMillis() > 0
 	for _, p := range t.GetPartitions() {
-		if m.nodeLoads.adjustLoadForPartition(p, -1); !retain {
+		m.nodeLoads.adjustLoadForPartition(p, -1)
+		if !retain {
 			m.placementHandler.scheduleReplicaRemovals(p, nil, b)
 		}
 		if p.GetTargetId() > 0 {

@@ -23,9 +23,11 @@ func (s *State) Version() raftcore.Version { return max(raftcore.Version2, s.clu
 // KnownByAll returns the highest cluster version that all nodes support. It also returns the sorted
 // IDs of the outdated nodes: those that support a lower version than some other node.
 func (s *State) KnownByAll() (v raftcore.Version, outdatedNodes []raftcore.NodeID) {
-	lowest, highest := raftcore.Version(math.MaxUint32), raftcore.Version2
+	lowest := raftcore.Version(math.MaxUint32)
+	highest := raftcore.Version2
 	for _, n := range s.nodes {
-		lowest, highest = min(lowest, maxSupportedClusterVersion(n)), max(highest, maxSupportedClusterVersion(n))
+		lowest = min(lowest, maxSupportedClusterVersion(n))
+		highest = max(highest, maxSupportedClusterVersion(n))
 	}
 	for _, n := range s.nodes {
 		if maxSupportedClusterVersion(n) < highest {
@@ -60,7 +62,8 @@ func (m *StateMachine) raiseClusterVersion(c *metav1.RaiseVersion, entryVersion 
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	a := m.state.idAllocators
-	if isNewCluster := m.state.clusterVersion == 0 && a.Group == initialIDAllocators.Group; isNewCluster && v.Has(raftcore.FeatureRebalancing) {
+	isNewCluster := m.state.clusterVersion == 0 && a.Group == initialIDAllocators.Group
+	if isNewCluster && v.Has(raftcore.FeatureRebalancing) {
 		m.setRebalancing(true, b)
 	}
 	a.Topic = max(a.Topic, c.GetFirstTopicId())

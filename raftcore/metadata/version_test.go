@@ -61,7 +61,8 @@ func TestRaiseVersionSetsFirstTopicID(t *testing.T) {
 	if before.GetTopicId() != 1 || after.GetTopicId() != InitialTopicIDMax {
 		t.Errorf("topic IDs before and after the upgrade = %d and %d, want 1 and InitialTopicIDMax", before.GetTopicId(), after.GetTopicId())
 	}
-	if got, _, _ := w.machine.State().Partition(raftcore.GroupID(after.GetPartitions()[0].GetGroupId())); got.GetName() != "after" {
+	got, _, _ := w.machine.State().Partition(raftcore.GroupID(after.GetPartitions()[0].GetGroupId()))
+	if got.GetName() != "after" {
 		t.Errorf("Partition(Raft group of the new topic) = %v, want topic \"after\"", got)
 	}
 }

@@ -91,22 +91,29 @@ func (f *abortedBatchFilter) loadAbortsThroughOffset(offset raftcore.Offset) err
 		f.byProducerID = map[int64][]abortedTransaction{}
 	}
 	var undecodable error
-	count, stable, stopped := 0, raftcore.Offset(0), false
+	count := 0
+	stable := raftcore.Offset(0)
+	stopped := false
 	err := f.view.Scan(abortedIndexKey(f.keyPrefix, max(f.nextScanOffset, offset+1)), abortedIndexKey(f.keyPrefix, -1), false, func(key, value []byte) bool {
 		var t abortedTransaction
-		if t, undecodable = decodeAbortedTransaction(f.keyPrefix, key, value); undecodable != nil {
+		t, undecodable = decodeAbortedTransaction(f.keyPrefix, key, value)
+		if undecodable != nil {
 			return false
 		}
 		// Never stop between two transactions that have the same end offset. The index orders them
 		// by producer ID, not by when they were aborted, and the next scan resumes after that
 		// offset.
-		if stopped = count >= transactionsPerScanMin && stable > offset && t.endOffset >= f.nextScanOffset; !stopped {
+		stopped = count >= transactionsPerScanMin && stable > offset && t.endOffset >= f.nextScanOffset
+		if !stopped {
 			f.byProducerID[t.producerID] = append(f.byProducerID[t.producerID], t)
-			count, stable, f.nextScanOffset = count+1, max(stable, t.lastStableOffset), t.endOffset+1
+			count = count + 1
+			stable = max(stable, t.lastStableOffset)
+			f.nextScanOffset = t.endOffset + 1
 		}
 		return !stopped
 	})
-	if f.fullyLoadedEndOffset = math.MaxInt64; stopped {
+	f.fullyLoadedEndOffset = math.MaxInt64
+	if stopped {
 		f.fullyLoadedEndOffset = stable
 	}
 	if err != nil {

@@ -25,7 +25,8 @@ func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src Raf
 	if err != nil || end > b.firstIndexedOffset() {
 		return end, err
 	}
-	if end = b.logStart; !b.hasCompactedRange() {
+	end = b.logStart
+	if !b.hasCompactedRange() {
 		return end, nil
 	}
 	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
@@ -67,7 +68,8 @@ func AppendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from r
 
 func (b *partitionState) appendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
 	if from < b.compaction.PackedEnd {
-		if millis, ok, err = appendTimeInCompactedRange(v, prefix, src, from); ok || err != nil {
+		millis, ok, err = appendTimeInCompactedRange(v, prefix, src, from)
+		if ok || err != nil {
 			return millis, ok, err
 		}
 		from = b.compaction.PackedEnd

@@ -108,7 +108,8 @@ const (
 // long, it drops the run whose two neighbors are closest in time. That only delays the expiry of
 // some tombstones: their retention period then starts with the next run in the list.
 func (h CompactionHistory) withCompaction(p CompletedCompaction) CompactionHistory {
-	if h = append(h, p); len(h) <= compactionHistoryLenMax {
+	h = append(h, p)
+	if len(h) <= compactionHistoryLenMax {
 		return h
 	}
 	drop := 1
@@ -129,7 +130,8 @@ func (m *StateMachine) recordCompletedCompaction(cleanEnd raftcore.Offset, write
 	if cleanEnd > m.state.compaction.CleanEnd && cleanEnd > firstTombstone {
 		h = h.withCompaction(CompletedCompaction{cleanEnd, m.state.logAppendTimeMillis})
 	}
-	m.compactionHistory, m.state.compaction.CleanEnd = h, max(m.state.compaction.CleanEnd, cleanEnd)
+	m.compactionHistory = h
+	m.state.compaction.CleanEnd = max(m.state.compaction.CleanEnd, cleanEnd)
 	writes.Set(compactionHistoryKey(m.keyPrefix), encodeCompactionHistory(h))
 }
 

@@ -23,7 +23,8 @@ func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 			now := rapid.SampledFrom([]int64{1, 2, sessionIdleMillisMax, 2 * sessionIdleMillisMax}).Draw(t, "time")
 			given = append(given, formatOutcomes(w.applyRaftEntry(now, payloads...)))
 		}
-		before, kept := dumpState(w.machine), 0
+		before := dumpState(w.machine)
+		kept := 0
 		w.kv = w.kv.Crash(func(n int) int {
 			kept = rapid.IntRange(0, n).Draw(t, "commits kept")
 			return kept

@@ -20,7 +20,8 @@ func (m *StateMachine) RangesWithoutUncompactedRecords(v store.View, r store.Ind
 	}
 
 	// The entries will be deleted, so make sure that no row is missing from the index.
-	nextOffset, reachedStart := m.state.highWatermark, false
+	nextOffset := m.state.highWatermark
+	reachedStart := false
 	var rowErr error
 	err := v.Scan(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, -1), true, func(key, value []byte) bool {
 		var row offsetIndexRow
@@ -29,7 +30,8 @@ func (m *StateMachine) RangesWithoutUncompactedRecords(v store.View, r store.Ind
 			return false
 		}
 
-		nextOffset, reachedStart = row.firstOffset, row.raftIndex < r.First
+		nextOffset = row.firstOffset
+		reachedStart = row.raftIndex < r.First
 		if !reachedStart {
 			addFrom(row.raftIndex + 1)
 			r.End = min(r.End, row.raftIndex)

@@ -24,7 +24,8 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 		return 0, b.highWatermark, err
 	}
 	termAt := func(o raftcore.Offset) (r offsetIndexRow, term uint64, err error) {
-		if r, err = indexRowAt(v, prefix, o, b.highWatermark); err != nil {
+		r, err = indexRowAt(v, prefix, o, b.highWatermark)
+		if err != nil {
 			return r, 0, err
 		}
 		at, _, err := src(r.raftIndex)
@@ -35,7 +36,8 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 	}
 	// Binary search invariant: the records before offset lo are from the requested term or an
 	// earlier one. The records from offset hi on are from a later term.
-	lo, hi := b.firstIndexedOffset(), b.highWatermark
+	lo := b.firstIndexedOffset()
+	hi := b.highWatermark
 	for probe := hi - 1; lo < hi; probe = lo + (hi-lo)/2 {
 		r, t, err := termAt(probe)
 		switch {
@@ -44,7 +46,8 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 		case t > term:
 			hi = r.firstOffset
 		default:
-			lo, last = r.endOffset(), t
+			lo = r.endOffset()
+			last = t
 		}
 	}
 	if lo > b.firstIndexedOffset() || !b.hasCompactedRange() {

@@ -77,7 +77,8 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > overdueMillis {
 		f.ExpireSessionsBefore = m.sessionExpiryCutoffOffset(idleBefore)
 	}
-	if f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore); m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows && m.producerSessions.dedupTrimNextSlot == 0 {
+	f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore)
+	if m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows && m.producerSessions.dedupTrimNextSlot == 0 {
 		f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, idleBefore)
 	}
 	return f, f != ProducerExpiry{m.state.sessionExpiryCutoff, m.state.dedupWindowTrimCutoff}
@@ -89,10 +90,12 @@ func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (Producer
 // It chooses the sessions that are too old. If there are too many sessions, it also chooses the
 // least recently used ones. It never chooses a session whose last batch is at or after idleBefore.
 func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raftcore.Offset {
-	before, s := m.state.sessionExpiryCutoff, m.producerSessions.leastRecentlyUsed()
+	before := m.state.sessionExpiryCutoff
+	s := m.producerSessions.leastRecentlyUsed()
 	excess := m.producerSessions.len() - m.limits.Sessions + m.limits.Sessions/limitOvershootDivisor
 	for n := 0; n < expiryCommandSessionsMax && s != nil && s.lastBatch.offset < idleBefore && (n < excess || m.sessionAgeMillis(s) > m.limits.ExpiryMillis); n++ {
-		before, s = s.lastBatch.offset+1, m.producerSessions.nextInLRU(s)
+		before = s.lastBatch.offset + 1
+		s = m.producerSessions.nextInLRU(s)
 	}
 	return before
 }
@@ -165,7 +168,8 @@ func (m *StateMachine) checkNewProducer(info *recordbatch.Info) raftcore.Outcome
 		// a duplicate.
 		o.Verdict = raftcore.UnknownProducer
 	case m.producerSessions.len() >= m.limits.SessionsMost:
-		o.Verdict, o.Value = raftcore.Refused, ErrTooManyProducers
+		o.Verdict = raftcore.Refused
+		o.Value = ErrTooManyProducers
 	}
 	return o
 }

@@ -151,7 +151,8 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 
 func TestDedupWindowTrimSurvivesRestart(t *testing.T) {
 	limits := Limits{Windows: 1}
-	steady, restarting := newFixtureWithConfig(t, limits, raftcore.Version3), newFixtureWithConfig(t, limits, raftcore.Version3)
+	steady := newFixtureWithConfig(t, limits, raftcore.Version3)
+	restarting := newFixtureWithConfig(t, limits, raftcore.Version3)
 	for _, w := range []*fixture{steady, restarting} {
 		for id := range int64(3 * sessionsSweptPerApplyMax) {
 			w.applyRaftEntry(1, producerBatch(id, 0, 1), producerBatch(id, 1, 1))
@@ -224,7 +225,8 @@ func TestUpgradeRejectsRetryOfExpiredProducer(t *testing.T) {
 		w.applyRaftEntry(1, producerBatch(1, 0, 1))
 		w.applyRaftEntry(2+sessionIdleMillisMax, after...)
 		w.clusterVersion = raftcore.Version3
-		if got := formatOutcomes(w.applyRaftEntry(2+sessionIdleMillisMax, MarkAsRetry(producerBatch(1, 0, 1), 0))); got[0] != "unknown producer -1" {
+		got := formatOutcomes(w.applyRaftEntry(2+sessionIdleMillisMax, MarkAsRetry(producerBatch(1, 0, 1), 0)))
+		if got[0] != "unknown producer -1" {
 			t.Errorf("%s: Apply(retry from an expired producer) = %v, want unknown producer", name, got)
 		}
 	}
@@ -238,7 +240,8 @@ type retryingProducer struct {
 
 func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		steady, restarting := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3), newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
+		steady := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
+		restarting := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 		senders := map[int64]*retryingProducer{}
 		for range rapid.IntRange(1, 40).Draw(t, "entries") {
 			_, high := steady.machine.Bounds()
@@ -256,16 +259,20 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 						// attempt, but never a higher one.
 					}).Draw(t, "since"))
 				}
-				payloads, ids = append(payloads, payload), append(ids, id)
+				payloads = append(payloads, payload)
+				ids = append(ids, id)
 			}
-			if f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
+			f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle")))
+			if ok {
 				payloads = append(payloads, f.AppendTo(nil))
 			}
 			if rapid.Bool().Draw(t, "restart") {
 				restarting.reopenStateMachine()
 			}
 			outcomes := steady.applyRaftEntry(1, payloads...)
-			if got, want := formatOutcomes(restarting.applyRaftEntry(1, payloads...)), formatOutcomes(outcomes); !slices.Equal(got, want) {
+			got := formatOutcomes(restarting.applyRaftEntry(1, payloads...))
+			want := formatOutcomes(outcomes)
+			if !slices.Equal(got, want) {
 				t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", got, want)
 			}
 			for i, id := range ids {

@@ -28,7 +28,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		t.Helper()
 		v := w.newStoreView()
 		defer v.Close()
-		if start, high := w.machine.Bounds(); start != first || high != first || w.machine.Bytes() != 0 || w.machine.Discarded() != 0 {
+		start, high := w.machine.Bounds()
+		if start != first || high != first || w.machine.Bytes() != 0 || w.machine.Discarded() != 0 {
 			t.Errorf("empty partition has bounds [%d, %d) and %d bytes, want both bounds %d, 0 bytes and no discarded entries", start, high, w.machine.Bytes(), first)
 		}
 		if o, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry); err != nil || o.Offset != first || o.Index != 0 {
@@ -60,7 +61,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	}
 	w.reopenStateMachine()
 	empty()
-	if got := formatOutcomes(w.applyRaftEntry(5, nonIdempotentBatch(2), producerBatch(7, 0, 3))); !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
+	got := formatOutcomes(w.applyRaftEntry(5, nonIdempotentBatch(2), producerBatch(7, 0, 3)))
+	if !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
 		t.Errorf("Apply(first two batches) = %q, want them accepted at 1000 and 1002", got)
 	}
 	w.reopenStateMachine()
@@ -69,7 +71,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	}
 	v := w.newStoreView()
 	defer v.Close()
-	if to, ok, err := NewTruncationToOffset(v, testKeyPrefix, first+3); err != nil || !ok || w.applyRaftEntry(6, to.AppendTo(nil))[0].Offset != first+3 {
+	to, ok, err := NewTruncationToOffset(v, testKeyPrefix, first+3)
+	if err != nil || !ok || w.applyRaftEntry(6, to.AppendTo(nil))[0].Offset != first+3 {
 		t.Errorf("NewTruncationToOffset(%d) = %+v, %v, %v, want a command that moves the log start there", first+3, to, ok, err)
 	}
 	w.reopenStateMachine()
@@ -83,7 +86,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 // therefore accept a retry that is marked as first attempted at offset 0.
 func TestRetryAcceptedWithNonzeroFirstOffset(t *testing.T) {
 	w := newFixtureAtOffset(t, 1000)
-	if got := formatOutcomes(w.applyRaftEntry(5, MarkAsRetry(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {
+	got := formatOutcomes(w.applyRaftEntry(5, MarkAsRetry(producerBatch(7, 0, 1), 0)))
+	if !slices.Equal(got, []string{"accepted 1000"}) {
 		t.Errorf("Apply(retry first attempted at offset 0) = %q, want accepted 1000", got)
 	}
 }

@@ -71,7 +71,8 @@ func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, a
 		p, err := decodePackValue(testKeyPrefix, key, value)
 		return packKey(testKeyPrefix, p.EndOffset), encodePackValue(&p), err
 	case stateKeySpace, compactionHistoryKeySpace:
-		kv, b := store.NewMem(), new(store.Batch)
+		kv := store.NewMem()
+		b := new(store.Batch)
 		b.Set(append(slices.Clone(testKeyPrefix), space), value)
 		if err := kv.Commit(b, false); err != nil {
 			t.Fatal(err)
@@ -270,10 +271,14 @@ func (a *applyFuzzer) fuzzTimeIndex(op byte) {
 	// Apply the queued payloads first, because the commands below are built from stored state.
 	a.applyEntry()
 	start, high := a.neverRestartedReplica.machine.Bounds()
-	rows, to := a.nextByte(), start+raftcore.Offset(a.nextByte())%(high-start+1)
+	rows := a.nextByte()
+	to := start + raftcore.Offset(a.nextByte())%(high-start+1)
 	v := a.neverRestartedReplica.newStoreView()
 	trunc, truncates, err := NewTruncationToOffset(v, testKeyPrefix, to)
-	sum, sums, err2 := NextTimeIndexBackfill(v, testKeyPrefix, a.neverRestartedReplica.readRaftEntry, func() bool { rows--; return rows == 0 })
+	sum, sums, err2 := NextTimeIndexBackfill(v, testKeyPrefix, a.neverRestartedReplica.readRaftEntry, func() bool {
+		rows--
+		return rows == 0
+	})
 	if err := errors.Join(err, err2, v.Close()); err != nil {
 		a.t.Fatal(err)
 	}
@@ -304,7 +309,9 @@ func (a *applyFuzzer) applyEntry() {
 	if got, want := formatOutcomes(a.restartingReplica.applyRaftEntry(a.timeMillis, a.payloads...)), formatOutcomes(outcomes); !slices.Equal(got, want) {
 		a.t.Fatalf("Apply() on the restarted replica = %v, want %v as without restarts", got, want)
 	}
-	if got, want := dumpState(a.restartingReplica.machine), dumpState(a.neverRestartedReplica.machine); !slices.Equal(got, want) {
+	got := dumpState(a.restartingReplica.machine)
+	want := dumpState(a.neverRestartedReplica.machine)
+	if !slices.Equal(got, want) {
 		a.t.Fatalf("state of the restarted replica = %q, want %q as without restarts", got, want)
 	}
 	next := before

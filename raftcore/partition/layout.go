@@ -281,7 +281,8 @@ func (f *varintFieldDecoder) varint() int64 {
 
 func (f *varintFieldDecoder) advance(n int) {
 	if n <= 0 || n > 1 && f.unreadBytes[n-1] == 0 {
-		f.unreadBytes, f.malformed = nil, true
+		f.unreadBytes = nil
+		f.malformed = true
 		return
 	}
 	f.unreadBytes = f.unreadBytes[n:]
@@ -345,7 +346,8 @@ func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 	f := newVarintFieldDecoder(value, indexRowFormat2, indexRowFormat4)
 	r := offsetIndexRow{firstOffset: raftcore.Offset(idFromKey(prefix, key)), raftIndex: raftcore.Index(f.uvarint()),
 		logAppendTimeMillis: f.varint(), offsetCount: int64(f.uvarintAtMost(offsetMax)), cumulativeBytesBefore: f.uvarint(), keepsOriginalOffsets: f.formatVersion >= indexRowFormat4}
-	if r.hasTimestamp = f.formatVersion >= indexRowFormat3; r.hasTimestamp {
+	r.hasTimestamp = f.formatVersion >= indexRowFormat3
+	if r.hasTimestamp {
 		r.maxTimestamp = r.logAppendTimeMillis + f.varint()
 	}
 	// Each payload index takes at least one byte. Checking n against the remaining bytes keeps a
@@ -368,7 +370,8 @@ func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 // decodeTimeIndexBlock returns a time index block's end offset and maximum timestamp.
 func decodeTimeIndexBlock(prefix, key, value []byte) (end raftcore.Offset, maxTimestamp int64, err error) {
 	f := newVarintFieldDecoder(value, timeIndexBlockFormat, timeIndexBlockFormat)
-	end, maxTimestamp = raftcore.Offset(idFromKey(prefix, key)), f.varint()
+	end = raftcore.Offset(idFromKey(prefix, key))
+	maxTimestamp = f.varint()
 	if !f.fullyDecoded() || end <= 0 || end > offsetMax {
 		err = corruptErrorf("cannot decode the timestamp index entry with key %x and value %x", key, value)
 	}
@@ -388,7 +391,8 @@ func decodeProducerSession(prefix, key, value []byte) (s producerSession, window
 	for i := range s.dedupWindowLen {
 		window[i] = f.readBatchMeta()
 	}
-	if s.lastBatch = f.readBatchMeta(); !f.fullyDecoded() {
+	s.lastBatch = f.readBatchMeta()
+	if !f.fullyDecoded() {
 		return s, window, corruptErrorf("cannot decode the producer state with key %x and value %x", key, value)
 	}
 	return s, window, nil

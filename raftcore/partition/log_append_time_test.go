@@ -34,7 +34,10 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 	chunk, err := w.readBatches(0, 1<<20)
 	var times []int64
 	for _, b := range chunk.Batches {
-		err = errors.Join(err, recordbatch.Times(b, func(_, millis int64) bool { times = append(times, millis); return true }))
+		err = errors.Join(err, recordbatch.Times(b, func(_, millis int64) bool {
+			times = append(times, millis)
+			return true
+		}))
 	}
 	if want := []int64{42, 1000, 1000, 1000, 2000}; err != nil || !slices.Equal(times, want) {
 		t.Errorf("Read() returned timestamps %v, %v, want %v", times, err, want)

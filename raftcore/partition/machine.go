@@ -65,11 +65,14 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	m.state.logAppendTimeMillis = max(m.state.logAppendTimeMillis, e.Time)
 	m.raiseClusterVersion(e.Version)
 	m.expireSessionsOnApply(len(e.Payloads), b)
-	m.skippedPayloadIndexes, m.entryMaxTimestamp, m.entryKeepsOriginalOffsets = m.skippedPayloadIndexes[:0], math.MinInt64, false
+	m.skippedPayloadIndexes = m.skippedPayloadIndexes[:0]
+	m.entryMaxTimestamp = math.MinInt64
+	m.entryKeepsOriginalOffsets = false
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
 	for i, payload := range e.Payloads {
 		var isCommand bool
-		if outcomes[i], isCommand = m.applyControlCommand(payload, at.Index, before.highWatermark, len(e.Payloads) == 1, b); !isCommand {
+		outcomes[i], isCommand = m.applyControlCommand(payload, at.Index, before.highWatermark, len(e.Payloads) == 1, b)
+		if !isCommand {
 			outcomes[i] = m.applyRecordBatch(payload, b)
 		}
 		if outcomes[i].Count == 0 || outcomes[i].Verdict != raftcore.Accepted {
@@ -146,16 +149,19 @@ func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore
 	var session slabRef
 	if info.ProducerID >= 0 {
 		if err := m.checkBatchTransactionState(&info); err != nil {
-			o.Verdict, o.Value = raftcore.Refused, err
+			o.Verdict = raftcore.Refused
+			o.Value = err
 			return o
 		}
 		o, session = m.checkProducerSequence(&info)
 	}
 	if o.Verdict == raftcore.Accepted && rules.keepsOriginalOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
-		o.Verdict, o.Value = raftcore.Refused, ErrOffsetInUse
+		o.Verdict = raftcore.Refused
+		o.Value = ErrOffsetInUse
 	}
 	if isMarkedForLogAppendTime(&info) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
-		info.MaxTimestamp, o.Value = m.state.logAppendTimeMillis, LogAppendTime(m.state.logAppendTimeMillis)
+		info.MaxTimestamp = m.state.logAppendTimeMillis
+		o.Value = LogAppendTime(m.state.logAppendTimeMillis)
 	}
 	if o.Verdict == raftcore.Accepted {
 		o.Offset = m.acceptBatch(&info, session)
@@ -180,7 +186,8 @@ func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore
 func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raftcore.Offset {
 	offset := m.state.highWatermark
 	if m.state.batchRules().keepsOriginalOffsets(info) {
-		offset, m.entryKeepsOriginalOffsets = raftcore.Offset(info.BaseOffset), true
+		offset = raftcore.Offset(info.BaseOffset)
+		m.entryKeepsOriginalOffsets = true
 	}
 	m.state.highWatermark = offset + raftcore.Offset(info.LastOffsetDelta) + 1
 	m.entryMaxTimestamp = max(m.entryMaxTimestamp, info.MaxTimestamp)
@@ -241,7 +248,8 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	if first != m.state.highWatermark {
 		r := offsetIndexRow{firstOffset: first, raftIndex: at.Index, logAppendTimeMillis: m.state.logAppendTimeMillis, offsetCount: int64(m.state.highWatermark - first), cumulativeBytesBefore: before.totalBytesWritten, skippedPayloadIndexes: m.skippedPayloadIndexes, keepsOriginalOffsets: m.entryKeepsOriginalOffsets}
 		if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
-			r.hasTimestamp, r.maxTimestamp = true, m.entryMaxTimestamp
+			r.hasTimestamp = true
+			r.maxTimestamp = m.entryMaxTimestamp
 		}
 		buf = appendKey(buf, m.keyPrefix, offsetIndexKeySpace, uint64(first))
 		buf = appendIndexRow(buf, &r)
@@ -256,7 +264,8 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 		buf = appendKey(buf, m.keyPrefix, producerSessionKeySpace, uint64(s.producerID))
 		buf = appendProducerSession(buf, s, m.producerSessions.dedupWindowOf(s))
 		buf = addWriteFromBuffer(b, buf, key)
-		s.dirty, changed[i] = false, nil
+		s.dirty = false
+		changed[i] = nil
 	}
 	m.producerSessions.dirtySessions = changed[:0]
 	b.Set(m.partitionStateKey, appendPartitionState(buf, m.state))

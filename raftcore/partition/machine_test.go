@@ -25,7 +25,11 @@ func TestRejectedBatchesAreNotIndexed(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(100, nil, producerBatch(1, 9, 1)), "invalid -1", "unknown producer -1")
 	w.applyRaftEntry(100)
 	rows := 0
-	if err := w.newStoreView().Scan(indexRowKey(testKeyPrefix, 0), indexRowKey(testKeyPrefix, -1), false, func(_, _ []byte) bool { rows++; return true }); err != nil || rows != 1 {
+	err := w.newStoreView().Scan(indexRowKey(testKeyPrefix, 0), indexRowKey(testKeyPrefix, -1), false, func(_, _ []byte) bool {
+		rows++
+		return true
+	})
+	if err != nil || rows != 1 {
 		t.Fatalf("offset index scan = %d rows, %v, want 1 row, for the accepted batch", rows, err)
 	}
 }
@@ -146,7 +150,8 @@ func TestApplyAllocatesAtMostTwice(t *testing.T) {
 	}
 	e := raftcore.Entry{Time: 5, Payloads: payloads}
 	w.applyRaftEntry(5, payloads...)
-	b, next := new(store.Batch), int32(10)
+	b := new(store.Batch)
+	next := int32(10)
 	n := testing.AllocsPerRun(50, func() {
 		for _, p := range payloads {
 			binary.BigEndian.PutUint32(p[53:], uint32(next))
@@ -167,7 +172,8 @@ func BenchmarkApplyEightBatches(b *testing.B) {
 		payloads[i] = producerBatch(int64(i+1), 0, 10)
 	}
 	e := raftcore.Entry{Time: 5, Payloads: payloads}
-	batch, next := new(store.Batch), uint32(0)
+	batch := new(store.Batch)
+	next := uint32(0)
 	for b.Loop() {
 		for _, p := range payloads {
 			binary.BigEndian.PutUint32(p[53:], next)

@@ -11,7 +11,8 @@ import (
 func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
 	m := &StateMachine{keyPrefix: slices.Clone(prefix), limits: l.withDefaults(), partitionStateKey: partitionStateKey(prefix)}
 	var err error
-	if m.state, err = loadPartitionState(v, prefix); err != nil {
+	m.state, err = loadPartitionState(v, prefix)
+	if err != nil {
 		return nil, err
 	}
 	if err := m.state.checkFirstIndexRow(v, prefix); err != nil {
@@ -72,11 +73,13 @@ func (t *producerSessionTable) load(v store.View, prefix []byte, state *partitio
 	t.trimDedupWindows(state.dedupWindowTrimCutoff)
 	l := sessionLoader{producerSessionTable: t}
 	var undecodable error
-	lo, hi := append(slices.Clone(prefix), producerSessionKeySpace), append(slices.Clone(prefix), producerSessionKeySpace+1)
+	lo := append(slices.Clone(prefix), producerSessionKeySpace)
+	hi := append(slices.Clone(prefix), producerSessionKeySpace+1)
 	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
 		var s producerSession
 		var window dedupWindow
-		if s, window, undecodable = decodeProducerSession(prefix, key, value); undecodable == nil {
+		s, window, undecodable = decodeProducerSession(prefix, key, value)
+		if undecodable == nil {
 			l.add(s, window)
 		}
 		return undecodable == nil

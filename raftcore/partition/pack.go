@@ -77,10 +77,13 @@ func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcor
 		*p = Pack{BaseOffset: b.BaseOffset(), FirstAppendMillis: b.AppendTimeMillis, FirstEpoch: b.Info.LeaderEpoch, MaxTimestamp: math.MinInt64, FirstTombstoneOffset: NoTombstone}
 	}
 	w.body = append(binary.AppendVarint(w.body, b.AppendTimeMillis-p.LastAppendMillis), b.Data...)
-	p.EndOffset, p.LastAppendMillis, p.LastEpoch = b.EndOffset(), b.AppendTimeMillis, b.Info.LeaderEpoch
+	p.EndOffset = b.EndOffset()
+	p.LastAppendMillis = b.AppendTimeMillis
+	p.LastEpoch = b.Info.LeaderEpoch
 	p.Bytes += int64(len(b.Data))
 	p.UncompressedBytes += int64(max(plainBytes, len(b.Data)) + packedBatchOverheadMax)
-	p.MaxTimestamp, p.FirstTombstoneOffset = max(p.MaxTimestamp, b.Info.MaxTimestamp), min(p.FirstTombstoneOffset, firstTombstone)
+	p.MaxTimestamp = max(p.MaxTimestamp, b.Info.MaxTimestamp)
+	p.FirstTombstoneOffset = min(p.FirstTombstoneOffset, firstTombstone)
 }
 
 // IsEmpty reports whether no batch has been added.
@@ -127,7 +130,8 @@ func encodePackValue(p *Pack) []byte {
 func decodePackValue(prefix, key, value []byte) (Pack, error) {
 	f := newVarintFieldDecoder(value, packFormat, packFormat)
 	p := f.readPack()
-	if p.RaftIndex = raftcore.Index(f.uvarint()); !f.fullyDecoded() || uint64(p.EndOffset) != idFromKey(prefix, key) {
+	p.RaftIndex = raftcore.Index(f.uvarint())
+	if !f.fullyDecoded() || uint64(p.EndOffset) != idFromKey(prefix, key) {
 		return Pack{}, corruptErrorf("cannot decode the index entry of compacted records with key %x and value %x", key, value)
 	}
 	return p, nil
@@ -193,7 +197,9 @@ func decodePackBody(body []byte) (batches []StoredBatch, ok bool) {
 		if err != nil || info.BaseOffset < end || info.BaseOffset > offsetMax {
 			return nil, false
 		}
-		batches, end, f.unreadBytes = append(batches, StoredBatch{Data: data, Info: info, AppendTimeMillis: millis}), info.EndOffset(), f.unreadBytes[n:]
+		batches = append(batches, StoredBatch{Data: data, Info: info, AppendTimeMillis: millis})
+		end = info.EndOffset()
+		f.unreadBytes = f.unreadBytes[n:]
 	}
 	return batches, true
 }

@@ -46,10 +46,13 @@ func (m *StateMachine) loadPacks(v store.View) (err error) {
 	if m.state.compaction == (CompactionState{}) {
 		return nil
 	}
-	d, bytes, end := &m.packs, int64(0), raftcore.Offset(0)
+	d := &m.packs
+	bytes := int64(0)
+	end := raftcore.Offset(0)
 	p, misplaced, err := FindPack(v, m.keyPrefix, 0, func(p *Pack) bool {
 		overlaps := p.BaseOffset < end
-		d.byOffset, d.retainedRaftEntries.StillNeeded = append(d.byOffset, newPackRef(p)), append(d.retainedRaftEntries.StillNeeded, p.RaftIndex)
+		d.byOffset = append(d.byOffset, newPackRef(p))
+		d.retainedRaftEntries.StillNeeded = append(d.retainedRaftEntries.StillNeeded, p.RaftIndex)
 		bytes, end = bytes+p.Bytes, p.EndOffset
 		return overlaps || end <= m.state.logStart || end > m.state.compaction.PackedEnd
 	})
@@ -94,7 +97,8 @@ func (m *StateMachine) addPack(p *Pack, writes *store.Batch) {
 // range (from, to]. It also releases their Raft entries, so that they can be deleted from disk.
 func (m *StateMachine) removePacks(from, to raftcore.Offset, writes *store.Batch) {
 	d := &m.packs
-	lo, hi := d.firstPackEndingAfter(from), d.firstPackEndingAfter(to)
+	lo := d.firstPackEndingAfter(from)
+	hi := d.firstPackEndingAfter(to)
 	if lo == hi {
 		return
 	}

@@ -39,11 +39,13 @@ func LoadProducers(v store.View, prefix []byte, othersMax int) ([]ProducerState,
 		p := transaction.ProducerOf(t.GetCommand().GetProducer())
 		byID[p.ID] = ProducerState{Producer: p, LastSequence: -1, LastAppendMillis: -1, TransactionStart: raftcore.Offset(t.GetFirstOffset())}
 		key := appendKey(nil, prefix, producerSessionKeySpace, uint64(p.ID))
-		if err := loadProducerSessionsInto(v, prefix, key, append(slices.Clone(key), 0), byID, len(byID)+1); err != nil {
+		err := loadProducerSessionsInto(v, prefix, key, append(slices.Clone(key), 0), byID, len(byID)+1)
+		if err != nil {
 			return nil, err
 		}
 	}
-	from, to := append(slices.Clone(prefix), producerSessionKeySpace), append(slices.Clone(prefix), producerSessionKeySpace+1)
+	from := append(slices.Clone(prefix), producerSessionKeySpace)
+	to := append(slices.Clone(prefix), producerSessionKeySpace+1)
 	if err := loadProducerSessionsInto(v, prefix, from, to, byID, len(byID)+othersMax); err != nil {
 		return nil, err
 	}
@@ -56,14 +58,16 @@ func loadProducerSessionsInto(v store.View, prefix, from, to []byte, byID map[in
 	var corrupt error
 	err := v.Scan(from, to, true, func(key, value []byte) bool {
 		var s producerSession
-		if s, _, corrupt = decodeProducerSession(prefix, key, value); corrupt != nil || len(byID) >= sizeMax {
+		s, _, corrupt = decodeProducerSession(prefix, key, value)
+		if corrupt != nil || len(byID) >= sizeMax {
 			return false
 		}
 		p, hasTransaction := byID[s.producerID]
 		if !hasTransaction {
 			p = ProducerState{Producer: transaction.Producer{ID: s.producerID, Epoch: s.epoch}, TransactionStart: -1}
 		}
-		p.LastSequence, p.LastAppendMillis = recordbatch.NextSequence(s.lastBatch.baseSequence, int(s.lastBatch.recordCount)-1), s.lastUsedMillis
+		p.LastSequence = recordbatch.NextSequence(s.lastBatch.baseSequence, int(s.lastBatch.recordCount)-1)
+		p.LastAppendMillis = s.lastUsedMillis
 		byID[s.producerID] = p
 		return true
 	})

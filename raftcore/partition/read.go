@@ -104,8 +104,10 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 		return &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
 	f.result = Chunk{Next: from, LastStable: b.lastStableOffset(), HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
-	if f.endOffset = b.highWatermark; opts.ReadCommitted {
-		f.endOffset, f.abortedFilter = f.result.LastStable, abortedBatchFilter{view: v, keyPrefix: prefix, lastAbortEndOffset: b.transactions.abortedEndOffset}
+	f.endOffset = b.highWatermark
+	if opts.ReadCommitted {
+		f.endOffset = f.result.LastStable
+		f.abortedFilter = abortedBatchFilter{view: v, keyPrefix: prefix, lastAbortEndOffset: b.transactions.abortedEndOffset}
 	}
 	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
 		if err := f.addNextCompactedEntry(v, prefix, opts); err != nil {
@@ -167,7 +169,8 @@ func indexRowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, limit in
 	}
 	var undecodable error
 	err = v.Scan(indexRowKey(prefix, r.endOffset()), indexRowKey(prefix, end), false, func(key, value []byte) bool {
-		if r, undecodable = decodeIndexRow(prefix, key, value); undecodable == nil {
+		r, undecodable = decodeIndexRow(prefix, key, value)
+		if undecodable == nil {
 			rows = append(rows, r)
 		}
 		return undecodable == nil && len(rows) < limit
@@ -211,7 +214,8 @@ func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, o
 		f.result.Next = f.result.Compaction.PackedEnd
 		return err
 	}
-	if f.noMoreRaftEntries = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft); f.noMoreRaftEntries {
+	f.noMoreRaftEntries = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft)
+	if f.noMoreRaftEntries {
 		return nil
 	}
 	batches, err := f.loadPackBatches(&p, opts)
@@ -230,7 +234,8 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *p
 	for i := range rows {
 		size := bytesCoveredByFirstRow(rows[i:], b)
 		if rows[i].firstOffset >= f.endOffset || (i > 0 || f.hasAddedOrSkippedBatch) && size > f.bytesLeft-bytes {
-			rows, f.noMoreRaftEntries = rows[:i], true
+			rows = rows[:i]
+			f.noMoreRaftEntries = true
 			break
 		}
 		bytes += size
@@ -268,7 +273,8 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	if err != nil {
 		return corruptErrorf("cannot read records from Raft entry %d: %v", r.raftIndex, err)
 	}
-	offset, refused := r.firstOffset, r.skippedPayloadIndexes
+	offset := r.firstOffset
+	refused := r.skippedPayloadIndexes
 	for i, payload := range e.Payloads {
 		if len(refused) > 0 && refused[0] == uint64(i) {
 			refused = refused[1:]
@@ -304,11 +310,13 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 // aborted batches and transaction markers. A skipped batch still counts against the byte limit, so
 // that a read does a bounded amount of work.
 func (f *readResultBuilder) addOrOmitBatch(b *StoredBatch) (err error) {
-	if f.noMoreBatches = b.BaseOffset() >= f.endOffset; f.noMoreBatches || b.EndOffset() <= f.result.Next {
+	f.noMoreBatches = b.BaseOffset() >= f.endOffset
+	if f.noMoreBatches || b.EndOffset() <= f.result.Next {
 		return nil
 	}
 	if b.Info.Transactional && !b.Info.Control {
-		if b.IsAborted, err = f.abortedFilter.isAborted(b.Info.ProducerID, b.BaseOffset()); err != nil {
+		b.IsAborted, err = f.abortedFilter.isAborted(b.Info.ProducerID, b.BaseOffset())
+		if err != nil {
 			return err
 		}
 	}
@@ -316,7 +324,9 @@ func (f *readResultBuilder) addOrOmitBatch(b *StoredBatch) (err error) {
 		f.addBatch(b)
 		return nil
 	}
-	f.result.Next, f.hasAddedOrSkippedBatch, f.lastSkippedLeaderEpoch = b.EndOffset(), true, b.Info.LeaderEpoch
+	f.result.Next = b.EndOffset()
+	f.hasAddedOrSkippedBatch = true
+	f.lastSkippedLeaderEpoch = b.Info.LeaderEpoch
 	f.bytesLeft -= len(b.Data)
 	return nil
 }
@@ -345,6 +355,7 @@ func (f *readResultBuilder) addBatch(b *StoredBatch) {
 	}
 	recordbatch.SetBase(b.Data, b.Info.BaseOffset, epoch)
 	f.result.Batches = append(f.result.Batches, b.Data)
-	f.result.Next, f.hasAddedOrSkippedBatch = b.EndOffset(), true
+	f.result.Next = b.EndOffset()
+	f.hasAddedOrSkippedBatch = true
 	f.bytesLeft -= len(b.Data)
 }

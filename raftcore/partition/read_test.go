@@ -46,7 +46,8 @@ func TestReadStartsAtContainingBatch(t *testing.T) {
 	w.applyRaftEntry(1, nonIdempotentBatch(2), nonIdempotentBatch(3))
 	w.applyRaftEntry(1, nonIdempotentBatch(4))
 	for from, want := range []int64{0, 0, 2, 2, 2, 5, 5, 5, 5} {
-		if c, err := w.readBatches(raftcore.Offset(from), 1); err != nil || len(c.Batches) != 1 || baseOffsets(c)[0] != want {
+		c, err := w.readBatches(raftcore.Offset(from), 1)
+		if err != nil || len(c.Batches) != 1 || baseOffsets(c)[0] != want {
 			t.Fatalf("Read(offset %d) = batches at %v, %v, want one batch at %d", from, baseOffsets(c), err, want)
 		}
 	}
@@ -80,7 +81,8 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 		t.Fatalf("OffsetAtAppendTime(0) = %d, %v, want log start 7", o, err)
 	}
 	// Offset 3 is before the log start, so the result is for the first retained record.
-	if at, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 3); at != 1 || !ok || err != nil {
+	at, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 3)
+	if at != 1 || !ok || err != nil {
 		t.Fatalf("AppendTimeAtOffset(before the log start) = %d, %v, %v, want 1, true, nil", at, ok, err)
 	}
 }
@@ -128,13 +130,15 @@ func TestReadsOfAnySizeReturnAllBatches(t *testing.T) {
 			w.applyRaftEntry(1, payloads...)
 		}
 		var got []int64
-		at, maxBytes := raftcore.Offset(0), rapid.IntRange(0, 2000).Draw(t, "max bytes")
+		at := raftcore.Offset(0)
+		maxBytes := rapid.IntRange(0, 2000).Draw(t, "max bytes")
 		for at < raftcore.Offset(next) {
 			c, err := w.readBatches(at, maxBytes)
 			if err != nil || c.Next <= at {
 				t.Fatalf("Read(offset %d) = %+v, %v, want a higher next offset", at, c, err)
 			}
-			got, at = append(got, baseOffsets(c)...), c.Next
+			got = append(got, baseOffsets(c)...)
+			at = c.Next
 		}
 		if len(got) != len(want) {
 			t.Fatalf("reads of %d bytes returned batches at %v, want %v", maxBytes, got, want)
@@ -153,7 +157,8 @@ func TestOffsetAtAppendTimeMatchesScan(t *testing.T) {
 		var times []int64 // append time of each record
 		var clock int64
 		for range rapid.IntRange(0, 30).Draw(t, "entries") {
-			now, count := rapid.Int64Range(1, 20).Draw(t, "time"), rapid.IntRange(1, 5).Draw(t, "count")
+			now := rapid.Int64Range(1, 20).Draw(t, "time")
+			count := rapid.IntRange(1, 5).Draw(t, "count")
 			clock = max(clock, now)
 			w.applyRaftEntry(now, nonIdempotentBatch(count))
 			for range count {
@@ -220,7 +225,8 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if next = c.Next; next < c.HighWatermark {
+		next = c.Next
+		if next < c.HighWatermark {
 			if len(c.Batches) != 8 {
 				t.Fatalf("Read() returned %d batches up to offset %d, want 8 (4 whole entries)", len(c.Batches), next)
 			}

@@ -60,7 +60,8 @@ func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.
 	if err != nil {
 		return nil, err
 	}
-	r.CompactionRevision, r.LogStart = s.Revision, s.LogStart
+	r.CompactionRevision = s.Revision
+	r.LogStart = s.LogStart
 	r.offsetIndexTruncation = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
 	// If uncompacted records remain, keep the Raft log from the entry that holds the first of them.
 	// The index of a Raft entry with compacted records cannot serve as that limit, because such an
@@ -130,9 +131,12 @@ func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, write
 		m.addPack(&p, writes)
 	}
 	m.offsetIndexStart = r.offsetIndexTruncation.To - raftcore.Offset(r.offsetIndexTruncation.Into)
-	b.bytesBeforeLogStart, b.lastDeletableRaftIndex = r.offsetIndexTruncation.Bytes, max(b.lastDeletableRaftIndex, r.offsetIndexTruncation.Discard)
+	b.bytesBeforeLogStart = r.offsetIndexTruncation.Bytes
+	b.lastDeletableRaftIndex = max(b.lastDeletableRaftIndex, r.offsetIndexTruncation.Discard)
 	c.Revision++
-	c.PackedEnd, c.Horizon, c.PurgedEnd = r.offsetIndexTruncation.To, max(c.Horizon, r.Horizon), max(c.PurgedEnd, r.PurgedEnd)
+	c.PackedEnd = r.offsetIndexTruncation.To
+	c.Horizon = max(c.Horizon, r.Horizon)
+	c.PurgedEnd = max(c.PurgedEnd, r.PurgedEnd)
 	if r.CleanEnd > 0 {
 		m.recordCompletedCompaction(r.CleanEnd, writes)
 	}
@@ -164,8 +168,10 @@ func (m *StateMachine) isValidReplacementRange(r *Replacement) bool {
 	if r.Batches.IsEmpty() {
 		return true
 	}
-	p, packs := &r.Batches.pack, m.packs.byOffset
-	lo, hi := m.packs.firstPackEndingAfter(r.From), m.packs.firstPackEndingAfter(r.To)
+	p := &r.Batches.pack
+	packs := m.packs.byOffset
+	lo := m.packs.firstPackEndingAfter(r.From)
+	hi := m.packs.firstPackEndingAfter(r.To)
 	return p.EndOffset > max(r.From, m.state.logStart) && p.EndOffset <= r.To &&
 		(lo == 0 || packs[lo-1].endOffset <= p.BaseOffset) && (hi == len(packs) || packs[hi].baseOffset >= p.EndOffset)
 }

@@ -61,7 +61,10 @@ func (w *fixture) wantOffsets(from raftcore.Offset, want ...int64) {
 	c, err := w.readBatches(from, math.MaxInt)
 	var got []int64
 	for _, b := range c.Batches {
-		err = errors.Join(err, recordbatch.Times(b, func(offset, _ int64) bool { got = append(got, offset); return true }))
+		err = errors.Join(err, recordbatch.Times(b, func(offset, _ int64) bool {
+			got = append(got, offset)
+			return true
+		}))
 	}
 	if err != nil || !slices.Equal(got, want) || c.Next != c.HighWatermark {
 		w.t.Fatalf("Read(offset %d) = offsets %v, Next %d, %v, want %v, Next %d", from, got, c.Next, err, want, c.HighWatermark)
@@ -76,7 +79,8 @@ func TestReplacementStoresCompactedRecords(t *testing.T) {
 		w.wantOffsets(0, 1, 7, 9, 10, 11)
 		w.wantOffsets(2, 7, 9, 10, 11)
 		w.wantOffsets(8, 9, 10, 11)
-		s, held := w.machine.Summary(), w.machine.TakeEntriesToRetain()
+		s := w.machine.Summary()
+		held := w.machine.TakeEntriesToRetain()
 		if s.LogStart != 0 || s.PackedEnd != 9 || s.Horizon != 9 || s.CleanEnd != 0 || !slices.Equal(held.StillNeeded, []raftcore.Index{w.lastRaftIndex}) {
 			t.Errorf("after compaction: summary %+v, entries to retain %+v, want LogStart and CleanEnd 0, PackedEnd and Horizon 9, and only entry %d retained", s, held, w.lastRaftIndex)
 		}
@@ -94,7 +98,8 @@ func TestCompactionKeepsAppendTimesAndTerms(t *testing.T) {
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
 	w.withView(func(v store.View) error {
 		for from, want := range []int64{100, 100, 300, 300, 300, 300, 300, 300, 400, 400} {
-			if got, _, err := AppendTimeAtOffset(v, testKeyPrefix, w.readRaftEntry, raftcore.Offset(from)); got != want || err != nil {
+			got, _, err := AppendTimeAtOffset(v, testKeyPrefix, w.readRaftEntry, raftcore.Offset(from))
+			if got != want || err != nil {
 				t.Errorf("AppendTimeAtOffset(%d) = %d, %v, want %d", from, got, err, want)
 			}
 		}
@@ -159,7 +164,8 @@ func TestStateEncodingChangesAfterCompaction(t *testing.T) {
 	before := appendPartitionState(nil, w.machine.state)[0]
 	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9, Horizon: 9, CleanEnd: 6, PurgedEnd: 1}, 7))
 	want := w.machine.state
-	if w.reopenStateMachine(); before != stateFormat4 || appendPartitionState(nil, want)[0] != stateFormat5 || w.machine.state != want {
+	w.reopenStateMachine()
+	if before != stateFormat4 || appendPartitionState(nil, want)[0] != stateFormat5 || w.machine.state != want {
 		t.Errorf("state format before compaction = %d, state after a restart = %+v, want stateFormat4, then %+v in stateFormat5", before, w.machine.state, want)
 	}
 	var b store.Batch
@@ -183,7 +189,8 @@ func TestCompactionHistoryOnlyForTombstones(t *testing.T) {
 		{Replacement{From: 3, To: 4, CleanEnd: 9}, nil, CompactionHistory{{9, 1002}}},
 	} {
 		w.applyRaftEntry(1000+int64(i), w.encodeReplacement(x.r, x.keep...))
-		if w.reopenStateMachine(); !slices.Equal(w.machine.compactionHistory, x.want) {
+		w.reopenStateMachine()
+		if !slices.Equal(w.machine.compactionHistory, x.want) {
 			t.Fatalf("compaction history after pass %d = %v, want %v", i, w.machine.compactionHistory, x.want)
 		}
 	}
@@ -251,7 +258,8 @@ func FuzzReplacement(f *testing.F) {
 		f.Add(seed[len(replacementMagic):])
 	}
 	f.Fuzz(func(t *testing.T, fields []byte) {
-		w, payload := withPack(t), append([]byte(replacementMagic), fields...)
+		w := withPack(t)
+		payload := append([]byte(replacementMagic), fields...)
 		decodetest.Bounded(t, len(payload), decodetest.PerByte, func() {
 			r, _ := decodeReplacement(payload)
 			decodePackBody(r.Batches.body)
@@ -272,7 +280,8 @@ func FuzzReplacement(f *testing.F) {
 			return fmt.Sprint(w.machine.state, w.machine.packs.byOffset, w.machine.compactionHistory)
 		}
 		want := describe()
-		if w.reopenStateMachine(); describe() != want {
+		w.reopenStateMachine()
+		if describe() != want {
 			t.Errorf("state after a restart = %s, want %s", describe(), want)
 		}
 		checkReads(t, w)

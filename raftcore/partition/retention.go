@@ -27,7 +27,8 @@ const undeleteGraceMillisMax = 24 * 3600 * 1000
 // Otherwise records that aged while the topic was deleted would expire before consumers could read
 // them.
 func (r Retention) At(nowMillis int64) Retention {
-	if since := nowMillis - r.UndeletedMillis; r.UndeletedMillis > 0 && since > -undeleteGraceMillisMax && since < min(r.Millis, undeleteGraceMillisMax) {
+	since := nowMillis - r.UndeletedMillis
+	if r.UndeletedMillis > 0 && since > -undeleteGraceMillisMax && since < min(r.Millis, undeleteGraceMillisMax) {
 		r.Millis = 0
 	}
 	return r
@@ -89,7 +90,8 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 	}
 	to := b.logStart
 	if r.Millis > 0 {
-		if to, err = b.endOfBatchesBefore(v, prefix, src, nowMillis-r.Millis); err != nil {
+		to, err = b.endOfBatchesBefore(v, prefix, src, nowMillis-r.Millis)
+		if err != nil {
 			return Truncation{}, false, err
 		}
 	}
@@ -100,7 +102,8 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 		}
 		to = max(to, bySize)
 	}
-	if to = min(to, b.lastStableOffset()); to <= b.logStart {
+	to = min(to, b.lastStableOffset())
+	if to <= b.logStart {
 		return Truncation{}, false, nil
 	}
 	t, err := b.newTruncationToOffset(v, prefix, to)
@@ -112,9 +115,11 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 // boundary of a Raft entry. The partition must currently be larger than the given size.
 func (b *partitionState) logStartForSizeRetention(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
 	if b.uncompactedBytes() < bytes {
-		start, excess := b.logStart, b.retainedBytes()-bytes
+		start := b.logStart
+		excess := b.retainedBytes() - bytes
 		_, _, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
-			if excess -= p.Bytes; excess >= 0 {
+			excess -= p.Bytes
+			if excess >= 0 {
 				start = p.EndOffset
 			}
 			return excess < 0
@@ -200,7 +205,8 @@ func (b *partitionState) truncationInUncompactedLog(v store.View, prefix []byte,
 func (b *partitionState) searchIndexRows(v store.View, prefix []byte, matches func(*offsetIndexRow, int64) bool, limit int64) (raftcore.Offset, error) {
 	// Invariant: matches is false for the rows before offset lo, and true for those at or after
 	// offset hi.
-	lo, hi := b.firstIndexedOffset(), b.highWatermark
+	lo := b.firstIndexedOffset()
+	hi := b.highWatermark
 	for lo < hi {
 		r, err := indexRowAt(v, prefix, lo+(hi-lo)/2, b.highWatermark)
 		if err != nil {

@@ -17,7 +17,8 @@ func BenchmarkApplyNewProducers(b *testing.B) {
 		payloads[i] = producerBatch(int64(i+1), 0, 1)
 	}
 	e := raftcore.Entry{Time: 5, Payloads: payloads}
-	batch, next := new(store.Batch), uint64(0)
+	batch := new(store.Batch)
+	next := uint64(0)
 	for b.Loop() {
 		for _, p := range payloads {
 			next++
@@ -44,7 +45,8 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 	if err := w.kv.Commit(stored, true); err != nil {
 		b.Fatal(err)
 	}
-	stored, w.machine = nil, nil
+	stored = nil
+	w.machine = nil
 	before := heapBytes()
 	for b.Loop() {
 		w.machine = nil
@@ -67,7 +69,8 @@ func BenchmarkRebuildSessionHashTable(b *testing.B) {
 	var all slab[producerSession]
 	for i := range int64(1 << 20) {
 		_, s := all.alloc()
-		s.producerID, s.lastBatch.recordCount = i, 1
+		s.producerID = i
+		s.lastBatch.recordCount = 1
 	}
 	var x sessionHashTable
 	for b.Loop() {

@@ -70,7 +70,8 @@ func (x *sessionHashTable) rebuild(sessions *slab[producerSession], count int) {
 	for 4*count > 3*size {
 		size *= 2
 	}
-	x.slots, x.usedSlots = make([]slabRef, size), 0
+	x.slots = make([]slabRef, size)
+	x.usedSlots = 0
 	x.hashSeed = [2]uint64{maphash.String(maphash.MakeSeed(), "a"), maphash.String(maphash.MakeSeed(), "b") | 1}
 	for p := slabRef(1); p <= sessions.highestSlot; p++ {
 		if s := sessions.at(p); s.lastBatch.recordCount > 0 {
@@ -86,7 +87,8 @@ func (x *sessionHashTable) remove(sessions *slab[producerSession], id int64) {
 	for i := x.nextSlot(gap); x.slots[i] != 0; i = x.nextSlot(i) {
 		distance := (i - x.firstProbeSlot(sessions.at(x.slots[i]).producerID)) & (len(x.slots) - 1)
 		if distance >= (i-gap)&(len(x.slots)-1) {
-			x.slots[gap], gap = x.slots[i], i
+			x.slots[gap] = x.slots[i]
+			gap = i
 		}
 	}
 	x.slots[gap] = 0

@@ -19,7 +19,8 @@ func TestSessionIndexMatchesMap(t *testing.T) {
 				delete(known, id)
 			} else if !ok {
 				p, s := all.alloc()
-				s.producerID, known[id] = id, p
+				s.producerID = id
+				known[id] = p
 				x.add(&all, id, p)
 				s.lastBatch.recordCount = 1
 			}

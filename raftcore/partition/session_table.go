@@ -55,7 +55,9 @@ func (l *producerSessionTable) rememberAcceptedBatch(p slabRef, id int64, epoch 
 	l.appendToLRU(p)
 	s := l.sessionSlab.at(p)
 	if epoch > s.epoch {
-		s.epoch, s.recordsWritten, s.lastBatch = epoch, 0, batchMeta{}
+		s.epoch = epoch
+		s.recordsWritten = 0
+		s.lastBatch = batchMeta{}
 	}
 	if s.lastBatch.offset < l.dedupTrimBeforeOffset || s.lastBatch.recordCount == 0 {
 		l.freeDedupWindow(s)
@@ -63,7 +65,8 @@ func (l *producerSessionTable) rememberAcceptedBatch(p slabRef, id int64, epoch 
 	if s.lastBatch.recordCount > 0 {
 		l.appendToDedupWindow(s, s.lastBatch)
 	}
-	s.lastBatch, s.lastUsedMillis = b, timeMillis
+	s.lastBatch = b
+	s.lastUsedMillis = timeMillis
 	s.recordsWritten += uint64(b.recordCount)
 	if !s.dirty {
 		s.dirty = true
@@ -97,14 +100,16 @@ func (l *producerSessionTable) appendToDedupWindow(s *producerSession, b batchMe
 func (l *producerSessionTable) freeDedupWindow(s *producerSession) {
 	if s.dedupWindowSlot != 0 {
 		l.dedupWindowSlab.release(s.dedupWindowSlot)
-		s.dedupWindowSlot, s.dedupWindowLen = 0, 0
+		s.dedupWindowSlot = 0
+		s.dedupWindowLen = 0
 	}
 }
 
 // appendToLRU appends a session to the LRU list as the most recently used.
 func (l *producerSessionTable) appendToLRU(p slabRef) {
 	s := l.sessionSlab.at(p)
-	s.lruPrev, s.lruNext = l.lruNewest, 0
+	s.lruPrev = l.lruNewest
+	s.lruNext = 0
 	if l.lruNewest != 0 {
 		l.sessionSlab.at(l.lruNewest).lruNext = p
 	} else {
@@ -137,7 +142,8 @@ func (l *producerSessionTable) leastRecentlyUsed() *producerSession {
 // evictLeastRecentlyUsed removes the least recently used session. Removing the last session also
 // frees the hash table and the slabs, which otherwise never shrink.
 func (l *producerSessionTable) evictLeastRecentlyUsed() {
-	s, p := l.leastRecentlyUsed(), l.lruOldest
+	s := l.leastRecentlyUsed()
+	p := l.lruOldest
 	l.removeFromLRU(s)
 	l.freeDedupWindow(s)
 	l.byProducerID.remove(&l.sessionSlab, s.producerID)
@@ -159,7 +165,8 @@ func (l *producerSessionTable) nextInLRU(s *producerSession) *producerSession {
 // offset, its session forgets all earlier batches. freeTrimmedDedupWindows frees their memory
 // later.
 func (l *producerSessionTable) trimDedupWindows(before raftcore.Offset) {
-	l.dedupTrimBeforeOffset, l.dedupTrimNextSlot = before, l.sessionSlab.highestSlot
+	l.dedupTrimBeforeOffset = before
+	l.dedupTrimNextSlot = l.sessionSlab.highestSlot
 }
 
 // freeTrimmedDedupWindows frees the memory of the old batches that trimDedupWindows has dropped.

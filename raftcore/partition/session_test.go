@@ -53,7 +53,8 @@ func TestProducerSequenceWrapsAround(t *testing.T) {
 	w.applyRaftEntry(1, producerBatch(1, 0, 1))
 	s, _ := w.machine.producerSessions.find(1)
 	// Move the producer's sequence close to MaxInt32, as if it had written that many records.
-	s.lastBatch, s.recordsWritten = batchMeta{math.MaxInt32 - 3, 2, 0}, math.MaxInt32-1
+	s.lastBatch = batchMeta{math.MaxInt32 - 3, 2, 0}
+	s.recordsWritten = math.MaxInt32 - 1
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 2, 1), producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1)),
 		"accepted 1", "accepted 5", "duplicate 1", "accepted 6", "accepted 7", "accepted 8")
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, math.MaxInt32-3, 2), producerBatch(1, 7, 1), producerBatch(1, 6, 1), producerBatch(1, math.MaxInt32-1, 4)),
@@ -149,7 +150,8 @@ func (m *dedupReferenceModel) apply(p recordbatch.Producer, count int) raftcore.
 	o.Offset = m.nextOffset
 	m.nextOffset += raftcore.Offset(count)
 	if p.ID != -1 {
-		m.acceptedBatchesByProducer[p.ID], m.epochByProducer[p.ID] = append(before, modelBatch{p.Sequence, count, o.Offset}), p.Epoch
+		m.acceptedBatchesByProducer[p.ID] = append(before, modelBatch{p.Sequence, count, o.Offset})
+		m.epochByProducer[p.ID] = p.Epoch
 	}
 	return o
 }
@@ -162,7 +164,8 @@ func (m *dedupReferenceModel) checkDuplicate(before []modelBatch, sequence int32
 	}
 	for _, b := range window {
 		if b.sequence == sequence && b.count == int(o.Count) {
-			o.Verdict, o.Offset = raftcore.Duplicate, b.offset
+			o.Verdict = raftcore.Duplicate
+			o.Offset = b.offset
 		}
 	}
 	return o
@@ -170,7 +173,8 @@ func (m *dedupReferenceModel) checkDuplicate(before []modelBatch, sequence int32
 
 func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		steady, restarting := newFixture(t), newFixture(t)
+		steady := newFixture(t)
+		restarting := newFixture(t)
 		model := &dedupReferenceModel{acceptedBatchesByProducer: map[int64][]modelBatch{}, epochByProducer: map[int64]int16{}}
 		for range rapid.IntRange(1, 25).Draw(t, "entries") {
 			var payloads [][]byte
@@ -184,7 +188,8 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 				restarting.reopenStateMachine()
 			}
 			for _, w := range []*fixture{steady, restarting} {
-				if got := w.applyRaftEntry(int64(len(payloads)), payloads...); !slices.Equal(formatOutcomes(got), formatOutcomes(want)) {
+				got := w.applyRaftEntry(int64(len(payloads)), payloads...)
+				if !slices.Equal(formatOutcomes(got), formatOutcomes(want)) {
 					t.Fatalf("Apply() = %v, want %v as in the model", formatOutcomes(got), formatOutcomes(want))
 				}
 			}

@@ -30,8 +30,11 @@ func (o *timeIndexBlock) addOffsetIndexRow(r *offsetIndexRow, rowsMax int) (bloc
 	if o.offsetIndexRowCount == 0 {
 		o.maxTimestamp = r.maxTimestamp
 	}
-	o.offsetIndexRowCount, o.maxTimestamp = o.offsetIndexRowCount+1, max(o.maxTimestamp, r.maxTimestamp)
-	if blockMaxTimestamp, full = o.maxTimestamp, o.offsetIndexRowCount >= uint64(rowsMax); full {
+	o.offsetIndexRowCount = o.offsetIndexRowCount + 1
+	o.maxTimestamp = max(o.maxTimestamp, r.maxTimestamp)
+	blockMaxTimestamp = o.maxTimestamp
+	full = o.offsetIndexRowCount >= uint64(rowsMax)
+	if full {
 		*o = timeIndexBlock{}
 	}
 	return blockMaxTimestamp, full

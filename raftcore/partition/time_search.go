@@ -84,7 +84,9 @@ func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearc
 		return s, err
 	}
 	r, err := indexRowAt(v, prefix, b.firstIndexedOffset(), b.highWatermark)
-	if s.offsetIndexStart, s.firstTimeIndexedOffset = r.firstOffset, r.firstOffset; err == nil && !r.hasTimestamp {
+	s.offsetIndexStart = r.firstOffset
+	s.firstTimeIndexedOffset = r.firstOffset
+	if err == nil && !r.hasTimestamp {
 		s.firstTimeIndexedOffset, err = b.searchIndexRows(v, prefix, func(r *offsetIndexRow, _ int64) bool { return r.hasTimestamp }, 0)
 	}
 	return s, err
@@ -100,7 +102,8 @@ func (s *timeSearch) forEachTimeIndexBlock(from raftcore.Offset, f func(begin, e
 	var undecodable error
 	err = s.view.Scan(timeIndexBlockKey(s.keyPrefix, from+1), timeIndexBlockKey(s.keyPrefix, s.highWatermark+1), false, func(key, value []byte) bool {
 		end, latest, err := decodeTimeIndexBlock(s.keyPrefix, key, value)
-		if undecodable = err; err != nil || begin < s.firstTimeIndexedOffset && end > s.firstTimeIndexedOffset {
+		undecodable = err
+		if err != nil || begin < s.firstTimeIndexedOffset && end > s.firstTimeIndexedOffset {
 			return false
 		}
 		more = f(begin, end, latest)
@@ -122,7 +125,8 @@ func (s *timeSearch) findFirstAtOrAfter(millis int64) (Timed, bool, error) {
 		return found, ok, err
 	}
 	for from := s.offsetIndexStart; from < s.highWatermark; {
-		begin, end := s.highWatermark, s.highWatermark
+		begin := s.highWatermark
+		end := s.highWatermark
 		complete, err := s.forEachTimeIndexBlock(from, func(b, e raftcore.Offset, latest int64) bool {
 			if latest >= millis {
 				begin, end = b, e
@@ -151,7 +155,8 @@ func (s *timeSearch) findFirstAtOrAfter(millis int64) (Timed, bool, error) {
 func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int64) (found Timed, ok bool, err error) {
 	for begin < end && !ok && err == nil {
 		var r offsetIndexRow
-		if r, err = s.firstIndexRowAtOrAfterTime(begin, end, millis); err != nil || r.offsetCount == 0 {
+		r, err = s.firstIndexRowAtOrAfterTime(begin, end, millis)
+		if err != nil || r.offsetCount == 0 {
 			break
 		}
 		err = s.forEachRecordOfIndexRow(&r, millis, func(t Timed) bool {
@@ -169,7 +174,8 @@ func (s *timeSearch) firstIndexRowAtOrAfterTime(begin, end raftcore.Offset, mill
 	var undecodable error
 	err = s.view.Scan(indexRowKey(s.keyPrefix, begin), indexRowKey(s.keyPrefix, end), false, func(key, value []byte) bool {
 		r, err := decodeIndexRow(s.keyPrefix, key, value)
-		if undecodable = err; err == nil && (!r.hasTimestamp || r.maxTimestamp >= millis) {
+		undecodable = err
+		if err == nil && (!r.hasTimestamp || r.maxTimestamp >= millis) {
 			found = r
 		}
 		return err == nil && found.offsetCount == 0

@@ -104,7 +104,8 @@ func TestTimeSearchIgnoresDeletedTimestamp(t *testing.T) {
 	for _, c := range []struct{ millis, offset, found int64 }{
 		{math.MinInt64, 0, 10}, {10, 0, 10}, {11, 1, 4_000_000_000_000}, {4_000_000_000_001, -1, 0},
 	} {
-		if got, ok, err := w.findByTimestamp(c.millis); err != nil || ok != (c.offset >= 0) || ok && got != (Timed{raftcore.Offset(c.offset), c.found, 3}) {
+		got, ok, err := w.findByTimestamp(c.millis)
+		if err != nil || ok != (c.offset >= 0) || ok && got != (Timed{raftcore.Offset(c.offset), c.found, 3}) {
 			t.Errorf("FindByTimestamp(%d) = %+v, %v, %v, want offset %d (-1: not found), time %d and epoch 3", c.millis, got, ok, err, c.offset, c.found)
 		}
 	}
@@ -142,7 +143,8 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 				w.raftTerm += rapid.Uint64Range(1, 3).Draw(t, "elections")
 			case 3:
 				start, _ := w.machine.Bounds()
-				if to := rapid.IntRange(int(start), len(all)).Draw(t, "delete before"); w.machine.state.clusterVersion >= raftcore.Version4 {
+				to := rapid.IntRange(int(start), len(all)).Draw(t, "delete before")
+				if w.machine.state.clusterVersion >= raftcore.Version4 {
 					w.deleteRecordsBefore(raftcore.Offset(to))
 				}
 			default:
@@ -152,7 +154,8 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 					for _, at := range millis {
 						all = append(all, modelRecord{at, w.raftTerm})
 					}
-					if payloads = append(payloads, batchWithTimestamps(millis...)); w.clusterVersion >= raftcore.Version4 && rapid.Bool().Draw(t, "compressed") {
+					payloads = append(payloads, batchWithTimestamps(millis...))
+					if w.clusterVersion >= raftcore.Version4 && rapid.Bool().Draw(t, "compressed") {
 						payloads[len(payloads)-1] = gzipBatch(payloads[len(payloads)-1])
 					}
 				}
@@ -160,7 +163,10 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 			}
 			if rapid.Bool().Draw(t, "sum up") && w.machine.state.clusterVersion >= raftcore.Version4 {
 				rows := rapid.IntRange(1, 3).Draw(t, "rows")
-				w.applyNextTimeIndexBackfill(func() bool { rows--; return rows <= 0 })
+				w.applyNextTimeIndexBackfill(func() bool {
+					rows--
+					return rows <= 0
+				})
 			}
 			checkTimeAndEpochSearches(t, w, all, times.Draw(t, "since"), rapid.Uint64Range(0, w.raftTerm).Draw(t, "term"))
 		}
@@ -191,7 +197,8 @@ func checkTimeAndEpochSearches(t *rapid.T, w *fixture, all []modelRecord, millis
 	}
 	got, ok, err = w.findMaxTimestamp()
 	checkSearchResult(t, "latest", start, kept, want, got, ok, err)
-	last, end := uint64(0), high
+	last := uint64(0)
+	end := high
 	if i := slices.IndexFunc(kept, func(r modelRecord) bool { return r.term > term }); i >= 0 {
 		end = start + raftcore.Offset(i)
 	}
@@ -225,7 +232,10 @@ func TestTimeSearchFailsUntilIndexBackfilled(t *testing.T) {
 		t.Fatalf("FindByTimestamp(2) before the backfill = %v, want ErrTimeIndexIncomplete", err)
 	}
 	left := 3
-	w.applyNextTimeIndexBackfill(func() bool { left--; return left <= 0 })
+	w.applyNextTimeIndexBackfill(func() bool {
+		left--
+		return left <= 0
+	})
 	if got, ok, err := w.findByTimestamp(2); err != nil || !ok || got.Offset != 2 {
 		t.Fatalf("FindByTimestamp(2) after a partial backfill = %+v, %v, %v, want offset 2", got, ok, err)
 	}
@@ -249,7 +259,11 @@ func TestInvalidTimeIndexBackfillRejected(t *testing.T) {
 	expectOutcomes(t, w.applyRaftEntry(1, TimeIndexBackfill{EndOffset: 9, MaxTimestamp: 5}.AppendTo(nil), TimeIndexBackfill{EndOffset: 2, MaxTimestamp: 5}.AppendTo(nil), TimeIndexBackfill{EndOffset: -1}.AppendTo(nil)),
 		"invalid -1", "duplicate 2", "invalid -1")
 	n := 0
-	if err := w.newStoreView().Scan(timeIndexBlockKey(testKeyPrefix, 0), timeIndexBlockKey(testKeyPrefix, -1), false, func(_, _ []byte) bool { n++; return true }); err != nil || n > 0 {
+	err := w.newStoreView().Scan(timeIndexBlockKey(testKeyPrefix, 0), timeIndexBlockKey(testKeyPrefix, -1), false, func(_, _ []byte) bool {
+		n++
+		return true
+	})
+	if err != nil || n > 0 {
 		t.Errorf("time index scan after rejected backfills = %d blocks, %v, want 0", n, err)
 	}
 	early := newFixtureWithConfig(t, Limits{}, raftcore.Version3)

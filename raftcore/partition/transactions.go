@@ -54,7 +54,8 @@ func (t *transactionOffsets) appendTo(dst []byte) []byte {
 
 func (f *varintFieldDecoder) readTransactionOffsets(highWatermark raftcore.Offset) (t transactionOffsets) {
 	if first := f.uvarintAtMost(uint64(highWatermark)); first > 0 {
-		t.hasUnstableRecords, t.firstUnstableOffset = true, raftcore.Offset(first-1)
+		t.hasUnstableRecords = true
+		t.firstUnstableOffset = raftcore.Offset(first - 1)
 	}
 	t.abortedEndOffset = raftcore.Offset(f.uvarintAtMost(uint64(highWatermark)))
 	f.malformed = f.malformed || t == transactionOffsets{}
@@ -80,13 +81,15 @@ func LoadTransactions(v store.View, prefix []byte) (*transaction.ParticipantStat
 }
 
 func (m *StateMachine) loadTransactions(v store.View) (err error) {
-	if m.transactions, err = LoadTransactions(v, m.keyPrefix); errors.Is(err, transaction.ErrCorrupt) {
+	m.transactions, err = LoadTransactions(v, m.keyPrefix)
+	if errors.Is(err, transaction.ErrCorrupt) {
 		return corruptErrorf("%v", err)
 	} else if err != nil {
 		return fmt.Errorf("partition: read the stored transactions: %w", err)
 	}
 	stored := m.state.transactions
-	if m.updateFirstUnstableOffset(); m.state.transactions != stored {
+	m.updateFirstUnstableOffset()
+	if m.state.transactions != stored {
 		return corruptErrorf("the open transactions do not match the stored last stable offset: %+v and %+v", m.state.transactions, stored)
 	}
 	return nil
@@ -94,7 +97,8 @@ func (m *StateMachine) loadTransactions(v store.View) (err error) {
 
 func (m *StateMachine) updateFirstUnstableOffset() {
 	oldest := m.transactions.OldestWithRecords()
-	m.state.transactions.hasUnstableRecords, m.state.transactions.firstUnstableOffset = oldest != nil, raftcore.Offset(oldest.GetFirstOffset())
+	m.state.transactions.hasUnstableRecords = oldest != nil
+	m.state.transactions.firstUnstableOffset = raftcore.Offset(oldest.GetFirstOffset())
 }
 
 // checkBatchTransactionState returns an error if a batch does not match its producer's transaction
@@ -118,7 +122,8 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 	if closed == nil || closed.FirstOffset == nil {
 		return o
 	}
-	if m.updateFirstUnstableOffset(); !effect.Committed {
+	m.updateFirstUnstableOffset()
+	if !effect.Committed {
 		aborted := abortedTransaction{producerID: c.GetProducer().GetId(), firstOffset: raftcore.Offset(closed.GetFirstOffset()), endOffset: state.highWatermark, lastStableOffset: state.highWatermark}
 		if state.transactions.hasUnstableRecords {
 			aborted.lastStableOffset = state.transactions.firstUnstableOffset
@@ -130,7 +135,8 @@ func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.ParticipantComma
 	// numbers differ, c belongs to a newer transaction. It has then implicitly aborted an older one
 	// that was left open, which gets no marker.
 	if proto.Equal(c.GetNumber(), closed.GetCommand().GetNumber()) {
-		o.Offset, o.Count = state.highWatermark, 1
+		o.Offset = state.highWatermark
+		o.Count = 1
 		state.highWatermark++
 	}
 	return o

@@ -35,10 +35,12 @@ func transactionalBatch(p recordbatch.Producer) []byte {
 
 func TestTransactionalBatchNeedsOpenTransaction(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{}, raftcore.Version8)
-	first, second := transactionalBatch(recordbatch.Producer{ID: 1}), transactionalBatch(recordbatch.Producer{ID: 1, Sequence: 1})
+	first := transactionalBatch(recordbatch.Producer{ID: 1})
+	second := transactionalBatch(recordbatch.Producer{ID: 1, Sequence: 1})
 	expectOutcomes(t, w.applyRaftEntry(1, first, transactionCommand(1, transaction.NotEnded)), "refused -1", "accepted -1")
 	w.reopenStateMachine()
-	otherEpoch, marker := transactionalBatch(recordbatch.Producer{ID: 1, Epoch: 1}), recordbatch.NewMarker(1, 0, true, 1)
+	otherEpoch := transactionalBatch(recordbatch.Producer{ID: 1, Epoch: 1})
+	marker := recordbatch.NewMarker(1, 0, true, 1)
 	expectOutcomes(t, w.applyRaftEntry(1, first, first, otherEpoch, producerBatch(1, 1, 1), marker), "accepted 0", "duplicate 0", "refused -1", "refused -1", "invalid -1")
 	commit := transactionCommand(1, transaction.Committed)
 	expectOutcomes(t, w.applyRaftEntry(1, commit, commit, second), "accepted 1", "duplicate -1", "refused -1")
@@ -98,7 +100,8 @@ func FuzzAbortedTransaction(f *testing.F) {
 		if errors.Is(err, ErrCorrupt) {
 			return
 		}
-		w, b := newFixture(t), new(store.Batch)
+		w := newFixture(t)
+		b := new(store.Batch)
 		aborted.put(testKeyPrefix, b)
 		var again []byte
 		err = errors.Join(err, w.kv.Commit(b, false), w.newStoreView().Scan(key, append(slices.Clone(key), 0), false, func(_, v []byte) bool {

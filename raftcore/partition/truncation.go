@@ -108,7 +108,9 @@ func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entrySta
 	if t.To > b.logStart {
 		m.offsetIndexStart = t.To - raftcore.Offset(t.Into)
 	}
-	b.logStart, b.bytesBeforeLogStart, b.lastDeletableRaftIndex = t.To, t.Bytes, t.Discard
+	b.logStart = t.To
+	b.bytesBeforeLogStart = t.Bytes
+	b.lastDeletableRaftIndex = t.Discard
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}
 }
 

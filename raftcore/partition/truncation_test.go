@@ -36,7 +36,8 @@ func maybeAddTruncation(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
 		Bytes:  rapid.SampledFrom([]int64{0, 1, 200, 700}).Draw(t, "bytes"),
 	}, rapid.SampledFrom([]int64{1, 2, 3, 2 * sessionIdleMillisMax}).Draw(t, "now"))
 	if rapid.IntRange(0, 9).Draw(t, "nonsense") == 0 {
-		trunc, ok = Truncation{To: math.MaxInt64, Bytes: 5, Discard: 7}, true
+		trunc = Truncation{To: math.MaxInt64, Bytes: 5, Discard: 7}
+		ok = true
 	}
 	if !ok {
 		return payloads
@@ -58,7 +59,9 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 	if start, high := w.machine.Bounds(); start != 2 || high != 11 || w.machine.Discarded() != 4 {
 		t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [2, 11) and 4", start, high, w.machine.Discarded())
 	}
-	if got, want := w.machine.Bytes(), int64(len(nonIdempotentBatch(3))+len(nonIdempotentBatch(4))+2*len(nonIdempotentBatch(1))); got != want {
+	got := w.machine.Bytes()
+	want := int64(len(nonIdempotentBatch(3)) + len(nonIdempotentBatch(4)) + 2*len(nonIdempotentBatch(1)))
+	if got != want {
 		t.Fatalf("Bytes() after the truncation = %d, want %d", got, want)
 	}
 	if o := baseOffsets(mustReadResult(w.readBatches(2, math.MaxInt))); !slices.Equal(o, []int64{2, 5, 9, 10}) {
@@ -82,7 +85,8 @@ func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 	w.applyRaftEntry(10, nonIdempotentBatch(2))
 	w.applyRaftEntry(20, producerBatch(7, 0, 3))
 	trunc, ok := w.retentionTruncation(Retention{Millis: 1}, 1000)
-	if want := (Truncation{To: 5, Bytes: uint64(len(nonIdempotentBatch(2)) + len(nonIdempotentBatch(3))), Discard: 5}); !ok || trunc != want {
+	want := (Truncation{To: 5, Bytes: uint64(len(nonIdempotentBatch(2)) + len(nonIdempotentBatch(3))), Discard: 5})
+	if !ok || trunc != want {
 		t.Fatalf("truncation for 1 ms retention = %+v, %v, want %+v", trunc, ok, want)
 	}
 	w.applyRaftEntry(1000, trunc.AppendTo(nil))
@@ -134,7 +138,8 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 				t.Fatalf("invalid truncation left state %+v and %d store writes, want %+v and 0", w.machine.state, len(b.Ops()), before)
 			}
 			e.Payloads[0] = first.AppendTo(nil)
-			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Duplicate || w.machine.state != before {
+			outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]
+			if outcome.Verdict != raftcore.Duplicate || w.machine.state != before {
 				t.Fatalf("Apply(repeated truncation) = %v with state %+v, want Duplicate and %+v", outcome, w.machine.state, before)
 			}
 		})
@@ -228,7 +233,8 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 			drop := 0
 			for left := total; drop < len(kept); drop++ {
 				e := kept[drop]
-				if left -= e.size; (r.Bytes == 0 || left < r.Bytes) && (r.Millis == 0 || e.millis >= now-r.Millis) {
+				left -= e.size
+				if (r.Bytes == 0 || left < r.Bytes) && (r.Millis == 0 || e.millis >= now-r.Millis) {
 					break
 				}
 			}
@@ -324,7 +330,8 @@ func TestPartialTruncationKeepsIndexRow(t *testing.T) {
 		if start, high := w.machine.Bounds(); start != c.to || high != 9 || w.machine.Discarded() != c.discard {
 			t.Fatalf("after the truncation: Bounds() = [%d, %d), Discarded() = %d, want [%d, 9) and %d", start, high, w.machine.Discarded(), c.to, c.discard)
 		}
-		if o := baseOffsets(mustReadResult(w.readBatches(c.to, math.MaxInt))); len(o) == 0 && c.begins >= 0 || len(o) > 0 && o[0] != c.begins {
+		o := baseOffsets(mustReadResult(w.readBatches(c.to, math.MaxInt)))
+		if len(o) == 0 && c.begins >= 0 || len(o) > 0 && o[0] != c.begins {
 			t.Fatalf("Read(log start %d) = batches at %v, want the first at %d (-1: none)", c.to, o, c.begins)
 		}
 		var out *OutOfRangeError

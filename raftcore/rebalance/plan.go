@@ -146,8 +146,10 @@ func (p *planner) canMove(g *Group, from, to *plannedNode) bool {
 
 func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveReason) {
 	g.Nodes[slices.Index(g.Nodes, from.ID)] = to.ID
-	from.replicaCount, from.BytesToBeFreed = from.replicaCount-1, from.BytesToBeFreed+g.ReplicaBytes
-	to.replicaCount, to.UsedBytes = to.replicaCount+1, to.UsedBytes+g.ReplicaBytes
+	from.replicaCount = from.replicaCount - 1
+	from.BytesToBeFreed = from.BytesToBeFreed + g.ReplicaBytes
+	to.replicaCount = to.replicaCount + 1
+	to.UsedBytes = to.UsedBytes + g.ReplicaBytes
 	to.Space.ReservedBytes += g.Space.Bytes
 	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.ReplicaBytes, reason})
 }

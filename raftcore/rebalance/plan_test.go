@@ -190,7 +190,8 @@ func drawCluster(t *rapid.T) *testCluster {
 func TestMovesEndAndNeverWorsenRackSpread(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := drawCluster(t)
-		batch, total := rapid.IntRange(1, 20).Draw(t, "moves per plan"), 0
+		batch := rapid.IntRange(1, 20).Draw(t, "moves per plan")
+		total := 0
 		for moves := c.plan(); len(moves) > 0; moves = c.plan() {
 			for _, m := range moves[:min(batch, len(moves))] {
 				nodes := c.groups[m.Group].Nodes
@@ -198,11 +199,14 @@ func TestMovesEndAndNeverWorsenRackSpread(t *testing.T) {
 					rack, _ := c.racks.RackWithMostVoters(nodes)
 					return c.racks.CountInRack(nodes, rack)
 				}
-				before, duplicate := fullest(), slices.Contains(nodes, m.To)
-				if c.apply([]Move{m}); duplicate || fullest() > before {
+				before := fullest()
+				duplicate := slices.Contains(nodes, m.To)
+				c.apply([]Move{m})
+				if duplicate || fullest() > before {
 					t.Fatalf("move %+v put the group on nodes %v, want distinct nodes and at most %d in one rack", m, nodes, before)
 				}
-				if total++; total > 10*len(c.groups) {
+				total++
+				if total > 10*len(c.groups) {
 					t.Fatalf("rebalancing made %d moves for %d groups, want at most 10 per group; current plan: %+v", total, len(c.groups), moves)
 				}
 			}

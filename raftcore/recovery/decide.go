@@ -129,7 +129,8 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 		return nil, ErrTermOverflow
 	}
 	meta := d.reportOf(voter.node).Metadata
-	if d.dropNonMemberReports(meta); slices.Contains(d.plan.NonMemberNodes, voter.node) {
+	d.dropNonMemberReports(meta)
+	if slices.Contains(d.plan.NonMemberNodes, voter.node) {
 		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list the node as a cluster member", ErrNotMember, voter.node)
 	}
 	if err := d.classifyNodes(meta, lost); err != nil {
@@ -285,12 +286,17 @@ func (d *recoveryPlanner) hasQuorum(p Partition) bool {
 func (d *recoveryPlanner) planGroupRecovery(p Partition) {
 	next := GroupRecovery{Partition: p}
 	if best := d.mostUpToDateReplica(p.Group); best != nil {
-		next.SoleVoterNode, next.SoleVoterReplica, next.EndOffsetAfterRecovery = best.node, best.Replica.ReplicaID, best.EndOffset
+		next.SoleVoterNode = best.node
+		next.SoleVoterReplica = best.Replica.ReplicaID
+		next.EndOffsetAfterRecovery = best.EndOffset
 		for _, s := range d.replicasByGroup[p.Group] {
-			next.SurvivingEndOffset, next.EndOffsetBeforeLoss = max(next.SurvivingEndOffset, min(s.CommittedEndOffset, best.EndOffset)), max(next.EndOffsetBeforeLoss, s.CommittedEndOffset)
+			next.SurvivingEndOffset = max(next.SurvivingEndOffset, min(s.CommittedEndOffset, best.EndOffset))
+			next.EndOffsetBeforeLoss = max(next.EndOffsetBeforeLoss, s.CommittedEndOffset)
 		}
 	} else {
-		next.RecreateEmpty, next.SoleVoterReplica, next.EndOffsetAfterRecovery = true, p.NextReplicaID, p.FirstOffset
+		next.RecreateEmpty = true
+		next.SoleVoterReplica = p.NextReplicaID
+		next.EndOffsetAfterRecovery = p.FirstOffset
 		next.SoleVoterNode = d.reports[uint64(p.Group)%uint64(len(d.reports))].Node
 		next.SurvivingEndOffset, next.CorruptReplicaNode = p.FirstOffset, d.nodeWithCorruptReplica(p.Group)
 	}
@@ -312,7 +318,8 @@ func (d *recoveryPlanner) nodeWithCorruptReplica(g raftcore.GroupID) raftcore.No
 func (d *recoveryPlanner) committedOffsets() (all []CommittedOffset) {
 	for _, r := range d.reports {
 		for _, p := range r.ConsumerOffsets {
-			if _, cut := d.recoveryIndexByGroup[p.PartitionRaftGroup]; cut && d.mostUpToDateReplica(p.CoordinatorRaftGroup).node == r.Node {
+			_, cut := d.recoveryIndexByGroup[p.PartitionRaftGroup]
+			if cut && d.mostUpToDateReplica(p.CoordinatorRaftGroup).node == r.Node {
 				all = append(all, p)
 			}
 		}
@@ -328,12 +335,14 @@ func (d *recoveryPlanner) planOffsetResets() {
 		g := &d.plan.GroupRecoveries[d.recoveryIndexByGroup[p.PartitionRaftGroup]]
 		// A partition with no surviving replica restarts at the highest offset that a consumer
 		// group has committed in it.
-		if g.EndOffsetBeforeLoss = max(g.EndOffsetBeforeLoss, p.Offset); g.RecreateEmpty {
+		g.EndOffsetBeforeLoss = max(g.EndOffsetBeforeLoss, p.Offset)
+		if g.RecreateEmpty {
 			g.EndOffsetAfterRecovery = max(g.EndOffsetAfterRecovery, p.Offset)
 		}
 	}
 	for _, p := range all {
-		if g := d.plan.GroupRecoveries[d.recoveryIndexByGroup[p.PartitionRaftGroup]]; p.Offset > g.EndOffsetAfterRecovery || g.RecreateEmpty && p.Offset != g.EndOffsetAfterRecovery {
+		g := d.plan.GroupRecoveries[d.recoveryIndexByGroup[p.PartitionRaftGroup]]
+		if p.Offset > g.EndOffsetAfterRecovery || g.RecreateEmpty && p.Offset != g.EndOffsetAfterRecovery {
 			d.plan.ConsumerOffsetResets = append(d.plan.ConsumerOffsetResets, OffsetReset{p, d.partitionByGroup[p.PartitionRaftGroup], g.EndOffsetAfterRecovery})
 		}
 	}
@@ -387,7 +396,8 @@ func (d *recoveryPlanner) planTransactionAborts(meta *Metadata) {
 			}
 		}
 		slices.Sort(c.TruncatedGroups)
-		if c.TruncatedGroups = slices.Compact(c.TruncatedGroups); c.GetCoordinatorTruncated() || len(c.TruncatedGroups) > 0 {
+		c.TruncatedGroups = slices.Compact(c.TruncatedGroups)
+		if c.GetCoordinatorTruncated() || len(c.TruncatedGroups) > 0 {
 			d.addCoordinatorToPlan(p.Group).transactionAbortCommand = c
 		}
 	}

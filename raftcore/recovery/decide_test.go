@@ -16,7 +16,8 @@ import (
 func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 	r := &Report{FormatVersion: reportFormatVersion, ClusterID: "c", Node: n, StoreID: "s", NodeStartCount: 1}
 	for _, one := range replicas {
-		if one.ReplicaID = raftcore.ReplicaID(n); one.VoterSets == nil {
+		one.ReplicaID = raftcore.ReplicaID(n)
+		if one.VoterSets == nil {
 			one.VoterSets = [][]raftcore.ReplicaID{{1, 2, 3}}
 		}
 		r.Replicas = append(r.Replicas, one)
@@ -28,7 +29,8 @@ func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 	for g := raftcore.GroupID(2); g <= 4; g++ {
 		p := Partition{Group: g, TopicID: 7, TopicName: "t", PartitionIndex: uint32(g - 3), AssignedReplicas: []raftcore.ReplicaID{1, 2, 3}, NextReplicaID: 4}
 		if g == 2 {
-			p.TopicID, p.PartitionIndex = 0, 0
+			p.TopicID = 0
+			p.PartitionIndex = 0
 		}
 		r.Metadata.Partitions = append(r.Metadata.Partitions, p)
 	}
@@ -98,7 +100,8 @@ func TestLostPartitionRestartsAtConsumerOffset(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "a", PartitionRaftGroup: 4, Offset: 90}, {CoordinatorRaftGroup: 2, ConsumerGroup: "b", PartitionRaftGroup: 4, Offset: 70}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
-	if d := groupRecoveryOf(t, p, 4); !d.RecreateEmpty || d.SoleVoterNode != 1 || d.SoleVoterReplica != 4 || d.EndOffsetAfterRecovery != 90 || d.EndOffsetBeforeLoss != 90 {
+	d := groupRecoveryOf(t, p, 4)
+	if !d.RecreateEmpty || d.SoleVoterNode != 1 || d.SoleVoterReplica != 4 || d.EndOffsetAfterRecovery != 90 || d.EndOffsetBeforeLoss != 90 {
 		t.Errorf("recovery of a lost partition = %+v, want it recreated empty as replica 4 on node 1, with end offset 90 before and after", d)
 	}
 	if len(p.ConsumerOffsetResets) != 1 || p.ConsumerOffsetResets[0].ConsumerGroup != "b" || p.ConsumerOffsetResets[0].NewOffset != 90 {
@@ -126,14 +129,17 @@ func TestRecoveryPlanRaisesRaftTerm(t *testing.T) {
 	if p.NewTerm != 77+RecoveryTermIncrement {
 		t.Errorf("plan's NewTerm = %d, want %d", p.NewTerm, 77+RecoveryTermIncrement)
 	}
-	if _, err := BuildPlan([]*Report{newReport(1, newReplica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTermOverflow) {
+	_, err := BuildPlan([]*Report{newReport(1, newReplica(1, 1<<31-5, 9, 0, 0))}, nil)
+	if !errors.Is(err, ErrTermOverflow) {
 		t.Errorf("BuildPlan(term near the maximum Kafka leader epoch) = %v, want ErrTermOverflow", err)
 	}
 }
 
 func TestPlanIsDeterministic(t *testing.T) {
-	one, two := newReport(1, newReplica(1, 4, 9, 0, 0)), newReport(2, newReplica(1, 4, 8, 0, 0))
-	p, q := mustBuildPlan(t, []raftcore.NodeID{3}, one, two), mustBuildPlan(t, []raftcore.NodeID{3}, two, one)
+	one := newReport(1, newReplica(1, 4, 9, 0, 0))
+	two := newReport(2, newReplica(1, 4, 8, 0, 0))
+	p := mustBuildPlan(t, []raftcore.NodeID{3}, one, two)
+	q := mustBuildPlan(t, []raftcore.NodeID{3}, two, one)
 	if !reflect.DeepEqual(p, q) || p.RecoveryNumber.RecoveryCount() != 1 {
 		t.Errorf("BuildPlan() for two report orders =\n%+v and\n%+v\nwant equal plans with recovery count 1", p, q)
 	}
@@ -144,8 +150,12 @@ func TestPlanIsDeterministic(t *testing.T) {
 
 func TestPlanRejectsInconsistentReports(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0))
-	foreign, later, format := newReport(2), newReport(2), newReport(2)
-	foreign.ClusterID, later.RecoveryNumber, format.FormatVersion = "d", 1<<recoveryNumberHashBits, 2
+	foreign := newReport(2)
+	later := newReport(2)
+	format := newReport(2)
+	foreign.ClusterID = "d"
+	later.RecoveryNumber = 1 << recoveryNumberHashBits
+	format.FormatVersion = 2
 	for name, c := range map[string]struct {
 		reports []*Report
 		lost    []raftcore.NodeID
@@ -169,7 +179,8 @@ func TestPlanRejectsInconsistentReports(t *testing.T) {
 func TestPlanSkipsAndListsCorruptReplica(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
 	one.CorruptReplicas = []Replica{{Group: 4, ReplicaID: 1}}
-	if d := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, one), 4); !d.RecreateEmpty || d.CorruptReplicaNode != 1 {
+	d := groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, one), 4)
+	if !d.RecreateEmpty || d.CorruptReplicaNode != 1 {
 		t.Errorf("recovery of a group with only a corrupt replica = %+v, want RecreateEmpty and CorruptReplicaNode 1", d)
 	}
 }
@@ -184,9 +195,13 @@ func TestPlanAbortsAffectedTransactions(t *testing.T) {
 		participants []raftcore.GroupID
 		want         []uint64
 	}{{"healthy participant", []raftcore.GroupID{4}, nil}, {"truncated participant", []raftcore.GroupID{3, 4}, []uint64{3}}} {
-		newer, older := newReplica(2, 4, 9, 0, 0), newReplica(2, 4, 8, 0, 0)
-		newer.TransactionalIDCount, older.TransactionalIDCount, older.TransactionParticipants = 1, 1, c.participants
-		meta, healthy := newReplica(1, 4, 9, 0, 0), newReplica(4, 2, 5, 5, 5)
+		newer := newReplica(2, 4, 9, 0, 0)
+		older := newReplica(2, 4, 8, 0, 0)
+		newer.TransactionalIDCount = 1
+		older.TransactionalIDCount = 1
+		older.TransactionParticipants = c.participants
+		meta := newReplica(1, 4, 9, 0, 0)
+		healthy := newReplica(4, 2, 5, 5, 5)
 		p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, meta, newer, newReplica(3, 2, 5, 5, 5), healthy), newReport(2, meta, older, healthy))
 		if c.want == nil {
 			if p.HealthyGroupCount != 2 {
@@ -217,10 +232,12 @@ func TestPlanResetsPendingOffsetInsideTxn(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8))
 	one.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, ConsumerGroup: "g", PartitionRaftGroup: 3, Offset: 12, PendingTxnProducer: &Producer{7, 1}}}
 	var c coordinatorv1.Command
-	if err := proto.Unmarshal(mustBuildPlan(t, []raftcore.NodeID{2, 3}, one).offsetResetCommands(2)[0], &c); err != nil {
+	err := proto.Unmarshal(mustBuildPlan(t, []raftcore.NodeID{2, 3}, one).offsetResetCommands(2)[0], &c)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if got := c.GetTransactionalCommit(); got.GetProducer().GetId() != 7 || got.GetProducer().GetEpoch() != 1 || got.GetCommit().GetOffsets()[0].GetOffset() != 8 {
+	got := c.GetTransactionalCommit()
+	if got.GetProducer().GetId() != 7 || got.GetProducer().GetEpoch() != 1 || got.GetCommit().GetOffsets()[0].GetOffset() != 8 {
 		t.Errorf("offset reset command = %v, want offset 8 in the transaction of producer 7, epoch 1", &c)
 	}
 }

@@ -48,7 +48,8 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 			return fmt.Errorf("%s: %w", &g.Partition, err)
 		}
 	}
-	self.Recovery, self.Contacts = uint64(p.RecoveryNumber), peers
+	self.Recovery = uint64(p.RecoveryNumber)
+	self.Contacts = peers
 	self.Format = uint32(max(self.Version(), raftcore.FeatureMinorityRecovery.Version()))
 	store.PutNodeRecord(b, self)
 	b.Require(raftcore.FeatureMinorityRecovery.Version())

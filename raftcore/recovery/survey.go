@@ -109,7 +109,8 @@ func (s *reportBuilder) addReplica(g store.StoredReplica) error {
 	if err != nil {
 		return err
 	}
-	r.Group, r.ReplicaID = g.Group, g.Replica
+	r.Group = g.Group
+	r.ReplicaID = g.Replica
 	if c, ok := m.(*coordinator.StateMachine); ok {
 		r.addTransactions(c.Transactions().All())
 	}
@@ -121,7 +122,8 @@ func (s *reportBuilder) addReplica(g store.StoredReplica) error {
 		s.clusterMetadata = m.State()
 		s.report.Metadata = summarizeMetadata(s.clusterMetadata)
 	case *coordinator.StateMachine:
-		s.coordinators, s.coordinatorRaftGroupIDs = append(s.coordinators, m), append(s.coordinatorRaftGroupIDs, g.Group)
+		s.coordinators = append(s.coordinators, m)
+		s.coordinatorRaftGroupIDs = append(s.coordinatorRaftGroupIDs, g.Group)
 	}
 	return nil
 }
@@ -150,9 +152,11 @@ func replayLog(log *store.Log, m stateMachine) (*Replica, error) {
 	r := &Replica{Term: hard.GetTerm(), LastIndex: state.AppliedIndex, LastTerm: state.AppliedTerm}
 	r.addVoterSets(conf)
 	_, r.CommittedEndOffset = m.Bounds()
-	version, scratch := state.ClusterVersion, new(store.Batch)
+	version := state.ClusterVersion
+	scratch := new(store.Batch)
 	err = log.EachUnappliedEntry(func(e *raftpb.Entry) error {
-		r.LastIndex, r.LastTerm = raftcore.Index(e.GetIndex()), e.GetTerm()
+		r.LastIndex = raftcore.Index(e.GetIndex())
+		r.LastTerm = e.GetTerm()
 		if e.GetType() != raftpb.EntryNormal {
 			conf = raftcore.ConfStateAfter(conf, e)
 			r.addVoterSets(conf)
@@ -211,7 +215,8 @@ func (r *Replica) addTransactions(states []*coordinatorv1.TransactionalState) {
 		}
 	}
 	slices.Sort(groups)
-	r.TransactionalIDCount, r.TransactionParticipants = len(states), slices.Compact(groups)
+	r.TransactionalIDCount = len(states)
+	r.TransactionParticipants = slices.Compact(groups)
 }
 
 func summarizeMetadata(s *metadata.State) *Metadata {

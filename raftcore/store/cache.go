@@ -171,11 +171,14 @@ func (c *entryCache) maybeFreeEvicted() {
 
 // freeEvicted copies the entries to a new array, so that evicted ones can be garbage collected.
 func (c *entryCache) freeEvicted() {
-	c.ents, c.evictedBytesNotFreed = append(make([]*raftpb.Entry, 0, len(c.ents)+len(c.ents)/4), c.ents...), 0
+	c.ents = append(make([]*raftpb.Entry, 0, len(c.ents)+len(c.ents)/4), c.ents...)
+	c.evictedBytesNotFreed = 0
 	c.chargeSharedBudget()
 }
 
 func (c *entryCache) dropAll() {
-	c.ents, c.cachedBytes, c.evictedBytesNotFreed = nil, 0, 0
+	c.ents = nil
+	c.cachedBytes = 0
+	c.evictedBytesNotFreed = 0
 	c.chargeSharedBudget()
 }

@@ -10,7 +10,8 @@ import (
 // openLogsSharingCache opens the logs of several Raft groups with a shared cache budget.
 func openLogsSharingCache(t *testing.T, groups int, bytesPerLog, totalBytes int) (*MemKV, *Recent, []*Log) {
 	t.Helper()
-	kv, recent := NewMem(), NewCacheBudget(totalBytes)
+	kv := NewMem()
+	recent := NewCacheBudget(totalBytes)
 	logs := make([]*Log, groups)
 	for i := range logs {
 		g := raftcore.GroupID(i + 2)

@@ -39,7 +39,8 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 			t.Errorf("decoding %s (%s) = %v, want ErrDamaged", row.kind, name, err)
 		}
 	}
-	if _, err := new(Log).parseEntryIndex(appendEntryKey(nil, generationDataKey(testGroup, 1, keyKindEntry), raftLogIndexMax+1)); !errors.Is(err, ErrDamaged) {
+	_, err := new(Log).parseEntryIndex(appendEntryKey(nil, generationDataKey(testGroup, 1, keyKindEntry), raftLogIndexMax+1))
+	if !errors.Is(err, ErrDamaged) {
 		t.Errorf("parseEntryIndex(raftLogIndexMax+1) = %v, want ErrDamaged", err)
 	}
 }

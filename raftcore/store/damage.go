@@ -98,7 +98,8 @@ func LoadCorruptMarks(v View) (marks []Mark, err error) {
 		d := newDecoder("corrupt-replica marker", value)
 		m := Mark{Group: raftcore.GroupID(binary.BigEndian.Uint64(key[2:])), Replica: raftcore.ReplicaID(d.readUvarint())}
 		m.File, m.Reason = string(d.readBytes()), string(d.readBytes())
-		marks, fault = append(marks, m), d.err()
+		marks = append(marks, m)
+		fault = d.err()
 		return fault == nil
 	})
 	return marks, errors.Join(err, fault)

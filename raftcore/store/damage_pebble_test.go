@@ -20,8 +20,10 @@ func TestBitFlipErrorIdentifiesRaftGroup(t *testing.T) {
 		return kv
 	}
 	const g raftcore.GroupID = 7
-	key, value := append(StateMachineKeyPrefix(g, 1), 'x'), bytes.Repeat([]byte("value that can be found "), 10_000)
-	kv, b := open(), new(Batch)
+	key := append(StateMachineKeyPrefix(g, 1), 'x')
+	value := bytes.Repeat([]byte("value that can be found "), 10_000)
+	kv := open()
+	b := new(Batch)
 	b.Set(key, value)
 	// Reopening flushes the value from the WAL to a table.
 	if err := errors.Join(kv.Commit(b, true), kv.Close(), open().Close()); err != nil {

@@ -32,7 +32,9 @@ func appendEntryHeader(dst []byte, e *raftpb.Entry) []byte {
 // parseStoredEntry returns the type, term and data of a stored entry. data aliases value.
 func parseStoredEntry(value []byte) (kind raftpb.EntryType, term uint64, data []byte, err error) {
 	d := newDecoder("entry", value)
-	kind, term, data = raftpb.EntryType(d.readEnum()), d.readUvarint(), d.remaining
+	kind = raftpb.EntryType(d.readEnum())
+	term = d.readUvarint()
+	data = d.remaining
 	if d.invalid {
 		return 0, 0, nil, fmt.Errorf("%w: cannot decode the header of a stored Raft log entry", ErrDamaged)
 	}
@@ -46,7 +48,9 @@ func decodeEntry(i raftcore.Index, value []byte) (*raftpb.Entry, error) {
 		return nil, err
 	}
 	s := &singleAllocationEntry{index: uint64(i), term: term, kind: kind}
-	s.Index, s.Term, s.Type = &s.index, &s.term, &s.kind
+	s.Index = &s.index
+	s.Term = &s.term
+	s.Type = &s.kind
 	if len(data) > 0 {
 		s.Data = append([]byte(nil), data...)
 	}

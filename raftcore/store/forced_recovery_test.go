@@ -19,9 +19,15 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		ents := newEntries(2, 3, 4, 40)
 		ents[2].Type, ents[2].Data = raftpb.EntryConfChangeV2.Enum(), []byte("whoever comes")
 		hard := newStorageAppendMsg(ents...)
-		hard.Term, hard.Vote, hard.Commit = new(uint64(5)), new(uint64(1)), new(uint64(2))
+		hard.Term = new(uint64(5))
+		hard.Vote = new(uint64(1))
+		hard.Commit = new(uint64(2))
 		commitAppend(t, kv, l, hard, true)
-		commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex, s.AppliedTerm, s.LastAssignmentID = 2, 3, 9 })
+		commitAppliedState(t, kv, l, func(s *State) {
+			s.AppliedIndex = 2
+			s.AppliedTerm = 3
+			s.LastAssignmentID = 9
+		})
 
 		if err := l.ForceSoleVoter(new(Batch), 12, 5, nil); err == nil {
 			t.Fatal("ForceSoleVoter() with a used term succeeded, want an error")
@@ -37,7 +43,8 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		if hs.GetTerm() != 1000 || hs.GetVote() != 0 || hs.GetCommit() != 6 || !slices.Equal(cs.GetVoters(), []uint64{2}) {
 			t.Errorf("InitialState() after ForceSoleVoter() = %v, %v, want term 1000, no vote, commit 6 and voters [2]", hs, cs)
 		}
-		if s := l.AppliedState(); s.AppliedIndex != 2 || s.LastAssignmentID != 0 || !maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
+		s := l.AppliedState()
+		if s.AppliedIndex != 2 || s.LastAssignmentID != 0 || !maps.Equal(s.Members, map[raftcore.ReplicaID]raftcore.NodeID{2: 12}) {
 			t.Errorf("AppliedState() after ForceSoleVoter() = %+v, want index 2, assignment ID 0 and only replica 2 on node 12", s)
 		}
 		got, err := l.Entries(2, 7, 1<<20)
@@ -73,7 +80,8 @@ func TestResetToJoiningKeepsOnlyReplicaID(t *testing.T) {
 	ResetReplicaToJoining(b, testGroup, 2)
 	must(t, kv.Commit(b, true))
 	l = openLog(t, kv, 0)
-	if last, _ := l.LastIndex(); last != 0 || l.Replica() != 2 || l.AppliedState().AppliedIndex != 0 || len(l.AppliedState().ConfState.GetVoters()) != 0 {
+	last, _ := l.LastIndex()
+	if last != 0 || l.Replica() != 2 || l.AppliedState().AppliedIndex != 0 || len(l.AppliedState().ConfState.GetVoters()) != 0 {
 		t.Errorf("after ResetReplicaToJoining(): replica %d, last index %d, state %+v, want replica 2 with an empty log and state", l.Replica(), last, l.AppliedState())
 	}
 }

@@ -66,7 +66,8 @@ var roundTripByRecordType = map[string]func(value []byte) (again []byte, err err
 // record of the given kind, calls LoadNodeRecord and PutNodeRecord, and returns the rewritten
 // record.
 func roundTripNodeRecord(kind byte, value []byte) ([]byte, error) {
-	good, kv := new(Batch), NewMem()
+	good := new(Batch)
+	kv := NewMem()
 	PutNodeRecord(good, Node{Cluster: "c", StoreID: "s", NodeID: 3, Start: 1})
 	good.Set(nodeRecordKey(kind), value)
 	if err := kv.Commit(good, true); err != nil {
@@ -106,7 +107,8 @@ func FuzzStoredValue(f *testing.F) {
 	state := State{AppliedIndex: 9, AppliedTerm: 3, AppliedEntriesHash: 1 << 60, LastTruncated: raftcore.Position{Index: 4, Term: 2},
 		ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{3}, AutoLeave: new(true)}, Members: testMembers}
 	versioned := state.Clone()
-	versioned.ClusterVersion, versioned.StateMachineHash = raftcore.Version3, 1<<60
+	versioned.ClusterVersion = raftcore.Version3
+	versioned.StateMachineHash = 1 << 60
 	identity := StoredReplica{Group: testGroup, Replica: 2, KeyGeneration: 1}
 	gone := StoredReplica{Group: testGroup, Replica: 2, IsTombstone: true}
 	e := newEntry(9, 300, []byte("data"))
@@ -148,13 +150,23 @@ func FuzzOpenLog(f *testing.F) {
 	identity := StoredReplica{Group: testGroup, Replica: 2, KeyGeneration: 1}
 	entry := append(appendEntryHeader(nil, newEntry(2, 1, nil)), "data"...)
 	f.Add(identity.encode(), encodeHardState(1, 0, 1), birth(func(*State) {}), uint64(2), entry, entry)
-	f.Add(identity.encode(), encodeHardState(5, 1, 2), birth(func(s *State) { s.AppliedIndex, s.AppliedTerm = 3, 1 }), uint64(2), entry, entry)
-	f.Add(identity.encode(), encodeHardState(5, 1, 9), birth(func(s *State) { s.LastTruncated.Index, s.AppliedIndex = 9, 9 }), uint64(10), entry, entry)
-	f.Add(identity.encode(), encodeHardState(5, 1, 9), birth(func(s *State) { s.LastTruncated.Index, s.AppliedIndex = math.MaxUint64, math.MaxUint64 }), uint64(0), []byte{}, []byte{})
+	f.Add(identity.encode(), encodeHardState(5, 1, 2), birth(func(s *State) {
+		s.AppliedIndex = 3
+		s.AppliedTerm = 1
+	}), uint64(2), entry, entry)
+	f.Add(identity.encode(), encodeHardState(5, 1, 9), birth(func(s *State) {
+		s.LastTruncated.Index = 9
+		s.AppliedIndex = 9
+	}), uint64(10), entry, entry)
+	f.Add(identity.encode(), encodeHardState(5, 1, 9), birth(func(s *State) {
+		s.LastTruncated.Index = math.MaxUint64
+		s.AppliedIndex = math.MaxUint64
+	}), uint64(0), []byte{}, []byte{})
 	f.Add(identity.encode(), encodeHardState(5, 1, math.MaxUint64), birth(func(*State) {}), uint64(math.MaxUint64), entry, entry)
 	f.Add(identity.encode(), encodeHardState(1, 0, 1), birth(func(s *State) { s.ClusterVersion = raftcore.LatestSupportedVersion + 1 }), uint64(2), entry, entry)
 	f.Fuzz(func(t *testing.T, identity, hard, state []byte, first uint64, one, two []byte) {
-		kv, b := NewMem(), new(Batch)
+		kv := NewMem()
+		b := new(Batch)
 		id, err := decodeReplicaIdentity(testGroup, identity)
 		if err != nil {
 			id.KeyGeneration = 1
@@ -235,7 +247,8 @@ func FuzzGroups(f *testing.F) {
 	f.Add(raftGroupKey(1, keyKindReplicaIdentity), identity.encode(), raftGroupKey(math.MaxUint64, keyKindReplicaIdentity), identity.encode())
 	f.Add([]byte{keySpaceGroups, 1}, []byte{}, []byte{keySpaceGroups}, []byte{})
 	f.Fuzz(func(t *testing.T, key1, value1, key2, value2 []byte) {
-		kv, b := NewMem(), new(Batch)
+		kv := NewMem()
+		b := new(Batch)
 		b.Set(key1, value1)
 		b.Set(key2, value2)
 		must(t, kv.Commit(b, true))
@@ -246,7 +259,8 @@ func FuzzGroups(f *testing.F) {
 				t.Errorf("LoadReplicas() = %v, want nil or ErrDamaged", err)
 			}
 			for _, g := range groups {
-				if value, err := v.Get(raftGroupKey(g.Group, keyKindReplicaIdentity)); err != nil || !bytes.Equal(value, g.encode()) {
+				value, err := v.Get(raftGroupKey(g.Group, keyKindReplicaIdentity))
+				if err != nil || !bytes.Equal(value, g.encode()) {
 					t.Errorf("LoadReplicas() lists %+v, want it to match the stored value %x (error %v)", g, value, err)
 				}
 			}
@@ -267,20 +281,24 @@ func FuzzKeys(f *testing.F) {
 		key := func(g, gen, i uint64) []byte {
 			return appendEntryKey(nil, generationDataKey(raftcore.GroupID(g), gen, keyKindEntry), raftcore.Index(i))
 		}
-		one, two := key(g1, gen1, i1), key(g2, gen2, i2)
+		one := key(g1, gen1, i1)
+		two := key(g2, gen2, i2)
 		want := cmp.Or(cmp.Compare(g1, g2), cmp.Compare(gen1, gen2), cmp.Compare(i1, i2))
 		if got := bytes.Compare(one, two); got != want {
 			t.Errorf("entry keys %x and %x compare as %d, want %d", one, two, got, want)
 		}
-		if i, err := new(Log).parseEntryIndex(one); i1 <= raftLogIndexMax && (err != nil || i != raftcore.Index(i1)) || i1 > raftLogIndexMax && !errors.Is(err, ErrDamaged) {
+		i, err := new(Log).parseEntryIndex(one)
+		if i1 <= raftLogIndexMax && (err != nil || i != raftcore.Index(i1)) || i1 > raftLogIndexMax && !errors.Is(err, ErrDamaged) {
 			t.Errorf("parseEntryIndex(key of index %d) = %d, %v, want that index, or ErrDamaged above raftLogIndexMax", i1, i, err)
 		}
 		lo, hi := groupDataRange(raftcore.GroupID(g1))
 		inside := func(k []byte) bool { return bytes.Compare(lo, k) <= 0 && bytes.Compare(k, hi) < 0 }
-		if machine := StateMachineKeyPrefix(raftcore.GroupID(g1), gen1); !inside(one) || !inside(machine) || inside(two) != (g1 == g2) {
+		machine := StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)
+		if !inside(one) || !inside(machine) || inside(two) != (g1 == g2) {
 			t.Errorf("groupDataRange(%d) = [%x, %x), contains key %x of group %d: %t, want exactly its own group's keys", g1, lo, hi, two, g2, inside(two))
 		}
-		if end := entryKeysUpperBound(generationDataKey(raftcore.GroupID(g1), gen1, keyKindEntry)); bytes.Compare(one, end) >= 0 || bytes.Compare(end, StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)) > 0 {
+		end := entryKeysUpperBound(generationDataKey(raftcore.GroupID(g1), gen1, keyKindEntry))
+		if bytes.Compare(one, end) >= 0 || bytes.Compare(end, StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)) > 0 {
 			t.Errorf("entryKeysUpperBound() = %x, want above entry key %x and at most the state machine prefix", end, one)
 		}
 	})
@@ -313,7 +331,8 @@ func FuzzScanLog(f *testing.F) {
 			if s.validBytes[log] > uint64(len(data)) {
 				t.Errorf("scanFile() found %d valid bytes, want at most the file size %d", s.validBytes[log], len(data))
 			}
-			if err := s.checkSyncedDataIsValid(); (err != nil) != (s.syncedBytes[log] > s.validBytes[log]) || err != nil && !errors.Is(err, ErrDamaged) {
+			err := s.checkSyncedDataIsValid()
+			if (err != nil) != (s.syncedBytes[log] > s.validBytes[log]) || err != nil && !errors.Is(err, ErrDamaged) {
 				t.Errorf("checkSyncedDataIsValid(synced %v, valid %v) = %v, want ErrDamaged if synced > valid, else nil", s.syncedBytes, s.validBytes, err)
 			}
 		})

@@ -51,7 +51,10 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 	}
 	v := viewOf(t, kv)
 	keys := 0
-	must(t, v.Scan([]byte{keySpaceGroups}, []byte{keySpaceData + 1}, false, func(_, _ []byte) bool { keys++; return true }))
+	must(t, v.Scan([]byte{keySpaceGroups}, []byte{keySpaceData + 1}, false, func(_, _ []byte) bool {
+		keys++
+		return true
+	}))
 	if keys != 1+2*4 {
 		t.Fatalf("%d keys remain after PutTombstone(), want 9: the tombstone and 4 for each other group", keys)
 	}
@@ -119,7 +122,9 @@ func TestAppliedStateRoundTrip(t *testing.T) {
 			t.Fatalf("decoded ConfState = %v, want %v", got.ConfState, want.ConfState)
 		}
 		clone := got.Clone()
-		if got.ConfState, want.ConfState = nil, nil; !reflect.DeepEqual(got, want) {
+		got.ConfState = nil
+		want.ConfState = nil
+		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("decodeState() = %+v, want %+v", got, want)
 		}
 		if clone.ConfState == nil || !reflect.DeepEqual(clone.Members, want.Members) {

@@ -14,8 +14,10 @@ import (
 // truncateRetainingEntries truncates l through the given index, at the given cluster version.
 func truncateRetainingEntries(t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries RetainedEntries) {
 	t.Helper()
-	s, b := l.AppliedState().Clone(), new(Batch)
-	s.ClusterVersion, s.LastTruncated = v, raftcore.Position{Index: through, Term: 3}
+	s := l.AppliedState().Clone()
+	b := new(Batch)
+	s.ClusterVersion = v
+	s.LastTruncated = raftcore.Position{Index: through, Term: 3}
 	l.PutAppliedStateKeepingEntries(b, s, entries)
 	must(t, kv.Commit(b, true))
 }
@@ -24,7 +26,8 @@ func truncateRetainingEntries(t *testing.T, kv KV, l *Log, v raftcore.Version, t
 // Raft sees starts at the given first index.
 func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	t.Helper()
-	l, v := openLog(t, kv, 0), viewOf(t, kv)
+	l := openLog(t, kv, 0)
+	v := viewOf(t, kv)
 	var got []uint64
 	// Map order does not matter: got is sorted below.
 	for key := range keyValuesOfGeneration(t, v, l.KeyGeneration()) {
@@ -36,7 +39,8 @@ func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	slices.Sort(got)
 	gotFirst, _ := l.FirstIndex()
 	gotLast, _ := l.LastIndex()
-	if _, err := l.Entries(first-1, first, 1<<20); !slices.Equal(got, want) || gotFirst != first || gotLast != 10 || err != raft.ErrCompacted {
+	_, err := l.Entries(first-1, first, 1<<20)
+	if !slices.Equal(got, want) || gotFirst != first || gotLast != 10 || err != raft.ErrCompacted {
 		t.Errorf("stored entries = %v, log = [%d, %d], Entries(first-1) = %v, want %v, [%d, 10], ErrCompacted", got, gotFirst, gotLast, err, want, first)
 	}
 }
@@ -59,7 +63,8 @@ func TestRetainedEntriesOutliveTruncation(t *testing.T) {
 
 func TestSnapshotIncludesRetainedEntries(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
-		from, to := open(t), open(t)
+		from := open(t)
+		to := open(t)
 		truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8, RetainedEntries{StillNeeded: []raftcore.Index{3, 8}})
 		s, chunks := readSnapshotChunks(t, from, 7)
 		l := openJoiningReplica(t, to)
@@ -72,7 +77,8 @@ func TestSnapshotIncludesRetainedEntries(t *testing.T) {
 }
 
 func TestRetainedEntriesRequireVersion8(t *testing.T) {
-	from, to := NewMem(), NewMem()
+	from := NewMem()
+	to := NewMem()
 	truncateRetainingEntries(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, RetainedEntries{StillNeeded: []raftcore.Index{3}})
 	if _, err := OpenLog(from, testGroup, 0); err == nil {
 		t.Error("OpenLog() with a retained entry at cluster version 7 succeeded, want an error")
@@ -114,7 +120,8 @@ func TestFindDeadEntriesAfterReopening(t *testing.T) {
 		l := createLogForSnapshot(t, kv, 10, 10, 1, 1000)
 		truncateRetainingEntries(t, kv, l, raftcore.Version8, 5, RetainedEntries{AllFrom: 2})
 
-		l, v := openLog(t, kv, 0), viewOf(t, kv)
+		l = openLog(t, kv, 0)
+		v := viewOf(t, kv)
 		retained := RetainedEntries{AllFrom: 5, StillNeeded: []raftcore.Index{3, 8}}
 		must(t, l.FindDeadEntries(v, retained, []IndexRange{{7, 10}}))
 		must(t, v.Close())

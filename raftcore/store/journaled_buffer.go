@@ -65,7 +65,8 @@ func (g *indexBuffer) applyBufferedOpsThenBatch(next *Batch) error {
 		g.failure = g.index.Apply(&g.sortedBatch)
 	}
 	g.sortedBatch.Reset()
-	g.ops, g.keyValueBytes = g.ops[:0], g.keyValueBytes[:0]
+	g.ops = g.ops[:0]
+	g.keyValueBytes = g.keyValueBytes[:0]
 	return g.failure
 }
 

@@ -53,7 +53,8 @@ func TestIndexBufferSortsAndDeduplicates(t *testing.T) {
 func TestIndexBufferSizeIsBounded(t *testing.T) {
 	g, index := newTestIndexBuffer()
 	for i := range 3 * indexBufferBytesMax / 100 {
-		if must(t, g.bufferCommit(batchWithSet(fmt.Sprintf("%0100d", i), ""))); len(g.keyValueBytes) > indexBufferBytesMax {
+		must(t, g.bufferCommit(batchWithSet(fmt.Sprintf("%0100d", i), "")))
+		if len(g.keyValueBytes) > indexBufferBytesMax {
 			t.Fatalf("the index buffer holds %d bytes, want at most %d", len(g.keyValueBytes), indexBufferBytesMax)
 		}
 	}

@@ -62,7 +62,9 @@ type frameEncoder struct {
 }
 
 func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
-	e.encodedOps, e.largeValues, e.uncachedLargeValues = e.encodedOps[:0], e.largeValues[:0], e.uncachedLargeValues[:0]
+	e.encodedOps = e.encodedOps[:0]
+	e.largeValues = e.largeValues[:0]
+	e.uncachedLargeValues = e.uncachedLargeValues[:0]
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
 		if op.Kind == Set && isStoredInJournal(op, e.largeValueBytesMin) {
@@ -79,9 +81,11 @@ func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
 }
 
 func (e *frameEncoder) addLargeValue(op *Op) {
-	kind, list := opSetLargeValue, &e.largeValues
+	kind := opSetLargeValue
+	list := &e.largeValues
 	if op.Cold {
-		kind, list = opSetUncachedValue, &e.uncachedLargeValues
+		kind = opSetUncachedValue
+		list = &e.uncachedLargeValues
 	}
 	e.encodedOps = appendLengthPrefixed(append(e.encodedOps, byte(kind)), op.Key)
 	*list = append(*list, journal.Value{Header: op.Head, Data: op.Value, SkipPageCache: op.Cold})
@@ -135,7 +139,8 @@ func (p *indexBatchBuilder) buildFromCommit(b *Batch, spans []journal.ValueSpan,
 // that was built when the frame was written.
 func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 	p.reset(len(f.ValueSpans))
-	d, values := decoder{remaining: f.EncodedOps, recordName: "journal"}, f.ValueSpans
+	d := decoder{remaining: f.EncodedOps, recordName: "journal"}
+	values := f.ValueSpans
 	for !d.invalid && len(d.remaining) > 0 {
 		kind := Kind(d.remaining[0])
 		d.remaining = d.remaining[1:]

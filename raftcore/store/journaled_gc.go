@@ -113,7 +113,8 @@ func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
 		// to replay that segment.
 		return nil, err
 	}
-	if seen.liveBytesBySegment, err = k.liveBytesBySegment(); err != nil {
+	seen.liveBytesBySegment, err = k.liveBytesBySegment()
+	if err != nil {
 		return nil, k.markFailed("read the journal index: %w", err)
 	}
 	// Fsync the journal before dropping segments. Otherwise a crash could undo the commits that
@@ -222,7 +223,8 @@ func (k *JournaledKV) relocateLiveValues(segmentIDs []uint32, throttle func(int)
 		if err != nil {
 			return err
 		}
-		if live = live[n:]; !throttle(copied) {
+		live = live[n:]
+		if !throttle(copied) {
 			break
 		}
 	}

@@ -56,7 +56,8 @@ func TestGCCopiesHalfEmptySegmentsOnlyOnFullDisk(t *testing.T) {
 		}
 
 		after := uint64(r.kv.journal.Bytes())
-		freed, reportsGarbage := after < before*2/3, disk.garbageBytes > before/3
+		freed := after < before*2/3
+		reportsGarbage := disk.garbageBytes > before/3
 		if freed != wantFreed || reportsGarbage == wantFreed {
 			t.Errorf("%d%% used: the journal went from %d to %d bytes with %d of garbage, want it freed: %v",
 				usedPercent, before, after, disk.garbageBytes, wantFreed)
@@ -94,7 +95,8 @@ func TestGCCopiesNothingWhileViewPinsSegments(t *testing.T) {
 	disk := &journalDisk{kv: kv, totalBytes: uint64(before) * 100 / 70, isWanted: true}
 	kv.diskSpace = disk
 
-	snapshot, b := viewOf(t, kv), new(Batch)
+	snapshot := viewOf(t, kv)
+	b := new(Batch)
 	b.DeleteRange([]byte("a"), []byte("b"))
 	must(t, kv.Commit(b, true))
 	collect := func(times int) int64 {
@@ -119,7 +121,8 @@ func TestGCCopiesNothingWhileViewPinsSegments(t *testing.T) {
 
 func TestGCDoesNotCopyHardLinkedSegment(t *testing.T) {
 	files := &segmentFS{FS: vfs.Default, dir: t.TempDir()}
-	segment, link := filepath.Join(files.dir, journal.SegmentFileName(1)), filepath.Join(files.dir, "link")
+	segment := filepath.Join(files.dir, journal.SegmentFileName(1))
+	link := filepath.Join(files.dir, "link")
 	must(t, os.WriteFile(segment, nil, 0o600))
 
 	scan := gcScanResult{liveBytesBySegment: map[uint32]int64{1: 10}}

@@ -77,13 +77,15 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 	var fault error
 	err = v.View.Scan(k.scrubCursor, keySpaceEnd, false, func(key, value []byte) bool {
 		if s, ok := decodeJournalPointer(value); ok {
-			if buf, fault = v.readValueForMaintenance(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
+			buf, fault = v.readValueForMaintenance(buf[:0], key, s)
+			if errors.Is(fault, ErrDamaged) {
 				fault = nil // already reported to the OnCorruption callback
 			}
 			read += max(len(buf), scrubCostPerValueBytesMin)
 		}
 		read += max(len(key)+len(value), scrubCostPerKeyBytesMin)
-		if done = read < bytesMax && fault == nil; !done {
+		done = read < bytesMax && fault == nil
+		if !done {
 			k.scrubCursor = append(append(k.scrubCursor[:0], key...), 0)
 		}
 		return done

@@ -124,7 +124,8 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 	for i := range 100 {
 		commitKeyValues(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 	}
-	before, v := r.kv.journal.Bytes(), viewOf(t, r.kv)
+	before := r.kv.journal.Bytes()
+	v := viewOf(t, r.kv)
 	if v.(SpaceRetainingView).RetainsDiskSpace() {
 		t.Fatal("RetainsDiskSpace() before any deletion = true, want false")
 	}
@@ -156,7 +157,8 @@ func TestGCReclaimsSparseSegments(t *testing.T) {
 	for i := range 50 {
 		commitKeyValues(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i), strings.Repeat("y", 600))
 	}
-	before, b := r.kv.journal.Bytes(), new(Batch)
+	before := r.kv.journal.Bytes()
+	b := new(Batch)
 	b.DeleteRange([]byte("l"), []byte("m"))
 	must(t, r.kv.Commit(b, true))
 	for i := 0; r.kv.MayHaveGarbage(); i++ {
@@ -176,7 +178,8 @@ func TestUnflushedBytesDiscountsLargeValues(t *testing.T) {
 	commitKeyValues(t, r.kv, true, "a", strings.Repeat("x", 1000))
 	small := r.kv.UnflushedBytes()
 	commitKeyValues(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
-	if large := r.kv.UnflushedBytes() - small; small != 1001 || large < journal.ReplayReadBufferBytes || large > journal.ReplayReadBufferBytes+100 {
+	large := r.kv.UnflushedBytes() - small
+	if small != 1001 || large < journal.ReplayReadBufferBytes || large > journal.ReplayReadBufferBytes+100 {
 		t.Fatalf("UnflushedBytes() counts %d for a small commit and %d for a large one, want 1001 and %d plus at most 100", small, large, journal.ReplayReadBufferBytes)
 	}
 	must(t, r.kv.Close())
@@ -200,7 +203,8 @@ func TestCorruptValueAffectsOnlyItsRaftGroup(t *testing.T) {
 	if got, err := v.Get(generationDataKey(8, 1, keyKindEntry)); err != nil || string(got) != value {
 		t.Fatalf("Get(another group's key) = %d bytes, %v, want the intact value", len(got), err)
 	}
-	if err := v.Scan(generationDataKey(7, 0, 0), generationDataKey(8, 0, 0), false, func(_, _ []byte) bool { return true }); !errors.As(err, &damage) {
+	err := v.Scan(generationDataKey(7, 0, 0), generationDataKey(8, 0, 0), false, func(_, _ []byte) bool { return true })
+	if !errors.As(err, &damage) {
 		t.Fatalf("Scan() over a corrupt value = %v, want a CorruptionError", err)
 	}
 	must(t, v.Close())
@@ -253,7 +257,8 @@ func TestScrubLimitsKeysPerCall(t *testing.T) {
 }
 
 func TestJournalFailureCallsOnFatalOnce(t *testing.T) {
-	fs, f := journal.NewMemFS(), newFatalErrorRecorder()
+	fs := journal.NewMemFS()
+	f := newFatalErrorRecorder()
 	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{SegmentDir: fs, OnFatal: f.onFatal})
 	must(t, err)
 	commitKeyValues(t, kv, true, "a", "1")

@@ -47,7 +47,8 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 			return true
 		}
 		if s, ok := decodeJournalPointer(value); ok {
-			if v.scanValueBuf, fault = v.readJournalValue(v.scanValueBuf[:0], key, s); fault != nil {
+			v.scanValueBuf, fault = v.readJournalValue(v.scanValueBuf[:0], key, s)
+			if fault != nil {
 				return false
 			}
 			value = v.scanValueBuf
@@ -108,7 +109,8 @@ func (v *journaledView) copyLiveValue(b *Batch, m valueToRelocate) error {
 	if s, ok := decodeJournalPointer(value); !ok || s != m.span {
 		return nil
 	}
-	if value, err = v.readValueForMaintenance(nil, m.key, m.span); errors.Is(err, ErrDamaged) {
+	value, err = v.readValueForMaintenance(nil, m.key, m.span)
+	if errors.Is(err, ErrDamaged) {
 		return nil
 	}
 	b.Set(m.key, value)

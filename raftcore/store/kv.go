@@ -127,7 +127,9 @@ func (b *Batch) Bytes() int { return b.keyValueBytes }
 // Reset empties b and keeps its memory.
 func (b *Batch) Reset() {
 	clear(b.ops)
-	b.ops, b.keyValueBytes, b.requiredClusterVersion = b.ops[:0], 0, 0
+	b.ops = b.ops[:0]
+	b.keyValueBytes = 0
+	b.requiredClusterVersion = 0
 }
 
 func (b *Batch) add(op Op) {

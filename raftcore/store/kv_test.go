@@ -141,7 +141,10 @@ func TestScanBoundsReverseAndEarlyStop(t *testing.T) {
 		wantDump(t, dumpRange(t, v, "a", "d", true), "c=2", "b=1", "a=")
 		wantDump(t, dumpRange(t, v, "d", "a", false))
 		n := 0
-		must(t, v.Scan([]byte("a"), []byte("z"), true, func(_, _ []byte) bool { n++; return n < 2 }))
+		must(t, v.Scan([]byte("a"), []byte("z"), true, func(_, _ []byte) bool {
+			n++
+			return n < 2
+		}))
 		if n != 2 {
 			t.Fatalf("Scan() visited %d keys, want it to stop after 2", n)
 		}
@@ -154,7 +157,8 @@ func TestViewIgnoresLaterCommits(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		commitKeyValues(t, kv, false, "a", "1", "b", "1")
-		v, same := viewOf(t, kv), viewOf(t, kv)
+		v := viewOf(t, kv)
+		same := viewOf(t, kv)
 		b := new(Batch)
 		b.DeleteRange([]byte("a"), []byte("b"))
 		b.Set([]byte("b"), []byte("2"))
@@ -190,11 +194,13 @@ func TestGetReturnsCopyOrNotFound(t *testing.T) {
 func TestCommitDoesNotRetainSlices(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		key, value := []byte("a"), []byte("1")
+		key := []byte("a")
+		value := []byte("1")
 		b := new(Batch)
 		b.Set(key, value)
 		must(t, kv.Commit(b, false))
-		key[0], value[0] = 'q', '9'
+		key[0] = 'q'
+		value[0] = '9'
 		wantDump(t, dumpAll(t, kv), "a=1")
 		must(t, kv.Close())
 	})
@@ -294,10 +300,12 @@ func (m *kvModel) dump() []string {
 func TestKVMatchesMapModel(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		rapid.Check(t, func(t *rapid.T) {
-			kv, m := open(t), &kvModel{map[string]string{}, map[string]string{}}
+			kv := open(t)
+			m := &kvModel{map[string]string{}, map[string]string{}}
 			t.Repeat(map[string]func(*rapid.T){
 				"commit": func(t *rapid.T) {
-					b, sync := drawRandomBatch(t), rapid.Bool().Draw(t, "sync")
+					b := drawRandomBatch(t)
+					sync := rapid.Bool().Draw(t, "sync")
 					must(t, kv.Commit(b, sync))
 					m.commit(b, sync)
 				},
@@ -356,7 +364,8 @@ func TestAppendValueExtendsBuffer(t *testing.T) {
 		for _, room := range []int{0, 100} {
 			dst := append(make([]byte, 0, room), "a "...)
 			got, err := AppendValue(v, dst, []byte("k"))
-			if must(t, err); string(got) != "a value" || room > 0 && &got[0] != &dst[0] {
+			must(t, err)
+			if string(got) != "a value" || room > 0 && &got[0] != &dst[0] {
 				t.Errorf("AppendValue(buffer of capacity %d) = %q, want \"a value\", in place if it fits", room, got)
 			}
 		}

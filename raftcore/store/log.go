@@ -74,9 +74,11 @@ func (l *Log) loadFromView(v View) error {
 	if err != nil {
 		return err
 	}
-	l.replica, l.hardStateKey = id.Replica, raftGroupKey(l.group, keyKindHardState)
+	l.replica = id.Replica
+	l.hardStateKey = raftGroupKey(l.group, keyKindHardState)
 	l.setKeyGeneration(id.KeyGeneration)
-	if l.appliedState, err = LoadAppliedState(v, l.group, l.keyGeneration); err != nil {
+	l.appliedState, err = LoadAppliedState(v, l.group, l.keyGeneration)
+	if err != nil {
 		return err
 	}
 	if err := l.loadHardState(v); err != nil {
@@ -85,7 +87,8 @@ func (l *Log) loadFromView(v View) error {
 	if err := l.loadFirstAndLastIndex(v); err != nil {
 		return err
 	}
-	if l.hasReplacedReplicaData, l.hasPartialSnapshot, err = findOtherGenerations(v, l.group, l.keyGeneration); err != nil {
+	l.hasReplacedReplicaData, l.hasPartialSnapshot, err = findOtherGenerations(v, l.group, l.keyGeneration)
+	if err != nil {
 		return err
 	}
 	if commit := raftcore.Index(l.hardState.GetCommit()); commit > l.lastIndex {
@@ -96,7 +99,9 @@ func (l *Log) loadFromView(v View) error {
 
 func (l *Log) setKeyGeneration(gen uint64) {
 	l.pendingDeletions = pendingDeletions{}
-	l.keyGeneration, l.appliedStateKey, l.entryKeyPrefix = gen, generationDataKey(l.group, gen, keyKindAppliedState), generationDataKey(l.group, gen, keyKindEntry)
+	l.keyGeneration = gen
+	l.appliedStateKey = generationDataKey(l.group, gen, keyKindAppliedState)
+	l.entryKeyPrefix = generationDataKey(l.group, gen, keyKindEntry)
 }
 
 // loadHardState loads the hard state. After a crash, the stored commit index may be below the
@@ -110,7 +115,8 @@ func (l *Log) loadHardState(v View) error {
 	if err != nil {
 		return err
 	}
-	if l.hardState, err = decodeHardState(value); err != nil {
+	l.hardState, err = decodeHardState(value)
+	if err != nil {
 		return err
 	}
 	l.hardState.Commit = new(max(l.hardState.GetCommit(), uint64(l.appliedState.AppliedIndex)))
@@ -120,7 +126,8 @@ func (l *Log) loadHardState(v View) error {
 // loadFirstAndLastIndex finds and validates the first and last index of the log, without reading
 // the entries between them.
 func (l *Log) loadFirstAndLastIndex(v View) error {
-	lo, hi := l.entryKeyAt(0), entryKeysUpperBound(l.entryKeyPrefix)
+	lo := l.entryKeyAt(0)
+	hi := entryKeysUpperBound(l.entryKeyPrefix)
 	if l.appliedState.mayKeepTruncatedEntries() {
 		lo = l.entryKeyAt(l.appliedState.LastTruncated.Index + 1)
 	}
@@ -230,7 +237,8 @@ func (l *Log) Term(i uint64) (uint64, error) {
 	if at == l.appliedState.AppliedIndex && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrEntryMissing) {
 		// The last applied entry is corrupt, but the applied state holds a second copy of its term.
 		// Use that copy, so that the corruption does not prevent an idle replica from opening.
-		term, err = l.appliedState.AppliedTerm, nil
+		term = l.appliedState.AppliedTerm
+		err = nil
 	}
 	if err == nil {
 		l.cachedEntryTerm = raftcore.Position{Index: at, Term: term}
@@ -242,7 +250,9 @@ func (l *Log) Term(i uint64) (uint64, error) {
 // entries are read from the store and are not added to the cache. A lagging follower therefore
 // cannot evict the entries that other followers need.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	from, to, next := raftcore.Index(lo), raftcore.Index(hi), l.lastIndex+1
+	from := raftcore.Index(lo)
+	to := raftcore.Index(hi)
+	next := l.lastIndex + 1
 	switch {
 	case from <= l.appliedState.LastTruncated.Index:
 		return nil, raft.ErrCompacted
@@ -261,7 +271,8 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		return ents, err
 	}
 	for _, e := range l.cache.entriesInRange(cached, to, next) {
-		if size += entryProtoSize(e); size > maxSize {
+		size += entryProtoSize(e)
+		if size > maxSize {
 			break
 		}
 		ents = append(ents, e)
@@ -281,7 +292,8 @@ func (l *Log) readStoredEntries(lo, hi raftcore.Index, maxBytes uint64) (ents []
 		if len(ents) > 0 && size+n > maxBytes {
 			return false, nil
 		}
-		ents, size = append(ents, e), size+n
+		ents = append(ents, e)
+		size = size + n
 		return true, nil
 	})
 	if len(ents) > 0 {

@@ -125,7 +125,10 @@ func TestOpenLogRaisesCommitToAppliedIndex(t *testing.T) {
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 1, 3, 8)...), true)
-	commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex, s.AppliedTerm = 4, 1 })
+	commitAppliedState(t, kv, l, func(s *State) {
+		s.AppliedIndex = 4
+		s.AppliedTerm = 1
+	})
 	hs, _, err := openLog(t, kv, 0).InitialState()
 	must(t, err)
 	if hs.GetCommit() != 4 {
@@ -138,7 +141,9 @@ func TestAppendKeepsHardStateIfOmitted(t *testing.T) {
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	m := newStorageAppendMsg(newEntries(2, 5, 1, 8)...)
-	m.Term, m.Vote, m.Commit = new(uint64(5)), new(uint64(3)), new(uint64(2))
+	m.Term = new(uint64(5))
+	m.Vote = new(uint64(3))
+	m.Commit = new(uint64(2))
 	commitAppend(t, kv, l, m, true)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(3, 5, 1, 8)...), true)
 	hs, _, err := openLog(t, kv, 0).InitialState()
@@ -174,7 +179,9 @@ func TestPutStateDeletesTruncatedEntries(t *testing.T) {
 		l := openLog(t, kv, 1<<20)
 		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 1, 9, 8)...), true)
 		commitAppliedState(t, kv, l, func(s *State) {
-			s.AppliedIndex, s.AppliedTerm, s.LastTruncated = 8, 1, raftcore.Position{Index: 5, Term: 1}
+			s.AppliedIndex = 8
+			s.AppliedTerm = 1
+			s.LastTruncated = raftcore.Position{Index: 5, Term: 1}
 		})
 		for _, l := range []*Log{l, openLog(t, kv, 0)} {
 			if first, _ := l.FirstIndex(); first != 6 {
@@ -213,7 +220,8 @@ func TestCacheServesEntriesWithoutCopying(t *testing.T) {
 		t.Fatalf("Entries() after appending to an earlier result = %v, %v, want the original entries", again, err)
 	}
 	l.DropCache()
-	if got, err = l.Entries(4, 12, 1<<20); err != nil || len(got) != 8 || kv.Counters().ViewsOpened.Load() == views {
+	got, err = l.Entries(4, 12, 1<<20)
+	if err != nil || len(got) != 8 || kv.Counters().ViewsOpened.Load() == views {
 		t.Fatalf("Entries() after DropCache() = %d entries, %v, want 8 read from the store", len(got), err)
 	}
 }
@@ -288,7 +296,10 @@ func TestLogPanicsOnBrokenInvariants(t *testing.T) {
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 1, 4, 8)...), true)
-	commitAppliedState(t, kv, l, func(s *State) { s.AppliedIndex, s.AppliedTerm = 3, 1 })
+	commitAppliedState(t, kv, l, func(s *State) {
+		s.AppliedIndex = 3
+		s.AppliedTerm = 1
+	})
 	b := new(Batch)
 	wantPanic(t, func() { l.Append(b, newStorageAppendMsg(newEntries(7, 1, 1, 8)...)) })
 	wantPanic(t, func() { l.Append(b, newStorageAppendMsg(newEntries(3, 2, 1, 8)...)) })

@@ -85,7 +85,8 @@ func (k *MemKV) Commit(b *Batch, sync bool) error {
 	k.treeSharedByViews = nil
 	k.unsyncedCommits = append(k.unsyncedCommits, ops)
 	if sync {
-		k.syncedTree, k.unsyncedCommits = k.tree.Clone(), nil
+		k.syncedTree = k.tree.Clone()
+		k.unsyncedCommits = nil
 		k.syncedBytes = k.bytes
 	}
 	k.counters.recordCommit(b, sync, nil)
@@ -111,7 +112,8 @@ func (k *MemKV) Crash(keep func(n int) int) *MemKV {
 	if keep != nil {
 		n = min(max(keep(len(k.unsyncedCommits)), 0), len(k.unsyncedCommits))
 	}
-	tree, size := k.syncedTree.Clone(), k.syncedBytes
+	tree := k.syncedTree.Clone()
+	size := k.syncedBytes
 	for _, ops := range k.unsyncedCommits[:n] {
 		size += applyOps(tree, ops)
 	}

@@ -15,7 +15,10 @@ func TestMemKVCrashKeepsCommitPrefix(t *testing.T) {
 		b.DeleteRange([]byte("a"), []byte("c"))
 		must(t, kv.Commit(b, false))
 		asked := -1
-		after := kv.Crash(func(n int) int { asked = n; return keep })
+		after := kv.Crash(func(n int) int {
+			asked = n
+			return keep
+		})
 		if asked != 3 {
 			t.Fatalf("Crash() reported %d unsynced commits, want 3", asked)
 		}

@@ -61,7 +61,9 @@ func (n *Node) LatestStart() lineage.Start {
 
 // SetStart stores the start count and boot IDs of s, which describes the node's latest startup.
 func (n *Node) SetStart(s lineage.Start) {
-	n.Start, n.BootID, n.EarlierBootIDs = s.Number, s.ID, s.Earlier
+	n.Start = s.Number
+	n.BootID = s.ID
+	n.EarlierBootIDs = s.Earlier
 }
 
 // PutNodeRecord stores n and the format of the store.
@@ -182,7 +184,8 @@ func (n *Node) loadBootIDs(v View) error {
 		return fmt.Errorf("%w: the restart history in this node's data directory is invalid", ErrDamaged)
 	}
 	if number == n.Start {
-		n.BootID, n.EarlierBootIDs = ids[0], ids[1:]
+		n.BootID = ids[0]
+		n.EarlierBootIDs = ids[1:]
 	}
 	return nil
 }

@@ -40,7 +40,8 @@ func TestNodeRecordRoundTrip(t *testing.T) {
 }
 
 func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
-	n, kv := Node{Format: FormatVersion, Cluster: "c", StoreID: "s", NodeID: 3}, NewMem()
+	n := Node{Format: FormatVersion, Cluster: "c", StoreID: "s", NodeID: 3}
+	kv := NewMem()
 	n.SetStart(n.LatestStart().Next(bytes.Repeat([]byte{1}, lineage.IDBytes)))
 	b := new(Batch)
 	PutNodeRecord(b, n)

@@ -99,7 +99,8 @@ func (k *pebbleKV) compact(ctx context.Context, r keyRange) error {
 func (k *pebbleKV) open(o PebbleOptions) error {
 	err := k.runOnWriterGoroutine(func() (err error) {
 		opts := k.pebbleOptions(o)
-		if opts.Lock, err = lockDirIfExists(o); err != nil {
+		opts.Lock, err = lockDirIfExists(o)
+		if err != nil {
 			return err
 		}
 		if k.syncJournal == nil {
@@ -144,7 +145,10 @@ func (k *pebbleKV) checkFormatVersion() error {
 	format, err := loadFormatVersion(v)
 	empty := true
 	if err == nil && format == 0 {
-		err = v.Scan(nil, nil, false, func(_, _ []byte) bool { empty = false; return false })
+		err = v.Scan(nil, nil, false, func(_, _ []byte) bool {
+			empty = false
+			return false
+		})
 	}
 	if err := errors.Join(err, v.Close()); err != nil {
 		return err
@@ -218,7 +222,8 @@ func (k *pebbleKV) commit(b *Batch, sync bool) error {
 		return k.markFailed("build a Pebble write batch: %w", err)
 	}
 	k.spaceReclaimer.trackDeletes(b)
-	if err := k.runOnWriterGoroutine(func() error { return k.db.Apply(k.reusedBatch, &pebble.WriteOptions{Sync: sync}) }); err != nil {
+	err := k.runOnWriterGoroutine(func() error { return k.db.Apply(k.reusedBatch, &pebble.WriteOptions{Sync: sync}) })
+	if err != nil {
 		return k.markFailed("commit a Pebble write batch: %w", err)
 	}
 	return nil

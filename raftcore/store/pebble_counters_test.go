@@ -27,7 +27,8 @@ func TestFailedCommitIsCounted(t *testing.T) {
 	fs, arm := newFaultInjectingFS(vfs.NewMem(), func(op errorfs.Op) bool {
 		return isWAL(op) && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData)
 	})
-	c, f := new(Counters), newFatalErrorRecorder()
+	c := new(Counters)
+	f := newFatalErrorRecorder()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs, OnFatal: f.onFatal, Counters: c})
 	must(t, err)
 	arm()

@@ -83,7 +83,8 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 				o.Logf("the Raft log files were not closed cleanly: segment %s is valid up to byte %d, and any later data is discarded", journal.SegmentFileName(end.Segment()), end.Offset())
 			}
 		}
-		if k, err = OpenJournaled(index, JournalOptions{SegmentDir: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnTornTail: onCut, DiskSpace: o.DiskSpace}); err == nil {
+		k, err = OpenJournaled(index, JournalOptions{SegmentDir: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnTornTail: onCut, DiskSpace: o.DiskSpace})
+		if err == nil {
 			k.hasOtherLinks = segments.hasOtherLinks
 			opened.Store(k)
 			return k, index, nil
@@ -106,7 +107,8 @@ func startMaintenance(k *JournaledKV, index *pebbleKV) *journaledPebble {
 func (p *journaledPebble) runMaintenance(ctx context.Context) {
 	ticks := time.NewTicker(maintenanceInterval)
 	defer ticks.Stop()
-	last, schedule := p.journal.EndPosition(), newGCSchedule(time.Now(), 0, p.journal.Bytes())
+	last := p.journal.EndPosition()
+	schedule := newGCSchedule(time.Now(), 0, p.journal.Bytes())
 	for {
 		select {
 		case <-ctx.Done():

@@ -119,7 +119,8 @@ func TestMigrateSurvivesCrash(t *testing.T) {
 		kv := openDiskKV(t, fs)
 		var want []string
 		for i := range 20 {
-			key, value := fmt.Sprintf("k%02d", i), strings.Repeat(string(rune('a'+i)), 1000)
+			key := fmt.Sprintf("k%02d", i)
+			value := strings.Repeat(string(rune('a'+i)), 1000)
 			commitKeyValues(t, kv, true, key, value)
 			want = append(want, key+"="+value)
 		}

@@ -66,7 +66,9 @@ func nextWriteSize(at, end int64) (bytes int64, wholePages bool) {
 func fillFromParts(b []byte, parts [][]byte) [][]byte {
 	for len(b) > 0 {
 		n := copy(b, parts[0])
-		if b, parts[0] = b[n:], parts[0][n:]; len(parts[0]) == 0 {
+		b = b[n:]
+		parts[0] = parts[0][n:]
+		if len(parts[0]) == 0 {
 			parts = parts[1:]
 		}
 	}

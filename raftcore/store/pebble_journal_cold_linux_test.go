@@ -12,10 +12,13 @@ import (
 func TestDirectAndBufferedWritesMix(t *testing.T) {
 	for name, fs := range map[string]vfs.FS{"disk": vfs.Default, "memory": vfs.NewMem()} {
 		t.Run(name, func(t *testing.T) {
-			f, page := openSegment(t, fs), os.Getpagesize()
-			noise, at := rand.NewChaCha8([32]byte{}), int64(0)
+			f := openSegment(t, fs)
+			page := os.Getpagesize()
+			noise := rand.NewChaCha8([32]byte{})
+			at := int64(0)
 			for _, size := range [][2]int{{0, page}, {page, 2 * page}, {1, 5}, {0, page - 6}, {7, page}, {100, 3*page + 1}, {33, directIOBufferBytes + 3*page}} {
-				want, warm := make([]byte, size[0]+size[1]), size[0]
+				want := make([]byte, size[0]+size[1])
+				warm := size[0]
 				_, err := noise.Read(want)
 				must(t, err)
 				// Write zeros through the page cache first, as the journal does to preallocate

@@ -129,7 +129,8 @@ func batchEnablesJournal(b *Batch) bool {
 		if op.Kind != Set || !bytes.Equal(op.Key, nodeRecordKey(keyKindFormat)) {
 			continue
 		}
-		if format, err := decodeFormatVersion(op.Value); err == nil && raftcore.Version(format) >= firstVersionWithJournal {
+		format, err := decodeFormatVersion(op.Value)
+		if err == nil && raftcore.Version(format) >= firstVersionWithJournal {
 			return true
 		}
 	}

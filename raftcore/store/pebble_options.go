@@ -137,7 +137,8 @@ func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 	}
 	opts.DisableAutomaticCompactions = o.noCompactions
 	if k.syncJournal != nil {
-		opts.DisableWAL, opts.MemTableSize = true, max(opts.MemTableSize/indexMemtableDivisor, indexMemtableBytesMin)
+		opts.DisableWAL = true
+		opts.MemTableSize = max(opts.MemTableSize/indexMemtableDivisor, indexMemtableBytesMin)
 	}
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{

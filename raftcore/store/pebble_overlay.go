@@ -20,7 +20,8 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 	if _, err := o.FS.Stat(o.Dir); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
-	o.FS, o.noCompactions = &overlayFS{FS: o.FS, memoryLayer: vfs.NewMem(), hiddenDiskFiles: map[string]bool{}, skipLock: o.ReadWithoutLock}, true
+	o.FS = &overlayFS{FS: o.FS, memoryLayer: vfs.NewMem(), hiddenDiskFiles: map[string]bool{}, skipLock: o.ReadWithoutLock}
+	o.noCompactions = true
 	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
 	switch {
 	case err != nil:
@@ -277,7 +278,8 @@ func (f *copyOnWriteFile) copyToMemory() error {
 		return err
 	}
 	onDisk := f.File
-	f.File, f.copiedToMemory = copied, true
+	f.File = copied
+	f.copiedToMemory = true
 	return onDisk.Close()
 }
 

@@ -67,7 +67,8 @@ func createGroupWithData(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	}
 	b = new(Batch)
 	s := l.AppliedState().Clone()
-	s.AppliedIndex, s.AppliedTerm = entriesPerTestLog+1, 1
+	s.AppliedIndex = entriesPerTestLog + 1
+	s.AppliedTerm = 1
 	l.PutAppliedState(b, s)
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
@@ -146,7 +147,8 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 		b.DeleteRange(k(pair[0]), k(pair[1]))
 		r.trackDeletes(b)
 	}
-	if got := r.takePendingRanges(); len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) || !bytes.Equal(got[1].lo, k(40)) {
+	got := r.takePendingRanges()
+	if len(got) != 2 || !bytes.Equal(got[0].lo, k(5)) || !bytes.Equal(got[0].hi, k(30)) || !bytes.Equal(got[1].lo, k(40)) {
 		t.Fatalf("takePendingRanges() = %v, want the merged range [5, 30) and a range from 40", got)
 	}
 	for i := range 2 * reclaimPendingRangesMax {
@@ -154,7 +156,8 @@ func TestReclaimerMergesAndLimitsRanges(t *testing.T) {
 	}
 	taken := 0
 	for n := len(r.takePendingRanges()); n > 0; n = len(r.takePendingRanges()) {
-		if taken += n; n > reclaimRangesPerRoundMax {
+		taken += n
+		if n > reclaimRangesPerRoundMax {
 			t.Fatalf("takePendingRanges() = %d ranges, want at most %d", n, reclaimRangesPerRoundMax)
 		}
 	}

@@ -46,7 +46,8 @@ func newFatalErrorRecorder() *fatalErrorRecorder {
 func (f *fatalErrorRecorder) onFatal(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.errs = append(f.errs, err); len(f.errs) == 1 {
+	f.errs = append(f.errs, err)
+	if len(f.errs) == 1 {
 		close(f.called)
 	}
 }

@@ -57,7 +57,8 @@ func TestPrefetchEntriesCoversLaterReads(t *testing.T) {
 
 	from := raftcore.Index(first + 2)
 	for _, c := range []struct{ bytesMax, wantEntries int }{{100 * entryBytes, 5}, {2 * entryBytes, 2}} {
-		fs.prefetched, fs.read = nil, nil
+		fs.prefetched = nil
+		fs.read = nil
 		must(t, PrefetchEntries(v, testGroup, generation, from, from+4, c.bytesMax))
 		for i := range raftcore.Index(c.wantEntries) {
 			_, _, err := ReadEntryData(v, testGroup, generation, from+i)

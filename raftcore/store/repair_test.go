@@ -46,7 +46,8 @@ func TestRestoreEntry(t *testing.T) {
 	r.index, r.fs = r.index.Crash(nil), r.fs.Crash(func(uint64, int) int { return 0 })
 	r.openStore()
 	v := viewOf(t, r.kv)
-	if entries, err := ReadIntactEntryCopies(v, testGroup, 3); err != nil || len(entries) != 1 || !proto.Equal(entries[0], original) {
+	entries, err := ReadIntactEntryCopies(v, testGroup, 3)
+	if err != nil || len(entries) != 1 || !proto.Equal(entries[0], original) {
 		t.Errorf("ReadIntactEntryCopies() after a repair and a crash = %v, %v, want the original entry", entries, err)
 	}
 	must(t, v.Close())
@@ -55,7 +56,10 @@ func TestRestoreEntry(t *testing.T) {
 // A late repair must not bring back an entry that was truncated.
 func TestRestoreSkipsTruncatedEntry(t *testing.T) {
 	r, ref := newStoreWithCorruptEntry(t)
-	commitAppliedState(t, r.kv, openLog(t, r.kv, 0), func(s *State) { s.LastTruncated.Index, s.LastTruncated.Term = 4, 3 })
+	commitAppliedState(t, r.kv, openLog(t, r.kv, 0), func(s *State) {
+		s.LastTruncated.Index = 4
+		s.LastTruncated.Term = 3
+	})
 	if restored, err := RestoreEntry(r.kv, ref, newEntries(2, 3, 4, 600)[1]); restored || err != nil {
 		t.Errorf("RestoreEntry(truncated entry) = %v, %v, want false, nil", restored, err)
 	}
@@ -63,7 +67,8 @@ func TestRestoreSkipsTruncatedEntry(t *testing.T) {
 
 // The entries of a replaced replica stay readable until its replacement is a voter.
 func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
-	leader, kv := NewMem(), NewMem()
+	leader := NewMem()
+	kv := NewMem()
 	createLogForSnapshot(t, leader, 5, 5, 4, 8)
 	createLogForSnapshot(t, kv, 5, 5, 1, 8)
 	wantCopies := func(when string, want int) {
@@ -77,7 +82,8 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	b := new(Batch)
 	PutReplacementReplica(b, testGroup, laggingReplica)
 	must(t, kv.Commit(b, true))
-	l, b := openLog(t, kv, 0), new(Batch)
+	l := openLog(t, kv, 0)
+	b = new(Batch)
 	l.DropLeftoverData(b)
 	must(t, kv.Commit(b, true))
 	wantCopies("empty", 1)
@@ -85,7 +91,10 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	receiveSnapshot(t, kv, l, snapshot, chunks)
 	commitAppend(t, kv, l, newSnapshotAppendMsg(snapshot), true)
 	wantCopies("a learner", 1)
-	commitAppliedState(t, kv, l, func(s *State) { s.ConfState.Voters, s.ConfState.Learners = []uint64{2, 3, uint64(laggingReplica)}, nil })
+	commitAppliedState(t, kv, l, func(s *State) {
+		s.ConfState.Voters = []uint64{2, 3, uint64(laggingReplica)}
+		s.ConfState.Learners = nil
+	})
 	wantCopies("a voter", 0)
 }
 

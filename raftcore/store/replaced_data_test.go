@@ -24,7 +24,8 @@ func TestReplacedDataNeedsNewerCommittedEntry(t *testing.T) {
 		{"its end is unknown", 31, 3, 1, true, false},
 		{"its end is unknown, but it stopped earlier", 31, 3, 2, true, true},
 	} {
-		kv, b := NewMem(), new(Batch)
+		kv := NewMem()
+		b := new(Batch)
 		createLogForSnapshot(t, kv, 30, 20, 12, 64)
 		if c.corrupt {
 			b.Delete(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState))

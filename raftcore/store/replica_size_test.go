@@ -40,7 +40,8 @@ func TestLogSizeStopsAtScanLimit(t *testing.T) {
 }
 
 func TestLogSizeCountsReplacedData(t *testing.T) {
-	kv, b := NewMem(), new(Batch)
+	kv := NewMem()
+	b := new(Batch)
 	createLogForSnapshot(t, kv, 31, 21, 1, 10_000)
 	PutReplacementReplica(b, testGroup, 10)
 	must(t, kv.Commit(b, true))

@@ -76,7 +76,8 @@ func (l *Log) DeadBytes() int64 {
 // deleteUnneededEntries deletes the entries up to lastTruncated that are not retained. Call it
 // before l.appliedState is updated.
 func (l *Log) deleteUnneededEntries(b *Batch, lastTruncated raftcore.Index, entries RetainedEntries) {
-	p, truncatedBefore := &l.pendingDeletions, l.appliedState.LastTruncated.Index
+	p := &l.pendingDeletions
+	truncatedBefore := l.appliedState.LastTruncated.Index
 	if p.nextIndex == 0 {
 		p.nextIndex = truncatedBefore + 1
 	}
@@ -92,7 +93,8 @@ func (l *Log) deleteUnneededEntries(b *Batch, lastTruncated raftcore.Index, entr
 	p.passedBytes += entries.PassedBytes
 	if last := entries.lastDeletable(lastTruncated); last >= p.nextIndex {
 		l.deleteEntriesExcept(b, p.nextIndex, last+1, entries.StillNeeded)
-		p.nextIndex, p.passedBytes = last+1, 0
+		p.nextIndex = last + 1
+		p.passedBytes = 0
 	}
 
 	if lastTruncated == truncatedBefore {

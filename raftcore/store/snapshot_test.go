@@ -27,14 +27,18 @@ func createLogForSnapshot(t rapid.TB, kv KV, last, applied, truncated uint64, da
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
 	m := newStorageAppendMsg(newEntries(2, 3, int(last)-1, dataBytes)...)
-	m.Term, m.Vote, m.Commit = new(uint64(3)), new(uint64(2)), new(applied)
+	m.Term = new(uint64(3))
+	m.Vote = new(uint64(2))
+	m.Commit = new(applied)
 	commitAppend(t, kv, l, m, true)
 	b := new(Batch)
 	for i := uint64(2); i <= applied; i++ {
 		b.Set(stateMachineKey(l.KeyGeneration(), i), fmt.Append(nil, "row ", i))
 	}
 	s := l.AppliedState().Clone()
-	s.AppliedIndex, s.AppliedTerm, s.AppliedEntriesHash = raftcore.Index(applied), 3, 0xfeed
+	s.AppliedIndex = raftcore.Index(applied)
+	s.AppliedTerm = 3
+	s.AppliedEntriesHash = 0xfeed
 	s.LastTruncated = raftcore.Position{Index: raftcore.Index(truncated), Term: 3}
 	if truncated <= 1 {
 		s.LastTruncated = bootstrapLogPosition
@@ -65,7 +69,8 @@ func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 		if !bytes.Equal(data, again) || len(data) > bytesMax || !last && len(data) < bytesMax {
 			t.Fatalf("ReadChunk() = %d bytes (last: %v), then %d bytes when repeated, want identical chunks of %d bytes, or fewer if last", len(data), last, len(again), bytesMax)
 		}
-		chunks, at = append(chunks, data), next
+		chunks = append(chunks, data)
+		at = next
 		if last {
 			break
 		}
@@ -77,7 +82,9 @@ func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 func newSnapshotAppendMsg(s *Snapshot, entries ...*raftpb.Entry) *raftpb.Message {
 	at := s.Position()
 	m := newStorageAppendMsg(entries...)
-	m.Term, m.Vote, m.Commit = new(uint64(4)), new(uint64(0)), new(uint64(at.Index))
+	m.Term = new(uint64(4))
+	m.Vote = new(uint64(0))
+	m.Commit = new(uint64(at.Index))
 	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(at.Index)), Term: new(at.Term), ConfState: s.State.ConfState}}
 	return m
 }
@@ -123,15 +130,18 @@ func keyValuesOfGeneration(t rapid.TB, v View, gen uint64) map[string]string {
 func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		for _, bytesMax := range []int{1, 7, 100, 1 << 20} {
-			from, to := open(t), open(t)
+			from := open(t)
+			to := open(t)
 			src := createLogForSnapshot(t, from, 40, 30, 12, 64) // entries 31 to 40 are not applied
 			s, chunks := readSnapshotChunks(t, from, bytesMax)
 			l := openJoiningReplica(t, to)
 			receiveSnapshot(t, to, l, s, chunks)
 			commitAppend(t, to, l, newSnapshotAppendMsg(s), true)
 
-			v, w := viewOf(t, from), viewOf(t, to)
-			want, got := keyValuesOfGeneration(t, v, 1), keyValuesOfGeneration(t, w, 2)
+			v := viewOf(t, from)
+			w := viewOf(t, to)
+			want := keyValuesOfGeneration(t, v, 1)
+			got := keyValuesOfGeneration(t, w, 2)
 			for i := uint64(31); i <= 40; i++ {
 				delete(want, string(binary.BigEndian.AppendUint64([]byte{keyKindEntry}, i)))
 			}
@@ -155,7 +165,8 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 
 func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
-		from, to := open(t), open(t)
+		from := open(t)
+		to := open(t)
 		createLogForSnapshot(t, from, 30, 30, 12, 64)
 		s, chunks := readSnapshotChunks(t, from, 100)
 		l := openJoiningReplica(t, to)
@@ -184,7 +195,8 @@ func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 
 func TestSnapshotReplacesExistingLog(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
-		from, to := open(t), open(t)
+		from := open(t)
+		to := open(t)
 		createLogForSnapshot(t, from, 30, 30, 12, 64)
 		s, chunks := readSnapshotChunks(t, from, 100)
 		bootstrapGroup(t, to)
@@ -262,20 +274,23 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 			conf = s.State.ConfState
 		}
 		b := new(Batch)
-		if err := openJoiningReplica(t, NewMem()).StageSnapshot(b, at, conf).AddChunk(b, row.data, true); !errors.Is(err, ErrInvalidSnapshot) {
+		err := openJoiningReplica(t, NewMem()).StageSnapshot(b, at, conf).AddChunk(b, row.data, true)
+		if !errors.Is(err, ErrInvalidSnapshot) {
 			t.Errorf("AddChunk(%s) = %v, want ErrInvalidSnapshot", name, err)
 		}
 	}
 	for name, data := range map[string][]byte{"the snapshot as it is": whole, "a machine without keys": full} {
 		b := new(Batch)
-		if err := openJoiningReplica(t, NewMem()).StageSnapshot(b, s.Position(), s.State.ConfState).AddChunk(b, data, true); err != nil {
+		err := openJoiningReplica(t, NewMem()).StageSnapshot(b, s.Position(), s.State.ConfState).AddChunk(b, data, true)
+		if err != nil {
 			t.Errorf("AddChunk(%s) = %v, want success", name, err)
 		}
 	}
 }
 
 func TestAppendPanicsOnUnstagedSnapshot(t *testing.T) {
-	from, to := NewMem(), NewMem()
+	from := NewMem()
+	to := NewMem()
 	createLogForSnapshot(t, from, 30, 30, 12, 64)
 	s, chunks := readSnapshotChunks(t, from, 1<<20)
 	wantPanic(t, func() { openJoiningReplica(t, to).Append(new(Batch), newSnapshotAppendMsg(s)) })
@@ -294,7 +309,8 @@ func TestAppendPanicsOnUnstagedSnapshot(t *testing.T) {
 
 func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
-		from, to := open(t), open(t)
+		from := open(t)
+		to := open(t)
 		createLogForSnapshot(t, from, 30, 30, 12, 64)
 		s, chunks := readSnapshotChunks(t, from, 100)
 		l := createLogForSnapshot(t, to, 20, 10, 1, 8)
@@ -364,9 +380,13 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 				continue
 			}
 			log := openLog(t, kv, 0)
-			gen, applied, keys := uint64(1), raftcore.Index(10), 1+19+9
+			gen := uint64(1)
+			applied := raftcore.Index(10)
+			keys := 1 + 19 + 9
 			if n >= activation {
-				gen, applied, keys = 2, 30, 1+18+29+2*(n-activation)
+				gen = 2
+				applied = 30
+				keys = 1 + 18 + 29 + 2*(n-activation)
 			}
 			if log.KeyGeneration() != gen || log.AppliedState().AppliedIndex != applied {
 				t.Fatalf("after commit %d the log has generation %d and applied index %d, want %d and %d", n, log.KeyGeneration(), log.AppliedState().AppliedIndex, gen, applied)

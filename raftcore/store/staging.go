@@ -212,7 +212,9 @@ func (s *StagedSnapshot) validateAppliedState(suffix, value []byte) error {
 			}
 		}
 	}
-	s.appliedState, s.nextEntryIndex, s.lastTerm = state, state.LastTruncated.Index+1, state.LastTruncated.Term
+	s.appliedState = state
+	s.nextEntryIndex = state.LastTruncated.Index + 1
+	s.lastTerm = state.LastTruncated.Term
 	return nil
 }
 
@@ -235,7 +237,8 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 	if term < s.lastTerm || term > s.position.Term {
 		return snapshotContentError("Raft entry %d in the snapshot has term %d, outside the expected range %d to %d", i, term, s.lastTerm, s.position.Term)
 	}
-	s.nextEntryIndex, s.lastTerm = i+1, term
+	s.nextEntryIndex = i + 1
+	s.lastTerm = term
 	return nil
 }
 
@@ -275,8 +278,10 @@ func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 	b.Set(raftGroupKey(l.group, keyKindReplicaIdentity), identity.encode())
 	b.DeleteRange(old, prefixUpperBound(old))
 	l.setKeyGeneration(l.keyGeneration + 1)
-	l.appliedState, l.lastIndex = s.appliedState, at.Index
-	l.stagedSnapshot, l.cachedEntryTerm = nil, raftcore.Position{}
+	l.appliedState = s.appliedState
+	l.lastIndex = at.Index
+	l.stagedSnapshot = nil
+	l.cachedEntryTerm = raftcore.Position{}
 	l.cache.dropAll()
 	l.dropReplacedReplicaData(b)
 }

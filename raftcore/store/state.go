@@ -137,11 +137,13 @@ func decodeState(value []byte) (State, error) {
 // readMembers reads pairs of replica ID and node ID. The replica IDs must be strictly ascending.
 func (d *decoder) readMembers() map[raftcore.ReplicaID]raftcore.NodeID {
 	n := d.readElementCount()
-	members, last := make(map[raftcore.ReplicaID]raftcore.NodeID, n), raftcore.ReplicaID(0)
+	members := make(map[raftcore.ReplicaID]raftcore.NodeID, n)
+	last := raftcore.ReplicaID(0)
 	for i := range n {
 		id := raftcore.ReplicaID(d.readUvarint())
 		d.invalid = d.invalid || i > 0 && id <= last
-		members[id], last = raftcore.NodeID(d.readUvarint()), id
+		members[id] = raftcore.NodeID(d.readUvarint())
+		last = id
 	}
 	return members
 }

@@ -68,7 +68,8 @@ func (h *connectionHistory) rejectIfDelayed(id string, p Producer, c Connection,
 	}
 
 	if !known && hadRequests {
-		if last.NewestID = h.untrackedConnIDMax; h.recentRequests == nil {
+		last.NewestID = h.untrackedConnIDMax
+		if h.recentRequests == nil {
 			last.NewestID = c.NewestID
 		}
 	}
@@ -83,7 +84,9 @@ func (h *connectionHistory) rejectIfDelayed(id string, p Producer, c Connection,
 
 func (h *connectionHistory) put(id string, r lastRequestConn, current Connection) {
 	if h.recentRequests == nil || len(h.recentRequests) >= historyMapEntriesMax {
-		h.olderRequests, h.recentRequests, h.untrackedConnIDMax = h.recentRequests, map[string]lastRequestConn{}, current.NewestID
+		h.olderRequests = h.recentRequests
+		h.recentRequests = map[string]lastRequestConn{}
+		h.untrackedConnIDMax = current.NewestID
 	}
 	h.recentRequests[id] = r
 }

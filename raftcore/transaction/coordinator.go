@@ -65,7 +65,8 @@ func (c *Coordinator) NeedsTicks() bool { return c.needsRegularTicks }
 // AdvanceClock advances the coordinator's clock by millis. It aborts the transactions that have
 // timed out, and resends the messages that have had no response.
 func (c *Coordinator) AdvanceClock(millis int64) {
-	c.nowMillis, c.needsRegularTicks = c.nowMillis+millis, false
+	c.nowMillis = c.nowMillis + millis
+	c.needsRegularTicks = false
 	for _, a := range c.activeTxnsInOrder {
 		c.abortIfTimedOut(a)
 		c.sendEndCommands(a)
@@ -215,10 +216,12 @@ func (c *Coordinator) forceAbort(t *coordinatorv1.TransactionalState, counter *a
 // ExpireIDs deletes the transactional IDs that have been unused for too long. unixMillis is the
 // current time according to a majority of the replicas' clocks.
 func (c *Coordinator) ExpireIDs(unixMillis int64) {
-	idleMillis, excess := c.cfg.Limits.IDIdleMillis, len(c.state.byID)-c.cfg.Limits.IDs/2
+	idleMillis := c.cfg.Limits.IDIdleMillis
+	excess := len(c.state.byID) - c.cfg.Limits.IDs/2
 	var candidates []*coordinatorv1.TransactionalState
 	for _, t := range c.state.byID { // sorted below, so map order does not matter
-		if age := unixMillis - t.GetUpdatedMs(); allTransactionsFinished(t) && (age > idleMillis || excess > 0 && age > idleMillis/7) {
+		age := unixMillis - t.GetUpdatedMs()
+		if allTransactionsFinished(t) && (age > idleMillis || excess > 0 && age > idleMillis/7) {
 			candidates = append(candidates, t)
 		}
 	}
@@ -259,7 +262,9 @@ func (c *Coordinator) Receive(from Address, m *coordinatorv1.TransactionMessage)
 }
 
 func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.TransactionMessage_BeginRequest) {
-	id, p, g := r.GetId(), r.GetProducer(), uint64(from.Group)
+	id := r.GetId()
+	p := r.GetProducer()
+	g := uint64(from.Group)
 	respond := func(err error) {
 		if err != nil {
 			c.respondToBegin(from, r, err)
@@ -308,7 +313,8 @@ func (c *Coordinator) replacesParticipant(id string, p *coordinatorv1.ProducerId
 // transaction is open at that participant, or the error code if the request is definitely rejected.
 // Otherwise it sends nothing, and the participant repeats its request.
 func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMessage_BeginRequest, err error) {
-	response, t := &coordinatorv1.TransactionMessage_BeginResponse{Request: r}, c.state.byID[r.GetId()]
+	response := &coordinatorv1.TransactionMessage_BeginResponse{Request: r}
+	t := c.state.byID[r.GetId()]
 	switch code, isDefinite := errors.AsType[Error](err); {
 	case isDefinite && code != ErrPreviousTxnStillEnding:
 		response.Error = uint32(code)

@@ -28,9 +28,11 @@ func (u *txnStateUpdate) applyConfirmations() {
 		if i < 0 {
 			continue
 		}
-		t, confirmed := u.Ending[i], slices.Sorted(slices.Values(c.GetParticipants()))
+		t := u.Ending[i]
+		confirmed := slices.Sorted(slices.Values(c.GetParticipants()))
 		t.Participants = slices.DeleteFunc(t.Participants, func(g uint64) bool { return containsSorted(confirmed, g) })
-		if u.isChanged = true; len(t.Participants) == 0 {
+		u.isChanged = true
+		if len(t.Participants) == 0 {
 			u.Ending = slices.Delete(u.Ending, i, i+1)
 		}
 	}
@@ -53,7 +55,8 @@ func (u *txnStateUpdate) applyOperation() error {
 		if !allTransactionsFinished(u.TransactionalState) || u.GetUpdatedMs() > op.ExpireIfUpdatedByMs {
 			return ErrInvalidState
 		}
-		u.TransactionalState, u.isChanged = nil, true
+		u.TransactionalState = nil
+		u.isChanged = true
 	}
 	return nil
 }
@@ -72,7 +75,8 @@ func (u *txnStateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) err
 			return ErrNeedsProducerID
 		}
 		p := &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}
-		u.TransactionalState, u.isChanged = &coordinatorv1.TransactionalState{Id: u.command.GetId(), Producer: p, TimeoutMs: c.GetTimeoutMs()}, true
+		u.TransactionalState = &coordinatorv1.TransactionalState{Id: u.command.GetId(), Producer: p, TimeoutMs: c.GetTimeoutMs()}
+		u.isChanged = true
 		return nil
 	}
 	if isSameProducer(c.GetProducer(), u.GetPreviousProducer()) {
@@ -89,7 +93,9 @@ func (u *txnStateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) err
 	}
 	u.endOpenTransaction(Aborted)
 	u.Producer, u.PreviousProducer, u.TimeoutMs = next, c.GetProducer(), c.GetTimeoutMs()
-	u.LastProducer, u.LastResult, u.isChanged = nil, NotEnded, true
+	u.LastProducer = nil
+	u.LastResult = NotEnded
+	u.isChanged = true
 	return nil
 }
 
@@ -117,7 +123,8 @@ func (u *txnStateUpdate) producerForEpoch(epoch int32) (*coordinatorv1.ProducerI
 func (u *txnStateUpdate) renewProducerIDIfNeeded() error {
 	next, err := u.producerForEpoch(u.GetProducer().GetEpoch())
 	if err == nil && !isSameProducer(next, u.GetProducer()) {
-		u.Producer, u.isChanged = next, true
+		u.Producer = next
+		u.isChanged = true
 	}
 	return err
 }
@@ -139,7 +146,8 @@ func (u *txnStateUpdate) applyAddParticipants(c *coordinatorv1.TransactionComman
 	}
 	all := append(u.Open.Participants, added...)
 	slices.Sort(all)
-	u.Open.Participants, u.isChanged = slices.Compact(all), true
+	u.Open.Participants = slices.Compact(all)
+	u.isChanged = true
 	return nil
 }
 
@@ -152,7 +160,8 @@ func (u *txnStateUpdate) mustAwaitPreviousTxn(g uint64) bool {
 	unconfirmed := 0
 	for _, t := range u.GetEnding() {
 		if containsSorted(t.GetParticipants(), g) {
-			if unconfirmed++; unconfirmed > 1 || isSameProducer(t.GetProducer(), u.GetProducer()) {
+			unconfirmed++
+			if unconfirmed > 1 || isSameProducer(t.GetProducer(), u.GetProducer()) {
 				return true
 			}
 		}
@@ -186,7 +195,9 @@ func (u *txnStateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error
 		u.Producer, u.PreviousProducer = next, u.GetProducer()
 	}
 	u.endOpenTransaction(result)
-	u.LastProducer, u.LastResult, u.isChanged = c.GetProducer(), result, true
+	u.LastProducer = c.GetProducer()
+	u.LastResult = result
+	u.isChanged = true
 	return nil
 }
 
@@ -215,13 +226,18 @@ func (u *txnStateUpdate) applyRetriedEndTxn(result coordinatorv1.TransactionResu
 func (u *txnStateUpdate) forceAbort() {
 	p := u.GetProducer()
 	u.endOpenTransaction(ForcedAbort)
-	u.Producer, u.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: p.GetId(), Epoch: p.GetEpoch() + 1}, p
-	u.LastProducer, u.LastResult, u.isChanged = p, ForcedAbort, true
+	u.Producer = &coordinatorv1.ProducerIdentity{Id: p.GetId(), Epoch: p.GetEpoch() + 1}
+	u.PreviousProducer = p
+	u.LastProducer = p
+	u.LastResult = ForcedAbort
+	u.isChanged = true
 }
 
 func (u *txnStateUpdate) endOpenTransaction(result coordinatorv1.TransactionResult) {
 	if t := u.GetOpen(); t != nil {
-		t.Result, u.endResult = result, result
-		u.Open, u.Ending = nil, append(u.Ending, t)
+		t.Result = result
+		u.endResult = result
+		u.Open = nil
+		u.Ending = append(u.Ending, t)
 	}
 }

@@ -62,27 +62,33 @@ type confirmationWaiter struct {
 // state. It sends any new commit or abort to the transaction's participants. It returns nil if the
 // ID has no unfinished transaction and no entry in c.activeTxnsByID.
 func (c *Coordinator) refreshActiveState(id string) *activeTxnState {
-	t, a := c.state.byID[id], c.activeTxnsByID[id]
+	t := c.state.byID[id]
+	a := c.activeTxnsByID[id]
 	if a == nil && allTransactionsFinished(t) {
 		return nil
 	}
-	if c.needsRegularTicks = true; a == nil {
+	c.needsRegularTicks = true
+	if a == nil {
 		a = &activeTxnState{id: id, unconfirmedEndCommands: map[uint64][]*pendingEndCommand{}, waiters: map[uint64][]confirmationWaiter{}}
-		c.activeTxnsByID[id], c.activeTxnsInOrder = a, append(c.activeTxnsInOrder, a)
+		c.activeTxnsByID[id] = a
+		c.activeTxnsInOrder = append(c.activeTxnsInOrder, a)
 	}
 	if t == nil {
 		// The transactional ID has expired. If it is used again, its transaction numbers restart.
-		a.deadlineTxnNumber, a.lastEndedTxnNumber = nil, nil
+		a.deadlineTxnNumber = nil
+		a.lastEndedTxnNumber = nil
 	}
 	if open := t.GetOpen(); open != nil && compareTxnNumbers(open.GetNumber(), a.deadlineTxnNumber) != 0 {
-		a.deadlineTxnNumber, a.deadlineMillis = open.GetNumber(), c.nowMillis+int64(t.GetTimeoutMs())
+		a.deadlineTxnNumber = open.GetNumber()
+		a.deadlineMillis = c.nowMillis + int64(t.GetTimeoutMs())
 	}
 	hasNewEnds := false
 	for _, e := range t.GetEnding() {
 		if compareTxnNumbers(e.GetNumber(), a.lastEndedTxnNumber) <= 0 {
 			continue
 		}
-		a.lastEndedTxnNumber, hasNewEnds = e.GetNumber(), true
+		a.lastEndedTxnNumber = e.GetNumber()
+		hasNewEnds = true
 		command := &coordinatorv1.ParticipantCommand{Id: id, Producer: e.GetProducer(), Number: e.GetNumber(), Result: e.GetResult()}
 		for _, g := range e.GetParticipants() {
 			a.unconfirmedEndCommands[g] = append(a.unconfirmedEndCommands[g], &pendingEndCommand{command: command})
@@ -129,10 +135,12 @@ func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, 
 	if a == nil || len(a.unconfirmedEndCommands[g]) == 0 {
 		return
 	}
-	if oldest := a.unconfirmedEndCommands[g][0].command; compareTxnNumbers(oldest.GetNumber(), end.GetNumber()) != 0 || !isSameProducer(oldest.GetProducer(), end.GetProducer()) {
+	oldest := a.unconfirmedEndCommands[g][0].command
+	if compareTxnNumbers(oldest.GetNumber(), end.GetNumber()) != 0 || !isSameProducer(oldest.GetProducer(), end.GetProducer()) {
 		return
 	}
-	if a.confirmOldestEndCommand(g); len(a.unconfirmedEndCommands[g]) > 0 {
+	a.confirmOldestEndCommand(g)
+	if len(a.unconfirmedEndCommands[g]) > 0 {
 		c.sendOldestEndCommand(a, g)
 	}
 	c.needsRegularTicks = true
@@ -141,14 +149,16 @@ func (c *Coordinator) recordConfirmation(end *coordinatorv1.ParticipantCommand, 
 
 func (a *activeTxnState) confirmOldestEndCommand(g uint64) {
 	number := a.unconfirmedEndCommands[g][0].command.GetNumber()
-	if a.unconfirmedEndCommands[g] = a.unconfirmedEndCommands[g][1:]; len(a.unconfirmedEndCommands[g]) == 0 {
+	a.unconfirmedEndCommands[g] = a.unconfirmedEndCommands[g][1:]
+	if len(a.unconfirmedEndCommands[g]) == 0 {
 		delete(a.unconfirmedEndCommands, g)
 	}
 	i := slices.IndexFunc(a.unproposedConfirmations, func(c *coordinatorv1.TransactionCommand_Confirmation) bool {
 		return compareTxnNumbers(c.GetNumber(), number) == 0
 	})
 	if i < 0 {
-		i, a.unproposedConfirmations = len(a.unproposedConfirmations), append(a.unproposedConfirmations, &coordinatorv1.TransactionCommand_Confirmation{Number: number})
+		i = len(a.unproposedConfirmations)
+		a.unproposedConfirmations = append(a.unproposedConfirmations, &coordinatorv1.TransactionCommand_Confirmation{Number: number})
 	}
 	a.unproposedConfirmations[i].Participants = append(a.unproposedConfirmations[i].Participants, g)
 }
@@ -215,7 +225,8 @@ func (c *Coordinator) awaitConfirmations(id string, groups []uint64, then func(e
 	}
 	w := confirmationWaiter{remainingParticipants: groups, deadlineMillis: c.nowMillis + c.cfg.Limits.EndWaitMillis, onDone: then}
 	if groups == nil {
-		w.remainingParticipants, w.skipsDeletedTopics = slices.Sorted(maps.Keys(a.unconfirmedEndCommands)), true
+		w.remainingParticipants = slices.Sorted(maps.Keys(a.unconfirmedEndCommands))
+		w.skipsDeletedTopics = true
 	}
 	c.completeOrRequeueWaiter(a, w)
 }
@@ -234,7 +245,8 @@ func (c *Coordinator) completeOrRequeueWaiter(a *activeTxnState, w confirmationW
 		w.onDone(cmp.Or(c.shutdownErr, error(ErrPreviousTxnStillEnding)))
 	default:
 		w.remainingParticipants = w.remainingParticipants[next:]
-		a.waiters[w.remainingParticipants[0]], c.needsRegularTicks = append(a.waiters[w.remainingParticipants[0]], w), true
+		a.waiters[w.remainingParticipants[0]] = append(a.waiters[w.remainingParticipants[0]], w)
+		c.needsRegularTicks = true
 	}
 }
 

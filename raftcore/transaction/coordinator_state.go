@@ -24,7 +24,8 @@ type CoordinatorState struct {
 func LoadCoordinatorState(v store.View, keyPrefix []byte) (*CoordinatorState, error) {
 	s := &CoordinatorState{keyPrefix: slices.Clone(keyPrefix), byID: map[string]*coordinatorv1.TransactionalState{}}
 	return s, loadValues(v, keyPrefix, func(key []byte, t *coordinatorv1.TransactionalState) bool {
-		if s.byID[t.GetId()] = t; t.GetOpen() != nil {
+		s.byID[t.GetId()] = t
+		if t.GetOpen() != nil {
 			s.openTxnCount++
 		}
 		return IsValidID(t.GetId()) && isValidProducer(t.GetProducer()) && bytes.Equal(key, s.key(t.GetId()))
@@ -86,14 +87,17 @@ func (s *CoordinatorState) saveUpdate(id string, u *txnStateUpdate, wasOpen bool
 	if !u.isChanged {
 		return
 	}
-	if s.changedIDs = append(s.changedIDs, id); wasOpen {
+	s.changedIDs = append(s.changedIDs, id)
+	if wasOpen {
 		s.openTxnCount--
 	}
 	if u.TransactionalState == nil {
 		delete(s.byID, id)
 		return
 	}
-	if s.byID[id], u.UpdatedMs = u.TransactionalState, u.nowMillis; u.GetOpen() != nil {
+	s.byID[id] = u.TransactionalState
+	u.UpdatedMs = u.nowMillis
+	if u.GetOpen() != nil {
 		s.openTxnCount++
 	}
 }
@@ -104,7 +108,8 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 	truncated := slices.Sorted(slices.Values(c.GetTruncatedGroups()))
 	isTruncated := func(g uint64) bool { return containsSorted(truncated, g) }
 	for _, t := range s.All() {
-		u, wasOpen := txnStateUpdate{TransactionalState: t, nowMillis: nowMillis}, t.GetOpen() != nil
+		u := txnStateUpdate{TransactionalState: t, nowMillis: nowMillis}
+		wasOpen := t.GetOpen() != nil
 		if wasOpen && (c.GetCoordinatorTruncated() || slices.ContainsFunc(t.GetOpen().GetParticipants(), isTruncated)) {
 			u.forceAbort()
 		}
@@ -112,8 +117,11 @@ func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, n
 			// The recovery lost some of the coordinator's Raft entries. Those entries may have
 			// issued higher epochs, so move to the highest epoch, which fences every producer. They
 			// may also have ended a later transaction, so clear the last transaction's result.
-			t.Producer, t.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: t.GetProducer().GetId(), Epoch: epochLimitDefault}, nil
-			t.LastProducer, t.LastResult, u.isChanged = nil, NotEnded, true
+			t.Producer = &coordinatorv1.ProducerIdentity{Id: t.GetProducer().GetId(), Epoch: epochLimitDefault}
+			t.PreviousProducer = nil
+			t.LastProducer = nil
+			t.LastResult = NotEnded
+			u.isChanged = true
 		}
 		s.saveUpdate(t.GetId(), &u, wasOpen)
 	}

@@ -23,7 +23,8 @@ func TestCommitAndAbortInProtocolV1(t *testing.T) {
 	f.wantTxnResults(groupA, "CA")
 	f.wantTxnResults(groupB, "")
 	f.advanceClock(100)
-	if f.advanceClock(100); f.coordinator.NeedsTicks() || !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) || f.counters.Committed.Load() != 1 || f.counters.Aborted.Load() != 1 {
+	f.advanceClock(100)
+	if f.coordinator.NeedsTicks() || !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) || f.counters.Committed.Load() != 1 || f.counters.Aborted.Load() != 1 {
 		t.Errorf("want an idle coordinator with one commit and one abort, got the state %v", f.coordinator.state.All())
 	}
 }
@@ -60,7 +61,8 @@ func TestInitFencesPreviousProducer(t *testing.T) {
 	f.wantReplyError(f.initTransactionalID(testTransactionalID, old), ErrFenced)
 	f.wantReplyError(f.addParticipants(Producer{ID: 5}, groupA), ErrUnknownProducer)
 	next := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
-	if again := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil); old.Epoch != 0 || next != (Producer{old.ID, 2}) || again != next {
+	again := f.wantReplyError(f.initTransactionalID(testTransactionalID, current), nil)
+	if old.Epoch != 0 || next != (Producer{old.ID, 2}) || again != next {
 		t.Errorf("InitProducerId returned %v first, %v on an epoch bump and %v on its retry, want one ID with epochs 0, 2 and 2", old, next, again)
 	}
 }
@@ -79,7 +81,8 @@ func TestTimeoutAbortsAndRaisesEpoch(t *testing.T) {
 	f.wantReplyError(f.writeV2(groupA, p), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV1), ErrFenced)
 	f.wantReplyError(f.endTransaction(p, commitV2), ErrAbortedByCoordinator)
-	if next := f.wantReplyError(f.endTransaction(p, abortV2), nil); next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next || f.counters.TimedOut.Load() != 1 {
+	next := f.wantReplyError(f.endTransaction(p, abortV2), nil)
+	if next.Epoch != p.Epoch+1 || f.wantReplyError(f.initTransactionalID(testTransactionalID, p), nil) != next || f.counters.TimedOut.Load() != 1 {
 		t.Errorf("abort by timed-out producer %v = %v with %d timeouts counted, want the next epoch, also from InitProducerId, and 1 timeout", p, next, f.counters.TimedOut.Load())
 	}
 }
@@ -158,13 +161,15 @@ func TestTxnResultIsKeptForDeletedTopic(t *testing.T) {
 	f.groupStatuses[groupA], f.groupStatuses[groupB] = GroupSoftDeleted, GroupSoftDeleted
 	f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	f.newProducer()
-	if f.advanceClock(100); f.coordinator.NeedsTicks() {
+	f.advanceClock(100)
+	if f.coordinator.NeedsTicks() {
 		t.Error("NeedsTicks() = true when all participants are soft-deleted, want false")
 	}
 	f.groupStatuses[groupA], f.groupStatuses[groupB] = GroupRunning, GroupDeleted
 	f.advanceClock(100)
 	f.advanceClock(100)
-	if f.wantTxnResults(groupA, "C"); !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) {
+	f.wantTxnResults(groupA, "C")
+	if !allTransactionsFinished(f.coordinator.state.byID[testTransactionalID]) {
 		t.Errorf("coordinator state after undeleting one participant and purging the other = %v, want all transactions finished", f.coordinator.state.All())
 	}
 }
@@ -196,7 +201,8 @@ func TestCommandsGrowLinearlyWithParticipants(t *testing.T) {
 		f.runPendingEvents()
 		p = f.wantReplyError(f.endTransaction(p, commitV2), nil)
 	}
-	if f.wantTxnResults(groupA+participants-1, "CC"); f.commandBytes > 30*participants {
+	f.wantTxnResults(groupA+participants-1, "CC")
+	if f.commandBytes > 30*participants {
 		t.Errorf("Raft commands for %d participants total %d bytes, want at most %d", participants, f.commandBytes, 30*participants)
 	}
 }
@@ -222,7 +228,8 @@ func TestCoordinatorEnforcesLimits(t *testing.T) {
 			return &InitRequest{ID: testTransactionalID, TimeoutMillis: millis, Reply: r.set}
 		}), ErrInvalidTimeout)
 	}
-	p, other := f.newProducer(), f.wantReplyError(f.initTransactionalID("other", NoProducer), nil)
+	p := f.newProducer()
+	other := f.wantReplyError(f.initTransactionalID("other", NoProducer), nil)
 	f.wantReplyError(f.initTransactionalID("third", NoProducer), ErrTooManyIDs)
 	f.wantReplyError(f.addParticipants(p, groupA, groupA), nil)
 	f.wantReplyError(f.writeV2(groupB, p), ErrTooManyParticipants)
@@ -271,7 +278,10 @@ func TestOperatorAbortsTransaction(t *testing.T) {
 	f.wantTxnResults(groupA, "A")
 	var states []*coordinatorv1.TransactionalState
 	f.wantReplyError(f.sendCoordinatorRequest(func(r *capturedReply) Request {
-		return &DescribeRequest{IDs: []string{"unknown", testTransactionalID}, Reply: func(s []*coordinatorv1.TransactionalState, err error) { states, r.err = s, err }}
+		return &DescribeRequest{IDs: []string{"unknown", testTransactionalID}, Reply: func(s []*coordinatorv1.TransactionalState, err error) {
+			states = s
+			r.err = err
+		}}
 	}), nil)
 	if len(states) != 1 || !allTransactionsFinished(states[0]) || states[0].GetLastResult() != ForcedAbort {
 		t.Errorf("Describe after an operator abort = %v, want one finished forced abort", states)

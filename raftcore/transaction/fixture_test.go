@@ -123,8 +123,11 @@ type capturedReply struct {
 	err error
 }
 
-func (r *capturedReply) set(p Producer, err error) { r.Producer, r.err = p, err }
-func (r *capturedReply) setError(err error)        { r.err = err }
+func (r *capturedReply) set(p Producer, err error) {
+	r.Producer = p
+	r.err = err
+}
+func (r *capturedReply) setError(err error) { r.err = err }
 
 func (f *fixture) sendCoordinatorRequest(build func(*capturedReply) Request) *capturedReply {
 	r := &capturedReply{err: errNoReply}
@@ -191,7 +194,8 @@ func (f *fixture) startWrite(g raftcore.GroupID, p Producer, addsParticipant boo
 	r := &capturedReply{err: errNoReply}
 	f.participant(g).Admit(Writer{testTransactionalID, p, addsParticipant}, func(err error) {
 		f.pendingEvents = append(f.pendingEvents, func() {
-			if r.err = err; err == nil && !f.participant(g).state.Accepts(p) {
+			r.err = err
+			if err == nil && !f.participant(g).state.Accepts(p) {
 				r.err = ErrTransactionNotOpen
 			}
 		})
@@ -257,7 +261,8 @@ func (h *fakeRaftGroup) ConfirmLeadership(then func(error)) {
 }
 
 func (h *fakeRaftGroup) Send(to raftcore.GroupID, m *coordinatorv1.TransactionMessage, _ bool) {
-	m, from := proto.CloneOf(m), Address{Group: h.group}
+	m = proto.CloneOf(m)
+	from := Address{Group: h.group}
 	h.pendingEvents = append(h.pendingEvents, func() {
 		switch {
 		case h.isUnreachable[to]:

@@ -34,7 +34,8 @@ func (f *fixture) checkStoredState() {
 		f.t.Fatalf("stored coordinator state = %v (%d open), want %v (%d open) as in memory", stored.All(), stored.openTxnCount, f.coordinator.state.All(), f.coordinator.state.openTxnCount)
 	}
 	for g, p := range f.participants { // the order does not matter
-		if stored := must(loadStoredState(f, LoadParticipantState, participantPrefix(g))); !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.endedTxns.Len() != p.state.endedTxns.Len() {
+		stored := must(loadStoredState(f, LoadParticipantState, participantPrefix(g)))
+		if !equalMessages(stored.AllOpen(), p.state.AllOpen()) || stored.endedTxns.Len() != p.state.endedTxns.Len() {
 			f.t.Fatalf("stored state of participant %d = %v (%d ended), want %v (%d ended) as in memory", g, stored.AllOpen(), stored.endedTxns.Len(), p.state.AllOpen(), p.state.endedTxns.Len())
 		}
 	}
@@ -55,7 +56,8 @@ func FuzzMessage(f *testing.F) {
 		f.Add(must(proto.Marshal(m)))
 	}
 	f.Fuzz(func(t *testing.T, encoded []byte) {
-		x, m := newFixtureWithOpenTxn(t), new(coordinatorv1.TransactionMessage)
+		x := newFixtureWithOpenTxn(t)
+		m := new(coordinatorv1.TransactionMessage)
 		decodetest.Bounded(t, len(encoded), decodetest.PerByte, func() {
 			if proto.Unmarshal(encoded, m) != nil {
 				return
@@ -71,7 +73,8 @@ func FuzzMessage(f *testing.F) {
 
 // FuzzCommand checks that any two coordinator commands leave a state that can be loaded.
 func FuzzCommand(f *testing.F) {
-	p, number := Producer{ID: 101}.Proto(), &coordinatorv1.TransactionNumber{Term: 1, Sequence: 1}
+	p := Producer{ID: 101}.Proto()
+	number := &coordinatorv1.TransactionNumber{Term: 1, Sequence: 1}
 	var previous []byte
 	for _, c := range []*coordinatorv1.TransactionCommand{
 		{Operation: &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: []uint64{3, 3}}}},

@@ -8,7 +8,8 @@ import (
 )
 
 func TestLimitsMatchDocs(t *testing.T) {
-	page, l := string(must(os.ReadFile("../../docs/limits.md"))), Limits{}.withDefaults()
+	page := string(must(os.ReadFile("../../docs/limits.md")))
+	l := Limits{}.withDefaults()
 	for _, want := range []string{
 		fmt.Sprintf("| Transactional ID length | %d bytes |", IDBytesMax),
 		fmt.Sprintf("| Transaction timeout | %d hour |", l.TimeoutMillis/3600_000),

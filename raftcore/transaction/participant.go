@@ -115,7 +115,8 @@ func (p *Participant) startBeginRequest(q *writeQueue) {
 	p.lastRequestID++
 	w := q.writes[0]
 	q.beginRequest = &coordinatorv1.TransactionMessage_BeginRequest{Id: w.ID, Producer: w.Producer.Proto(), Add: w.AddsParticipant, Term: p.cfg.Term, RequestId: p.lastRequestID}
-	q.writeCountAtRequest, q.resend = len(q.writes), resendTimer{}
+	q.writeCountAtRequest = len(q.writes)
+	q.resend = resendTimer{}
 	p.sendRequestIfDue(q)
 }
 
@@ -163,7 +164,8 @@ func (p *Participant) propose(c *coordinatorv1.ParticipantCommand, then func(err
 }
 
 func (p *Participant) handleBeginResponse(r *coordinatorv1.TransactionMessage_BeginResponse) {
-	id, begin := r.GetRequest().GetProducer().GetId(), r.GetBegin()
+	id := r.GetRequest().GetProducer().GetId()
+	begin := r.GetBegin()
 	q := p.writeQueues[id]
 	switch {
 	case q == nil || r.GetRequest().GetTerm() != p.cfg.Term || r.GetRequest().GetRequestId() != q.beginRequest.GetRequestId():
@@ -244,7 +246,9 @@ func (p *Participant) CheckOrphanedTransactions(unixMillis int64) {
 		// A large negative age also triggers the check. The start time comes from the Raft log and
 		// can be far ahead of this node's clock, which would otherwise postpone the check
 		// indefinitely.
-		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout || p.needsCoordinatorCheck[producerIDOf(t)] {
+		age := unixMillis - t.GetTimeMs()
+		timeout := int64(t.GetCommand().GetTimeoutMs())
+		if age > timeout || age < -timeout || p.needsCoordinatorCheck[producerIDOf(t)] {
 			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
 		}
 	}

@@ -117,7 +117,8 @@ func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis 
 	if !isValidCommand(c) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}, Effect{}
 	}
-	id, isBegin := c.GetProducer().GetId(), c.GetResult() == NotEnded
+	id := c.GetProducer().GetId()
+	isBegin := c.GetResult() == NotEnded
 	before := s.openTxns[id]
 	isSame := before != nil && compareTxnNumbers(c.GetNumber(), before.GetCommand().GetNumber()) == 0
 	switch isOutdated := s.isOutdated(c); {
@@ -155,7 +156,8 @@ func (s *ParticipantState) insert(t *coordinatorv1.ParticipantState) {
 	if s.openTxns == nil {
 		s.openTxns = map[int64]*coordinatorv1.ParticipantState{}
 	}
-	if s.openTxns[producerIDOf(t)] = t; t.FirstOffset != nil {
+	s.openTxns[producerIDOf(t)] = t
+	if t.FirstOffset != nil {
 		s.openTxnsWithRecords = append(s.openTxnsWithRecords, t)
 	}
 }
@@ -206,7 +208,8 @@ func (h *endedTransactions) Push(x any) {
 		h.indexByProducerID = map[int64]int{}
 	}
 	t := x.(*coordinatorv1.ParticipantState)
-	h.indexByProducerID[producerIDOf(t)], h.all = len(h.all), append(h.all, t)
+	h.indexByProducerID[producerIDOf(t)] = len(h.all)
+	h.all = append(h.all, t)
 }
 
 func (h *endedTransactions) Pop() any {

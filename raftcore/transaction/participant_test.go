@@ -43,7 +43,8 @@ func TestParticipantOrdersCommandsByNumber(t *testing.T) {
 		{sequence: 4, orphaned: true},
 		{sequence: 5, result: Committed, orphaned: true},
 	} {
-		if o, e := f.applyAndRestart(participantCommand(1, step.sequence, step.result)); o.Verdict != step.want || e.Committed != step.committed || e.Orphaned != step.orphaned {
+		o, e := f.applyAndRestart(participantCommand(1, step.sequence, step.result))
+		if o.Verdict != step.want || e.Committed != step.committed || e.Orphaned != step.orphaned {
 			t.Fatalf("step %d: Apply(participant command) = %v, %+v, want %+v", i, o.Verdict, e, step)
 		}
 	}
@@ -62,7 +63,8 @@ func TestParticipantExpiresOnlyEndedTxns(t *testing.T) {
 
 func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 	f := newFixture(t, Limits{})
-	w, order := Writer{testTransactionalID, f.newProducer(), true}, []int(nil)
+	w := Writer{testTransactionalID, f.newProducer(), true}
+	order := []int(nil)
 	f.isUnreachable[coordinatorGroup] = true
 	for i := range 3 {
 		if !f.participant(groupA).MustWaitForCoordinator(w) {
@@ -72,7 +74,8 @@ func TestAdmitKeepsOrderAndRetries(t *testing.T) {
 		f.runPendingEvents()
 	}
 	f.isUnreachable[coordinatorGroup] = false
-	if f.advanceClock(resendMillisMin); !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) || f.participant(groupA).NeedsTicks() {
+	f.advanceClock(resendMillisMin)
+	if !slices.Equal(order, []int{0, 1, 2}) || f.participant(groupA).MustWaitForCoordinator(w) || f.participant(groupA).NeedsTicks() {
 		t.Errorf("writes admitted once the coordinator is reachable = %v, want [0 1 2] and an idle participant", order)
 	}
 }
@@ -143,7 +146,8 @@ func TestOrphanCheckAbortsOnlyOrphans(t *testing.T) {
 	f.isUnreachable[groupA] = false
 	check()
 	f.advanceClock(resendMillisMin)
-	if f.wantTxnResults(groupA, "AC"); f.counters.Orphaned.Load() != 1 {
+	f.wantTxnResults(groupA, "AC")
+	if f.counters.Orphaned.Load() != 1 {
 		t.Errorf("Orphaned counter = %d, want 1", f.counters.Orphaned.Load())
 	}
 }

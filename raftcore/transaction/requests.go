@@ -138,7 +138,8 @@ func (r *EndRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 		return
 	}
-	if err := c.connections.rejectIfDelayed(r.ID, r.Producer, r.Connection, c.state.byID[r.ID].GetOpen() != nil); err != nil {
+	err := c.connections.rejectIfDelayed(r.ID, r.Producer, r.Connection, c.state.byID[r.ID].GetOpen() != nil)
+	if err != nil {
 		r.Refuse(err)
 		return
 	}
@@ -177,7 +178,8 @@ func (r *DescribeRequest) executeOn(c *Coordinator) {
 			states = append(states, c.state.byID[id])
 		}
 		for _, t := range states {
-			if t = c.reportedState(t); t != nil && (r.Filter == nil || r.Filter(t)) {
+			t = c.reportedState(t)
+			if t != nil && (r.Filter == nil || r.Filter(t)) {
 				copies = append(copies, proto.CloneOf(t))
 			}
 		}

@@ -65,7 +65,8 @@ func (t *Traces) startTransactionSpan(name string, parent trace.Context, id stri
 // for that write carries the context to the coordinator. Call it before Participant.Admit.
 func (t *Traces) SaveProducerTrace(w Writer, producerTrace trace.Context) {
 	if t != nil {
-		t.lastWriter, t.lastWriterTrace = w, producerTrace
+		t.lastWriter = w
+		t.lastWriterTrace = producerTrace
 	}
 }
 
@@ -114,9 +115,11 @@ func (t *Traces) TraceCoordinatorCommand(c *coordinatorv1.TransactionCommand, th
 	if t == nil || c.GetOperation() == nil {
 		return nil, then
 	}
-	id, name := c.GetId(), trace.SpanTransactionDecision
+	id := c.GetId()
+	name := trace.SpanTransactionDecision
 	if c.GetAdd() != nil {
-		if name = trace.SpanTransactionAdd; t.state.byID[id].GetOpen() == nil {
+		name = trace.SpanTransactionAdd
+		if t.state.byID[id].GetOpen() == nil {
 			t.startTracingTransaction(id, trace.Context{})
 		}
 	}
@@ -222,14 +225,16 @@ func resultAttr(r coordinatorv1.TransactionResult) trace.Attr {
 // contextFor returns the trace context to send with m. It returns the zero Context if m is not
 // traced.
 func (t *Traces) contextFor(m *coordinatorv1.TransactionMessage) trace.Context {
-	if r := m.GetBeginRequest(); r != nil && r.GetId() == t.lastWriter.ID && ProducerOf(r.GetProducer()) == t.lastWriter.Producer {
+	r := m.GetBeginRequest()
+	if r != nil && r.GetId() == t.lastWriter.ID && ProducerOf(r.GetProducer()) == t.lastWriter.Producer {
 		return t.lastWriterTrace
 	}
 	if traced := t.findOngoingTracedTxn(m.GetBeginResponse().GetBegin().GetId()); traced != nil {
 		return traced.span.At()
 	}
 	end := m.GetEndRequest()
-	if traced := t.coordinatedTxns[end.GetId()]; traced != nil && compareTxnNumbers(traced.endedTxnNumber, end.GetNumber()) == 0 {
+	traced := t.coordinatedTxns[end.GetId()]
+	if traced != nil && compareTxnNumbers(traced.endedTxnNumber, end.GetNumber()) == 0 {
 		return traced.span.At()
 	}
 	return trace.Context{}

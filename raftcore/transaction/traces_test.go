@@ -34,7 +34,9 @@ func newAddParticipantCommand(id string) *coordinatorv1.TransactionCommand {
 }
 
 func TestTracesUnsampledDoesNotAllocate(t *testing.T) {
-	f, add, begin := newTracesFixture(false), newAddParticipantCommand("id"), &coordinatorv1.ParticipantCommand{Id: "id"}
+	f := newTracesFixture(false)
+	add := newAddParticipantCommand("id")
+	begin := &coordinatorv1.ParticipantCommand{Id: "id"}
 	m := &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_EndRequest{EndRequest: begin}}
 	if n := testing.AllocsPerRun(10, func() {
 		f.SaveProducerTrace(Writer{ID: "id"}, trace.Context{})
@@ -53,11 +55,13 @@ func TestSpanEndsIfTxnFailsToOpen(t *testing.T) {
 	t.Parallel()
 	f := newTracesFixture(true)
 	_, then := f.TraceCoordinatorCommand(newAddParticipantCommand("id"), func(CommandResult, error) {})
-	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 1 {
+	f.DropFinishedTransactions()
+	if len(f.coordinatedTxns) != 1 {
 		t.Fatalf("%d transactions are traced while the first command is in flight, want 1", len(f.coordinatedTxns))
 	}
 	then(CommandResult{}, ErrFenced)
-	if f.DropFinishedTransactions(); len(f.coordinatedTxns) != 0 || len(f.endedSpans) != 2 || f.endedSpans[1].Failure != errNotOpened.Error() {
+	f.DropFinishedTransactions()
+	if len(f.coordinatedTxns) != 0 || len(f.endedSpans) != 2 || f.endedSpans[1].Failure != errNotOpened.Error() {
 		t.Errorf("after the first command failed: %d traced transactions, ended spans %+v, want 0, and 2 spans, the second failed with %q", len(f.coordinatedTxns), f.endedSpans, errNotOpened)
 	}
 }
@@ -68,7 +72,8 @@ func TestTraceCountLimitAndShutdown(t *testing.T) {
 	for i := range tracedTransactionsMax + 1 {
 		f.TraceCoordinatorCommand(newAddParticipantCommand(string(rune('a'+i))), nil)
 	}
-	if f.Shutdown(errors.New("deposed")); len(f.endedSpans) != tracedTransactionsMax {
+	f.Shutdown(errors.New("deposed"))
+	if len(f.endedSpans) != tracedTransactionsMax {
 		t.Errorf("Shutdown() ended %d spans, want %d", len(f.endedSpans), tracedTransactionsMax)
 	}
 }

@@ -111,7 +111,8 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	if err := errors.Join(g.May(as("root"), acl.Read, ordersTopic), g.May(as("root"), acl.Delete, ordersTopic)); err != nil {
 		t.Errorf("May() as a super user with unconfirmed ACLs = %v, want nil", err)
 	}
-	if want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders refused, root delete topic:orders allowed"; strings.Join(noted, ", ") != want {
+	want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders refused, root delete topic:orders allowed"
+	if strings.Join(noted, ", ") != want {
 		t.Errorf("audit events = %q, want %q", noted, want)
 	}
 }
@@ -160,7 +161,8 @@ func TestPasswordCachedUntilUserChanges(t *testing.T) {
 	try := func(name, password string, right bool) {
 		t.Helper()
 		for range 2 { // the first check hashes the password, the second hits the cache
-			if _, err := p.Check(name, password); (err == nil) != right || err != nil && !errors.Is(err, ErrInvalidCredentials) {
+			_, err := p.Check(name, password)
+			if (err == nil) != right || err != nil && !errors.Is(err, ErrInvalidCredentials) {
 				t.Errorf("Check(%q, %q) = %v, want success = %v (otherwise ErrInvalidCredentials)", name, password, err, right)
 			}
 		}
@@ -189,7 +191,8 @@ func TestUnknownUserGetsFakeSCRAMKeys(t *testing.T) {
 func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	c := newTestMetadata(t)
 	c.applyAccessChange(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{userWithPassword(t, "ada", "one")}, Rules: []*metav1.Rule{newAllowACL("ada", acl.Read, ordersTopic)}})
-	p, g := NewPasswords(c.machine.State), NewGate(Config{Meta: c.machine.State, Admins: []string{"User:ada"}})
+	p := NewPasswords(c.machine.State)
+	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:ada"}})
 	login, err := p.Check("ada", "one")
 	if err != nil {
 		t.Fatal(err)
@@ -213,7 +216,8 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 	informed := true
 	g := NewGate(Config{Meta: newTestMetadata(t).machine.State, Insists: true, Informed: func() bool { return informed }})
-	ctx, group := ContextWithCaller(t.Context(), Caller{User: "ada"}), acl.Resource{Kind: acl.Group, Name: "g"}
+	ctx := ContextWithCaller(t.Context(), Caller{User: "ada"})
+	group := acl.Resource{Kind: acl.Group, Name: "g"}
 	if err := g.CheckCurrent(ctx, group); err != nil {
 		t.Errorf("CheckCurrent() with current ACLs that allow nothing = %v, want nil", err)
 	}

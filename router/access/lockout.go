@@ -20,7 +20,8 @@ import (
 // ACLs are evaluated for the caller's IP address. A node is never locked out.
 func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *metav1.ChangeAccess) bool {
 	caller, hasCaller := CallerFromContext(ctx)
-	enabledBefore, enabledAfter := before.Authorization(), before.Authorization()
+	enabledBefore := before.Authorization()
+	enabledAfter := before.Authorization()
 	if change.Authorization != nil {
 		enabledAfter = change.GetAuthorization()
 	}
@@ -79,7 +80,8 @@ func clusterACLsAfterChange(before *metadata.Access, change *metav1.ChangeAccess
 	for _, added := range change.GetRules() {
 		// Stop adding at metadata.RulesMax. The state machine rejects a change that exceeds that
 		// limit anyway.
-		if r := metadata.RuleFromProto(added); r.Kind == acl.Cluster && !rules.Has(r) && rules.Len() < metadata.RulesMax {
+		r := metadata.RuleFromProto(added)
+		if r.Kind == acl.Cluster && !rules.Has(r) && rules.Len() < metadata.RulesMax {
 			rules = rules.With(r)
 		}
 	}

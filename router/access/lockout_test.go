@@ -9,13 +9,18 @@ import (
 
 func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 	type change = metav1.ChangeAccess
-	root, ops, ada := userWithPassword(t, "root", "x"), userWithPassword(t, "ops", "x"), userWithPassword(t, "ada", "x")
+	root := userWithPassword(t, "root", "x")
+	ops := userWithPassword(t, "ops", "x")
+	ada := userWithPassword(t, "ada", "x")
 	opsMayAlter := []*metav1.Rule{newAllowACL("ops", acl.Alter, acl.ClusterResource)}
 	denyAll := newAllowACL("*", acl.All, acl.ClusterResource)
 	denyAll.Deny = true
 	users := func(all ...*metav1.User) []*metav1.User { return all }
 	byPassword := func(user string) Caller { return Caller{User: user, PassedOn: true, PassedOnPassword: true} }
-	deleteRoot, deleteOps, on, off := &change{Gone: []string{"root"}}, &change{Gone: []string{"ops"}}, new(true), new(false)
+	deleteRoot := &change{Gone: []string{"root"}}
+	deleteOps := &change{Gone: []string{"ops"}}
+	on := new(true)
+	off := new(false)
 	for _, tt := range []struct {
 		name           string
 		before, change *change
@@ -45,7 +50,8 @@ func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 		m.applyAccessChange(&change{Authorization: on})
 		m.applyAccessChange(tt.before)
 		g := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:root", "User:spare"}})
-		if got := g.LocksOut(ContextWithCaller(t.Context(), tt.caller), m.machine.State().Access(), tt.change); got != tt.want {
+		got := g.LocksOut(ContextWithCaller(t.Context(), tt.caller), m.machine.State().Access(), tt.change)
+		if got != tt.want {
 			t.Errorf("%s: LocksOut() = %v, want %v", tt.name, got, tt.want)
 		}
 	}

@@ -132,7 +132,8 @@ func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Dura
 	defer q.mu.Unlock()
 	now := q.now()
 	m := q.meterFor(meterKey{who, use}, rate, now)
-	if wait = max(0, m.throttledUntil.Sub(now)); wait > maxWait {
+	wait = max(0, m.throttledUntil.Sub(now))
+	if wait > maxWait {
 		return 0, &QuotaExceededError{who, use, rate, m.nextStaggeredRetryDelay(now, bytes, maxWait)}
 	}
 	m.charge(bytes)
@@ -259,7 +260,8 @@ func (m *usageMeter) setRate(rate uint64, now time.Time) {
 		m.throttledUntil = now.Add(time.Duration(float64(owed) * float64(m.bytesPerSecond) / float64(rate)))
 	}
 	if rate != m.bytesPerSecond {
-		m.bytesPerSecond, m.nextRetryTime = rate, time.Time{}
+		m.bytesPerSecond = rate
+		m.nextRetryTime = time.Time{}
 	}
 }
 

@@ -58,7 +58,9 @@ func TestQuotaRateSharedAcrossClients(t *testing.T) {
 	for _, clients := range []int{1, 3, 50} {
 		t.Run(fmt.Sprint(clients), func(t *testing.T) {
 			m := newQuotaFixture(t, userWithQuota("a", 1_000_000, 0))
-			ctx, end, taken := contextAsUser(t, "a"), m.currentTime.Add(20*time.Second), 0
+			ctx := contextAsUser(t, "a")
+			end := m.currentTime.Add(20 * time.Second)
+			taken := 0
 			next := make([]time.Time, clients)
 			for ; m.currentTime.Before(end); m.currentTime = m.currentTime.Add(time.Millisecond) {
 				for i := range next {
@@ -146,7 +148,9 @@ func TestQuotaDependsOnCallerIdentity(t *testing.T) {
 
 func TestQuotaCapsReadSize(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("a", 0, 1000))
-	if a, b := m.AtOnce(contextAsUser(t, "a"), Reads, 1<<20), m.AtOnce(contextAsUser(t, "b"), Reads, 1<<20); a != 200 || b != 1<<20 {
+	a := m.AtOnce(contextAsUser(t, "a"), Reads, 1<<20)
+	b := m.AtOnce(contextAsUser(t, "b"), Reads, 1<<20)
+	if a != 200 || b != 1<<20 {
 		t.Errorf("AtOnce(Reads, 1 MiB) = %d with a quota and %d without, want 200 and 1048576", a, b)
 	}
 }

@@ -16,7 +16,8 @@ func TestCIDRACLRequiresUpgradeAndOptIn(t *testing.T) {
 		g := newAuthFixture(t)
 		add := func(deny, hostIsRange bool) error {
 			rule := parseACL("read topic:orders", deny)
-			rule.Host, rule.HostIsRange = "127.0.0.0/8", hostIsRange
+			rule.Host = "127.0.0.0/8"
+			rule.HostIsRange = hostIsRange
 			_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{rule}})
 			return err
 		}

@@ -153,7 +153,8 @@ func (f *forwardStream) sendLoop(ctx context.Context, rpc grpc.BidiStreamingClie
 func (f *forwardStream) takeItemsToSend() []*multiraftv1.AppendItem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	n, size := 0, int64(0)
+	n := 0
+	size := int64(0)
 	for n < min(len(f.unsentItems), pendingItemsPerStreamMax) && (n == 0 || size+f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes <= forwardedRequestBytesMax) {
 		size += f.pendingByRequestID[f.unsentItems[n].RequestId].Bytes
 		n++
@@ -182,7 +183,8 @@ func (f *forwardStream) receiveLoop(rpc grpc.BidiStreamingClient[multiraftv1.App
 func (f *forwardStream) handleResult(r *multiraftv1.AppendResult) {
 	f.mu.Lock()
 	pi, ok := f.pendingByRequestID[r.GetRequestId()]
-	if ok = ok && r.GetRequestId() <= f.lastSentRequestID; ok {
+	ok = ok && r.GetRequestId() <= f.lastSentRequestID
+	if ok {
 		delete(f.pendingByRequestID, r.GetRequestId())
 	}
 	f.mu.Unlock()

@@ -144,7 +144,8 @@ var errClientDisconnected = errors.New("the client disconnected")
 func (st *appendStream) readLoop() {
 	err := st.readUntilEOF()
 	st.mu.Lock()
-	st.readDone, st.readErr = true, err
+	st.readDone = true
+	st.readErr = err
 	st.mu.Unlock()
 	signalNonBlocking(st.wakeWriter)
 }
@@ -232,7 +233,8 @@ func (st *appendStream) addToPartitionQueue(it *multiraftv1.AppendItem) *pending
 		l = &partitionQueue{key: key}
 		st.queuesByPartition[key] = l
 	}
-	if pi.queue = l; l.last == nil {
+	pi.queue = l
+	if l.last == nil {
 		l.first = pi
 	} else {
 		l.last.next = pi
@@ -389,8 +391,10 @@ func (st *appendStream) markResultsSent(n int) {
 func (st *appendStream) takeReadyResults() (results []*multiraftv1.AppendResult, replies []appendTraceSpans, done bool, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	results, st.readyResults = st.readyResults, nil
-	replies, st.unfinishedTraceSpans = st.unfinishedTraceSpans, nil
+	results = st.readyResults
+	st.readyResults = nil
+	replies = st.unfinishedTraceSpans
+	st.unfinishedTraceSpans = nil
 	switch {
 	case st.pendingItemCount > 0:
 		// Even a rejected request must not end the stream yet. The client would apply its definite

@@ -155,7 +155,8 @@ func TestAppendStreamBackpressure(t *testing.T) {
 func TestDecodeLimiterIsPerHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := new(decodeLimiter)
-		busy, began := make([]*decodePermit, runtime.GOMAXPROCS(0)), false
+		busy := make([]*decodePermit, runtime.GOMAXPROCS(0))
+		began := false
 		for i := range busy {
 			busy[i] = all.registerStream("crowded")
 			busy[i].acquire()
@@ -178,7 +179,8 @@ func TestDecodeLimiterIsPerHost(t *testing.T) {
 		for range len(busy) + 1 {
 			all.unregisterStream("crowded")
 		}
-		if all.unregisterStream("other"); len(all.semaphoresByHost) != 0 {
+		all.unregisterStream("other")
+		if len(all.semaphoresByHost) != 0 {
 			t.Errorf("host semaphores after unregistering all streams = %v, want none", all.semaphoresByHost)
 		}
 	})
@@ -307,7 +309,8 @@ func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 		sendItems(t, rpc, newAppendItem(2, topic, 0, encodeBatch(t, recordbatch.None, "late")), newAppendItem(3, topic, 1, encodeBatch(t, recordbatch.None, "other")))
 		must(t, rpc.CloseSend())
 		for _, r := range readAllAppendResults(t, rpc) {
-			if want := map[uint64]string{2: "REPLICA_FAILED", 3: ""}[r.GetRequestId()]; r.GetError().GetReason() != want {
+			want := map[uint64]string{2: "REPLICA_FAILED", 3: ""}[r.GetRequestId()]
+			if r.GetError().GetReason() != want {
 				t.Errorf("Append result for item %d after partition 0 failed = %v, want error reason %q", r.GetRequestId(), r, want)
 			}
 		}
@@ -376,7 +379,10 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 		sendItems(t, rpc, newAppendItem(1, topic, 0, encodeBatch(t, recordbatch.None, "drained")))
 		testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 		closed := make(chan struct{})
-		go func() { n.server.Close(); close(closed) }()
+		go func() {
+			n.server.Close()
+			close(closed)
+		}()
 		testkit.Eventually(t, "it is stopping", func() bool { return n.services.broker.CallTracker.DrainStartedCtx.Err() != nil })
 		k.completeHeldProposals(actors.ProposeResult{Outcome: raftcore.Outcome{Offset: 7, Count: 1}})
 		resp, err := rpc.Recv()
@@ -385,9 +391,18 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 			t.Errorf("result of an append in flight during Close() = %v, want a receipt for offset 7", resp)
 		}
 		for what, recv := range map[string]func() error{
-			"the stream":      func() error { _, err := rpc.Recv(); return err },
-			"the idle stream": func() error { _, err := idle.Recv(); return err },
-			"the follower":    func() error { _, err := reading.Recv(); return err },
+			"the stream": func() error {
+				_, err := rpc.Recv()
+				return err
+			},
+			"the idle stream": func() error {
+				_, err := idle.Recv()
+				return err
+			},
+			"the follower": func() error {
+				_, err := reading.Recv()
+				return err
+			},
 		} {
 			if err := recv(); rpcErrorFromStatus(err).reason != reason.Stopping {
 				t.Errorf("Recv() on %s after Close() = %v, want STOPPING", what, err)

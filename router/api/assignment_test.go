@@ -19,7 +19,8 @@ func TestAssignmentVersionAndConcurrency(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		ctx, c := testkit.Context(t), newCluster(t, 2)
+		ctx := testkit.Context(t)
+		c := newCluster(t, 2)
 		raise := func(v raftcore.Version) {
 			for _, n := range c.nodes {
 				n.core.Raise(v)

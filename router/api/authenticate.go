@@ -65,7 +65,8 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 	user, err := ai.deps.cfg.Passwords.Check(userName, password)
 	switch {
 	case err == nil:
-		caller.User, caller.Login = userName, user
+		caller.User = userName
+		caller.Login = user
 		return caller, userName, nil
 	// The cluster is still bootstrapping and has not created its first user.
 	case ai.deps.cfg.Core.Table().Meta.Access().Revision() == 0:

@@ -140,7 +140,10 @@ func TestNodeWithoutReplicaForwards(t *testing.T) {
 		topic := c.nodes[1].createTopic(ctx, "t", 3, 1) // one partition on each node
 		for id := raftcore.NodeID(1); id <= 3; id++ {
 			n := c.nodes[id]
-			testkit.Eventually(t, "the topic is known", func() bool { _, ok := n.core.Table().Meta.Topic(topic); return ok })
+			testkit.Eventually(t, "the topic is known", func() bool {
+				_, ok := n.core.Table().Meta.Topic(topic)
+				return ok
+			})
 			for p := range uint32(3) {
 				n.appendValues(ctx, topic, p, fmt.Sprint(id))
 			}
@@ -190,7 +193,8 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 			}
 			failed := map[uint64]bool{}
 			for _, r := range ended {
-				p, offset := uint32(r.GetRequestId()%partitions), int64(r.GetRequestId()/partitions)
+				p := uint32(r.GetRequestId() % partitions)
+				offset := int64(r.GetRequestId() / partitions)
 				if got := r.GetReceipt(); got != nil && (got.GetPartition() != p || got.GetFirstOffset() != offset) {
 					t.Fatalf("Append receipt for item %d = %v, want offset %d of partition %d", r.GetRequestId(), got, offset, p)
 				}
@@ -241,7 +245,8 @@ func TestHealthReportsDeadNode(t *testing.T) {
 		must(t, err)
 		leaders := uint32(0)
 		for _, n := range st.GetNodes() {
-			if leaders += n.GetLeaders(); !n.GetAlive() || n.GetReplicas() != 3 {
+			leaders += n.GetLeaders()
+			if !n.GetAlive() || n.GetReplicas() != 3 {
 				t.Errorf("ClusterStatus() lists node %v, want it alive with 3 replicas", n)
 			}
 		}

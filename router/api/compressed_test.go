@@ -49,7 +49,8 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 		for _, n := range c.nodes {
 			desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
-			if must(t, err); desc.GetTakesCompressed() {
+			must(t, err)
+			if desc.GetTakesCompressed() {
 				t.Errorf("node %d: Describe().TakesCompressed before the upgrade is finalized = true, want false", n.id)
 			}
 			n.core.Raise(raftcore.Version4)
@@ -71,9 +72,13 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			whole := int64(2 * len(sent))
-			as, plain := readRequestFromStart(topic, 0), readRequestFromStart(topic, 0)
-			as.TakesCompressed, as.ToOffset, plain.ToOffset = true, &whole, &whole
-			got, inflated := n.readBatches(as), n.readBatches(plain)
+			as := readRequestFromStart(topic, 0)
+			plain := readRequestFromStart(topic, 0)
+			as.TakesCompressed = true
+			as.ToOffset = &whole
+			plain.ToOffset = &whole
+			got := n.readBatches(as)
+			inflated := n.readBatches(plain)
 			if len(got) != len(sent) || len(inflated) != len(sent) {
 				t.Fatalf("node %d: Read() returned %d batches with TakesCompressed and %d without, want %d each", n.id, len(got), len(inflated), len(sent))
 			}
@@ -81,7 +86,8 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 				if !bytes.Equal(got[i][recordbatch.HeaderBytes:], sent[i][recordbatch.HeaderBytes:]) {
 					t.Errorf("node %d: batch %d read with TakesCompressed differs from the appended batch, want the same payload", n.id, i)
 				}
-				if rs, err := recordbatch.Decode(inflated[i]); err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
+				rs, err := recordbatch.Decode(inflated[i])
+				if err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
 					t.Errorf("node %d: Decode(batch %d read without TakesCompressed) = %d records, %v, want 2 from offset %d", n.id, i, len(rs), err, 2*i)
 				}
 			}

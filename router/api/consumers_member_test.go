@@ -58,13 +58,18 @@ func TestConsumerRebalanceViaAnyNode(t *testing.T) {
 				Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 0, 5), offsetToCommit(topic, 1, 5)}})
 			return err
 		})
-		if b, a, stillB, stillA := heartbeat("b"), heartbeat("a"), heartbeat("b"), heartbeat("a"); b != 0 || a != 1 || stillB != 0 || stillA != 1 {
+		b := heartbeat("b")
+		a := heartbeat("a")
+		stillB := heartbeat("b")
+		stillA := heartbeat("a")
+		if b != 0 || a != 1 || stillB != 0 || stillA != 1 {
 			t.Errorf("before member a confirmed the revocation, heartbeats assigned b %d, %d partitions and a %d, %d, want 0, 0 and 1, 1", b, stillB, a, stillA)
 		}
 		if n := heartbeat("b"); n != 1 {
 			t.Fatalf("after member a confirmed the revocation, b was assigned %d partitions, want 1", n)
 		}
-		if at := assigned["b"].GetCommitted(); len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
+		at := assigned["b"].GetCommitted()
+		if len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
 			t.Errorf("committed offsets of b = %v, want 5 for its assigned partition", at)
 		}
 		callAnyNode(func(s multiraftv1.ConsumerServiceClient) error {

@@ -82,7 +82,8 @@ func TestHealthAndStatusListCoordinators(t *testing.T) {
 		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
 		st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		must(t, err)
-		if coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions(); int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
+		coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions()
+		if int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
 			t.Errorf("ClusterStatus() = %d groups and %d replicas on the first node, want both to be %d coordinators + 1", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
 		}
 		c.killNode(3)
@@ -102,7 +103,8 @@ func wantCommittedOffset(ctx context.Context, t *testing.T, client multiraftv1.C
 	if d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || len(d.GetPositions()) != 1 {
 		t.Fatalf("DescribeConsumerGroup(%q) = %v, want an empty group with 1 position", group, d)
 	}
-	if p := d.GetPositions()[0]; p.GetTopic() != "t" || p.GetPartition() != 1 || p.GetCommitted() != offset || p.GetMetadata() != "by hand" || p.GetCommittedTimeMs() == 0 {
+	p := d.GetPositions()[0]
+	if p.GetTopic() != "t" || p.GetPartition() != 1 || p.GetCommitted() != offset || p.GetMetadata() != "by hand" || p.GetCommittedTimeMs() == 0 {
 		t.Errorf("position of group %s = %v, want topic t, partition 1, offset %d, metadata \"by hand\" and a commit time", group, p, offset)
 	}
 }

@@ -46,7 +46,8 @@ func testAccessChangeOnLaggingFollower(t *testing.T, change accessChange) {
 		testkit.Eventually(t, "the node is at version 8", func() bool { return n.core.Version() >= raftcore.Version8 })
 	}
 
-	leader, follower := c.nodes[1], c.nodes[2]
+	leader := c.nodes[1]
+	follower := c.nodes[2]
 	if h, _ := leader.core.Table().Hosted(raftcore.MetadataGroup); h.Board.Load().Leader != leader.id {
 		leader, follower = follower, leader
 	}

@@ -18,7 +18,8 @@ func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.Led {
 	n.t.Helper()
 	var l *broker.Led
 	retryWhileRetriable(n.t, func() (err error) {
-		if l, err = n.services.Direct(0).Led("t", 0); err == nil {
+		l, err = n.services.Direct(0).Led("t", 0)
+		if err == nil {
 			_, _, err = l.Bounds(ctx)
 		}
 		return err
@@ -87,7 +88,10 @@ func TestEndOffsetIncludesAckedAppends(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		late := &applyDelayingKV{}
-		n := newClusterWithWrappedKV(t, 1, func(_ raftcore.NodeID, kv store.KV) store.KV { late.KV = kv; return late }).nodes[1]
+		n := newClusterWithWrappedKV(t, 1, func(_ raftcore.NodeID, kv store.KV) store.KV {
+			late.KV = kv
+			return late
+		}).nodes[1]
 		ctx := testkit.Context(t)
 		n.registerInMetadata(ctx)
 		n.createTopic(ctx, "t", 1, 1)

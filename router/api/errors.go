@@ -206,7 +206,8 @@ func rpcErrorFromStatus(err error) *rpcError {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
 			if d.GetDomain() == grpcErrorInfoDomain {
-				f.reason, f.metadata = reason.FromName(d.GetReason()), maps.Clone(d.GetMetadata())
+				f.reason = reason.FromName(d.GetReason())
+				f.metadata = maps.Clone(d.GetMetadata())
 			}
 		case *errdetails.RetryInfo:
 			f.retryAfter = d.GetRetryDelay().AsDuration()

@@ -16,7 +16,8 @@ func dummySCRAMKeys(mechanism string) []*multiraftv1.PasswordKeys {
 
 // userAndACLCalls returns a valid call for each RPC that changes users or ACLs.
 func (r *rpcErrorFixture) userAndACLCalls() map[string]func() error {
-	client, good := multiraftv1.NewAccessServiceClient(r.clientConn), dummySCRAMKeys("SCRAM-SHA-256")
+	client := multiraftv1.NewAccessServiceClient(r.clientConn)
+	good := dummySCRAMKeys("SCRAM-SHA-256")
 	end := func(_ any, err error) error { return err }
 	return map[string]func() error{
 		"AccessService.CreateUser": func() error {

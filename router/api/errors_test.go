@@ -241,8 +241,10 @@ func (r *rpcErrorFixture) addReadCases() {
 	r.addCase("LogService.Read", reason.UnknownTopic, read(readRequestFromStart(99, 0)))
 	r.addCase("LogService.Read", reason.UnknownPartition, read(readRequestFromStart(r.topicID, 1)))
 	r.addCase("LogService.Read", reason.OffsetOutOfRange, read(readRequestFromOffset(r.topicID, 1000)))
-	three, follow := int64(3), readRequestFromOffset(r.topicID, 0)
-	follow.Follow, follow.ToOffset = true, &three
+	three := int64(3)
+	follow := readRequestFromOffset(r.topicID, 0)
+	follow.Follow = true
+	follow.ToOffset = &three
 	for _, bad := range []*multiraftv1.ReadRequest{
 		{TopicId: r.topicID}, readRequestFromOffset(r.topicID, -1), follow,
 		{TopicId: r.topicID, From: &multiraftv1.ReadRequest_Position{}},
@@ -250,7 +252,10 @@ func (r *rpcErrorFixture) addReadCases() {
 		r.addCase("LogService.Read", reason.InvalidArgument, read(bad))
 	}
 	describe := func(req *multiraftv1.DescribeRequest) func() error {
-		return func() error { _, err := r.logClient.Describe(r.ctx, req); return err }
+		return func() error {
+			_, err := r.logClient.Describe(r.ctx, req)
+			return err
+		}
 	}
 	byName := func(name string, ps ...uint32) *multiraftv1.DescribeRequest {
 		return &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: name}, Linearizable: true, Partitions: ps}
@@ -423,7 +428,8 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 			testkit.Step(t, c.rpcName+" "+c.wantReason.Name(), func(t *testing.T) {
 				err := c.call()
 				wantReason(t, err, c.wantReason)
-				if f := rpcErrorFromStatus(err); c.wantReason == reason.InvalidArgument && f.invalidField == "" && c.rpcName != "LogService.AppendOnce" {
+				f := rpcErrorFromStatus(err)
+				if c.wantReason == reason.InvalidArgument && f.invalidField == "" && c.rpcName != "LogService.AppendOnce" {
 					t.Errorf("INVALID_ARGUMENT error %q names no field, want the invalid field in its details", f.message)
 				}
 			})
@@ -446,7 +452,8 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 		if got := r.inFlightProposalCount(); got != 0 {
 			t.Errorf("in-flight proposals after all calls failed = %d, want 0", got)
 		}
-		if h := r.core.Table(); len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
+		h := r.core.Table()
+		if len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
 			t.Errorf("after the failed calls the node has %d topics and %d records, want 1 and 2 (unchanged)", len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
 		}
 	})
@@ -468,7 +475,8 @@ func checkErrorDocRow(t *testing.T, rpc string, row, seen []string) {
 	}
 	slices.Sort(documented)
 	slices.Sort(seen)
-	if seen = slices.Compact(seen); !slices.Equal(documented, seen) {
+	seen = slices.Compact(seen)
+	if !slices.Equal(documented, seen) {
 		t.Errorf("%s: docs/errors.md lists reasons %v, want those that the RPC returned: %v", rpc, documented, seen)
 	}
 }
@@ -491,7 +499,8 @@ func TestRemoteErrorReachesClientUnchanged(t *testing.T) {
 	} {
 		want := rpcErrorFromStatus(err).GRPCStatus().Proto()
 		for _, passed := range []error{toBrokerError(err), err} {
-			if got := rpcErrorFromBroker(broker.ClassifyError(passed, metadata.EmptyState())).GRPCStatus().Proto(); !proto.Equal(got, want) {
+			got := rpcErrorFromBroker(broker.ClassifyError(passed, metadata.EmptyState())).GRPCStatus().Proto()
+			if !proto.Equal(got, want) {
 				t.Errorf("status of a relayed remote error = %v, want %v", got, want)
 			}
 		}

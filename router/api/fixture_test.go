@@ -134,7 +134,10 @@ func (h *interceptingCore) freezeStore(t *testing.T) (unfreeze func()) {
 		h.frozenView = v
 	}
 	set(v)
-	return func() { set(nil); must(t, v.Close()) }
+	return func() {
+		set(nil)
+		must(t, v.Close())
+	}
 }
 
 func (h *interceptingCore) Dispatch(items ...dispatch.Routed) {
@@ -171,7 +174,11 @@ func newEmptyCluster(t *testing.T) *testCluster {
 	random := testkit.Rand()
 	return &testCluster{t: t, nodes: map[raftcore.NodeID]*testNode{}, net: transport.NewInprocNetwork(
 		func(d time.Duration, f func()) { time.AfterFunc(d, f) },
-		func(n uint64) uint64 { mu.Lock(); defer mu.Unlock(); return random.Uint64N(n) })}
+		func(n uint64) uint64 {
+			mu.Lock()
+			defer mu.Unlock()
+			return random.Uint64N(n)
+		})}
 }
 
 // metadataMembers returns the initial members of the metadata Raft group: nodes 1 to n.
@@ -297,7 +304,8 @@ func dialServer(t *testing.T, addr string, options ...grpc.DialOption) *grpc.Cli
 
 func (n *testNode) dialGRPCClients() {
 	n.clientConn = dialServer(n.t, n.addr)
-	n.logClient, n.adminClient = multiraftv1.NewLogServiceClient(n.clientConn), multiraftv1.NewAdminServiceClient(n.clientConn)
+	n.logClient = multiraftv1.NewLogServiceClient(n.clientConn)
+	n.adminClient = multiraftv1.NewAdminServiceClient(n.clientConn)
 }
 
 // startTicker ticks the node's Core until n.stopTicker is called.
@@ -316,7 +324,10 @@ func (n *testNode) startTicker() {
 			}
 		}
 	})
-	n.stopTicker = sync.OnceFunc(func() { close(end); loop.Wait() })
+	n.stopTicker = sync.OnceFunc(func() {
+		close(end)
+		loop.Wait()
+	})
 }
 
 func (n *testNode) close() {
@@ -325,7 +336,8 @@ func (n *testNode) close() {
 	n.peerLink.Detach()
 	n.stopTicker()
 	must(n.t, n.core.Stop())
-	if o := n.services.broker.ResponseBuffer.Usage(); o.ReservedBytes != 0 || o.ClientHostCount != 0 || o.BlockedSendCount != 0 {
+	o := n.services.broker.ResponseBuffer.Usage()
+	if o.ReservedBytes != 0 || o.ClientHostCount != 0 || o.BlockedSendCount != 0 {
 		n.t.Errorf("node %d: response buffer holds %d bytes after shutdown (%+v), want no bytes, hosts or blocked sends", n.id, o.ReservedBytes, o)
 	}
 	if load := n.inFlightProposalCount(); load != 0 {

@@ -18,7 +18,8 @@ func TestForwardedAppendMatchesLocalResult(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		leader, follower := c.leaderAndFollower()
 		list := func(id uint64, count, valueBytes int) *multiraftv1.AppendItem {
@@ -42,7 +43,8 @@ func TestForwardedAppendMatchesLocalResult(t *testing.T) {
 			for _, r := range readAllAppendResults(t, rpc) {
 				got = append(got, r.GetError().GetReason())
 			}
-			if want := []string{"BATCH_TOO_LARGE", "BATCH_TOO_LARGE", "INVALID_ARGUMENT", ""}; !slices.Equal(got, want) {
+			want := []string{"BATCH_TOO_LARGE", "BATCH_TOO_LARGE", "INVALID_ARGUMENT", ""}
+			if !slices.Equal(got, want) {
 				t.Errorf("node %d: Append error reasons = %q, want %q", n.id, got, want)
 			}
 		}
@@ -55,7 +57,9 @@ func TestForwardHonorsItemLimitPerMessage(t *testing.T) {
 	for range pendingItemsPerStreamMax + 1 {
 		f.enqueueItem(new(pendingAppendItem), new(multiraftv1.AppendItem))
 	}
-	if first, second := len(f.takeItemsToSend()), len(f.takeItemsToSend()); first != pendingItemsPerStreamMax || second != 1 {
+	first := len(f.takeItemsToSend())
+	second := len(f.takeItemsToSend())
+	if first != pendingItemsPerStreamMax || second != 1 {
 		t.Errorf("takeItemsToSend() returned %d items, then %d, want %d, then 1", first, second, pendingItemsPerStreamMax)
 	}
 }

@@ -16,7 +16,9 @@ func TestEachRPCHasItsOwnRequestMessage(t *testing.T) {
 	if len(methodByRequestType) != rpcs {
 		t.Errorf("methodByRequestType has %d request types, want %d (one per RPC)", len(methodByRequestType), rpcs)
 	}
-	if got, want := methodByRequestType["multiraft.v1.DescribeRequest"], multiraftv1.LogService_Describe_FullMethodName; got != want {
+	got := methodByRequestType["multiraft.v1.DescribeRequest"]
+	want := multiraftv1.LogService_Describe_FullMethodName
+	if got != want {
 		t.Errorf("DescribeRequest maps to %q, want %q", got, want)
 	}
 }

@@ -53,9 +53,13 @@ func TestAllNodesReportSameBrokenLink(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		c.nodes[1].createTopic(ctx, "t", 3, 3)
-		testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].healthProblemsAndFixes(ctx); return len(what) == 0 })
+		testkit.Eventually(t, "all is well", func() bool {
+			what, _ := c.nodes[1].healthProblemsAndFixes(ctx)
+			return len(what) == 0
+		})
 		c.cutLink(1, 2)
 		const link = "the network link between nodes 1 and 2 is down"
 		testkit.Eventually(t, "all nodes report the same broken link", func() bool {
@@ -86,7 +90,8 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.cutLink(1, 2)
 		c.cutLink(1, 3)

@@ -53,7 +53,8 @@ func TestHealthReportsLostPartition(t *testing.T) {
 		if try := reported[partition+" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
 			t.Errorf("health advice after removing node %d = %q, want it to name mrctl topic delete t", gone, try)
 		}
-		if try := reported["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry(); !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
+		try := reported["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry()
+		if !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
 			t.Errorf("health advice for a group that is available without node %d = %q, want it to state that the replicas are rebuilt", gone, try)
 		}
 	})
@@ -76,7 +77,8 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		n := c.nodes[2]
 		n.createTopic(ctx, "t", 1, 3)
 		retryWhileRetriable(t, func() error {
@@ -122,7 +124,8 @@ func TestReplicationChangeNeedsUpgradedNodes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		n, ctx := newSingleNode(t), testkit.Context(t)
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
 		n.createTopic(ctx, "t", 1, 1)
 		_, err := n.adminClient.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
 		must(t, err)

@@ -51,7 +51,10 @@ func (c inProcessConn) Invoke(ctx context.Context, method string, args, reply an
 			if method != "/"+d.ServiceName+"/"+m.MethodName {
 				continue
 			}
-			resp, err := m.Handler(c.services, ctx, func(req any) error { proto.Merge(req.(proto.Message), args.(proto.Message)); return nil }, authInterceptor{c.services.serviceDeps}.auditUnary)
+			resp, err := m.Handler(c.services, ctx, func(req any) error {
+				proto.Merge(req.(proto.Message), args.(proto.Message))
+				return nil
+			}, authInterceptor{c.services.serviceDeps}.auditUnary)
 			if err == nil {
 				proto.Merge(reply.(proto.Message), resp.(proto.Message))
 			}

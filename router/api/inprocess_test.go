@@ -21,7 +21,8 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := newAuthFixture(t)
 		conn := g.services.Inside()
-		log, admin := multiraftv1.NewLogServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)
+		log := multiraftv1.NewLogServiceClient(conn)
+		admin := multiraftv1.NewAdminServiceClient(conn)
 		ctx, cancel := context.WithCancel(g.ctx)
 		defer cancel()
 		_, err := log.AppendOnce(access.ContextWithCaller(ctx, access.Caller{User: "root"}), &multiraftv1.AppendOnceRequest{Item: newAppendItem(1, g.topicID, 0, encodeBatch(t, recordbatch.Producer{}, "a"))})
@@ -38,7 +39,8 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 				}
 				return want != codes.OK || slices.Equal(got, []string{"0:a"})
 			})
-			if _, err := admin.DeleteTopic(as, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"}}); err == nil {
+			_, err := admin.DeleteTopic(as, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "none"}})
+			if err == nil {
 				t.Errorf("DeleteTopic(missing topic) as user %s succeeded, want an error", user)
 			}
 		}

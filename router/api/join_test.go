@@ -35,7 +35,8 @@ func TestJoinFailsWhileLeaderUnregistered(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		// Cancel the context first. The node gets no more ticks, so a proposal would wait forever.
 		cancel()
-		if _, err := s.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); rpcErrorFromStatus(err).reason != reason.NoLeader ||
+		_, err := s.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"})
+		if rpcErrorFromStatus(err).reason != reason.NoLeader ||
 			!strings.Contains(err.Error(), "has not registered") {
 			t.Errorf("JoinNode() before the leader registered = %v, want NO_LEADER containing \"has not registered\"", err)
 		}

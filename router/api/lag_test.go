@@ -71,7 +71,8 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 				_, all, _ = at.services.broker.LagMonitor.MeasureCoordinatedGroups(ctx)
 				return len(all) == 1 && all[0].LeaderResponse != nil
 			})
-			if p := all[0].Position; p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
+			p := all[0].Position
+			if p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
 				t.Errorf("measured consumer position = %v, want member %s, end 3, lag 3 and a time lag of at most %v", p, member, testkit.Timeout)
 			}
 			return all[0]
@@ -111,10 +112,16 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 		}
 		id := raftcore.GroupID(placed.GetPartitions()[0].GetGroupId())
 		var leader raftcore.NodeID
-		testkit.Eventually(t, "the partition has a leader", func() bool { leader = at.core.Leader(id).Node; return leader != 0 })
+		testkit.Eventually(t, "the partition has a leader", func() bool {
+			leader = at.core.Leader(id).Node
+			return leader != 0
+		})
 		if leader == at.id {
 			at.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{uint64(at.id%3 + 1)}})
-			testkit.Eventually(t, "another node leads it", func() bool { leader = at.core.Leader(id).Node; return leader != 0 && leader != at.id })
+			testkit.Eventually(t, "another node leads it", func() bool {
+				leader = at.core.Leader(id).Node
+				return leader != 0 && leader != at.id
+			})
 		}
 		describe := func() (p *multiraftv1.ConsumerPosition) {
 			retryWhileRetriable(t, func() error {

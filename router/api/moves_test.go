@@ -47,15 +47,18 @@ func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 	if got, _, err := readAllRecords(c.t, rpc); err != nil || len(got) != 2 {
 		c.t.Fatalf("Read() after canceling the move = %v, %v, want 2 records", got, err)
 	}
-	if again := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !again.GetDone() || again.GetTargetId() != id {
+	again := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true})
+	if !again.GetDone() || again.GetTargetId() != id {
 		c.t.Errorf("second cancel: got %v, want done with the same target", again)
 	}
 }
 
 func newClusterForPartitionMove(t *testing.T) (c *testCluster, ctx context.Context, topic uint64) {
-	c, ctx = newCluster(t, 5), testkit.Context(t)
+	c = newCluster(t, 5)
+	ctx = testkit.Context(t)
 	topic = c.nodes[2].createTopic(ctx, "t", 1, 3)
-	if on := c.nodes[2].movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
+	on := c.nodes[2].movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true})
+	if !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
 		t.Fatalf("MovePartition(cancel) with no move in progress = %v, want done with voters [1 2 3]", on)
 	}
 	c.nodes[2].appendValues(ctx, topic, 0, "before")
@@ -111,7 +114,8 @@ func TestMoveCancelDuringJointConsensus(t *testing.T) {
 			}
 			seen := n.core.Liveness().Tick()
 			testkit.Eventually(t, "time passes", func() bool { return n.core.Liveness().Tick() > seen+5 })
-			if caught = joint(); !caught {
+			caught = joint()
+			if !caught {
 				for _, a := range []uint64{4, 5} {
 					for _, b := range []uint64{1, 2, 3} {
 						c.net.RestoreLink(a, b)
@@ -131,10 +135,12 @@ func TestMoveCancelWithDestinationIsInvalid(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		n, ctx := newSingleNode(t), testkit.Context(t)
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
 		n.createTopic(ctx, "t", 1, 1)
 		for _, req := range []*multiraftv1.MovePartitionRequest{{Nodes: []uint64{1}}, {TargetId: 3}} {
-			req.Topic, req.Cancel = "t", true
+			req.Topic = "t"
+			req.Cancel = true
 			_, err := n.adminClient.MovePartition(ctx, req)
 			wantReason(t, err, reason.InvalidArgument)
 		}

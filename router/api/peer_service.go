@@ -78,7 +78,8 @@ func (p *Peers) callLocalReplica(ctx context.Context, h *raftv1.Header, u *actor
 	ctx, cancel := broker.WithDefaultTimeout(ctx)
 	defer cancel()
 	answer := make(raftRPCReplyChan, 1)
-	u.From, u.Reply = raftcore.NodeID(h.GetFromNode()), answer
+	u.From = raftcore.NodeID(h.GetFromNode())
+	u.Reply = answer
 	p.deps.cfg.Core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(h.GetGroupId()), Msg: u})
 	select {
 	case a := <-answer:

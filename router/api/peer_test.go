@@ -45,7 +45,8 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 		if !vote.GetVoteGranted() || vote.GetTerm() != term {
 			t.Fatalf("RequestVote() = %v, want the vote granted in term %d", vote, term)
 		}
-		if h := vote.GetHeader(); h.GetFromNode() != 1 || h.GetToReplica() != 2 || h.GetFromReplica() != 1 || h.GetGroupId() != 1 ||
+		h := vote.GetHeader()
+		if h.GetFromNode() != 1 || h.GetToReplica() != 2 || h.GetFromReplica() != 1 || h.GetGroupId() != 1 ||
 			h.GetClusterId() != "test" || h.GetStartNumber() != 1 || len(h.GetBootId()) != 16 {
 			t.Errorf("RequestVote() response header = %v, want node 1, replica 1 to 2, group 1, cluster \"test\", start number 1 and a 16-byte boot ID", h)
 		}
@@ -76,7 +77,10 @@ func TestPeersMapErrorsToCodes(t *testing.T) {
 		wantCode(t, err, codes.InvalidArgument)
 		_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 0, LeaderId: 2})
 		wantCode(t, err, codes.InvalidArgument)
-		n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.RaftRPC); return ok })
+		n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
+			_, ok := it.Msg.(*actors.RaftRPC)
+			return ok
+		})
 		short, cancel := context.WithCancel(ctx)
 		cancel()
 		_, err = p.AppendEntries(short, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})

@@ -49,7 +49,8 @@ var rpcPolicies = map[string]rpcAuthorizationPolicy{
 	multiraftv1.LogService_Append_FullMethodName: {authorizeRequest: allowAnyCaller},
 	multiraftv1.LogService_Read_FullMethodName:   {authorizeRequest: allowAnyCaller},
 	multiraftv1.LogService_AppendOnce_FullMethodName: {authorizeRequest: adaptRequestCheck(func(a *authorizer, r *multiraftv1.AppendOnceRequest) error {
-		if err := a.authorizeTopicOpByID(acl.Write, r.GetItem().GetTopicId()); err != nil || r.GetItem().GetTransactionalId() == "" {
+		err := a.authorizeTopicOpByID(acl.Write, r.GetItem().GetTopicId())
+		if err != nil || r.GetItem().GetTransactionalId() == "" {
 			return err
 		}
 		return authorizeTransactionalProducer(a, r.GetItem())

@@ -26,7 +26,8 @@ func TestAlterConfigsACLCannotSetPasswords(t *testing.T) {
 			"a password beside a quota": {Name: "root", Keys: dummySCRAMKeys(string(scram.SHA256)), Quota: quota},
 			"one password of several":   {Name: "ada", Keys: dummySCRAMKeys(string(scram.SHA512)), Partly: true},
 		} { // order does not matter
-			if _, err := g.accessClient.AlterUser(g.contextAs("ada"), req); err == nil || rpcErrorFromStatus(err).reason != reason.NotAllowed {
+			_, err := g.accessClient.AlterUser(g.contextAs("ada"), req)
+			if err == nil || rpcErrorFromStatus(err).reason != reason.NotAllowed {
 				t.Errorf("AlterUser(%s) with only the alter-configs ACL = %v, want NOT_ALLOWED", name, err)
 			}
 		}

@@ -94,17 +94,22 @@ type permissionCase struct {
 }
 
 func bindUnaryCall[Req, Resp any](call func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) func(context.Context) error {
-	return func(ctx context.Context) error { _, err := call(ctx, req); return err }
+	return func(ctx context.Context) error {
+		_, err := call(ctx, req)
+		return err
+	}
 }
 
 // permissionCases returns one case per RPC. An RPC whose required ACLs depend on the request has
 // several cases.
 func (g *authFixture) permissionCases() []permissionCase {
-	topic, name := "topic:orders", &multiraftv1.AlterTopicRequest_Name{Name: "orders"}
+	topic := "topic:orders"
+	name := &multiraftv1.AlterTopicRequest_Name{Name: "orders"}
 	item := newAppendItem(1, g.topicID, 0, encodeBatch(g.t, recordbatch.None, "v"))
 	consumers := multiraftv1.NewConsumerServiceClient(g.clientConn)
 	overview := []string{"describe cluster", "describe topic:*", "describe group:*"}
-	three, ms := uint32(1), int64(1)
+	three := uint32(1)
+	ms := int64(1)
 	return append([]permissionCase{
 		{"LogService.InitProducer", []string{"write topic:any"}, bindUnaryCall(g.logClient.InitProducer, &multiraftv1.InitProducerRequest{})},
 		{"LogService.Append", []string{"write " + topic}, func(ctx context.Context) error {
@@ -319,8 +324,10 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 			}
 			return rpcErrorFromStatus(err)
 		}
-		hidden, missing := by(secret.GetTopicId()), by(secret.GetTopicId()+1000)
-		if text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000), fmt.Sprint(secret.GetTopicId())); hidden.reason != missing.reason || hidden.message != text {
+		hidden := by(secret.GetTopicId())
+		missing := by(secret.GetTopicId() + 1000)
+		text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000), fmt.Sprint(secret.GetTopicId()))
+		if hidden.reason != missing.reason || hidden.message != text {
 			t.Errorf("a hidden topic returns %q and a missing topic %q, want the same error", hidden.message, missing.message)
 		}
 	})

@@ -51,7 +51,8 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 2), testkit.Context(t)
+		c := newCluster(t, 2)
+		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 		for _, n := range c.nodes {
 			n.core.Raise(raftcore.Version5)

@@ -71,7 +71,8 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		n, ctx := newSingleNode(t), testkit.Context(t)
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
 		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		for _, b := range []struct {
@@ -97,7 +98,8 @@ func TestReadGapRequiresOptIn(t *testing.T) {
 		} {
 			for _, maxBytes := range []uint32{0, 1} {
 				req := readRequestFromOffset(topic, x.from)
-				req.ToOffset, req.MaxBytes = &x.to, maxBytes
+				req.ToOffset = &x.to
+				req.MaxBytes = maxBytes
 				got, err := n.readRecords(ctx, req)
 				if got != x.withoutGaps || (err != nil) != x.failsWithoutGaps || err != nil && rpcErrorFromStatus(err).reason != reason.OffsetGap {
 					t.Errorf("Read(%v) = %q, %v, want %q (OFFSET_GAP error: %v)", req, got, err, x.withoutGaps, x.failsWithoutGaps)
@@ -115,7 +117,8 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		n, ctx := newSingleNode(t), testkit.Context(t)
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
 		n.raiseVersionAndWait(raftcore.Version7)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		wantRejected := func(item *multiraftv1.AppendItem, want reason.Reason) {
@@ -142,7 +145,8 @@ func TestKeepOffsetsValidatesAppend(t *testing.T) {
 		// leader epoch), because the request does not set keep_offsets.
 		plain := encodeBatch(t, recordbatch.Producer{ID: 7, Sequence: 2}, "c")
 		partition.MarkToKeepOriginalOffsets(plain, 100)
-		if receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain)); err != nil || receipt.GetFirstOffset() != 13 {
+		receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain))
+		if err != nil || receipt.GetFirstOffset() != 13 {
 			t.Errorf("append without keep_offsets = %v, %v, want first offset 13", receipt, err)
 		}
 	})
@@ -201,7 +205,8 @@ func (*collectingReadSink) Give(int64)                           {}
 func (*collectingReadSink) Flush() error                         { return nil }
 
 func (s *collectingReadSink) Send(resp *multiraftv1.ReadResponse, _ *outgoing.Memory, _ int64) error {
-	if s.responses = append(s.responses, resp); len(s.responses) == 1 {
+	s.responses = append(s.responses, resp)
+	if len(s.responses) == 1 {
 		s.afterFirstResponse()
 	}
 	return nil
@@ -213,7 +218,8 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		n, ctx := newSingleNode(t), testkit.Context(t)
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
 		n.raiseVersionAndWait(raftcore.Version8)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		n.compactImmediately(ctx, topic)
@@ -229,7 +235,8 @@ func TestReadEndOffsetMovesAfterCompaction(t *testing.T) {
 			must(t, err)
 		}}
 		must(t, n.services.broker.Reader.Read(ctx, req, sink))
-		first, last := sink.responses[0], sink.responses[len(sink.responses)-1]
+		first := sink.responses[0]
+		last := sink.responses[len(sink.responses)-1]
 		if first.GetEndOffset() != 2 || last.GetEndOffset() != 3 || last.GetNextOffset() != 3 || last.GetCompaction().GetHorizon() != 3 {
 			t.Errorf("Read() during compaction = %v, want end offset 2 first, and end offset, next offset and horizon 3 last", sink.responses)
 		}
@@ -250,7 +257,8 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		for _, n := range c.nodes { // the order does not matter
 			n.raiseVersionAndWait(raftcore.Version8)
 		}
@@ -269,7 +277,8 @@ func TestReadCompactedTopicViaNonLeaders(t *testing.T) {
 			}
 		}
 		req := readRequestFromOffset(topic, 0)
-		req.TakesGaps, req.ToOffset = true, new(int64(1))
+		req.TakesGaps = true
+		req.ToOffset = new(int64(1))
 		if got, err := follower.readRecords(ctx, req); got != "0:old" || err != nil {
 			t.Fatalf("Read() on a follower before compaction = %q, %v, want \"0:old\"", got, err)
 		}

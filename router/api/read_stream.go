@@ -92,7 +92,8 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Me
 	// gRPC's SendMsg returns only after the previous response was written, so release that
 	// response's buffer space.
 	o.Give(o.unreadResponseBytes)
-	if o.unreadResponseBytes = size; size < trackedResponseBytesMin {
+	o.unreadResponseBytes = size
+	if size < trackedResponseBytesMin {
 		o.Give(size)
 		o.unreadResponseBytes = 0
 	}

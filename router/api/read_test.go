@@ -44,7 +44,10 @@ func TestReadStartAndEndPositions(t *testing.T) {
 		at := func(p multiraftv1.Position) *multiraftv1.ReadRequest {
 			return &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Position{Position: p}}
 		}
-		to := func(r *multiraftv1.ReadRequest, o int64) *multiraftv1.ReadRequest { r.ToOffset = &o; return r }
+		to := func(r *multiraftv1.ReadRequest, o int64) *multiraftv1.ReadRequest {
+			r.ToOffset = &o
+			return r
+		}
 		small := at(multiraftv1.Position_POSITION_START)
 		small.MaxBytes = 1
 		for name, tc := range map[string]struct {
@@ -88,7 +91,8 @@ func TestTailingReadWaitsUntilCanceled(t *testing.T) {
 		_, other := c.leaderAndFollower()
 		ctx, cancel := context.WithCancel(testkit.Context(t))
 		defer cancel()
-		waits, canceled := make(chan uint64, 100), make(chan uint64, 100)
+		waits := make(chan uint64, 100)
+		canceled := make(chan uint64, 100)
 		other.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
 			switch m := it.Msg.(type) {
 			case *actors.WaitReadableRequest:

@@ -159,7 +159,10 @@ func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 		if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {
 			t.Errorf("Read() response after catching up = %v, want no batches, next offset and high watermark %d, and end offset -1", resp, records)
 		}
-		testkit.Eventually(t, "nothing is held", func() bool { bytes, sending := n.responseBufferUsage(); return bytes == 0 && sending == 0 })
+		testkit.Eventually(t, "nothing is held", func() bool {
+			bytes, sending := n.responseBufferUsage()
+			return bytes == 0 && sending == 0
+		})
 		n.appendValues(ctx, topic, 0, "one more")
 		resp, err = rpc.Recv()
 		must(t, err)
@@ -190,14 +193,20 @@ func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 		}
 		rpc := other.startSlowRead(ctx, topic)
 		// The relaying node buffers as much data as the gRPC window between the two nodes allows.
-		testkit.Eventually(t, "the node that passes it on holds something", func() bool { bytes, _ := other.responseBufferUsage(); return bytes > 0 })
+		testkit.Eventually(t, "the node that passes it on holds something", func() bool {
+			bytes, _ := other.responseBufferUsage()
+			return bytes > 0
+		})
 		for next := int64(0); next < prefilledRecordCount; {
 			resp, err := rpc.Recv()
 			must(t, err)
 			next = resp.GetNextOffset()
 		}
 		for _, n := range c.nodes {
-			testkit.Eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool { bytes, _ := n.responseBufferUsage(); return bytes == 0 })
+			testkit.Eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool {
+				bytes, _ := n.responseBufferUsage()
+				return bytes == 0
+			})
 		}
 	})
 }
@@ -217,13 +226,19 @@ func TestAppendResultsUseResponseBuffer(t *testing.T) {
 		for i := range uint64(items) {
 			must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{newAppendItem(i, topic, 0, encodeBatch(t, recordbatch.None, "v"))}}))
 		}
-		testkit.Eventually(t, "all results have their room", func() bool { bytes, _ := n.responseBufferUsage(); return bytes == items*reservedBytesPerResult })
+		testkit.Eventually(t, "all results have their room", func() bool {
+			bytes, _ := n.responseBufferUsage()
+			return bytes == items*reservedBytesPerResult
+		})
 		testkit.Eventually(t, "all are on their way", func() bool { return k.len() == items })
 		k.completeHeldProposals(actors.ProposeResult{Err: actors.ErrOverloaded})
 		must(t, rpc.CloseSend())
 		if got := len(readAllAppendResults(t, rpc)); got != items {
 			t.Errorf("Append returned %d results, want %d", got, items)
 		}
-		testkit.Eventually(t, "nothing is held", func() bool { bytes, _ := n.responseBufferUsage(); return bytes == 0 })
+		testkit.Eventually(t, "nothing is held", func() bool {
+			bytes, _ := n.responseBufferUsage()
+			return bytes == 0
+		})
 	})
 }

@@ -67,7 +67,8 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 	for _, svc := range services {
 		if own, ok := svc.(*Services); ok {
 			counters = &own.cfg.Counters.Shed
-			identity, auth := clusterIdentity{own.cfg.Cluster, own.cfg.Recovery}, authInterceptor{own.serviceDeps}
+			identity := clusterIdentity{own.cfg.Cluster, own.cfg.Recovery}
+			auth := authInterceptor{own.serviceDeps}
 			opts = append(opts, grpc.ChainUnaryInterceptor(identity.interceptUnary, auth.interceptUnary), grpc.ChainStreamInterceptor(identity.interceptStream, auth.interceptStream))
 		}
 	}

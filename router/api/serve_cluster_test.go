@@ -44,7 +44,8 @@ func TestWrongClusterErrorNamesBothIDs(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		_, err := newSingleNode(t).adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterIDMetadataKey, "another"), &multiraftv1.ListTopicsRequest{})
 		wantReason(t, err, reason.WrongCluster)
-		if f := rpcErrorFromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
+		f := rpcErrorFromStatus(err)
+		if !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
 			t.Errorf("WRONG_CLUSTER error = %q with metadata %v, want both cluster IDs in the message and cluster_id \"test\"", f.message, f.metadata)
 		}
 	})
@@ -73,7 +74,8 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "orders", 1, 3)
 		leader, other := c.leaderAndFollower()
 		foreign := newSingleNode(t)

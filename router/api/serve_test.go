@@ -224,7 +224,8 @@ func TestEveryCounterHasANameAndHelp(t *testing.T) {
 		if seen[key] || help == "" || !strings.HasSuffix(name, "_total") {
 			t.Errorf("Each() reported counter %s{%s=%s} with help %q, want a unique series, a _total suffix and help text", name, label, value, help)
 		}
-		if seen[key] = true; name == "router_forwarded_total" {
+		seen[key] = true
+		if name == "router_forwarded_total" {
 			forwarded = v
 		}
 	})
@@ -248,7 +249,8 @@ func TestConnectionLimitExemptions(t *testing.T) {
 		{multiraftv1.LogService_Describe_FullMethodName, passedOn, false, false},
 		{multiraftv1.LogService_Describe_FullMethodName, passedOn, true, true},
 	} {
-		if got := allowedAboveConnLimit(&tap.Info{FullMethodName: c.method, Header: c.header}, c.ofNode); got != c.want {
+		got := allowedAboveConnLimit(&tap.Info{FullMethodName: c.method, Header: c.header}, c.ofNode)
+		if got != c.want {
 			t.Errorf("allowedAboveConnLimit(%+v) = %v, want %v", c, got, c.want)
 		}
 	}

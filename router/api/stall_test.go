@@ -77,7 +77,8 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 			t.Errorf("AppendOnce() on the stalled leader = %v, want success or OUTCOME_UNKNOWN", err)
 		}
 		testkit.Eventually(t, "all replicas are alike again", func() bool {
-			a, b := firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load()
+			a := firstPartitionReplica(leader).Board.Load()
+			b := firstPartitionReplica(other).Board.Load()
 			return !a.Stalled && a.Applied == b.Applied && a.Hash == b.Hash
 		})
 		if n := leader.actorCounters.StallHandovers.Load(); n == 0 {

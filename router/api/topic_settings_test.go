@@ -50,7 +50,8 @@ func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		n, ctx := newSingleNode(t), testkit.Context(t)
+		n := newSingleNode(t)
+		ctx := testkit.Context(t)
 		n.raiseVersionAndWait(raftcore.Version7)
 		topic := n.createTopic(ctx, "t", 1, 1)
 		wantReason(t, n.setTopicSetting(ctx, topic, "compression.type", "zstd"), reason.UpgradeIncomplete)
@@ -75,14 +76,16 @@ func TestTopicSettingsBackwardCompatibility(t *testing.T) {
 		}{{false, false, recordbatch.Plain}, {true, false, recordbatch.Plain}, {false, true, recordbatch.Plain}, {true, true, recordbatch.Zstd}} {
 			b := n.readBatches(&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, TakesCompressed: x.takesCompressed, TakesLogAppendTime: x.takesLogAppendTime})[0]
 			info, err := recordbatch.Check(b)
-			if must(t, err); info.LogAppendTime != x.takesLogAppendTime || info.Compression != int(x.want) {
+			must(t, err)
+			if info.LogAppendTime != x.takesLogAppendTime || info.Compression != int(x.want) {
 				t.Errorf("Read(%+v) returned batch header %+v, want LogAppendTime %v and codec %v", x, info, x.takesLogAppendTime, x.want)
 			}
 			plain, err := recordbatch.Inflate(b)
 			must(t, err)
 			records, err := recordbatch.Decode(plain)
 			must(t, err)
-			if at := records[0].TimestampMillis; at < n.startTime.Add(-time.Hour).UnixMilli() || records[1].TimestampMillis != at || string(records[1].Value) != "b" {
+			at := records[0].TimestampMillis
+			if at < n.startTime.Add(-time.Hour).UnixMilli() || records[1].TimestampMillis != at || string(records[1].Value) != "b" {
 				t.Errorf("Read(%+v) = %+v, want both records stamped with the append time and the second value \"b\"", x, records)
 			}
 		}

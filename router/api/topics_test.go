@@ -28,7 +28,8 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		n := c.nodes[1]
 		topic := n.createTopic(ctx, "t", 1, 3)
 		for range 20 {
@@ -89,7 +90,8 @@ func TestCreateTopicWithRetention(t *testing.T) {
 				must(t, err)
 				list, err := n.adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
 				must(t, err)
-				if got := list.GetTopics()[0].GetRetention(); got.GetRetentionMs() != tc.retention.GetRetentionMs() || got.GetRetentionBytes() != tc.retention.GetRetentionBytes() {
+				got := list.GetTopics()[0].GetRetention()
+				if got.GetRetentionMs() != tc.retention.GetRetentionMs() || got.GetRetentionBytes() != tc.retention.GetRetentionBytes() {
 					t.Fatalf("retention = %v, want %v", got, tc.retention)
 				}
 				topic := list.GetTopics()[0].GetTopicId()
@@ -107,7 +109,8 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		n := c.nodes[1]
 		topic := n.createTopic(ctx, "t", 3, 1)
 		var mu sync.Mutex
@@ -165,7 +168,10 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 		}
 		_, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}})
 		wantReason(t, err, reason.UnknownTopic)
-		testkit.Eventually(t, "this node knows", func() bool { _, ok := n.core.Table().Meta.Topic(old); return !ok })
+		testkit.Eventually(t, "this node knows", func() bool {
+			_, ok := n.core.Table().Meta.Topic(old)
+			return !ok
+		})
 		id := make([]byte, 16)
 		resp, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: id})
 		must(t, err)
@@ -212,7 +218,8 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "v")
 		leader, _ := c.leaderAndFollower()
@@ -247,7 +254,8 @@ func TestFullDiskTransfersLeadership(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 3), testkit.Context(t)
+		c := newCluster(t, 3)
+		ctx := testkit.Context(t)
 		topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 		c.nodes[1].appendValues(ctx, topic, 0, "v")
 		first, second := c.leaderAndFollower()

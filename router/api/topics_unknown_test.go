@@ -16,7 +16,8 @@ func TestStaleMetadataGivesRetriableError(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, ctx := newEmptyCluster(t), testkit.Context(t)
+		c := newEmptyCluster(t)
+		ctx := testkit.Context(t)
 		first := c.startNode(1, c.metadataMembers(3), nil)
 		ask := map[string]func() error{
 			"append": func() error {

@@ -69,7 +69,8 @@ func (s *logService) traceAppendOnce(ctx context.Context, it *multiraftv1.Append
 func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		md, _ := metadata.FromIncomingContext(ctx)
-		if v := md.Get(broker.TraceparentKey); len(v) > 0 && info.FullMethod != multiraftv1.LogService_AppendOnce_FullMethodName {
+		v := md.Get(broker.TraceparentKey)
+		if len(v) > 0 && info.FullMethod != multiraftv1.LogService_AppendOnce_FullMethodName {
 			if parent, d := trace.Parse(v[0]); d == trace.Sampled {
 				return traceCall(ctx, tracer.Start(spanName(info.FullMethod), parent), req, info, handler)
 			}

@@ -50,7 +50,8 @@ func (r *rpcErrorFixture) addTransactionAdminCases() {
 			r.addCase(rpc, reason.UnknownTransactionalID, call)
 		}
 	}
-	s, end := r.closedServices, func(_ any, err error) error { return err }
+	s := r.closedServices
+	end := func(_ any, err error) error { return err }
 	r.addCase(listTransactionsRPC, reason.Stopping, func() error { return end(s.ListTransactions(r.ctx, nil)) })
 	r.addCase(describeTransactionRPC, reason.Stopping, func() error { return end(s.DescribeTransaction(r.ctx, nil)) })
 	r.addCase(abortTransactionRPC, reason.Stopping, func() error { return end(s.AbortTransaction(r.ctx, nil)) })

@@ -33,7 +33,8 @@ func (n *testNode) newProducerRequests(topicID uint64, id string) producerReques
 	recordbatch.SetTransactional(batch, true)
 	item := newAppendItem(0, topicID, 0, batch)
 	// KeepTimestamps skips the timestamp restrictions that another case may have set on the topic.
-	item.TransactionalId, item.KeepTimestamps = id, true
+	item.TransactionalId = id
+	item.KeepTimestamps = true
 	return producerRequests{
 		init: &multiraftv1.InitTransactionsRequest{TransactionalId: id, TimeoutMs: 60_000},
 		offsets: &multiraftv1.CommitTransactionOffsetsRequest{TransactionalId: id, Producer: p,
@@ -47,7 +48,8 @@ func (n *testNode) newProducerRequests(topicID uint64, id string) producerReques
 // lets the change callback modify them before the call.
 func (r *rpcErrorFixture) producerCall(rpc string, change func(producerRequests)) func() error {
 	return func() error {
-		c, reqs := multiraftv1.NewTransactionServiceClient(r.clientConn), r.newProducerRequests(r.topicID, "producer")
+		c := multiraftv1.NewTransactionServiceClient(r.clientConn)
+		reqs := r.newProducerRequests(r.topicID, "producer")
 		if change != nil {
 			change(reqs)
 		}
@@ -72,9 +74,18 @@ func (r *rpcErrorFixture) addTransactionCasesBeforeUpgrade() {
 		r.addProducerCase(rpc, reason.UpgradeIncomplete, nil)
 	}
 	s := r.closedServices
-	r.addCase(initTransactionsRPC, reason.Stopping, func() error { _, err := s.InitTransactions(r.ctx, nil); return err })
-	r.addCase(commitTxnOffsetsRPC, reason.Stopping, func() error { _, err := s.CommitTransactionOffsets(r.ctx, nil); return err })
-	r.addCase(endTransactionRPC, reason.Stopping, func() error { _, err := s.EndTransaction(r.ctx, nil); return err })
+	r.addCase(initTransactionsRPC, reason.Stopping, func() error {
+		_, err := s.InitTransactions(r.ctx, nil)
+		return err
+	})
+	r.addCase(commitTxnOffsetsRPC, reason.Stopping, func() error {
+		_, err := s.CommitTransactionOffsets(r.ctx, nil)
+		return err
+	})
+	r.addCase(endTransactionRPC, reason.Stopping, func() error {
+		_, err := s.EndTransaction(r.ctx, nil)
+		return err
+	})
 }
 
 func (r *rpcErrorFixture) addTransactionCases() {
@@ -127,7 +138,8 @@ func (r *rpcErrorFixture) addTransactionCases() {
 func (g *authFixture) transactionPermissionCases() []permissionCase {
 	const id = "write transactional-id:tx"
 	g.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
-	c, reqs := multiraftv1.NewTransactionServiceClient(g.clientConn), g.newProducerRequests(g.topicID, "tx")
+	c := multiraftv1.NewTransactionServiceClient(g.clientConn)
+	reqs := g.newProducerRequests(g.topicID, "tx")
 	reqs.item.KeepTimestamps = false
 	return []permissionCase{
 		{"LogService.Append", []string{id, "write topic:orders"}, func(ctx context.Context) error {

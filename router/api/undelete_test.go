@@ -90,7 +90,8 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 		}
 		list, err := n.adminClient.ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 		must(t, err)
-		if d := list.GetTopics(); len(d) != 1 || d[0].GetName() != "t" || d[0].GetTopicId() != old || d[0].GetRecordBytes() == 0 || d[0].GetEndsMs() != d[0].GetDeletedMs()+list.GetKeepMs() {
+		d := list.GetTopics()
+		if len(d) != 1 || d[0].GetName() != "t" || d[0].GetTopicId() != old || d[0].GetRecordBytes() == 0 || d[0].GetEndsMs() != d[0].GetDeletedMs()+list.GetKeepMs() {
 			t.Errorf("ListDeletedTopics() = %v, want only topic t with ID %d, a nonzero size and ends_ms = deleted_ms + keep_ms", list, old)
 		}
 		newer := n.createTopic(ctx, "t", 1, 1)
@@ -127,7 +128,10 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 		testkit.Eventually(t, "the version has risen", func() bool { return g.core.Version() == raftcore.Version6 })
 		_, err := g.adminClient.DeleteTopic(g.contextAs("root"), &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topicID}})
 		must(t, err)
-		testkit.Eventually(t, "this node knows", func() bool { _, waits := g.core.Table().Meta.DeletedTopic(g.topicID); return waits })
+		testkit.Eventually(t, "this node knows", func() bool {
+			_, waits := g.core.Table().Meta.DeletedTopic(g.topicID)
+			return waits
+		})
 		undelete := func(user, as string) (*multiraftv1.UndeleteTopicResponse, error) {
 			return g.adminClient.UndeleteTopic(g.contextAs(user), &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topicID}, NewName: as})
 		}

@@ -124,7 +124,8 @@ func runAccessQueryOnLeader[T any](ctx context.Context, s *AccessAdmin, req prot
 func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (_ *multiraftv1.ChangeRulesResponse, err error) {
 	req = proto.CloneOf(req)
 	if len(req.GetAdd()) > 0 {
-		if req.Add, err = normalizeNewACLs(s.backend, req.GetAdd()); err != nil {
+		req.Add, err = normalizeNewACLs(s.backend, req.GetAdd())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -169,7 +170,8 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 		}
 		rule := metadata.RuleFromProto(parsed)
 		if !wanted.GetVerbatim() || wanted.GetHostIsRange() {
-			if rule, err = metadata.NormalizeNewRule(rule); err != nil {
+			rule, err = metadata.NormalizeNewRule(rule)
+			if err != nil {
 				return nil, ClassifyError(err, nil)
 			}
 		}
@@ -204,7 +206,8 @@ func findACLsToRemove(a *metadata.Access, list []*multiraftv1.AccessRule) (found
 		}
 		for _, rule := range a.RulesToRemove(metadata.RuleFromProto(parsed), wanted.GetVerbatim()) {
 			if !seen[rule] {
-				seen[rule], found = true, append(found, metadata.RuleToProto(rule))
+				seen[rule] = true
+				found = append(found, metadata.RuleToProto(rule))
 			}
 		}
 	}
@@ -217,7 +220,8 @@ func findACLsToRemove(a *metadata.Access, list []*multiraftv1.AccessRule) (found
 // build that matches no client. Both look the same in listings. If both would exist, the command
 // keeps only the working one.
 func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.ChangeAccess {
-	c, seen := &metav1.ChangeAccess{Lifted: slices.Clone(remove)}, map[acl.Rule]bool{}
+	c := &metav1.ChangeAccess{Lifted: slices.Clone(remove)}
+	seen := map[acl.Rule]bool{}
 	for _, r := range add {
 		rule := metadata.RuleFromProto(r)
 		active, inactive := rule, rule
@@ -225,7 +229,8 @@ func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.Chan
 		if seen[rule] || rule != active && a.Rules().Has(active) {
 			continue
 		}
-		seen[rule], c.Rules = true, append(c.Rules, r)
+		seen[rule] = true
+		c.Rules = append(c.Rules, r)
 		if rule != inactive && a.Rules().Has(inactive) {
 			c.Lifted = append(c.Lifted, metadata.RuleToProto(inactive))
 		}
@@ -276,7 +281,8 @@ func (s *AccessAdmin) ExplainAccess(_ context.Context, req *multiraftv1.ExplainA
 	}
 	host := req.GetHost()
 	if host != "" && host != acl.AnyHost {
-		if host, err = acl.ParseClientAddress(host); err != nil {
+		host, err = acl.ParseClientAddress(host)
+		if err != nil {
 			return nil, reason.InvalidField("host", "cannot check permissions: %v", err)
 		}
 	}
@@ -362,7 +368,8 @@ func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Ho
 		return errNeedsUpgrade(s.backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
-	if *c.Authorization = true; firstUser.GetName() != "" {
+	*c.Authorization = true
+	if firstUser.GetName() != "" {
 		c.Users = []*metav1.User{{Name: firstUser.GetName(), Credentials: toMetadataCredentials(firstUser.GetKeys())}}
 	}
 	before := s.backend.Table().Meta.Access()

@@ -118,7 +118,8 @@ func (s *AccessAdmin) ListUsers(ctx context.Context, req *multiraftv1.ListUsersR
 		for _, u := range a.Users() {
 			one := &multiraftv1.UserSummary{Name: u.GetName(), Quota: toAPIQuota(u.GetQuota()), Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName()))))}
 			for _, c := range u.GetCredentials() {
-				one.Mechanisms, one.Iterations = append(one.Mechanisms, c.GetMechanism()), append(one.Iterations, c.GetIterations())
+				one.Mechanisms = append(one.Mechanisms, c.GetMechanism())
+				one.Iterations = append(one.Iterations, c.GetIterations())
 				if req.GetWithKeys() {
 					one.Keys = append(one.Keys, &multiraftv1.PasswordKeys{Mechanism: c.GetMechanism(), Salt: c.GetSalt(), Iterations: c.GetIterations(), StoredKey: c.GetStoredKey(), ServerKey: c.GetServerKey()})
 				}
@@ -200,7 +201,8 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 
 func toAPIAccessRule(r acl.Rule) *multiraftv1.AccessRule {
 	p := &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation.String(), Kind: r.Kind.String(), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
-	p.HostIsRange, p.NeverMatches = r.HostRange.IsSet(), metadata.ReasonACLNeverMatches(r)
+	p.HostIsRange = r.HostRange.IsSet()
+	p.NeverMatches = metadata.ReasonACLNeverMatches(r)
 	p.Verbatim = p.GetNeverMatches() != ""
 	if r.Host == acl.AnyHost {
 		p.Host = ""
@@ -220,7 +222,8 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 		// An empty user name selects the default quota. The AsAll flags mean "use the default
 		// quota", which makes no sense for the default itself, so clear them. A limit that had its
 		// flag set becomes unlimited.
-		all.AppendsAsAll, all.ReadsAsAll = false, false
+		all.AppendsAsAll = false
+		all.ReadsAsAll = false
 		return &metav1.ChangeAccess{Quota: all}, nil
 	}
 	next := &metav1.User{Name: req.GetName()}
@@ -238,7 +241,8 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 		if own == nil {
 			own = &metav1.Quota{AppendsAsAll: true, ReadsAsAll: true}
 		}
-		if next.Quota = mergeQuota(own, req.GetQuota()); next.Quota.GetAppendsAsAll() && next.Quota.GetReadsAsAll() {
+		next.Quota = mergeQuota(own, req.GetQuota())
+		if next.Quota.GetAppendsAsAll() && next.Quota.GetReadsAsAll() {
 			next.Quota = nil
 		}
 	}
@@ -273,10 +277,12 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
 	next := &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
 	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {
-		next.AppendBytes, next.AppendsAsAll = change.GetAppendBytes(), change.GetAppendsAsAll()
+		next.AppendBytes = change.GetAppendBytes()
+		next.AppendsAsAll = change.GetAppendsAsAll()
 	}
 	if change.GetReadsAsAll() || change.GetReadBytes() > 0 {
-		next.ReadBytes, next.ReadsAsAll = change.GetReadBytes(), change.GetReadsAsAll()
+		next.ReadBytes = change.GetReadBytes()
+		next.ReadsAsAll = change.GetReadsAsAll()
 	}
 	return next
 }

@@ -89,7 +89,8 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 		// KeepOffsets marks a restore from backup. The topic has accepted these records before, so
 		// skip the size and key checks. The size check could fail now if the batch was
 		// recompressed.
-		rules.BatchBytesMax, rules.RequiresKeys = math.MaxInt, false
+		rules.BatchBytesMax = math.MaxInt
+		rules.RequiresKeys = false
 	}
 	batch, err := s.validator.validateAppendItem(item, &rules)
 	if err != nil {
@@ -102,7 +103,8 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 	if err != nil {
 		return err
 	}
-	if a.QuotaDelay, err = s.chargeQuota(ctx, len(batch.bytesAsSent), mode); err != nil {
+	a.QuotaDelay, err = s.chargeQuota(ctx, len(batch.bytesAsSent), mode)
+	if err != nil {
 		return err
 	}
 	if batch.keepsOriginalOffsets {

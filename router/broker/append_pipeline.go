@@ -66,7 +66,8 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 		return Route{}, err
 	}
 	if id := it.GetTransactionalId(); id != "" {
-		if err := s.cfg.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id}); err != nil {
+		err := s.cfg.AccessGate.May(p.ctx, acl.Write, acl.Resource{Kind: acl.TransactionalID, Name: id})
+		if err != nil {
 			return Route{}, err
 		}
 	}
@@ -76,7 +77,8 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 // Admit validates an item and reserves in-flight capacity for it on the local replica h. The caller
 // must set a.ResultReceiver beforehand, and pass the append to SendToReplicas afterward.
 func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multiraftv1.AppendItem) error {
-	a.Replica, a.Msg.AdmittedAtNanos = h, p.requestArrivedAtNanos
+	a.Replica = h
+	a.Msg.AdmittedAtNanos = p.requestArrivedAtNanos
 	return p.appender.validateAndAdmit(p.ctx, a, it, p.backpressure, p.requestArrivedAt)
 }
 
@@ -87,7 +89,9 @@ func (p *AppendPipeline) ReserveForForwarding(a *InFlightAppend, it *multiraftv1
 	if err := p.appender.validator.encodeRecordsForForwarding(it); err != nil {
 		return err
 	}
-	a.NodeAdmission, a.Bytes, a.Msg.AdmittedAtNanos = p.appender.admission, int64(proto.Size(it)), p.requestArrivedAtNanos
+	a.NodeAdmission = p.appender.admission
+	a.Bytes = int64(proto.Size(it))
+	a.Msg.AdmittedAtNanos = p.requestArrivedAtNanos
 	return a.Admit(p.requestArrivedAt)
 }
 

@@ -186,7 +186,8 @@ func prepareDrop(
 		return nil, nil, err
 	}
 
-	first, last := req.GetFirstOffset(), req.GetLastOffset()
+	first := req.GetFirstOffset()
+	last := req.GetLastOffset()
 	if first < 0 || last < first || last >= int64(summary.PackedEnd) {
 		return nil, nil, reason.InvalidField("last_offset",
 			"offsets %d-%d are not a range in the compacted part of the partition, which ends before offset %d",

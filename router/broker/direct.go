@@ -100,7 +100,8 @@ func (d *Direct) WatchPartition(w *PartitionWatch, watcher actors.Watcher, topic
 	h, hosted := d.Table().Hosted(raftcore.GroupID(topic.GetPartitions()[partition].GetGroupId()))
 	if h != w.replica {
 		w.Stop()
-		w.replica, w.watch.Watcher = h, watcher
+		w.replica = h
+		w.watch.Watcher = watcher
 	}
 	if !hosted {
 		return WatchedReplica{}
@@ -129,7 +130,8 @@ func (w *PartitionWatch) Stop() {
 	if w.session != nil {
 		lag.LeaveFetchSession(w.replica, w.session)
 	}
-	w.replica, w.session = nil, nil
+	w.replica = nil
+	w.session = nil
 }
 
 // Share tracks the memory that one connection has reserved in a node-wide buffer for requests or

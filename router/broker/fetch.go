@@ -175,7 +175,8 @@ func (r *readCursor) trimToEndOffset(c *partition.Chunk) error {
 		if raftcore.Offset(info.BaseOffset) < r.endOffset {
 			return nil
 		}
-		c.Batches, c.Next = c.Batches[:len(c.Batches)-1], raftcore.Offset(info.BaseOffset)
+		c.Batches = c.Batches[:len(c.Batches)-1]
+		c.Next = raftcore.Offset(info.BaseOffset)
 	}
 	return nil
 }
@@ -217,7 +218,10 @@ func (r *readCursor) withDecompressionLimit(f func(v store.View, prefix []byte, 
 func (r *readCursor) localLogBounds() (b logBounds, err error) {
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		s, err := partition.LoadSummary(v, prefix)
-		b.logStart, b.lastStableOffset, b.highWatermark, b.compactedUpToOffset = s.LogStart, s.LastStable, s.HighWatermark, s.CleanEnd
+		b.logStart = s.LogStart
+		b.lastStableOffset = s.LastStable
+		b.highWatermark = s.HighWatermark
+		b.compactedUpToOffset = s.CleanEnd
 		return err
 	})
 	return b, err
@@ -242,9 +246,11 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 	if err := r.checkFollowerInSync(); err != nil {
 		return err
 	}
-	id, reply := r.reader.lastReadWaiterID.Add(1), make(chan error, 1)
+	id := r.reader.lastReadWaiterID.Add(1)
+	reply := make(chan error, 1)
 	r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.WaitReadableRequest{ID: id, Offset: o, WaitForLastStable: stable, Reply: reply}})
-	began, lastLed := time.Now(), time.Now()
+	began := time.Now()
+	lastLed := time.Now()
 	ticker := time.NewTicker(flow.StuckProposalCheckInterval)
 	defer ticker.Stop()
 	for {
@@ -259,7 +265,8 @@ func (r *readCursor) awaitOffset(o raftcore.Offset, stable bool) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
-			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkFollowerInSync()); err != nil {
+			err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, stable, st, now.Sub(began), now.Sub(lastLed)), r.checkFollowerInSync())
+			if err != nil {
 				r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CancelWaitReadable{ID: id}})
 				return err
 			}

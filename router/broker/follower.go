@@ -63,7 +63,8 @@ func lookupHealthyNode(b Backend, id raftcore.NodeID) *metav1.Node {
 // this node. If there is no current leader and orLastKnown is true, it uses the last leader that
 // the local replica knew.
 func (s ReplicaSelector) RemoteLeaderNode(p *metav1.Partition, orLastKnown bool) raftcore.NodeID {
-	backend, g := s.direct.deps.backend, raftcore.GroupID(p.GetGroupId())
+	backend := s.direct.deps.backend
+	g := raftcore.GroupID(p.GetGroupId())
 	leader := backend.Leader(g).Node
 	if h, hosted := backend.Table().Hosted(g); leader == 0 && orLastKnown && hosted {
 		if st := h.Board.Load(); st != nil {

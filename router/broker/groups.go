@@ -44,7 +44,8 @@ func (s *ConsumerGroups) ListConsumerGroups(ctx context.Context, req *multiraftv
 	case req.Coordinator != nil:
 		return s.listGroupsOfCoordinator(ctx, req.GetCoordinator(), req.GetByTopic())
 	}
-	responses, errs := make([]*multiraftv1.ListConsumerGroupsResponse, len(all)), make([]error, len(all))
+	responses := make([]*multiraftv1.ListConsumerGroupsResponse, len(all))
+	errs := make([]error, len(all))
 	var wg sync.WaitGroup
 	for i := range all {
 		wg.Go(func() { responses[i], errs[i] = s.listGroupsOfCoordinator(ctx, uint32(i), req.GetByTopic()) })

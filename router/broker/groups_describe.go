@@ -130,12 +130,15 @@ func listConsumerPositions(meta *metadata.State, members []*multiraftv1.Consumer
 	}
 	for _, o := range committed {
 		if p := position(coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}); p != nil {
-			p.Committed, p.CommittedTimeMs, p.Metadata = &o.Offset, o.GetTimeMs(), o.GetMetadata()
+			p.Committed = &o.Offset
+			p.CommittedTimeMs = o.GetTimeMs()
+			p.Metadata = o.GetMetadata()
 		}
 	}
 	for _, m := range members {
 		for _, tp := range m.GetPartitions() {
-			if p := position(coordinator.Partition{TopicID: tp.GetTopicId(), PartitionIndex: tp.GetPartition()}); p != nil {
+			p := position(coordinator.Partition{TopicID: tp.GetTopicId(), PartitionIndex: tp.GetPartition()})
+			if p != nil {
 				p.MemberId = m.GetMemberId()
 			}
 		}

@@ -40,7 +40,8 @@ func (s *statusCollector) nodeStatus(ctx context.Context, req *multiraftv1.NodeS
 	}
 	if len(groups) == 0 {
 		notes, more := s.lagTracker.HealthNotes()
-		resp.ConsumerNotes, resp.ConsumerNotesMore = notes, uint32(more)
+		resp.ConsumerNotes = notes
+		resp.ConsumerNotesMore = uint32(more)
 		for _, g := range t.Groups() {
 			groups = append(groups, uint64(g))
 		}

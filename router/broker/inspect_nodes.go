@@ -201,7 +201,8 @@ func quorumFromLeaderStatus(status *multiraftv1.NodeStatusResponse) (Quorum, boo
 		if member.Node == q.Leader {
 			// Use the leader's last index instead of its match index. The match index excludes
 			// entries that the leader has not fsynced yet, so it can be lower than a follower's.
-			member.LastIndex, member.Reachable = raftcore.Index(st.GetLastIndex()), true
+			member.LastIndex = raftcore.Index(st.GetLastIndex())
+			member.Reachable = true
 		}
 		q.Members = append(q.Members, member)
 	}

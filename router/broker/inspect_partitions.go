@@ -53,10 +53,13 @@ func mergeReplicaStatus(info *multiraftv1.PartitionInfo, st *multiraftv1.Replica
 	if st.GetFailure() != "" || st.GetTerm() < info.GetTerm() {
 		return
 	}
-	info.Leader, info.Term = st.GetLeader(), st.GetTerm()
-	info.HighWatermark, info.LogStart = max(info.GetHighWatermark(), st.GetHighWatermark()), st.GetLogStart()
+	info.Leader = st.GetLeader()
+	info.Term = st.GetTerm()
+	info.HighWatermark = max(info.GetHighWatermark(), st.GetHighWatermark())
+	info.LogStart = st.GetLogStart()
 	if len(st.GetVoters()) > 0 {
-		info.Replicas, info.Learners = st.GetVoters(), st.GetLearners()
+		info.Replicas = st.GetVoters()
+		info.Learners = st.GetLearners()
 	}
 }
 

@@ -89,9 +89,12 @@ func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
 // AppendWithOptions is like Append, with options.
 func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
 	a := &Appending{leaderPartition: l, result: make(flow.ResultChan, 1)}
-	a.inFlight.isOldestUnackedBatch, a.inFlight.Msg.Transaction = opts.OldestUnacked, opts.Transaction
-	a.inFlight.ResultReceiver, a.inFlight.Replica = a.result, l.replica
-	if err := l.appender.validateAndAdmit(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, time.Time{}); err != nil {
+	a.inFlight.isOldestUnackedBatch = opts.OldestUnacked
+	a.inFlight.Msg.Transaction = opts.Transaction
+	a.inFlight.ResultReceiver = a.result
+	a.inFlight.Replica = l.replica
+	err := l.appender.validateAndAdmit(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, time.Time{})
+	if err != nil {
 		a.inFlight.Span.Fail(err)
 		a.inFlight.Span.End()
 		return nil, l.countAppendFailure(err)
@@ -153,7 +156,10 @@ func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int)
 	if err != nil {
 		return Records{}, err
 	}
-	r.nextOffset, r.chunkBytesMax, r.isReadCommitted, r.includesTransactionMarkers = from, bytesMax, !l.Uncommitted, l.WithMarkers
+	r.nextOffset = from
+	r.chunkBytesMax = bytesMax
+	r.isReadCommitted = !l.Uncommitted
+	r.includesTransactionMarkers = l.WithMarkers
 	return r.readChunk()
 }
 
@@ -216,7 +222,8 @@ func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Off
 	if d != nil {
 		// The store can lag behind acknowledged appends, so the divergence may be false. Check
 		// again after a Raft ReadIndex.
-		if r, err = l.newLinearizableCursor(ctx); err == nil {
+		r, err = l.newLinearizableCursor(ctx)
+		if err == nil {
 			d, err = l.findDivergenceInStore(r, term, from)
 		}
 	}
@@ -236,7 +243,8 @@ func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Of
 			return err
 		})
 	}
-	if d.Term = cmp.Or(d.Term, term); err != nil || d.Term == term && from <= d.EndOffset {
+	d.Term = cmp.Or(d.Term, term)
+	if err != nil || d.Term == term && from <= d.EndOffset {
 		return nil, err
 	}
 	return &d, nil

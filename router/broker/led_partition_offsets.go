@@ -37,7 +37,8 @@ func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.reader.proposer.confirmLeadership(ctx, l); l.linearizableBounds.err != nil {
+	l.reader.proposer.confirmLeadership(ctx, l)
+	if l.linearizableBounds.err != nil {
 		return nil, l.linearizableBounds.err
 	}
 	return r, r.awaitReadable(actors.AllAppliedRecords)
@@ -175,7 +176,8 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	if err != nil {
 		return 0, err
 	}
-	start, high := ends[0].logStart, ends[0].highWatermark
+	start := ends[0].logStart
+	high := ends[0].highWatermark
 	if before == OffsetHighWatermark {
 		before = high
 	}

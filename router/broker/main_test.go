@@ -34,7 +34,8 @@ func (c emptyBackend) Table() *dispatch.Table { return c.table }
 
 // newBroker returns a broker that has no replicas and no metadata.
 func newBroker(t *testing.T, cfg Config) *Broker {
-	cfg.Backend, cfg.ElectionTimeout = emptyBackend{table: dispatch.NewTables().Load()}, testElectionTimeout
+	cfg.Backend = emptyBackend{table: dispatch.NewTables().Load()}
+	cfg.ElectionTimeout = testElectionTimeout
 	b := New(cfg)
 	t.Cleanup(b.Close)
 	return b

@@ -63,7 +63,8 @@ func DrainProgress(b Backend, n raftcore.NodeID,
 	resp.Done = resp.ReplicasLeft == 0 && resp.LeadersLeft == 0 && !resp.Votes
 	for _, f := range b.Findings() {
 		if f.Node == n && !resp.Done {
-			resp.Stuck, resp.Try = f.What+": "+f.Why, f.Try
+			resp.Stuck = f.What + ": " + f.Why
+			resp.Try = f.Try
 		}
 	}
 	return resp
@@ -73,7 +74,8 @@ func DrainProgress(b Backend, n raftcore.NodeID,
 // checks c again, but it does not know the actual voters of the metadata Raft group, and it
 // overlooks coordinators before raftcore.FeatureFullRemovalCheck.
 func CheckNodeRemoval(b Backend, c *metav1.RemoveNode) error {
-	t, n := b.Table(), raftcore.NodeID(c.GetNodeId())
+	t := b.Table()
+	n := raftcore.NodeID(c.GetNodeId())
 	if _, member := t.Meta.Node(n); !member {
 		return nil // the state machine reports whether the node is unknown or already removed
 	}
@@ -87,7 +89,8 @@ func CheckNodeRemoval(b Backend, c *metav1.RemoveNode) error {
 // useOfNode returns what node n is needed for. The metadata lists only the desired voters of the
 // metadata Raft group, so useOfNode adds the actual ones. Their replica IDs equal their node IDs.
 func useOfNode(t *dispatch.Table, n raftcore.NodeID) metadata.NodeUse {
-	use, st := t.Meta.UseOfNode(n), metadataStatus(t)
+	use := t.Meta.UseOfNode(n)
+	st := metadataStatus(t)
 	if slices.Contains(slices.Concat(st.VoterIDs, st.OutgoingIDs), raftcore.ReplicaID(n)) {
 		use.IsMetadataVoter = true
 	}

@@ -168,8 +168,9 @@ func (s *NodeAdmin) drainNodeAsLeader(ctx context.Context, h *dispatch.Hosted, r
 	// Audit the request as having changed nothing, unless proposeCommand runs below.
 	audit.SetChangedNothing(ctx, true)
 	if !known || n.GetState() != want {
-		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
-			NodeId: req.GetNodeId(), State: want}}}); err != nil {
+		_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
+			NodeId: req.GetNodeId(), State: want}}})
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -233,7 +234,8 @@ func errNeedsUpgrade(core Backend, featureName string, f raftcore.Feature) error
 // The cluster version must also allow the change. The metadata leader checks that later, because
 // this node's copy of the version may be stale.
 func (s *TopicAdmin) checkReplicationChangeSupported(req *multiraftv1.AlterTopicRequest) error {
-	if known, _ := s.backend.Table().Meta.KnownByAll(); req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
+	known, _ := s.backend.Table().Meta.KnownByAll()
+	if req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
 		return errNeedsUpgrade(s.backend, featureNameAlterReplication, raftcore.FeatureAlterReplicationFactor)
 	}
 	return nil
@@ -250,7 +252,8 @@ func (s *TopicAdmin) checkSettingsSupported(settings []*multiraftv1.TopicSetting
 // checkInitialLogOffsets validates the offsets at which the partitions of a new topic start. It
 // rejects custom start offsets unless every node's build supports them.
 func (s *TopicAdmin) checkInitialLogOffsets(req *multiraftv1.CreateTopicRequest) error {
-	if known, _ := s.backend.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureNonzeroFirstOffset) {
+	known, _ := s.backend.Table().Meta.KnownByAll()
+	if len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureNonzeroFirstOffset) {
 		return errNeedsUpgrade(s.backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
 	return toClientError(s.backend, metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))

@@ -29,7 +29,8 @@ type packLayoutCache struct {
 
 func (c *packLayoutCache) get(key packKey) partition.PackLayout {
 	c.mu.Lock()
-	recent, older := c.recent[key], c.older[key]
+	recent := c.recent[key]
+	older := c.older[key]
 	c.mu.Unlock()
 
 	if recent != nil {

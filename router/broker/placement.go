@@ -65,16 +65,19 @@ func (s *PlacementAdmin) movePartitionAsLeader(ctx context.Context, h *dispatch.
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
 		if group, _ := s.backend.Table().Meta.Group(g); group.RebuildsInPlace() && !req.GetSupersede() {
 			// The rebuild may be waiting for disk space, and cannot be canceled.
-			target.Supersede, target.ExpectedTargetId = true, group.Open.ID
+			target.Supersede = true
+			target.ExpectedTargetId = group.Open.ID
 		}
 		if req.GetCancel() {
-			if target = s.buildCancelMoveCommand(g); target == nil {
+			target = s.buildCancelMoveCommand(g)
+			if target == nil {
 				audit.SetChangedNothing(ctx, true)
 				latest, _ := s.backend.Table().Meta.LatestTarget(g)
 				return s.moveProgress(ctx, g, latest), nil
 			}
 		}
-		if id, err = s.proposeTargetReplicas(ctx, h, req, target); err != nil {
+		id, err = s.proposeTargetReplicas(ctx, h, req, target)
+		if err != nil {
 			return nil, err
 		}
 		if !s.awaitMoveApplied(ctx, g, id) {
@@ -129,7 +132,8 @@ func (s *PlacementAdmin) proposeTargetReplicas(ctx context.Context, h *dispatch.
 	var invalid *metadata.InvalidError
 	if t.GetExpectedTargetId() != 0 && errors.As(err, &invalid) && invalid.Field == "expected_target_id" {
 		// Another move has replaced the rebuild, so this request may no longer supersede anything.
-		t.Supersede, t.ExpectedTargetId = false, 0
+		t.Supersede = false
+		t.ExpectedTargetId = 0
 		return s.proposeTargetReplicas(ctx, h, req, t)
 	}
 
@@ -173,7 +177,8 @@ func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, m
 	resp := &multiraftv1.MovePartitionResponse{TargetId: moveID}
 	meta := s.backend.Table().Meta
 	group, _ := meta.Group(g)
-	resp.Done, resp.Pinned = !group.Moving, group.Pinned
+	resp.Done = !group.Moving
+	resp.Pinned = group.Pinned
 	if racks := metadata.NewRackLayout(meta.Nodes()); racks.CanImproveRackTolerance(group.DesiredNodes()) {
 		resp.CriticalRack, _ = racks.RackWithMostVoters(group.DesiredNodes())
 	}
@@ -201,7 +206,8 @@ func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, m
 		resp.Waits = "a leader"
 		return resp
 	}
-	resp.Voters, resp.Learners = leader.GetVoters(), leader.GetLearners()
+	resp.Voters = leader.GetVoters()
+	resp.Learners = leader.GetLearners()
 	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
 	for _, n := range resp.GetLearners() {
 		if !s.backend.Liveness().Alive(raftcore.NodeID(n)) {
@@ -305,7 +311,8 @@ func (s *PlacementAdmin) DescribeRebalancing(ctx context.Context, req *multiraft
 			if !p.GetPinned() {
 				continue
 			}
-			if resp.PinnedCount++; len(resp.Pinned) < rebalancingListEntriesMax {
+			resp.PinnedCount++
+			if len(resp.Pinned) < rebalancingListEntriesMax {
 				resp.Pinned = append(resp.Pinned, &multiraftv1.PinnedPartition{Topic: t.GetName(), Partition: uint32(i)})
 			}
 		}
@@ -319,7 +326,8 @@ func (s *PlacementAdmin) DescribeRebalancing(ctx context.Context, req *multiraft
 	}
 	wait := time.Duration(status.WaitTicks) * (s.cfg.ElectionTimeout / actors.ElectionTicksDefault)
 	resp.HasPlan, resp.WaitMs, resp.WaitingForNodes = true, wait.Milliseconds(), nodeIDsToUint64(status.WaitingFor)
-	resp.Running, resp.Planned = automaticMovesToAPI(meta, status.Running), automaticMovesToAPI(meta, status.Planned)
+	resp.Running = automaticMovesToAPI(meta, status.Running)
+	resp.Planned = automaticMovesToAPI(meta, status.Planned)
 	resp.Completed = &multiraftv1.AutomaticMoves{Count: uint32(status.CompletedMoves), Bytes: status.CompletedBytes}
 	return resp, nil
 }
@@ -337,7 +345,8 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 		if !ok {
 			continue // the topic was deleted after the plan was made
 		}
-		list.Count, list.Bytes = list.Count+1, list.Bytes+m.Bytes
+		list.Count = list.Count + 1
+		list.Bytes = list.Bytes + m.Bytes
 		if len(list.Moves) < rebalancingListEntriesMax {
 			list.Moves = append(list.Moves, &multiraftv1.AutomaticMove{Topic: topic.GetName(), Partition: partition,
 				FromNode: uint64(m.From), ToNode: uint64(m.To), Bytes: m.Bytes, Reason: moveReasonToAPI[m.Reason]})
@@ -378,7 +387,8 @@ func (s *PlacementAdmin) SetRebalancing(ctx context.Context, req *multiraftv1.Se
 			return nil, err
 		}
 		c := &metav1.SetRebalancing{Enabled: req.GetEnabled()}
-		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: c}}); err != nil {
+		_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetRebalancing{SetRebalancing: c}})
+		if err != nil {
 			return nil, err
 		}
 		awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool { return metadata.RebalancingEnabled(meta) == c.GetEnabled() })

@@ -18,7 +18,8 @@ func TestKafkaMetadataHidesRebalancingMove(t *testing.T) {
 	}
 	g.Open.Reason = metav1.MoveReason_MOVE_REASON_REPLICA_COUNT
 	for leader, want := range [][]raftcore.NodeID{0: {1, 2}, 1: {1, 2}, 2: {1, 2}, 3: {1, 3}} {
-		if v := describePlacement(g, dispatch.Leader{Node: raftcore.NodeID(leader)}); v.Moving || len(v.Adding)+len(v.Removing) > 0 || !slices.Equal(v.Replicas, want) {
+		v := describePlacement(g, dispatch.Leader{Node: raftcore.NodeID(leader)})
+		if v.Moving || len(v.Adding)+len(v.Removing) > 0 || !slices.Equal(v.Replicas, want) {
 			t.Errorf("describePlacement(automatic move, leader %d) = %+v, want replicas %v and no visible move", leader, v, want)
 		}
 	}

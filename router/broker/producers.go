@@ -66,7 +66,8 @@ func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Ho
 		if !ok {
 			return 0, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
 		}
-		p.nextID, p.endIDExclusive = r.First, r.First+r.Count
+		p.nextID = r.First
+		p.endIDExclusive = r.First + r.Count
 	}
 	p.nextID++
 	return p.nextID - 1, nil

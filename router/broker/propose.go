@@ -48,7 +48,8 @@ func (s *proposer) propose(ctx context.Context, h *dispatch.Hosted, payload []by
 // setPayload sets the payload of a proposal. For a retry, millisSinceFirstSend is the time since
 // the client's first attempt; otherwise it is 0.
 func (s *proposer) setPayload(p *flow.Proposal, payload []byte, millisSinceFirstSend int64) {
-	p.NodeAdmission, p.Bytes = s.admission, int64(len(payload))
+	p.NodeAdmission = s.admission
+	p.Bytes = int64(len(payload))
 	p.Msg.Payload, p.Msg.Reply, p.Msg.FirstSentAgoMillis = payload, p, millisSinceFirstSend
 }
 
@@ -165,7 +166,8 @@ func (s *proposer) confirmLeadership(ctx context.Context, partitions ...*Led) {
 	if len(partitions) == 0 {
 		return
 	}
-	items, replies := make([]dispatch.Routed, len(partitions)), make([]logBoundsReply, len(partitions))
+	items := make([]dispatch.Routed, len(partitions))
+	replies := make([]logBoundsReply, len(partitions))
 	for i, l := range partitions {
 		replies[i] = make(logBoundsReply, 1)
 		items[i] = dispatch.Routed{Group: l.replica.Group, Msg: &actors.ReadEndOffset{Reply: replies[i]}}

@@ -57,7 +57,8 @@ func (r *readCursor) trimAtFirstOffsetGap(c *partition.Chunk) error {
 		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: an open transaction holds back the records there, and this client does not support transactions. Upgrade the client, or set takes_gaps in the read request",
 			r.partition, r.topic.GetName(), r.nextOffset)
 	}
-	c.Batches, c.Next = c.Batches[:n], next
+	c.Batches = c.Batches[:n]
+	c.Next = next
 	return nil
 }
 

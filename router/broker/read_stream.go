@@ -132,32 +132,39 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	if err != nil {
 		return nil, err
 	}
-	if req, err = r.rewindAfterDisasterRecovery(req, local.logStart); err != nil {
+	req, err = r.rewindAfterDisasterRecovery(req, local.logStart)
+	if err != nil {
 		return nil, err
 	}
 	end := local
 	if needsLeaderLogBounds(req, r.readableEndOffset(local)) || r.topic.GetConfig().GetCompacting() || local.compactedUpToOffset > 0 {
-		if end, err = r.fetchLeaderLogBounds(); err != nil {
+		end, err = r.fetchLeaderLogBounds()
+		if err != nil {
 			return nil, err
 		}
 	}
 	if !partition.IsCompactionCaughtUp(local.compactedUpToOffset, end.compactedUpToOffset) {
-		if local, err = r.awaitCompactionCatchUp(end.compactedUpToOffset); err != nil {
+		local, err = r.awaitCompactionCatchUp(end.compactedUpToOffset)
+		if err != nil {
 			return nil, err
 		}
 	}
 	r.extendsEndAfterCompaction = r.acceptsOffsetGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
-	r.highWatermarkAtStart, r.lastStableOffsetAtStart = max(local.highWatermark, end.highWatermark), max(local.lastStableOffset, end.lastStableOffset)
-	if r.nextOffset, err = r.resolveStartOffset(req, local, end); err != nil {
+	r.highWatermarkAtStart = max(local.highWatermark, end.highWatermark)
+	r.lastStableOffsetAtStart = max(local.lastStableOffset, end.lastStableOffset)
+	r.nextOffset, err = r.resolveStartOffset(req, local, end)
+	if err != nil {
 		return nil, err
 	}
-	localEnd, latestEnd := r.readableEndOffset(local), r.readableEndOffset(end)
+	localEnd := r.readableEndOffset(local)
+	latestEnd := r.readableEndOffset(end)
 	if !r.acceptsOffsetGaps {
 		// Only older clients do not accept offset gaps, and they assume that a read ends at the
 		// high watermark. They would mistake a stop at the last stable offset for the end of the
 		// log. So read up to the high watermark, and let the read fail if it reaches an open
 		// transaction.
-		localEnd, latestEnd = local.highWatermark, end.highWatermark
+		localEnd = local.highWatermark
+		latestEnd = end.highWatermark
 	}
 	r.endOffset = latestEnd
 	switch {
@@ -340,7 +347,8 @@ func (r *readCursor) checkFollowerInSync() error {
 	if !r.isRackAware() {
 		return nil
 	}
-	b, st := r.reader.backend, r.replica.Board.Load()
+	b := r.reader.backend
+	st := r.replica.Board.Load()
 	if st.Leader == b.Node() || r.replica.ServesFollowerReads(b.Version()) {
 		return nil
 	}
@@ -397,8 +405,10 @@ func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes i
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
-		if reservedBytes -= int64(len(b)); reservedBytes < 0 && i > 0 {
-			c.Batches, c.Next = c.Batches[:i], raftcore.Offset(info.BaseOffset)
+		reservedBytes -= int64(len(b))
+		if reservedBytes < 0 && i > 0 {
+			c.Batches = c.Batches[:i]
+			c.Next = raftcore.Offset(info.BaseOffset)
 			return nil
 		}
 		c.Batches[i] = b

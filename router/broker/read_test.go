@@ -14,7 +14,8 @@ import (
 func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 	fromStart := &multiraftv1.ReadRequest{TopicId: 1, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}}
 	for name, local := range map[string]logBounds{"empty replica": {}, "lagging replica": {logStart: 50, highWatermark: 120}} {
-		if o, err := new(readCursor).resolveStartOffset(fromStart, local, logBounds{logStart: 100, highWatermark: 200}); o != 100 || err != nil {
+		o, err := new(readCursor).resolveStartOffset(fromStart, local, logBounds{logStart: 100, highWatermark: 200})
+		if o != 100 || err != nil {
 			t.Errorf("%s: resolveStartOffset(start) = %d, %v, want the leader's log start 100", name, o, err)
 		}
 	}
@@ -53,7 +54,8 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 func TestCommittedReadWaitsForTransaction(t *testing.T) {
 	t.Parallel()
 	r := &readCursor{reader: newBroker(t, Config{}).Reader, replica: &dispatch.Hosted{}, lastStableOffsetAtStart: 3, highWatermarkAtStart: 5}
-	if err := r.checkReplicaUsable(3, true, &actors.Status{Leader: 1, LastStable: 3, HighWatermark: 5}, time.Hour, 0); err != nil {
+	err := r.checkReplicaUsable(3, true, &actors.Status{Leader: 1, LastStable: 3, HighWatermark: 5}, time.Hour, 0)
+	if err != nil {
 		t.Errorf("checkReplicaUsable(up-to-date replica with an open transaction) = %v, want nil", err)
 	}
 	wantReason(t, r.checkReplicaUsable(2, true, &actors.Status{Leader: 1, LastStable: 1, HighWatermark: 4}, time.Hour, 0), reason.NoLeader)

@@ -51,7 +51,8 @@ func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.Des
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	t, g := s.backend.Table(), raftcore.GroupID(req.GetGroupId())
+	t := s.backend.Table()
+	g := raftcore.GroupID(req.GetGroupId())
 	if g == 0 {
 		return nil, reason.InvalidField("group_id", "this field is required")
 	}
@@ -61,7 +62,8 @@ func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.Des
 		if !ok {
 			return nil, reason.Errorf(reason.UnknownGroup, "no Raft group with id %d", g)
 		}
-		resp.Topic, resp.Partition = topic.GetName(), partition
+		resp.Topic = topic.GetName()
+		resp.Partition = partition
 		for _, c := range t.Meta.Cuts(g) {
 			intactEnd := c.GetSure()
 			if c.FirstAborted != nil {
@@ -89,7 +91,8 @@ func (s *StatusReporter) ClusterStatus(ctx context.Context, req *multiraftv1.Clu
 		return resp, toClientError(s.backend, err)
 	}
 	resp := s.statusCollector.collectClusterView(ctx).Status()
-	resp.ClusterId, resp.Recovery = s.cfg.ClusterID, s.cfg.DisasterRecoveryNumber
+	resp.ClusterId = s.cfg.ClusterID
+	resp.Recovery = s.cfg.DisasterRecoveryNumber
 	return resp, nil
 }
 
@@ -99,7 +102,8 @@ func (s *StatusReporter) ClusterHealth(ctx context.Context, req *multiraftv1.Clu
 		return nil, err
 	}
 	defer s.callTracker.EndCall()
-	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.ClusterHealthResponse](ctx, s.routeFinder, req); ok || err != nil {
+	resp, ok, err := forwardStatusQueryToLeader[multiraftv1.ClusterHealthResponse](ctx, s.routeFinder, req)
+	if ok || err != nil {
 		return resp, toClientError(s.backend, err)
 	}
 	return s.statusCollector.collectClusterView(ctx).HealthReport(s.cfg.AccessGate.On()), nil
@@ -116,16 +120,19 @@ func (s *StatusReporter) CanStop(ctx context.Context, req *multiraftv1.CanStopRe
 	if req.GetRack() != "" && req.GetNodeId() != 0 {
 		return nil, reason.InvalidField("rack", "the request must set only one of the fields node_id and rack")
 	}
-	if resp, ok, err := forwardStatusQueryToLeader[multiraftv1.CanStopResponse](ctx, s.routeFinder, req); ok || err != nil {
+	resp, ok, err := forwardStatusQueryToLeader[multiraftv1.CanStopResponse](ctx, s.routeFinder, req)
+	if ok || err != nil {
 		return resp, toClientError(s.backend, err)
 	}
-	n, meta := raftcore.NodeID(req.GetNodeId()), s.backend.Table().Meta
+	n := raftcore.NodeID(req.GetNodeId())
+	meta := s.backend.Table().Meta
 	if rack := req.GetRack(); rack != "" {
 		if !slices.ContainsFunc(meta.Nodes(), func(n *metav1.Node) bool { return n.GetRack() == rack }) {
 			return nil, reason.InvalidField("rack", "no node is in rack %.80q; to list the racks, run mrctl node list", rack)
 		}
 		view := s.statusCollector.collectClusterView(ctx)
-		reasons, notes := view.ReasonsNotToStopRack(rack), view.RackSpaceNotes(rack)
+		reasons := view.ReasonsNotToStopRack(rack)
+		notes := view.RackSpaceNotes(rack)
 		return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons, Notes: notes}, nil
 	}
 	if _, known := meta.Node(n); !known {
@@ -148,7 +155,8 @@ func (s *StatusReporter) LocalReplicaStatuses(ctx context.Context) []*multiraftv
 func (s *StatusReporter) LocalReplicaStatus(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	if all := s.statusCollector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true}).GetReplicas(); len(all) > 0 {
+	all := s.statusCollector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true}).GetReplicas()
+	if len(all) > 0 {
 		return all[0]
 	}
 	return nil

@@ -59,7 +59,8 @@ type Survey struct {
 // QueryAllNodes asks every live node for its status and the status of its replicas. It runs with
 // this node's permissions, so the caller must check ACLs before showing the result to a client.
 func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
-	meta, live := s.backend.Table().Meta, s.backend.Liveness()
+	meta := s.backend.Table().Meta
+	live := s.backend.Liveness()
 	var nodes []raftcore.NodeID
 	for _, n := range meta.Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); id == s.backend.Node() || live.Alive(id) {
@@ -83,14 +84,16 @@ func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
 			if t := st.GetOldestTransaction(); t != nil && st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
 				found.OldestTransactions[g] = t
 			}
-			if _, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) }); !local {
+			_, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) })
+			if !local {
 				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes()})
 			}
 		}
 		disks[raftcore.NodeID(resp.GetNodeId())] = resp.GetDiskSpace()
 		resp.Replicas = nil
 	}
-	found.Groups, found.OutOfSync = mergeRaftGroupSummaries(found.Groups, others), map[raftcore.GroupID][]raftcore.NodeID{}
+	found.Groups = mergeRaftGroupSummaries(found.Groups, others)
+	found.OutOfSync = map[raftcore.GroupID][]raftcore.NodeID{}
 	meta.Groups(func(g metadata.Group) bool {
 		if nodes := outOfSyncNodes(g, running[g.ID], disks); len(nodes) > 0 {
 			found.OutOfSync[g.ID] = nodes

@@ -113,7 +113,8 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 // unavailableNodes returns the nodes that are down or shutting down. New partitions are not placed
 // on these nodes, because the partitions would start under-replicated or leaderless.
 func (s *TopicAdmin) unavailableNodes() (nodes []uint64) {
-	live, meta := s.backend.Liveness(), s.backend.Table().Meta
+	live := s.backend.Liveness()
+	meta := s.backend.Table().Meta
 	for _, n := range meta.Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); !live.Alive(id) || live.Leaving(id) {
 			nodes = append(nodes, n.GetNodeId())

@@ -58,7 +58,8 @@ func (s *TopicAdmin) BlockAutoCreate(ctx context.Context, req *multiraftv1.Block
 	}
 	return runAtLeader(ctx, s.routeFinder, raftcore.MetadataGroup, connLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
-			if _, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}}); err != nil {
+			_, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}}})
+			if err != nil {
 				return nil, err
 			}
 			meta := awaitLocalMetadata(ctx, s.sharedDeps, func(meta *metadata.State) bool {

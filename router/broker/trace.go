@@ -47,7 +47,8 @@ func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *t
 		topic = t.GetName()
 		span.Set(raftGroupAttr(t, it.GetPartition())...)
 	}
-	records, size := len(it.GetRecords().GetRecords()), 0
+	records := len(it.GetRecords().GetRecords())
+	size := 0
 	if batch := it.GetBatch(); batch != nil {
 		size = len(batch)
 		if info, err := recordbatch.ParseHeader(batch); err == nil {

@@ -43,7 +43,8 @@ func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error
 func (s *LocalTransactions) Init(ctx context.Context, r transaction.InitRequest) (transaction.Producer, error) {
 	return s.callWithProducerIDIfNeeded(ctx, r.ID, r.Producer == transaction.NoProducer, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
 		attempt := r
-		attempt.SpareProducerID, attempt.Reply = spare, reply
+		attempt.SpareProducerID = spare
+		attempt.Reply = reply
 		return &attempt
 	})
 }
@@ -61,7 +62,8 @@ func (s *LocalTransactions) Add(ctx context.Context, r transaction.AddRequest) e
 func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (transaction.Producer, error) {
 	return s.callWithProducerIDIfNeeded(ctx, r.ID, false, func(spare *int64, reply func(transaction.Producer, error)) transaction.Request {
 		attempt := r
-		attempt.SpareProducerID, attempt.Reply = spare, reply
+		attempt.SpareProducerID = spare
+		attempt.Reply = reply
 		return &attempt
 	})
 }
@@ -73,7 +75,8 @@ func (s *LocalTransactions) End(ctx context.Context, r transaction.EndRequest) (
 func (s *LocalTransactions) CommitOffsets(ctx context.Context, c *actors.TransactionalOffsetCommit) (map[int]error, error) {
 	return callCoordinatorOf(ctx, s, c.Request.Group, func(reply func(map[int]error, error)) any {
 		rejected := map[int]error{}
-		c.Request.Producer, c.Request.OnOffsetRejected = &c.Writer.Producer, func(i int, err error) { rejected[i] = err }
+		c.Request.Producer = &c.Writer.Producer
+		c.Request.OnOffsetRejected = func(i int, err error) { rejected[i] = err }
 		c.Request.Reply = func(err error) { reply(rejected, err) }
 		return c
 	})

@@ -115,7 +115,8 @@ func describeTransaction(ctx context.Context, d *sharedDeps, g raftcore.GroupID,
 	if err != nil || len(states) == 0 {
 		return nil, cmp.Or(err, error(transaction.ErrUnknownID))
 	}
-	unfinished, meta := transaction.UnfinishedTransaction(states[0]), d.backend.Table().Meta
+	unfinished := transaction.UnfinishedTransaction(states[0])
+	meta := d.backend.Table().Meta
 	resp := &multiraftv1.DescribeTransactionResponse{Transaction: transactionSummaryToAPI(transaction.Summarize(states[0]), d.backend.Node()), Sequence: unfinished.GetNumber().GetSequence()}
 	byName := map[string]*multiraftv1.DescribeTransactionResponse_Topic{}
 	for _, participant := range unfinished.GetParticipants() {
@@ -171,7 +172,10 @@ func (s *TransactionAdmin) beginCall(ctx context.Context) (context.Context, func
 		return nil, nil, errNeedsUpgrade(s.backend, "managing transactions", raftcore.FeatureTransactions)
 	}
 	ctx, cancel := WithDefaultTimeout(ctx)
-	return ctx, func() { cancel(); s.callTracker.EndCall() }, nil
+	return ctx, func() {
+		cancel()
+		s.callTracker.EndCall()
+	}, nil
 }
 
 // ListTransactions lists the transactional IDs of all coordinators.
@@ -192,7 +196,8 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 	case req.Coordinator != nil:
 		return s.listFromOneCoordinator(ctx, req)
 	}
-	responses, errs := make([]*multiraftv1.ListTransactionsResponse, count), make([]error, count)
+	responses := make([]*multiraftv1.ListTransactionsResponse, count)
+	errs := make([]error, count)
 	var wg sync.WaitGroup
 	for i := range count {
 		wg.Go(func() {
@@ -212,7 +217,8 @@ func (s *TransactionAdmin) ListTransactions(ctx context.Context, req *multiraftv
 }
 
 func (s *TransactionAdmin) listFromOneCoordinator(ctx context.Context, req *multiraftv1.ListTransactionsRequest) (*multiraftv1.ListTransactionsResponse, error) {
-	g, gate := raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId()), s.cfg.AccessGate
+	g := raftcore.GroupID(s.backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId())
+	gate := s.cfg.AccessGate
 	return runAtLeader(ctx, s.routeFinder, g, connLostSafeToRetry, req, func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
 		all, err := listCoordinatorTransactions(ctx, s.sharedDeps, g, func(t transaction.Summary) bool {
 			return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())

@@ -14,7 +14,8 @@ func TestTransactionListLimitKeepsOldest(t *testing.T) {
 	}
 	resp.Transactions = append(resp.Transactions, &multiraftv1.TransactionSummary{TransactionalId: "new", StartMs: new(int64(9))}, &multiraftv1.TransactionSummary{TransactionalId: "old", StartMs: new(int64(3))})
 	sortAndLimitTransactions(resp)
-	if all := resp.GetTransactions(); len(all) != listedTransactionsMax || resp.GetOmitted() != 7 || all[0].GetTransactionalId() != "old" || all[1].GetTransactionalId() != "new" {
+	all := resp.GetTransactions()
+	if len(all) != listedTransactionsMax || resp.GetOmitted() != 7 || all[0].GetTransactionalId() != "old" || all[1].GetTransactionalId() != "new" {
 		t.Errorf("sortAndLimitTransactions() kept %d and omitted %d, starting with %v, want %d and 7, starting with old, new", len(all), resp.GetOmitted(), all[:2], listedTransactionsMax)
 	}
 }

@@ -38,13 +38,15 @@ type validatedBatch struct {
 func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *settings.AppendRules) (b validatedBatch, err error) {
 	switch c := it.GetContent().(type) {
 	case *multiraftv1.AppendItem_Batch:
-		if b.bytesAsSent = c.Batch; it.GetKeepOffsets() {
+		b.bytesAsSent = c.Batch
+		if it.GetKeepOffsets() {
 			// Work on a copy, so that the item keeps its original base offset in case it is
 			// forwarded.
 			b.bytesAsSent = slices.Clone(c.Batch)
 		}
 	case *multiraftv1.AppendItem_Records:
-		if b.bytesAsSent, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err != nil {
+		b.bytesAsSent, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli())
+		if err != nil {
 			return b, s.annotateSizeError(err, rules)
 		}
 	default:
@@ -52,7 +54,8 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 	}
 	b.keepsOriginalOffsets = it.GetKeepOffsets()
 	if info, err := recordbatch.ParseStoredHeader(b.bytesAsSent); err == nil {
-		b.codec, b.baseOffsetAsSent = recordbatch.Codec(info.Compression), raftcore.Offset(info.BaseOffset)
+		b.codec = recordbatch.Codec(info.Compression)
+		b.baseOffsetAsSent = raftcore.Offset(info.BaseOffset)
 		// Clear the base offset that the client sent. The partition uses that header field
 		// internally to mark a retried batch (see partition.MarkAsRetry).
 		recordbatch.SetBase(b.bytesAsSent, 0, 0)
@@ -99,7 +102,8 @@ func (s *batchValidator) encodeRecordsForForwarding(it *multiraftv1.AppendItem) 
 // validateRecords validates the records in b.decompressed, and stores the parsed batch header in
 // b.header.
 func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
-	if h, headerErr := recordbatch.ParseStoredHeader(b.decompressedBytes); b.keepsOriginalOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
+	h, headerErr := recordbatch.ParseStoredHeader(b.decompressedBytes)
+	if b.keepsOriginalOffsets || headerErr == nil && h.Transactional && !h.HasGaps() {
 		b.header, err = recordbatch.ValidateStored(b.decompressedBytes, lim)
 	} else {
 		b.header, err = recordbatch.Validate(b.decompressedBytes, lim)
@@ -119,7 +123,8 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 	if len(b.bytesAsSent) > s.sizeLimits(rules).BatchBytesMax {
 		return recordbatch.ErrBatchTooLarge
 	}
-	if b.decompressedBytes, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrict); err != nil {
+	b.decompressedBytes, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrict)
+	if err != nil {
 		return err
 	}
 	err = b.validateRecords(recordbatch.Limits{RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax), BatchBytesMax: recordbatch.InflatedBytesMax})
@@ -165,7 +170,8 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 	if err == nil {
 		return nil
 	}
-	f, lim := ClassifyError(err, s.backend.Table().Meta), s.sizeLimits(rules)
+	f := ClassifyError(err, s.backend.Table().Meta)
+	lim := s.sizeLimits(rules)
 	switch f.Reason {
 	case reason.RecordTooLarge:
 		f.Message += "; this node accepts records of at most " + formatBytes(lim.RecordBytesMax) + " (--record-bytes-max)"

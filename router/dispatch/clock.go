@@ -51,7 +51,8 @@ func (c majorityClock) majorityAgreedTime(voters []raftcore.NodeID) actors.Time 
 	if len(voters) == 1 && voters[0] == c.localNode {
 		return actors.Time{Millis: own, Known: true, Agreed: true, Final: true}
 	}
-	live, steady := c.publishedState.liveness.Load(), c.localClock.SteadyMillis()
+	live := c.publishedState.liveness.Load()
+	steady := c.localClock.SteadyMillis()
 	// The peers' clock offsets are unusable if none are published yet, or if the local clock has
 	// jumped since they were published. The time is then unknown until the next tick updates the
 	// offsets.
@@ -148,7 +149,8 @@ func (h *livenessTracker) warnOnClockSkew() {
 		h.ticksWithClockSkew = 0
 		return
 	}
-	if h.ticksWithClockSkew++; h.ticksWithClockSkew != h.electionTimeoutTicks() {
+	h.ticksWithClockSkew++
+	if h.ticksWithClockSkew != h.electionTimeoutTicks() {
 		return
 	}
 	if !t.Agreed {

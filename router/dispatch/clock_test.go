@@ -15,7 +15,8 @@ const (
 
 func TestTimeAgreedByMajorityOfClocks(t *testing.T) {
 	const now = startTimeUnixMillis
-	agreed, open := actors.Time{Millis: now, Known: true, Agreed: true, Final: true}, actors.Time{Millis: now, Known: true, Agreed: true}
+	agreed := actors.Time{Millis: now, Known: true, Agreed: true, Final: true}
+	open := actors.Time{Millis: now, Known: true, Agreed: true}
 	for _, c := range []struct {
 		name   string
 		shown  []int64
@@ -53,7 +54,8 @@ func newClockFixture(t *testing.T) *clockFixture {
 // advanceClocks advances both the wall clock and the monotonic clock.
 func (r *clockFixture) advanceClocks(ticks int) {
 	for range ticks {
-		r.wallMillis, r.monotonicMillis = r.wallMillis+100, r.monotonicMillis+100
+		r.wallMillis = r.wallMillis + 100
+		r.monotonicMillis = r.monotonicMillis + 100
 		r.tick(1)
 	}
 }
@@ -87,7 +89,9 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	r.advanceClocks(electionTimeoutTicksDefault)
 	for range 3 {
 		r.advanceClocks(4 * electionTimeoutTicksDefault) // long enough for the peers to count as dead
-		if got, want := r.majorityAgreedTime(1, 2, 3), startTimeUnixMillis+70+r.monotonicMillis; !got.Agreed || exceedsClockSkewLimit(got.Millis, want) {
+		got := r.majorityAgreedTime(1, 2, 3)
+		want := startTimeUnixMillis + 70 + r.monotonicMillis
+		if !got.Agreed || exceedsClockSkewLimit(got.Millis, want) {
 			t.Errorf("majority time after %d ms without peer clocks = %+v, want about %d, agreed", r.monotonicMillis, got, want)
 		}
 	}

@@ -19,7 +19,9 @@ func (r *statusReporter) startController(ctx actor.Context) {
 	}
 	cfg := r.cfg.Controller
 	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTimeoutTicks(), r.cfg.Replica.Logger
-	cfg.Board, cfg.Counters, cfg.LedPerReportMax = &r.cfg.Tables.Findings, r.cfg.Replica.Counters, r.cfg.Limits.LedPerReportMax
+	cfg.Board = &r.cfg.Tables.Findings
+	cfg.Counters = r.cfg.Replica.Counters
+	cfg.LedPerReportMax = r.cfg.Limits.LedPerReportMax
 	r.controller = ctx.SpawnPrefix(controller.Props(cfg, r.cfg.Props...), "controller")
 }
 
@@ -33,7 +35,8 @@ func (r *statusReporter) tickController(ctx actor.Context, live *Liveness) {
 		w.MajorityClockTime = majorityClock{r.cfg.monotonicClock, r.cfg.Replica.Node, r.cfg.Tables}.majorityAgreedTime(registeredNodeIDs(r.meta))
 	}
 	if h := r.replicasByGroup[raftcore.MetadataGroup]; h != nil {
-		w.MetadataReplicaStatus, w.MetadataReplicaPID = h.Board.Load(), h.PID
+		w.MetadataReplicaStatus = h.Board.Load()
+		w.MetadataReplicaPID = h.PID
 	}
 	ctx.Send(r.controller, w)
 }

@@ -26,7 +26,8 @@ type Core struct {
 // StartCore spawns the actors, including one for each replica in the store.
 func StartCore(cfg Config) *Core {
 	cfg.Replica.Sender, cfg.Writer.Sender = cfg.Sender, cfg.Sender
-	cfg.Limits, cfg.monotonicClock = cfg.Limits.withDefaults(), actors.WithMonotonicClock(cfg.Replica.Clock)
+	cfg.Limits = cfg.Limits.withDefaults()
+	cfg.monotonicClock = actors.WithMonotonicClock(cfg.Replica.Clock)
 	backlog := &actors.Backlog{Clock: cfg.monotonicClock}
 	if p, ok := cfg.Replica.Log.(store.ProgressReporter); ok {
 		backlog.Progress = p.Progress
@@ -35,7 +36,9 @@ func StartCore(cfg Config) *Core {
 	if cfg.OpenMachine == nil {
 		cfg.OpenMachine = cfg.openBuiltInStateMachine
 	}
-	cfg.Writer.Log, cfg.Writer.Tracing, cfg.Writer.Gate = cfg.Replica.Log, cfg.Replica.Tracing, cfg.Replica.Gate
+	cfg.Writer.Log = cfg.Replica.Log
+	cfg.Writer.Tracing = cfg.Replica.Tracing
+	cfg.Writer.Gate = cfg.Replica.Gate
 	system := actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return slog.New(slog.DiscardHandler) // our actors log the relevant events themselves
 	}))

@@ -75,7 +75,8 @@ func TestStopDuringTopicCreation(t *testing.T) {
 	create := &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 4, Replicas: 1, RequestId: []byte("0123456789abcdef")}}}
 	for turns, early := 0, true; early; turns++ {
-		r, answer := newClusterFixture(t), make(proposeResultChan, 1)
+		r := newClusterFixture(t)
+		answer := make(proposeResultChan, 1)
 		r.core.Dispatch(Routed{raftcore.MetadataGroup, &actors.Propose{Payload: marshalCommand(t, create), Reply: answer}})
 		early = r.stopAfterSteps(turns)
 		r.runUntilIdle()

@@ -135,7 +135,8 @@ func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hoste
 	b.cfg.Replica.Logger.Warn(message, "group", h.Group, "what", b.raftGroupDisplayName(h.Group), "replica", h.Replica, "by", h.replacementReplicaID)
 	b.unregisterReplica(h)
 	b.scheduleRoutingTablePublish(ctx)
-	b.lastDeletedReplica[h.Group], b.groupsBeingCreated[h.Group] = max(b.lastDeletedReplica[h.Group], h.Replica), true
+	b.lastDeletedReplica[h.Group] = max(b.lastDeletedReplica[h.Group], h.Replica)
+	b.groupsBeingCreated[h.Group] = true
 	w := &actors.WriteRequest{Batch: new(store.Batch), Sync: true, Requester: ctx.Self(), CompletionMessage: &replicaCreatedMsg{group: h.Group, replica: h.replacementReplicaID, joinedExistingGroup: true}}
 	store.PutReplacementReplica(w.Batch, h.Group, h.replacementReplicaID)
 	ctx.Send(b.logWriter, w)

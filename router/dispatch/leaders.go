@@ -48,7 +48,10 @@ func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata
 	}
 	known, ok := l.byGroup[g]
 	if !ok && len(l.byGroup) >= metadata.ClusterPartitionsMax {
-		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ announcedLeader) bool { _, _, exists := meta.Partition(g); return !exists })
+		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ announcedLeader) bool {
+			_, _, exists := meta.Partition(g)
+			return !exists
+		})
 	}
 	if leader.Term >= known.Term && (ok || len(l.byGroup) < metadata.ClusterPartitionsMax) {
 		l.byGroup[g] = announcedLeader{leader, outsideISR}
@@ -126,7 +129,8 @@ func (l *leaderAnnouncer) takeUnannounced(leaders []leaderReplica, limit int) (t
 				return taken
 			}
 
-			last, now := h.lastLeaderAnnouncement, sentLeaderAnnouncement{h.term, h.outsideISR, l.announcementRound}
+			last := h.lastLeaderAnnouncement
+			now := sentLeaderAnnouncement{h.term, h.outsideISR, l.announcementRound}
 			if last == now || h.Group == raftcore.MetadataGroup || newTermsOnly && last.term == now.term {
 				continue
 			}
@@ -144,11 +148,14 @@ func (l *leaderAnnouncer) reannounceIfPeerRecovered() {
 	missed := false
 	for _, n := range l.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if start := l.liveness.peerRestartCounts[id]; start != l.peerRestartCounts[id] || l.liveness.recoveredAtTick[id] > l.lastAnnounceTick {
-			l.peerRestartCounts[id], missed = start, true
+		start := l.liveness.peerRestartCounts[id]
+		if start != l.peerRestartCounts[id] || l.liveness.recoveredAtTick[id] > l.lastAnnounceTick {
+			l.peerRestartCounts[id] = start
+			missed = true
 		}
 	}
-	if l.lastAnnounceTick = l.liveness.currentTick; missed {
+	l.lastAnnounceTick = l.liveness.currentTick
+	if missed {
 		l.announcementRound++
 	}
 }

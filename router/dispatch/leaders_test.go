@@ -70,7 +70,8 @@ func TestAnnouncedLeaderExpiresWhenNodeDies(t *testing.T) {
 	if l := r.core.Leader(70); l != (Leader{0, 5}) {
 		t.Errorf("Leader() after the leader's node timed out = %+v, want node 0, term 5", l)
 	}
-	if st := r.publishedReplicaStatus(raftcore.MetadataGroup); r.core.Leader(raftcore.MetadataGroup) != (Leader{1, st.Term}) {
+	st := r.publishedReplicaStatus(raftcore.MetadataGroup)
+	if r.core.Leader(raftcore.MetadataGroup) != (Leader{1, st.Term}) {
 		t.Errorf("Leader(metadata group) = %+v, want node 1, term %d from the local replica", r.core.Leader(raftcore.MetadataGroup), st.Term)
 	}
 }

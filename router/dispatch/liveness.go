@@ -136,8 +136,10 @@ func (h *livenessTracker) recordPeerActivity(n raftcore.NodeID, restartCount uin
 	if last, ok := h.lastSeenTick[n]; ok {
 		silentTicks = h.currentTick - last
 	}
-	h.lastSeenTick[n], h.peerRestartCounts[n] = h.currentTick, restartCount
-	if restarted = known && restartCount != before; restarted {
+	h.lastSeenTick[n] = h.currentTick
+	h.peerRestartCounts[n] = restartCount
+	restarted = known && restartCount != before
+	if restarted {
 		delete(h.lastShutdownNoticeTick, n)
 	}
 	if restarted || silentTicks >= ticksUntilPeerSuspected {
@@ -185,7 +187,8 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 			last = r.liveness.currentTick
 			r.liveness.lastSeenTick[id] = last
 		}
-		if live.ticksSinceLastMessage[id] = r.liveness.currentTick - last; live.ticksSinceLastMessage[id] == r.electionTimeoutTicks() {
+		live.ticksSinceLastMessage[id] = r.liveness.currentTick - last
+		if live.ticksSinceLastMessage[id] == r.electionTimeoutTicks() {
 			r.liveness.notifyNodeMayBeDown(ctx, id)
 		}
 		r.liveness.sendHeartbeat(id)

@@ -82,19 +82,22 @@ func TestLivenessTracksStoppingNode(t *testing.T) {
 	r.tick(1)
 	stopping := &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}, Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_STOPPING}}}
 	r.core.Frame(2, stopping)
-	if r.runUntilIdle(); !live().Leaving(2) || live().Leaving(1) || !live().Alive(2) {
+	r.runUntilIdle()
+	if !live().Leaving(2) || live().Leaving(1) || !live().Alive(2) {
 		t.Fatalf("Liveness() right after KIND_STOPPING from node 2 = %+v, want only node 2 leaving, and still alive", live())
 	}
 	r.tick(electionTimeoutTicksDefault - 1)
 	if !live().Leaving(2) {
 		t.Fatal("Leaving(2) within an election timeout of KIND_STOPPING = false, want true")
 	}
-	if r.tick(1); live().Leaving(2) {
+	r.tick(1)
+	if live().Leaving(2) {
 		t.Fatal("Leaving(2) an election timeout after the last KIND_STOPPING = true, want false")
 	}
 	r.core.Frame(2, stopping)
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 2}})
-	if r.tick(1); live().Leaving(2) {
+	r.tick(1)
+	if live().Leaving(2) {
 		t.Fatal("Leaving(2) after node 2 restarted = true, want false")
 	}
 
@@ -123,7 +126,8 @@ func TestLivenessTracksPeerOutageAndRecovery(t *testing.T) {
 	frame := func(start uint64) { r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: start}}) }
 	state := func(what string, silent, returned bool) {
 		t.Helper()
-		if r.runUntilIdle(); live().isUnresponsive(2) != silent || live().recentlyRecovered(2) != returned {
+		r.runUntilIdle()
+		if live().isUnresponsive(2) != silent || live().recentlyRecovered(2) != returned {
 			t.Fatalf("%s: isUnresponsive(2), recentlyRecovered(2) = %v, %v, want %v, %v", what, live().isUnresponsive(2), live().recentlyRecovered(2), silent, returned)
 		}
 	}
@@ -229,7 +233,8 @@ func TestLeaderTransferFromUnknownNodeIgnored(t *testing.T) {
 		}
 	}, opts...))
 	rt := newRouter(r.core.cfg)
-	rt.meta, rt.replicasByGroup = r.core.Table().Meta, map[raftcore.GroupID]*Hosted{7: {Group: 7, PID: replica}}
+	rt.meta = r.core.Table().Meta
+	rt.replicasByGroup = map[raftcore.GroupID]*Hosted{7: {Group: 7, PID: replica}}
 	router := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if m, ok := ctx.Message().(*InboundFrame); ok {
 			rt.handleFrame(ctx, m)

@@ -61,7 +61,10 @@ func (q *metadataFreshnessChecker) startQueryIfNeeded() bool {
 	if len(q.requestsAwaitingNextQuery) == 0 && !q.isMetadataRefreshDue() {
 		return false
 	}
-	q.queryInFlight, q.requestsAwaitingCurrentQuery, q.requestsAwaitingNextQuery, q.leaderAppliedIndex = true, q.requestsAwaitingNextQuery, nil, 0
+	q.queryInFlight = true
+	q.requestsAwaitingCurrentQuery = q.requestsAwaitingNextQuery
+	q.requestsAwaitingNextQuery = nil
+	q.leaderAppliedIndex = 0
 	q.currentQueryID++
 	if q.cfg.InformedMax > 0 {
 		q.queryStartedAtMillis = q.cfg.monotonicClock.SteadyMillis()

@@ -61,7 +61,8 @@ func (r *metadataQueryFixture) commitNextEntry() {
 		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: r.lastMetadataLogIndex, LogTerm: min(5, 4*r.lastMetadataLogIndex-3), Commit: r.lastMetadataLogIndex + 1, Entries: []*raftv1.LogEntry{{Term: 5, Index: r.lastMetadataLogIndex + 1}}}}})
 	r.lastMetadataLogIndex++
 	r.metadataReplicaFixture.runUntilIdle()
-	if st := r.metadataReplicaFixture.publishedReplicaStatus(raftcore.MetadataGroup); st.Leader != 2 || uint64(st.Applied) != r.lastMetadataLogIndex {
+	st := r.metadataReplicaFixture.publishedReplicaStatus(raftcore.MetadataGroup)
+	if st.Leader != 2 || uint64(st.Applied) != r.lastMetadataLogIndex {
 		r.t.Fatalf("metadata replica status after an append = %+v, want leader 2 and entry %d applied", st, r.lastMetadataLogIndex)
 	}
 }
@@ -89,7 +90,8 @@ func (r *metadataQueryFixture) sendLeaderResponse(queryID, commitIndex uint64) {
 
 func (r *metadataQueryFixture) wantQueriesAfterTick(step string, wantQueries, wantConfirmed []uint64) {
 	r.t.Helper()
-	if got := r.tickAndCollectQueries(); !slices.Equal(got, wantQueries) || !slices.Equal(r.confirmedRequestIDs, wantConfirmed) {
+	got := r.tickAndCollectQueries()
+	if !slices.Equal(got, wantQueries) || !slices.Equal(r.confirmedRequestIDs, wantConfirmed) {
 		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v", step, got, wantQueries, r.confirmedRequestIDs, wantConfirmed)
 	}
 }
@@ -121,7 +123,8 @@ func TestMetadataConfirmationExpires(t *testing.T) {
 	node := &Core{cfg: r.routerActor.cfg}
 	want := func(what string, asked []uint64, caughtUp, informed bool) {
 		t.Helper()
-		if r.wantQueriesAfterTick(what, asked, nil); node.CaughtUp() != caughtUp || node.Informed() != informed {
+		r.wantQueriesAfterTick(what, asked, nil)
+		if node.CaughtUp() != caughtUp || node.Informed() != informed {
 			t.Errorf("%s: CaughtUp(), Informed() = %v, %v, want %v, %v", what, node.CaughtUp(), node.Informed(), caughtUp, informed)
 		}
 	}
@@ -169,7 +172,8 @@ func TestOnlyLeaderRespondsToMetadataQuery(t *testing.T) {
 	follower := newMetadataQueryFixture(t).metadataReplicaFixture
 	follower.sentControlMessages = nil
 	follower.core.Frame(2, ask)
-	if follower.runUntilIdle(); len(follower.sentControlMessages) > 0 {
+	follower.runUntilIdle()
+	if len(follower.sentControlMessages) > 0 {
 		t.Errorf("follower sent %v, want no response", follower.sentControlMessages)
 	}
 }

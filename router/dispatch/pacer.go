@@ -85,12 +85,15 @@ func (p *replicaThrottler) mayActivateMoreReplicas() bool {
 // immediately, which avoids competing candidates. It has this priority only once. Otherwise Raft
 // groups without a quorum would hold all slots forever.
 func (p *replicaThrottler) startNextReplicas(ctx actor.Context) {
-	s, now := &p.startupQueue, p.liveness.currentTick
+	s := &p.startupQueue
+	now := p.liveness.currentTick
 	if len(s.waitingToCampaign)+len(s.campaigning) == 0 {
 		return
 	}
-	waiting, running := s.waitingToCampaign, s.campaigning
-	s.waitingToCampaign, s.campaigning = nil, nil
+	waiting := s.waitingToCampaign
+	running := s.campaigning
+	s.waitingToCampaign = nil
+	s.campaigning = nil
 	for _, h := range running {
 		switch {
 		case h.actorStopped || p.hasFinishedStarting(h.Hosted):
@@ -192,7 +195,8 @@ func (p *replicaThrottler) notifyAllReplicas(ctx actor.Context, n raftcore.NodeI
 // grow the queue. Delivery resumes at the Raft group where the replaced notification stopped, so
 // that every Raft group is eventually notified.
 func (p *replicaThrottler) queueLivenessNotice(m pendingLivenessNotice) {
-	if i := slices.IndexFunc(p.pendingLivenessNotices, func(old pendingLivenessNotice) bool { return old.peer == m.peer }); i >= 0 {
+	i := slices.IndexFunc(p.pendingLivenessNotices, func(old pendingLivenessNotice) bool { return old.peer == m.peer })
+	if i >= 0 {
 		next, _ := slices.BinarySearch(m.groupsToNotify, p.pendingLivenessNotices[i].groupsToNotify[0])
 		m.groupsToNotify = slices.Concat(m.groupsToNotify[next:], m.groupsToNotify[:next])
 		p.pendingLivenessNotices = slices.Delete(p.pendingLivenessNotices, i, i+1)

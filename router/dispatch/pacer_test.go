@@ -183,14 +183,16 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 // overloadedBacklog returns the Backlog of a node whose replicas never process their ticks.
 func overloadedBacklog(t *testing.T, system *actor.ActorSystem) *actors.Backlog {
 	t.Helper()
-	backlog, synchronous := new(actors.Backlog), actor.WithDispatcher(actor.NewSynchronizedDispatcher(1000))
+	backlog := new(actors.Backlog)
+	synchronous := actor.WithDispatcher(actor.NewSynchronizedDispatcher(1000))
 	clock := system.Root.Spawn(actors.ClockProps(backlog, synchronous))
 	replica := system.Root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, synchronous))
 	for range 100 {
 		system.Root.Send(clock, &actors.SubscribeTicks{PID: replica, Ticks: new(actors.TickCount)})
 	}
 	for tick, want := range []bool{false, true} {
-		if system.Root.Send(clock, &actors.ClockTick{}); backlog.Overloaded() != want {
+		system.Root.Send(clock, &actors.ClockTick{})
+		if backlog.Overloaded() != want {
 			t.Fatalf("tick %d: overloaded is %v, want %v", tick+1, !want, want)
 		}
 	}

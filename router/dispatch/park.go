@@ -57,7 +57,8 @@ func (b *replicaReconciler) stopTopicReplicas(ctx actor.Context, t *metav1.Topic
 }
 
 func (b *replicaReconciler) stopReplicaKeepingData(ctx actor.Context, g raftcore.GroupID) {
-	h, rm := b.replicasByGroup[g], b.pendingRemovals[g]
+	h := b.replicasByGroup[g]
+	rm := b.pendingRemovals[g]
 	if h == nil || h.actorStopped || h.stoppedForTopicDeletion || rm != nil && rm.phase == phaseStopping {
 		return
 	}

@@ -132,7 +132,8 @@ func TestUndeleteWaitsForPendingWrites(t *testing.T) {
 			t.Fatalf("setup: append during topic deletion = %+v, want an error", res)
 		}
 	}
-	if has, stored := r.lastLogIndexes(); has != stored || r.publishedReplicaStatus(r.group).Role != raftcore.Leader || len(r.fatalErrors) > 0 {
+	has, stored := r.lastLogIndexes()
+	if has != stored || r.publishedReplicaStatus(r.group).Role != raftcore.Leader || len(r.fatalErrors) > 0 {
 		t.Fatalf("after undelete, last index = %d in memory and %d on disk, fatal errors = %v, want a leader with equal indexes and no errors", has, stored, r.fatalErrors)
 	}
 	r.nextOffset = r.publishedReplicaStatus(r.group).HighWatermark

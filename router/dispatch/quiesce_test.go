@@ -36,7 +36,8 @@ func newPeerFailureFixture(t *testing.T) *peerFailureFixture {
 	}, opts...))
 	sink := root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, opts...))
 	w.routerActor = newRouter(w.core.cfg)
-	w.routerActor.meta, w.routerActor.clockActor = w.core.Table().Meta, sink
+	w.routerActor.meta = w.core.Table().Meta
+	w.routerActor.clockActor = sink
 	w.replicaStatusBoard.Changes = w.routerActor.replicaStatusCache.statusChanges
 	w.routerActor.registerReplica(&Hosted{Group: 7, PID: replica, Board: w.replicaStatusBoard})
 	w.routerActor.cfg.Tables = NewTables()

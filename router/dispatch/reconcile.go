@@ -227,7 +227,8 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 	if b.pendingRemovals[removal.Group] != nil || b.groupsBeingCreated[removal.Group] {
 		return
 	}
-	h, here := b.replicasByGroup[removal.Group], b.storedReplicaID(removal.Group)
+	h := b.replicasByGroup[removal.Group]
+	here := b.storedReplicaID(removal.Group)
 	// If the replica is being replaced, postpone the deletion. handleReplicaCreated retries it once
 	// the replacement exists.
 	if h != nil && h.replacementReplicaID != 0 {
@@ -329,17 +330,29 @@ func (b *replicaReconciler) unconfirmedDeletions() (all []metadata.Removal) {
 func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool) *Hosted {
 	b.replicaSpawnCount++
 	cfg := b.cfg.Replica
-	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.replicaSpawnCount, campaign, b.restartsAfterUndelete[g]*proposalIDsPerActorStart
-	cfg.Writer, cfg.Board, cfg.Ticks = b.logWriter, &actors.Board{Changes: b.replicaStatusCache.statusChanges}, &actors.TickCount{}
-	self, root := ctx.Self(), ctx.ActorSystem().Root
+	cfg.Group = g
+	cfg.Incarnation = b.replicaSpawnCount
+	cfg.Campaign = campaign
+	cfg.FirstProposal = b.restartsAfterUndelete[g] * proposalIDsPerActorStart
+	cfg.Writer = b.logWriter
+	cfg.Board = &actors.Board{Changes: b.replicaStatusCache.statusChanges}
+	cfg.Ticks = &actors.TickCount{}
+	self := ctx.Self()
+	root := ctx.ActorSystem().Root
 	cfg.Time = majorityClock{b.cfg.monotonicClock, cfg.Node, b.cfg.Tables}.majorityAgreedTime
 	cfg.AskSettings = func(question uint64) { root.Send(self, &topicSettingsCheckRequest{g, question}) }
 	cfg.TransactionCluster = transactionMessageRouter{&b.cfg, root}
 	cfg.Compact = func(job *actors.CompactionJob) { root.Send(self, job) }
-	if cfg.TopicDeleted, cfg.TopicMissedTo = b.isTopicPermanentlyDeleted, b.topicUnreadableUntil; cfg.Topics == nil {
+	cfg.TopicDeleted = b.isTopicPermanentlyDeleted
+	cfg.TopicMissedTo = b.topicUnreadableUntil
+	if cfg.Topics == nil {
 		cfg.Topics = b.subscribableTopics
 	}
-	cfg.Vouch, cfg.Gone, cfg.Leaving, cfg.Silent, cfg.Returned = b.newReplicaPlacementValidator(g), b.isPresumedDown, b.isStopping, b.isUnresponsive, b.recentlyRecovered
+	cfg.Vouch = b.newReplicaPlacementValidator(g)
+	cfg.Gone = b.isPresumedDown
+	cfg.Leaving = b.isStopping
+	cfg.Silent = b.isUnresponsive
+	cfg.Returned = b.recentlyRecovered
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) { return b.cfg.OpenMachine(g, v, prefix) }
 	props := slices.Concat(b.cfg.Props, b.cfg.PartitionProps)
 	if g == raftcore.MetadataGroup {
@@ -347,13 +360,15 @@ func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, 
 		// The metadata Raft group uses the local clock instead of the majority's time, because
 		// nodes exchange clock readings only after they are registered in the metadata.
 		cfg.Time = nil
-		cfg.Keep, cfg.GoesQuiet = cmp.Or(b.cfg.MetadataKeep, metadataLogRetentionDefault), false
+		cfg.Keep = cmp.Or(b.cfg.MetadataKeep, metadataLogRetentionDefault)
+		cfg.GoesQuiet = false
 		cfg.OnApplied = func(m actors.Machine) {
 			root.Send(self, &MetadataApplied{m.(MetadataStateReader).State()})
 		}
 	}
 	if topic, _, ok := b.meta.Partition(g); ok {
-		cfg.Retention, cfg.Compaction = retentionPolicyOf(topic), compactionPolicyOf(topic)
+		cfg.Retention = retentionPolicyOf(topic)
+		cfg.Compaction = compactionPolicyOf(topic)
 	}
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))

@@ -90,7 +90,10 @@ func (r *clusterFixture) readStoredReplica(g raftcore.GroupID) (id store.StoredR
 		}
 	}
 	lo := store.StateMachineKeyPrefix(g, 0)
-	must(r.t, v.Scan(lo[:len(lo)-9], store.StateMachineKeyPrefix(g+1, 0)[:len(lo)-9], false, func(_, _ []byte) bool { hasData = true; return false }))
+	must(r.t, v.Scan(lo[:len(lo)-9], store.StateMachineKeyPrefix(g+1, 0)[:len(lo)-9], false, func(_, _ []byte) bool {
+		hasData = true
+		return false
+	}))
 	return id, hasData
 }
 
@@ -111,7 +114,8 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		r.core.Tick()
 		r.runUntilIdle()
 	}
-	if st := r.publishedReplicaStatus(g); st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) || st.Waits != raftcore.WaitForLearnerCatchUp {
+	st := r.publishedReplicaStatus(g)
+	if st.Role != raftcore.Leader || !slices.Equal(st.LearnerIDs, []raftcore.ReplicaID{target.Voters[0].ID}) || st.Waits != raftcore.WaitForLearnerCatchUp {
 		t.Fatalf("status during the move to %+v = %+v, want a leader waiting for the new learner to catch up", target, st)
 	}
 	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {
@@ -130,7 +134,8 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 	}
 	commits := r.kv.commitCount
 	r.confirmDeletion(order)
-	if got := r.core.Table().Deleted; len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.fatalErrors) != 0 {
+	got := r.core.Table().Deleted
+	if len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.fatalErrors) != 0 {
 		t.Fatalf("after confirming the deletion, Deleted = %v, ReplicasDeleted = %d, fatal errors = %v, want none, 1, none", got, r.counters.ReplicasDeleted.Load(), r.fatalErrors)
 	}
 	if r.kv.commitCount-commits > 3 { // more commits would mean that the tombstone was written again
@@ -181,11 +186,13 @@ func TestReplicaDeletionResumesAfterPowerLoss(t *testing.T) {
 		if !id.IsTombstone || data || hosted || !slices.Equal(r.core.Table().Deleted, []metadata.Removal{{Group: g, Replica: 1}}) {
 			t.Fatalf("power loss at step %d: stored %+v, has data %v, hosted %v, reported deleted %v, want only a tombstone and replica 1 reported", steps, id, data, hosted, r.core.Table().Deleted)
 		}
-		if points++; all {
+		points++
+		if all {
 			break
 		}
 	}
-	if t.Logf("%d points, at %d of them the tombstone was not there yet", points, unfinished); unfinished < 3 || points-unfinished < 2 {
+	t.Logf("%d points, at %d of them the tombstone was not there yet", points, unfinished)
+	if unfinished < 3 || points-unfinished < 2 {
 		t.Errorf("tested %d crash points, %d before the tombstone, want at least 3 before and 2 after", points, unfinished)
 	}
 }

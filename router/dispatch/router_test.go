@@ -82,7 +82,8 @@ type commitCountingKV struct {
 }
 
 func (k *commitCountingKV) Commit(b *store.Batch, sync bool) error {
-	if k.commitCount++; k.injectedCommitErr != nil {
+	k.commitCount++
+	if k.injectedCommitErr != nil {
 		return k.injectedCommitErr
 	}
 	if k.beforeCommit != nil {
@@ -178,7 +179,8 @@ func (r *coreFixture) publishedReplicaStatus(g raftcore.GroupID) *actors.Status 
 
 func TestUnknownGroupMessageCreatesNoReplica(t *testing.T) {
 	r := newCoreFixture(t)
-	table, commits := r.core.Table(), r.kv.commitCount
+	table := r.core.Table()
+	commits := r.kv.commitCount
 	env := &raftv1.Envelope{GroupId: 77, FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: 9}
 	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{env}, Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 78, Term: 9}}})
 	r.runUntilIdle()
@@ -213,7 +215,8 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 		}
 	}
 	// Applying the same metadata again changes nothing.
-	root, meta := r.core.system.Root, r.core.Table().Meta
+	root := r.core.system.Root
+	meta := r.core.Table().Meta
 	root.Send(r.core.routerPID, &MetadataApplied{meta})
 	root.Send(r.core.routerPID, &MetadataApplied{meta})
 	r.runUntilIdle()
@@ -229,7 +232,8 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	}
 	was := r.publishedReplicaStatus(mine)
 	r.startCoreAndElectLeaders()
-	if got := r.core.Table().Groups(); len(got) != len(before) || r.publishedReplicaStatus(mine).Applied < was.Applied || r.publishedReplicaStatus(mine).Term <= was.Term {
+	got := r.core.Table().Groups()
+	if len(got) != len(before) || r.publishedReplicaStatus(mine).Applied < was.Applied || r.publishedReplicaStatus(mine).Term <= was.Term {
 		t.Fatalf("after a restart, groups = %v and group %d went from %+v to %+v, want %d groups, no lost entries and a higher term", got, mine, was, r.publishedReplicaStatus(mine), len(before))
 	}
 }
@@ -291,7 +295,8 @@ func TestReplicaPanicIsIsolated(t *testing.T) {
 	r.panicOnClockRead = true
 	lost := r.propose(2, []byte("x"))
 	r.panicOnClockRead = false
-	if st := r.publishedReplicaStatus(2); st.Failure != "planted" || st.Leader != 0 || r.counters.ReplicasFailed.Load() != 1 {
+	st := r.publishedReplicaStatus(2)
+	if st.Failure != "planted" || st.Leader != 0 || r.counters.ReplicasFailed.Load() != 1 {
 		t.Fatalf("replica status after a panic = %+v, want Failure \"planted\", no leader and ReplicasFailed 1", st)
 	}
 	if lost != nil && lost.Err == nil {
@@ -326,7 +331,8 @@ func TestReplicaOpenFailureReported(t *testing.T) {
 	}
 	core := newRouter(r.core.cfg)
 	core.replicasByGroup, core.groupIDs = r.core.Table().replicasByGroup, r.core.Table().groupIDs
-	if failed := core.statusReporter.buildNodeReport().GetFailed(); len(failed) != 1 || failed[0].GetGroupId() != 2 || failed[0].GetReplicaId() != 5 {
+	failed := core.statusReporter.buildNodeReport().GetFailed()
+	if len(failed) != 1 || failed[0].GetGroupId() != 2 || failed[0].GetReplicaId() != 5 {
 		t.Fatalf("failed replicas in the node report = %v, want only replica 5 of group 2", failed)
 	}
 	if st := r.publishedReplicaStatus(raftcore.MetadataGroup); st.Role != raftcore.Leader {
@@ -399,14 +405,16 @@ func TestFrameProcessedCallbackRunsOnce(t *testing.T) {
 		if done != i {
 			t.Fatalf("FrameThen(frame %d) ran its callback before processing the frame, want it run afterwards", i)
 		}
-		if r.runUntilIdle(); done != i+1 {
+		r.runUntilIdle()
+		if done != i+1 {
 			t.Fatalf("FrameThen(frame %d) ran its callback %d times, want 1", i, done-i)
 		}
 	}
 	r.core.system.Root.Stop(r.core.routerPID)
 	r.runUntilIdle()
 	r.core.FrameThen(2, of(3), func() { done++ })
-	if r.runUntilIdle(); done != 6 {
+	r.runUntilIdle()
+	if done != 6 {
 		t.Errorf("FrameThen() on a stopped Core ran its callback %d times, want 1", done-5)
 	}
 }

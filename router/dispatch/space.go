@@ -40,7 +40,8 @@ func (r *routerState) refreshDiskFullStatus() {
 // markPeerDiskFull records that a peer's disk is full.
 func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
 	_, known := r.diskFullReportTicksLeft[n]
-	if r.diskFullReportTicksLeft[n] = r.diskFullReportLifetimeTicks(); !known {
+	r.diskFullReportTicksLeft[n] = r.diskFullReportLifetimeTicks()
+	if !known {
 		r.publishRoutingTable()
 	}
 }
@@ -53,7 +54,9 @@ func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
 // space. A full disk therefore blocks a partition only briefly. Only an append triggers the
 // transfer, so idle partitions keep their leader.
 func (c *Core) RoomFor(h *Hosted) error {
-	level, voters, full := c.cfg.Replica.Space.Level(), h.Board.Load().Voters, c.Table().Full
+	level := c.cfg.Replica.Space.Level()
+	voters := h.Board.Load().Voters
+	full := c.Table().Full
 	if level != actors.DiskSpaceEnough {
 		full = append(slices.Clone(full), c.Node())
 	}

@@ -44,7 +44,10 @@ func (r *routerState) registerReplica(h *Hosted) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); !ok {
 		r.groupIDs = slices.Insert(r.groupIDs, i, h.Group)
 	}
-	r.replicasByGroup[h.Group], r.replicasByPID[h.PID.Id], r.replicaSetChanged, r.replicaStatusCache.needsRebuild = h, h, true, true
+	r.replicasByGroup[h.Group] = h
+	r.replicasByPID[h.PID.Id] = h
+	r.replicaSetChanged = true
+	r.replicaStatusCache.needsRebuild = true
 }
 
 // unregisterReplica removes a replica from the Router's set of local replicas.
@@ -54,7 +57,8 @@ func (r *routerState) unregisterReplica(h *Hosted) {
 	}
 	delete(r.replicasByGroup, h.Group)
 	delete(r.replicasByPID, h.PID.Id)
-	r.replicaSetChanged, r.replicaStatusCache.needsRebuild = true, true
+	r.replicaSetChanged = true
+	r.replicaStatusCache.needsRebuild = true
 }
 
 // scheduleRoutingTablePublish schedules publishing the routing table after the messages that are

@@ -33,7 +33,10 @@ func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 	if changed := c.statusChanges.Take(); len(changed) == 0 && !c.needsRebuild {
 		return c
 	}
-	c.leaderReplicas, c.failedReplicas, c.needsRebuild, c.diskStalled = c.leaderReplicas[:0], c.failedReplicas[:0], false, false
+	c.leaderReplicas = c.leaderReplicas[:0]
+	c.failedReplicas = c.failedReplicas[:0]
+	c.needsRebuild = false
+	c.diskStalled = false
 	c.corruptReplicas = nil
 	for _, g := range r.groupIDs {
 		h := r.replicasByGroup[g]

@@ -26,7 +26,8 @@ func (r *Router) raiseClusterVersion(ctx actor.Context, m *controller.UpgradeClu
 		return
 	}
 	for _, n := range r.meta.Nodes() {
-		if start, heard := r.liveness.peerRestartCounts[raftcore.NodeID(n.GetNodeId())]; heard && start != n.GetStartNumber() {
+		start, heard := r.liveness.peerRestartCounts[raftcore.NodeID(n.GetNodeId())]
+		if heard && start != n.GetStartNumber() {
 			return
 		}
 	}

@@ -26,9 +26,13 @@ func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	text := kmsg.StringPtr
 	one := []int32{0}
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.MaxBytes, fetch.Topics = 1000, []kmsg.FetchRequestTopic{{Topic: name, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1000}}}}
+	fetch.MaxBytes = 1000
+	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: name, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1000}}}}
 	beat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	beat.Group, beat.MemberID, beat.RebalanceTimeoutMillis, beat.SubscribedTopicNames = name, "me", 1000, []string{name}
+	beat.Group = name
+	beat.MemberID = "me"
+	beat.RebalanceTimeoutMillis = 1000
+	beat.SubscribedTopicNames = []string{name}
 	dirs := kmsg.NewPtrDescribeLogDirsRequest()
 	return map[kmsg.Key]kmsg.Request{
 		kmsg.Produce:                      &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{Topic: name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}},
@@ -118,7 +122,9 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
 		g.createUser("ada")
-		anonymous, ada, root := g.kafkaClient(fetchByTopicName()), g.kafkaClient(saslLoginAs("ada"), fetchByTopicName()), g.kafkaClient(saslPasswordOption("root", rootPassword))
+		anonymous := g.kafkaClient(fetchByTopicName())
+		ada := g.kafkaClient(saslLoginAs("ada"), fetchByTopicName())
+		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
 		for key, need := range kafka.RequiredOps() { // order does not matter
 			if key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
 				continue // the client library sends SASL requests itself
@@ -188,11 +194,14 @@ func (g *authCluster) isDenied(cl *kgo.Client, req kmsg.Request) bool {
 func withBrokerAsConfigResource(req kmsg.Request) kmsg.Request {
 	switch r := req.(type) {
 	case *kmsg.DescribeConfigsRequest:
-		r.Resources[0].ResourceType, r.Resources[0].ResourceName = kmsg.ConfigResourceTypeBroker, "1"
+		r.Resources[0].ResourceType = kmsg.ConfigResourceTypeBroker
+		r.Resources[0].ResourceName = "1"
 	case *kmsg.AlterConfigsRequest:
-		r.Resources[0].ResourceType, r.Resources[0].ResourceName = kmsg.ConfigResourceTypeBroker, "1"
+		r.Resources[0].ResourceType = kmsg.ConfigResourceTypeBroker
+		r.Resources[0].ResourceName = "1"
 	case *kmsg.IncrementalAlterConfigsRequest:
-		r.Resources[0].ResourceType, r.Resources[0].ResourceName = kmsg.ConfigResourceTypeBroker, "1"
+		r.Resources[0].ResourceType = kmsg.ConfigResourceTypeBroker
+		r.Resources[0].ResourceName = "1"
 	}
 	return req
 }

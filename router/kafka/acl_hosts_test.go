@@ -18,7 +18,8 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
 		inactive := allowRule("eve", acl.Read, acl.Topic, "t")
-		inactive.Host, inactive.Verbatim = "127.0.0.0/8", true
+		inactive.Host = "127.0.0.0/8"
+		inactive.Verbatim = true
 		g.changeACLs([]*multiraftv1.AccessRule{inactive}, nil)
 		root := g.kafkaClient(saslPasswordOption("root", rootPassword))
 		cases := []struct{ topic, host, wantError string }{
@@ -31,7 +32,8 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 			create.Creations = append(create.Creations, creation)
 		}
 		for i, r := range sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, root, 1, create).Results {
-			if want := cases[i].wantError; (r.ErrorCode == kerr.InvalidRequest.Code) != (want != "") || !strings.Contains(*r.ErrorMessage, want) {
+			want := cases[i].wantError
+			if (r.ErrorCode == kerr.InvalidRequest.Code) != (want != "") || !strings.Contains(*r.ErrorMessage, want) {
 				t.Errorf("CreateACLs(%+v) = code %d, %q, want INVALID_REQUEST with wantError only if that is set", cases[i], r.ErrorCode, *r.ErrorMessage)
 			}
 		}
@@ -48,7 +50,8 @@ func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
 				ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}})
 			must(t, kerr.ErrorForCode(resp.Results[0].ErrorCode))
 		}
-		if left, err := g.accessClient.ListRules(g.ctx, &multiraftv1.ListRulesRequest{}); err != nil || len(left.GetRules()) > 0 {
+		left, err := g.accessClient.ListRules(g.ctx, &multiraftv1.ListRulesRequest{})
+		if err != nil || len(left.GetRules()) > 0 {
 			t.Errorf("ListRules() after deleting by host = %v, %v, want no ACLs", left, err)
 		}
 	})

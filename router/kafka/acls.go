@@ -50,13 +50,19 @@ func groupACLsByResourcePattern(rules []acl.Rule) (all []kmsg.DescribeACLsRespon
 	for _, r := range rules {
 		i, ok := at[r.Pattern]
 		if !ok {
-			i, at[r.Pattern] = len(all), len(all)
+			i = len(all)
+			at[r.Pattern] = len(all)
 			of := kmsg.NewDescribeACLsResponseResource()
-			of.ResourceType, of.ResourceName, of.ResourcePatternType = kmsg.ACLResourceType(r.Kind), r.Name, patternType(r)
+			of.ResourceType = kmsg.ACLResourceType(r.Kind)
+			of.ResourceName = r.Name
+			of.ResourcePatternType = patternType(r)
 			all = append(all, of)
 		}
 		acl := kmsg.NewDescribeACLsResponseResourceACL()
-		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permissionType(r)
+		acl.Principal = r.Principal
+		acl.Host = r.Host
+		acl.Operation = kmsg.ACLOperation(r.Operation)
+		acl.PermissionType = permissionType(r)
 		all[i].ACLs = append(all[i].ACLs, acl)
 	}
 	return all
@@ -64,14 +70,17 @@ func groupACLsByResourcePattern(rules []acl.Rule) (all []kmsg.DescribeACLsRespon
 
 // createACLs creates all valid ACLs of the request and returns an error for each invalid one.
 func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
-	resp, errs := kmsg.NewPtrCreateACLsResponse(), make([]error, len(req.Creations))
+	resp := kmsg.NewPtrCreateACLsResponse()
+	errs := make([]error, len(req.Creations))
 	denied := h.authorizer.authorizeCluster(ctx, req)
 	var rules []acl.Rule
 	isNewType := make([]bool, len(req.Creations))
 	for i, wanted := range req.Creations {
 		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
-		if errs[i] = err; err == nil {
-			rules, isNewType[i] = append(rules, rule), hasHostRangeOrTxnID(rule)
+		errs[i] = err
+		if err == nil {
+			rules = append(rules, rule)
+			isNewType[i] = hasHostRangeOrTxnID(rule)
 		}
 	}
 	err := denied
@@ -83,7 +92,8 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	// the other ACLs are still created.
 	newTypeErr := err
 	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(isNewType, true) {
-		if rules = slices.DeleteFunc(rules, hasHostRangeOrTxnID); len(rules) > 0 {
+		rules = slices.DeleteFunc(rules, hasHostRangeOrTxnID)
+		if len(rules) > 0 {
 			err = h.broker.ChangeRules(ctx, rules, nil)
 		}
 	}
@@ -114,16 +124,19 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
-	matched, errs := make([][]acl.Rule, len(req.Filters)), make([]error, len(req.Filters))
+	matched := make([][]acl.Rule, len(req.Filters))
+	errs := make([]error, len(req.Filters))
 	selected := map[acl.Rule]bool{}
 	for i, r := range req.Filters {
 		f := aclFilter{r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType}
-		if errs[i] = f.validate(); errs[i] == nil {
+		errs[i] = f.validate()
+		if errs[i] == nil {
 			matched[i] = f.selectMatching(all)
 		}
 		for _, rule := range matched[i] {
 			if !selected[rule] {
-				selected[rule], gone = true, append(gone, rule)
+				selected[rule] = true
+				gone = append(gone, rule)
 			}
 		}
 	}
@@ -132,7 +145,8 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 	}
 	for i := range req.Filters {
 		if err != nil {
-			matched[i], errs[i] = nil, err
+			matched[i] = nil
+			errs[i] = err
 		}
 		result := kmsg.NewDeleteACLsResponseResult()
 		result.ErrorCode, result.ErrorMessage = codeAndMessage(mapSecurityError(errs[i]))
@@ -145,8 +159,13 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 func toDeletedACLResults(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultMatchingACL) {
 	for _, r := range rules {
 		acl := kmsg.NewDeleteACLsResponseResultMatchingACL()
-		acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = kmsg.ACLResourceType(r.Kind), r.Name, patternType(r)
-		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permissionType(r)
+		acl.ResourceType = kmsg.ACLResourceType(r.Kind)
+		acl.ResourceName = r.Name
+		acl.ResourcePatternType = patternType(r)
+		acl.Principal = r.Principal
+		acl.Host = r.Host
+		acl.Operation = kmsg.ACLOperation(r.Operation)
+		acl.PermissionType = permissionType(r)
 		all = append(all, acl)
 	}
 	return all

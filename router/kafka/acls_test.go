@@ -63,8 +63,11 @@ func TestACLFiltersMatch(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1)
-		cl, text := c.kafkaClient(), kmsg.StringPtr
-		literal, prefixed, all := allowTopicReadACL("ada", "orders"), allowTopicReadACL("bob", "ord"), allowTopicReadACL("eve", "*")
+		cl := c.kafkaClient()
+		text := kmsg.StringPtr
+		literal := allowTopicReadACL("ada", "orders")
+		prefixed := allowTopicReadACL("bob", "ord")
+		all := allowTopicReadACL("eve", "*")
 		prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 		made := sendRequestToNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{literal, prefixed, all}})
 		for _, r := range made.Results {
@@ -91,7 +94,8 @@ func TestACLFiltersMatch(t *testing.T) {
 			{ResourceType: 2, ResourceName: text("orders"), ResourcePatternType: kmsg.ACLResourcePatternTypeMatch, Host: text("*"), Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow},
 			{ResourceType: 99, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
 		}})
-		if n := []int{len(gone.Results[0].MatchingACLs), len(gone.Results[1].MatchingACLs)}; !slices.Equal(n, []int{1, 3}) || gone.Results[2].ErrorCode != kerr.InvalidRequest.Code {
+		n := []int{len(gone.Results[0].MatchingACLs), len(gone.Results[1].MatchingACLs)}
+		if !slices.Equal(n, []int{1, 3}) || gone.Results[2].ErrorCode != kerr.InvalidRequest.Code {
 			t.Errorf("DeleteACLs matched %v ACLs and returned code %d for an unknown resource type, want [1 3] and INVALID_REQUEST", n, gone.Results[2].ErrorCode)
 		}
 		if got := listACLs(c, cl, filter(nil, kmsg.ACLResourcePatternTypeAny)); got != "" {
@@ -105,7 +109,8 @@ func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1)
-		cl, right := c.kafkaClient(), allowTopicReadACL("ada", "orders")
+		cl := c.kafkaClient()
+		right := allowTopicReadACL("ada", "orders")
 		wrong := map[string]func(*kmsg.CreateACLsRequestCreation){
 			"type transactional-id":         func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
 			"on delegation tokens":          func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
@@ -116,7 +121,8 @@ func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 			"LITERAL or PREFIXED":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch },
 			"must be User:NAME":             func(a *kmsg.CreateACLsRequestCreation) { a.Principal = "Group:x" },
 			"kafka-cluster": func(a *kmsg.CreateACLsRequestCreation) {
-				a.ResourceType, a.Operation = kmsg.ACLResourceTypeCluster, kmsg.ACLOperationAlter
+				a.ResourceType = kmsg.ACLResourceTypeCluster
+				a.Operation = kmsg.ACLOperationAlter
 			},
 		}
 		for wantMessage, corrupt := range wrong { // order does not matter
@@ -166,15 +172,23 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 			t.Errorf("DescribeUserSCRAMCredentials: mechanism, iterations, unknown user's code, duplicate's code, result count = %s, want %s", got, want)
 		}
 
-		few, many, short, unknown := scramUpsertion(t, "few", "x", 1), scramUpsertion(t, "many", "x", 1), scramUpsertion(t, "short", "x", 1), scramUpsertion(t, "unknown", "x", 1)
-		few.Iterations, many.Iterations, short.SaltedPassword, unknown.Mechanism = 4095, 16385, nil, 3
+		few := scramUpsertion(t, "few", "x", 1)
+		many := scramUpsertion(t, "many", "x", 1)
+		short := scramUpsertion(t, "short", "x", 1)
+		unknown := scramUpsertion(t, "unknown", "x", 1)
+		few.Iterations = 4095
+		many.Iterations = 16385
+		short.SaltedPassword = nil
+		unknown.Mechanism = 3
 		twice := scramUpsertion(t, "twice", "x", 1)
 		bad := kerr.UnacceptableCredential.Code
-		if codes, want := alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{few, many, short, unknown, twice, twice, scramUpsertion(t, "", "x", 1)}}),
-			[]int16{bad, bad, bad, kerr.UnsupportedSaslMechanism.Code, kerr.DuplicateResource.Code, bad}; !slices.Equal(codes, want) {
+		codes := alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{few, many, short, unknown, twice, twice, scramUpsertion(t, "", "x", 1)}})
+		want := []int16{bad, bad, bad, kerr.UnsupportedSaslMechanism.Code, kerr.DuplicateResource.Code, bad}
+		if !slices.Equal(codes, want) {
 			t.Errorf("upserting invalid SCRAM credentials returned codes %v, want %v", codes, want)
 		}
-		if all := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{}); len(all.Results) != 2 {
+		all := sendRequestToNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{})
+		if len(all.Results) != 2 {
 			t.Errorf("DescribeUserSCRAMCredentials(all) = %d users %v, want 2", len(all.Results), all.Results)
 		}
 	})
@@ -202,7 +216,8 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 		if want := []int16{none, none, 0, 0, 0, none}; !slices.Equal(got, want) {
 			t.Errorf("SCRAM describe, delete, upsert, describe, delete, describe returned codes %v, want %v", got, want)
 		}
-		if rules := listACLs(g.cluster, root, kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Principal: kmsg.StringPtr("User:ada"), Operation: 1, PermissionType: 1}); rules != "ada:t:LITERAL" {
+		rules := listACLs(g.cluster, root, kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Principal: kmsg.StringPtr("User:ada"), Operation: 1, PermissionType: 1})
+		if rules != "ada:t:LITERAL" {
 			t.Errorf("ACLs after adding and removing a password = %q, want ada:t:LITERAL", rules)
 		}
 	})
@@ -221,7 +236,9 @@ func TestLastAdminCannotLoseAllCredentials(t *testing.T) {
 			return mustSendRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), &req).Results[0]
 		}
 		const sha256, sha512 = 1, 2
-		both, first, last := deleteCredentials(sha256, sha512), deleteCredentials(sha512), deleteCredentials(sha256)
+		both := deleteCredentials(sha256, sha512)
+		first := deleteCredentials(sha512)
+		last := deleteCredentials(sha256)
 		must(t, kerr.ErrorForCode(first.ErrorCode))
 		for _, r := range []kmsg.AlterUserSCRAMCredentialsResponseResult{both, last} {
 			if r.ErrorCode != kerr.ClusterAuthorizationFailed.Code || !strings.Contains(*r.ErrorMessage, "last administrator") {
@@ -240,7 +257,8 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1)
-		cl, ada := c.kafkaClient(), kmsg.StringPtr("ada")
+		cl := c.kafkaClient()
+		ada := kmsg.StringPtr("ada")
 		alter := func(entries ...kmsg.AlterClientQuotasRequestEntry) (codes []int16) {
 			for _, e := range sendRequestToNode[*kmsg.AlterClientQuotasResponse](c, cl, 1, &kmsg.AlterClientQuotasRequest{Entries: entries}).Entries {
 				codes = append(codes, e.ErrorCode)

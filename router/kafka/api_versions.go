@@ -23,10 +23,12 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 		// List only the supported versions of ApiVersions itself, so that the client can retry with
 		// one of them.
 		self, _ := l.supportedAPIs.find(req.Key())
-		resp.ErrorCode, resp.ApiKeys = kerr.UnsupportedVersion.Code, []kmsg.ApiVersionsResponseApiKey{advertisedVersions(self)}
+		resp.ErrorCode = kerr.UnsupportedVersion.Code
+		resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{advertisedVersions(self)}
 		return resp
 	}
-	if resp.ErrorCode = l.checkIntendedBroker(req); resp.ErrorCode != 0 {
+	resp.ErrorCode = l.checkIntendedBroker(req)
+	if resp.ErrorCode != 0 {
 		return resp
 	}
 	for _, o := range l.supportedAPIs {
@@ -47,7 +49,9 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 
 func advertisedVersions(o apiSpec) kmsg.ApiVersionsResponseApiKey {
 	k := kmsg.NewApiVersionsResponseApiKey()
-	k.ApiKey, k.MinVersion, k.MaxVersion = o.key.Int16(), o.minVersion, o.maxVersion
+	k.ApiKey = o.key.Int16()
+	k.MinVersion = o.minVersion
+	k.MaxVersion = o.maxVersion
 	// Like Kafka, advertise Produce from version 0 but reject versions below 3. Older librdkafka
 	// releases infer the broker's features from this range.
 	if o.key == kmsg.Produce {

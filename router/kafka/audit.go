@@ -309,11 +309,13 @@ func (p *partitionResults) add(result auditItemResult, entry string) {
 
 func (a *requestAudit) logOffsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
 	for i, t := range req.Topics {
-		name, topic := t.Topic, audit.TopicTarget(t.Topic)
+		name := t.Topic
+		topic := audit.TopicTarget(t.Topic)
 		if req.Version >= offsetTopicIDMinVersion {
 			id := a.metadataLookup.topicIDFromUUID(t.TopicID)
 			known, _ := a.meta.Known(id)
-			name, topic = known.GetName(), audit.TopicTargetByID(a.meta, id)
+			name = known.GetName()
+			topic = audit.TopicTargetByID(a.meta, id)
 		}
 		var results partitionResults
 		for j, p := range t.Partitions {

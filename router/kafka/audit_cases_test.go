@@ -60,7 +60,8 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	// Give consumer group g an offset in a second topic, so that g still exists after a test case
 	// deletes its offset in topic t.
 	c.addConsumerGroup("g", moved)
-	leader, coordinator := c.awaitTopic("t"), c.addConsumerGroup("g", id)
+	leader := c.awaitTopic("t")
+	coordinator := c.addConsumerGroup("g", id)
 	for _, more := range [][]auditCase{
 		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
 		abortTransactionCases(leader), grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
@@ -104,8 +105,10 @@ func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 }
 
 func grpcAccessCases(c *auditedCluster) []auditCase {
-	read, write := allowRule("bob", acl.Read, acl.Topic, "t"), allowRule("bob", acl.Write, acl.Topic, "t")
-	keys, quota := deriveSCRAMKeys(c.t, auditSecret), &v1.AlterUserRequest{Name: "bob", Quota: &v1.UserQuota{AppendBytes: 1 << 20}}
+	read := allowRule("bob", acl.Read, acl.Topic, "t")
+	write := allowRule("bob", acl.Write, acl.Topic, "t")
+	keys := deriveSCRAMKeys(c.t, auditSecret)
+	quota := &v1.AlterUserRequest{Name: "bob", Quota: &v1.UserQuota{AppendBytes: 1 << 20}}
 	return []auditCase{
 		{&v1.CreateUserRequest{Name: "bob", Rules: []*v1.AccessRule{read}}, "done create-user user:bob | done add-acl acl:allow User:bob read topic:t"},
 		{&v1.CreateUserRequest{Name: "bob"}, "failed create-user user:bob"},

@@ -51,7 +51,8 @@ func newAuditedCluster(g *authCluster, dir string) *auditedCluster {
 	c := &auditedCluster{authCluster: g, dir: dir, receivingNode: 1}
 	var status *multiraftv1.ClusterStatusResponse
 	testkit.Eventually(c.t, "the cluster supports all features", func() (err error) {
-		if status, err = c.adminClient.ClusterStatus(c.ctx, &multiraftv1.ClusterStatusRequest{}); err == nil && status.GetVersion() != uint32(raftcore.LatestSupportedVersion) {
+		status, err = c.adminClient.ClusterStatus(c.ctx, &multiraftv1.ClusterStatusRequest{})
+		if err == nil && status.GetVersion() != uint32(raftcore.LatestSupportedVersion) {
 			err = fmt.Errorf("its version is %d", status.GetVersion())
 		}
 		return err

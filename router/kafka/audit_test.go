@@ -111,7 +111,8 @@ func (c *auditedCluster) checkAuditedOutcomes(want []string, format func(auditLi
 			continue
 		}
 		got = append(got, format(l))
-		if succeeded := l.Decision == "done" || l.Decision == "unchanged"; l.From != "127.0.0.1" || !succeeded && l.Why == "" {
+		succeeded := l.Decision == "done" || l.Decision == "unchanged"
+		if l.From != "127.0.0.1" || !succeeded && l.Why == "" {
 			c.t.Errorf("audit line = %#v, want address 127.0.0.1, and a reason if the request failed", l)
 		}
 	}
@@ -124,7 +125,8 @@ func (c *auditedCluster) checkAuditedOutcomes(want []string, format func(auditLi
 	}
 	for _, id := range c.IDs() {
 		text, err := os.ReadFile(c.Configs[id].AuditLog)
-		if must(c.t, err); strings.Contains(string(text), auditSecret) {
+		must(c.t, err)
+		if strings.Contains(string(text), auditSecret) {
 			c.t.Errorf("the audit log of node %d contains a secret:\n%s", id, text)
 		}
 	}
@@ -162,7 +164,8 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 			want = append(want, "refused "+strings.Fields(line)[1])
 		}
 		c.checkAuditedOutcomes(want, func(l auditLine) string {
-			if permission, _, _ := strings.Cut(l.What, " "); !strings.Contains(l.Why, "is not authorized to "+permission) {
+			permission, _, _ := strings.Cut(l.What, " ")
+			if !strings.Contains(l.Why, "is not authorized to "+permission) {
 				t.Errorf("audit line = %#v, want it to name the missing permission %q", l, permission)
 			}
 			return l.Decision + " " + l.Operation

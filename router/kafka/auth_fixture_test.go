@@ -31,7 +31,10 @@ type authCluster struct {
 func startAuthCluster(t testing.TB, change ...func(*node.Config)) *authCluster {
 	t.Helper()
 	c := startCluster(t, 1, append(change, func(cfg *node.Config) {
-		cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", rootPassword
+		cfg.Authorization = true
+		cfg.Admins = []string{"User:root"}
+		cfg.User = "root"
+		cfg.Password = rootPassword
 	})...)
 	c.ctx = metadata.AppendToOutgoingContext(c.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("root:"+rootPassword)))
 	g := withAdminClients(c, insecure.NewCredentials())

@@ -145,7 +145,8 @@ func (a *authorizer) findTopic(ctx context.Context, req kmsg.Request, name *stri
 		}
 		return a.broker.Topic(*name)
 	}
-	if t, ok := a.broker.Table().Meta.Topic(a.metadataLookup.topicIDFromUUID(id)); ok && a.canDescribeTopic(ctx, t.GetName()) {
+	t, ok := a.broker.Table().Meta.Topic(a.metadataLookup.topicIDFromUUID(id))
+	if ok && a.canDescribeTopic(ctx, t.GetName()) {
 		return t, a.authorizeTopic(ctx, req, t.GetName())
 	}
 	return nil, &errorWithKafkaCode{kerr.UnknownTopicID.Code, "no topic has this ID"}

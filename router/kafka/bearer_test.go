@@ -51,7 +51,9 @@ func newTokenIssuer(t *testing.T) *tokenIssuer {
 
 // configureNode makes a node accept the issuer's tokens.
 func (i *tokenIssuer) configureNode(cfg *node.Config) {
-	cfg.OAuth.Keys, cfg.OAuth.Issuer, cfg.OAuth.Audience = i.jwksPath, "issuer", "multiraftd"
+	cfg.OAuth.Keys = i.jwksPath
+	cfg.OAuth.Issuer = "issuer"
+	cfg.OAuth.Audience = "multiraftd"
 }
 
 func (i *tokenIssuer) signToken(user string, until time.Time) string {
@@ -89,7 +91,8 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 			"signature is invalid":   newTokenIssuer(t).oauthLoginAs("ada", time.Now().Add(time.Hour)),
 			"not a valid user name:": i.oauthLoginAs("a*b", time.Now().Add(time.Hour)),
 		} { // order does not matter
-			if err := g.kafkaClient(opt).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), wantMessage) {
+			err := g.kafkaClient(opt).Ping(g.ctx)
+			if !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), wantMessage) {
 				t.Errorf("login with a bad token = %v, want SASL_AUTHENTICATION_FAILED with invalid_token and %q", err, wantMessage)
 			}
 		}
@@ -117,17 +120,22 @@ func TestOAuthExpiryClosesConnection(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		i := newTokenIssuer(t)
 		g := startAuthCluster(t, i.configureNode)
-		soon, later := time.Now().Add(3*time.Second), time.Now().Add(time.Hour)
-		ends, stays, switchesUser := g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0])
+		soon := time.Now().Add(3 * time.Second)
+		later := time.Now().Add(time.Hour)
+		ends := g.dial(g.Nodes[1].KafkaAddrs()[0])
+		stays := g.dial(g.Nodes[1].KafkaAddrs()[0])
+		switchesUser := g.dial(g.Nodes[1].KafkaAddrs()[0])
 		for _, w := range []*rawConn{ends, stays, switchesUser} {
-			if lifetime, code := w.authenticateBearer(i.signToken("ada", soon)); code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
+			lifetime, code := w.authenticateBearer(i.signToken("ada", soon))
+			if code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
 				t.Fatalf("login with a 3s token = session lifetime %v, code %d, want a lifetime in (0, 3s] and code 0", lifetime, code)
 			}
 		}
 		if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 || lifetime < 50*time.Minute {
 			t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0", lifetime, code)
 		}
-		if _, code := switchesUser.authenticateBearer(i.signToken("eve", later)); code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
+		_, code := switchesUser.authenticateBearer(i.signToken("eve", later))
+		if code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
 			t.Errorf("reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a closed connection", code)
 		}
 		if !ends.isClosedByNode() || time.Now().Before(soon.Truncate(time.Second)) {
@@ -146,7 +154,8 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	// This test runs on real time, because the node fetches the keys over a real socket.
 	testkit.Integration(t)
 	t.Parallel()
-	i, provider := newTokenIssuer(t), httptest.NewServer(http.NotFoundHandler())
+	i := newTokenIssuer(t)
+	provider := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(provider.Close)
 	c := startCluster(t, 1, i.configureNode, func(cfg *node.Config) { cfg.OAuth.Keys = provider.URL })
 	w := c.dialGroupConn(t)

@@ -24,7 +24,8 @@ func TestBrokerDescribesItself(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, nodes.WithDiskStore(t), func(cfg *node.Config) { cfg.Rack = "a" })
 	c.createTopic("t", 1)
-	cl, dir := c.kafkaClient(), c.Configs[1].DataDir
+	cl := c.kafkaClient()
+	dir := c.Configs[1].DataDir
 
 	versions := sendRawRequestToNode[*kmsg.ApiVersionsResponse](c, 1, kmsg.NewPtrApiVersionsRequest())
 	if got, want := kversion.FromApiVersionsResponse(versions).VersionGuess(), "between v3.5 and v3.6"; got != want {

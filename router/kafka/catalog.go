@@ -37,7 +37,9 @@ func (c *metadataLookup) brokerForNode(n *metav1.Node) (b kmsg.MetadataResponseB
 		return b, false
 	}
 	b = kmsg.NewMetadataResponseBroker()
-	b.NodeID, b.Host, b.Port = int32(n.GetNodeId()), host, int32(number)
+	b.NodeID = int32(n.GetNodeId())
+	b.Host = host
+	b.Port = int32(number)
 	if n.GetRack() != "" {
 		b.Rack = kmsg.StringPtr(n.GetRack())
 	}

@@ -54,7 +54,8 @@ func newJoinRequest(req *kmsg.JoinGroupRequest, clientID, host string) *coordina
 
 func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err error) kmsg.Response {
 	resp := kmsg.NewPtrJoinGroupResponse()
-	resp.ErrorCode, resp.Generation = groupErrorCode(err), -1
+	resp.ErrorCode = groupErrorCode(err)
+	resp.Generation = -1
 	switch resp.ErrorCode {
 	case kerr.GroupAuthorizationFailed.Code, kerr.NotCoordinator.Code, kerr.GroupMaxSizeReached.Code:
 		// Kafka leaves the member ID empty with these errors.
@@ -64,10 +65,16 @@ func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err er
 	if err != nil {
 		return resp
 	}
-	resp.Generation, resp.ProtocolType, resp.Protocol, resp.LeaderID, resp.SkipAssignment = j.Generation, &j.ProtocolType, &j.Protocol, j.LeaderID, j.SkipAssignment
+	resp.Generation = j.Generation
+	resp.ProtocolType = &j.ProtocolType
+	resp.Protocol = &j.Protocol
+	resp.LeaderID = j.LeaderID
+	resp.SkipAssignment = j.SkipAssignment
 	for _, m := range j.Members {
 		member := kmsg.NewJoinGroupResponseMember()
-		member.MemberID, member.InstanceID, member.ProtocolMetadata = m.GetId(), nilIfEmpty(m.GetInstance()), m.GetProtocols()[0].GetMetadata()
+		member.MemberID = m.GetId()
+		member.InstanceID = nilIfEmpty(m.GetInstance())
+		member.ProtocolMetadata = m.GetProtocols()[0].GetMetadata()
 		resp.Members = append(resp.Members, member)
 	}
 	return resp
@@ -82,7 +89,8 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 	if err == nil && req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
 		err = coordinator.ErrInconsistentProtocol // both fields are required from version 5 on
 	}
-	if resp.ErrorCode = groupErrorCode(err); err != nil {
+	resp.ErrorCode = groupErrorCode(err)
+	if err != nil {
 		return resp
 	}
 	synced, err := callCoordinator(ctx, h, req.Group, func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
@@ -93,8 +101,10 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 		}
 		return s
 	})
-	resp.ErrorCode, resp.MemberAssignment = groupErrorCode(err), synced.Assignment
-	resp.ProtocolType, resp.Protocol = nilIfEmpty(synced.ProtocolType), nilIfEmpty(synced.Protocol)
+	resp.ErrorCode = groupErrorCode(err)
+	resp.MemberAssignment = synced.Assignment
+	resp.ProtocolType = nilIfEmpty(synced.ProtocolType)
+	resp.Protocol = nilIfEmpty(synced.Protocol)
 	return resp
 }
 
@@ -129,8 +139,11 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 	resp.ErrorCode = groupErrorCode(err)
 	for i, e := range errs {
 		m := kmsg.NewLeaveGroupResponseMember()
-		m.MemberID, m.InstanceID, m.ErrorCode = req.Members[i].MemberID, req.Members[i].InstanceID, groupErrorCode(e)
-		if resp.Members = append(resp.Members, m); req.Version < 3 {
+		m.MemberID = req.Members[i].MemberID
+		m.InstanceID = req.Members[i].InstanceID
+		m.ErrorCode = groupErrorCode(e)
+		resp.Members = append(resp.Members, m)
+		if req.Version < 3 {
 			resp.ErrorCode = m.ErrorCode
 		}
 	}

@@ -33,7 +33,8 @@ func (h *securityHandler) describeClientQuotas(ctx context.Context, req *kmsg.De
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err); err != nil {
+	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
+	if err != nil {
 		return resp
 	}
 	// Entries must not be nil, because the Java client fails on a null array.
@@ -103,7 +104,8 @@ func quotaValues(q *multiraftv1.UserQuota, isDefault bool) (values []kmsg.Descri
 // alterClientQuotas changes user quotas. An entity that is named more than once is left unchanged,
 // and gets one result with an error.
 func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAlterClientQuotasResponse(), h.authorizer.authorizeCluster(ctx, req)
+	resp := kmsg.NewPtrAlterClientQuotasResponse()
+	denied := h.authorizer.authorizeCluster(ctx, req)
 	mentions := map[string]int{}
 	for _, e := range req.Entries {
 		mentions[quotaEntityKey(e)]++
@@ -155,7 +157,8 @@ func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftc
 	}
 	change := &multiraftv1.AlterUserRequest{Quota: &multiraftv1.UserQuota{}, Partly: true}
 	if name := e.Entity[0].Name; name != nil {
-		if err := cmp.Or(metadata.ValidatePrincipalName(*name), metadata.CheckPrincipalSupported(metadata.PrincipalOf(*name), clusterVersion)); err != nil {
+		err := cmp.Or(metadata.ValidatePrincipalName(*name), metadata.CheckPrincipalSupported(metadata.PrincipalOf(*name), clusterVersion))
+		if err != nil {
 			return refused("%v", err)
 		}
 		change.Name = *name
@@ -184,9 +187,11 @@ func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEnt
 	}
 	switch op.Key {
 	case producerByteRateKey:
-		q.AppendBytes, q.AppendsAsAll = bytes, op.Remove
+		q.AppendBytes = bytes
+		q.AppendsAsAll = op.Remove
 	case consumerByteRateKey:
-		q.ReadBytes, q.ReadsAsAll = bytes, op.Remove
+		q.ReadBytes = bytes
+		q.ReadsAsAll = op.Remove
 	default:
 		if op.Remove {
 			return nil // as in Kafka, removing a quota that is not set succeeds

@@ -38,7 +38,8 @@ func (l brokerList) isAvailable(id int32) bool {
 // A node that cannot reach a majority reports no broker as fenced, because the node itself may be
 // cut off. If it listed only itself, its clients would discard the addresses of the healthy nodes.
 func (h *metadataHandler) listBrokers() brokerList {
-	list, reachesMajority := brokerList{controllerID: -1}, h.reachesMetadataMajority()
+	list := brokerList{controllerID: -1}
+	reachesMajority := h.reachesMetadataMajority()
 	for _, n := range h.broker.Table().Meta.Nodes() {
 		b, ok := h.metadataLookup.brokerForNode(n)
 		switch {
@@ -68,7 +69,8 @@ func (h *metadataHandler) reachesMetadataMajority() bool {
 	if !ok || replica.Board.Load() == nil {
 		return false
 	}
-	voters, alive := replica.Board.Load().Voters, 0
+	voters := replica.Board.Load().Voters
+	alive := 0
 	for _, n := range voters {
 		if h.broker.Alive(n) {
 			alive++
@@ -103,14 +105,16 @@ func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.Describ
 		return resp
 	}
 	if req.EndpointType != endpointTypeBroker {
-		resp.ErrorCode, resp.ErrorMessage = kerr.UnsupportedEndpointType.Code, kmsg.StringPtr(fmt.Sprintf("unknown endpoint type %d", req.EndpointType))
+		resp.ErrorCode = kerr.UnsupportedEndpointType.Code
+		resp.ErrorMessage = kmsg.StringPtr(fmt.Sprintf("unknown endpoint type %d", req.EndpointType))
 		return resp
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = h.authorizedClusterOperations(ctx)
 	}
 	list := h.listBrokers()
-	resp.ClusterID, resp.ControllerID = h.broker.Cluster(), list.controllerID
+	resp.ClusterID = h.broker.Cluster()
+	resp.ControllerID = list.controllerID
 	add := func(brokers []kmsg.MetadataResponseBroker, fenced bool) {
 		for _, b := range brokers {
 			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, IsFenced: fenced})
@@ -150,7 +154,8 @@ func (h *metadataHandler) describeQuorum(ctx context.Context, req *kmsg.Describe
 		resp.ErrorCode, resp.ErrorMessage = codeAndMessage(err)
 		return resp
 	}
-	if t := req.Topics; len(t) != 1 || t[0].Topic != metadataTopicName || len(t[0].Partitions) != 1 || t[0].Partitions[0].Partition != 0 {
+	t := req.Topics
+	if len(t) != 1 || t[0].Topic != metadataTopicName || len(t[0].Partitions) != 1 || t[0].Partitions[0].Partition != 0 {
 		return quorumErrorResponse(req, kerr.UnknownTopicOrPartition, "DescribeQuorum must name only partition 0 of "+metadataTopicName)
 	}
 	ctx, cancel := context.WithTimeout(ctx, describeQuorumTimeout)
@@ -160,8 +165,11 @@ func (h *metadataHandler) describeQuorum(ctx context.Context, req *kmsg.Describe
 		return quorumErrorResponse(req, kerr.NotLeaderForPartition, err.Error())
 	}
 	p := kmsg.NewDescribeQuorumResponseTopicPartition()
-	p.LeaderID, p.LeaderEpoch, p.HighWatermark = int32(quorum.Leader), leaderEpoch(quorum.Term), int64(quorum.CommitIndex)
-	meta, now := h.broker.Table().Meta, time.Now()
+	p.LeaderID = int32(quorum.Leader)
+	p.LeaderEpoch = leaderEpoch(quorum.Term)
+	p.HighWatermark = int64(quorum.CommitIndex)
+	meta := h.broker.Table().Meta
+	now := time.Now()
 	for _, m := range quorum.Members {
 		n, _ := meta.Node(m.Node) // nil if the node was just removed; its addresses are then omitted
 		state := describeQuorumMember(m, n, quorum.CommitIndex, now)
@@ -194,7 +202,8 @@ func quorumErrorResponse(req *kmsg.DescribeQuorumRequest, code *kerr.Error, mess
 // of these timestamps is therefore either the current time or -1 (unknown).
 func describeQuorumMember(m broker.QuorumMember, n *metav1.Node, commit raftcore.Index, now time.Time) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	state := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-	state.ReplicaID, state.LogEndOffset = int32(m.Node), -1
+	state.ReplicaID = int32(m.Node)
+	state.LogEndOffset = -1
 	if id, err := uuid.Parse(n.GetStoreId()); err == nil {
 		state.ReplicaDirectoryID = id
 	}
@@ -231,7 +240,9 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 	free, total := h.broker.DiskBytes()
 	self, _ := h.broker.Table().Meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	dir.Dir, dir.TotalBytes, dir.UsableBytes = logDirName(h.dataDir), int64(total), int64(free)
+	dir.Dir = logDirName(h.dataDir)
+	dir.TotalBytes = int64(total)
+	dir.UsableBytes = int64(free)
 	dir.IsCordoned = self.GetState() == metav1.NodeState_NODE_STATE_DRAINING
 	requested := map[string][]int32{}
 	for _, t := range req.Topics {

@@ -19,7 +19,8 @@ import (
 func roundTripAtVersion[T kmsg.Response](w *rawConn, version int16, req kmsg.Request) T {
 	w.t.Helper()
 	req.SetVersion(version)
-	resp, headerBytes := req.ResponseKind(), 4
+	resp := req.ResponseKind()
+	headerBytes := 4
 	if req.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
 		headerBytes++ // skip the response header's empty list of tagged fields
 	}
@@ -262,7 +263,8 @@ func testTopicPartitionsPaging(t *testing.T, w *rawConn) {
 		for _, name := range x.topics {
 			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 		}
-		if got := formatPartitionPage(t, roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, req)); got != x.want {
+		got := formatPartitionPage(t, roundTripAtVersion[*kmsg.DescribeTopicPartitionsResponse](w, 0, req))
+		if got != x.want {
 			t.Errorf("DescribeTopicPartitions(%q, limit %d, cursor %v) = %q, want %q", x.topics, x.limit, x.cursor, got, x.want)
 		}
 	}
@@ -273,7 +275,8 @@ func formatPartitionPage(t *testing.T, resp *kmsg.DescribeTopicPartitionsRespons
 	for _, topic := range resp.Topics {
 		var numbers []int32
 		for _, p := range topic.Partitions {
-			if numbers = append(numbers, p.Partition); p.LeaderID != 1 || p.EligibleLeaderReplicas == nil || p.LastKnownELR == nil {
+			numbers = append(numbers, p.Partition)
+			if p.LeaderID != 1 || p.EligibleLeaderReplicas == nil || p.LastKnownELR == nil {
 				t.Errorf("DescribeTopicPartitions(%s) has partition %+v, want leader 1 and non-null ELR lists", *topic.Topic, p)
 			}
 		}
@@ -292,7 +295,8 @@ func formatPartitionPage(t *testing.T, resp *kmsg.DescribeTopicPartitionsRespons
 func testAPIVersionsFeatures(t *testing.T, w *rawConn) {
 	for version := int16(3); version <= 5; version++ {
 		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
-		if f := resp.FinalizedFeatures; len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" || f[0].MaxVersionLevel != 1 ||
+		f := resp.FinalizedFeatures
+		if len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" || f[0].MaxVersionLevel != 1 ||
 			f[1].Name != "transaction.version" || f[1].MaxVersionLevel != 2 || resp.FinalizedFeaturesEpoch < 0 {
 			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 2 supported, group.version 1, transaction.version 2, epoch >= 0", version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
 		}
@@ -326,7 +330,8 @@ func testFindCoordinatorKeyTypes(t *testing.T, w *rawConn) {
 	})
 	for keyType := range int8(4) {
 		resp := roundTripAtVersion[*kmsg.FindCoordinatorResponse](w, 6, &kmsg.FindCoordinatorRequest{CoordinatorType: keyType, CoordinatorKeys: []string{"g", "", "g"}})
-		wantCode, wantNode := kerr.InvalidRequest.Code, int32(-1)
+		wantCode := kerr.InvalidRequest.Code
+		wantNode := int32(-1)
 		if keyType <= 1 { // a consumer group or a transactional ID
 			wantCode, wantNode = 0, 1
 		}
@@ -349,7 +354,8 @@ func testDescribeClusterEndpointTypes(t *testing.T, w *rawConn) {
 
 func testDescribeQuorumPartitions(t *testing.T, w *rawConn) {
 	for _, req := range []*kmsg.DescribeQuorumRequest{quorumRequest("a", 0), quorumRequest("__cluster_metadata", 1)} {
-		if p := roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 0, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+		p := roundTripAtVersion[*kmsg.DescribeQuorumResponse](w, 0, req).Topics[0].Partitions[0]
+		if p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
 			t.Errorf("DescribeQuorum(%+v) = %+v, want UNKNOWN_TOPIC_OR_PARTITION", req.Topics, p)
 		}
 	}
@@ -375,12 +381,14 @@ func TestDescribeOmitsUnauthorizedResources(t *testing.T) {
 		g.createTopicAsAdmin("hidden")
 		g.createTopicAsAdmin("visible")
 		g.createUser("ada", allowRule("ada", acl.Describe, acl.Topic, "visible"), allowRule("ada", acl.Create, acl.Cluster, ""))
-		ada, all := g.kafkaClient(saslLoginAs("ada")), kmsg.NewPtrDescribeTopicPartitionsRequest()
+		ada := g.kafkaClient(saslLoginAs("ada"))
+		all := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		if got := formatPartitionPage(t, sendRequestToNode[*kmsg.DescribeTopicPartitionsResponse](g.cluster, ada, 1, all)); got != "visible[0] " {
 			t.Errorf("DescribeTopicPartitions(all topics) = %q, want only the authorized visible[0]", got)
 		}
 		req := &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}
-		if got := sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, ada, 1, req).ClusterAuthorizedOperations; got != 0 {
+		got := sendRequestToNode[*kmsg.DescribeClusterResponse](g.cluster, ada, 1, req).ClusterAuthorizedOperations
+		if got != 0 {
 			t.Errorf("DescribeCluster without the Describe permission = authorized operations %b, want 0", got)
 		}
 	})

@@ -142,7 +142,8 @@ func testCompactedIgnoresRetention(t *testing.T, c *cluster) {
 			t.Errorf("retention of compacted topic %s = %v, want none", s.name, r)
 		}
 		s.mustAlter("cleanup.policy+=delete")
-		if r := s.topicSummary(s.name).GetRetention(); r.GetRetentionMs() != hour.Milliseconds() || r.GetRetentionBytes() != 5 {
+		r := s.topicSummary(s.name).GetRetention()
+		if r.GetRetentionMs() != hour.Milliseconds() || r.GetRetentionBytes() != 5 {
 			t.Errorf("retention of %s after adding the delete policy = %v, want 1h and 5 bytes", s.name, r)
 		}
 	}
@@ -163,7 +164,8 @@ func (f *fetchTestTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string 
 			offsets = append(offsets, r.Offset)
 			return true
 		}))
-		batches, rest = append(batches, fmt.Sprint(offsets)), rest[size:]
+		batches = append(batches, fmt.Sprint(offsets))
+		rest = rest[size:]
 	}
 	return strings.Join(batches, " ")
 }
@@ -182,7 +184,8 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 	epoch := f.metadata().Partitions[0].LeaderEpoch
 	for offset, want := range []string{"[0 2]", "[0 2]", "[0 2]", "[7]", "[7]", "[7]", "[7]", "[7]", "[8]", ""} {
 		p := partitionAtOffset(0, int64(offset))
-		p.PartitionMaxBytes, p.LastFetchedEpoch = 1, epoch
+		p.PartitionMaxBytes = 1
+		p.LastFetchedEpoch = epoch
 		if got := f.fetchOffsets(p); got != want {
 			t.Errorf("a fetch of one batch from offset %d returns %q, want %q", offset, got, want)
 		}
@@ -190,7 +193,8 @@ func testRequestsInCompactionGaps(t *testing.T, c *cluster) {
 	// MinBytes cannot be reached within the 1-byte partition limit. The Fetch must still respond
 	// immediately, because the limit leaves records unread.
 	limited := withLongWait(f.request(partitionAtOffset(0, 4)))
-	limited.MinBytes, limited.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1
+	limited.MinBytes = 1 << 20
+	limited.Topics[0].Partitions[0].PartitionMaxBytes = 1
 	f.fetchAndCheck(limited, "0:[0,9)+")
 	session := f.openSession("0:[0,9)++", partitionAtOffset(0, 3))
 	f.fetchAndCheck(session.nextRequest(partitionAtOffset(0, 9)), "")

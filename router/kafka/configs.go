@@ -54,12 +54,15 @@ func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeC
 	seen := map[configResource]bool{}
 	for i, r := range req.Resources {
 		got := kmsg.NewDescribeConfigsResponseResource()
-		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
-		resource, err := configResource{r.ResourceType, r.ResourceName}, requestErr
+		got.ResourceType = r.ResourceType
+		got.ResourceName = r.ResourceName
+		resource := configResource{r.ResourceType, r.ResourceName}
+		err := requestErr
 		if seen[resource] && i-len(seen) >= repeatedResourcesMax {
 			err = invalidConfigRequestError("the request repeats resources more than %d times", repeatedResourcesMax)
 		}
-		if seen[resource] = true; err == nil {
+		seen[resource] = true
+		if err == nil {
 			got.Configs, err = h.describeResource(ctx, req, r)
 		}
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
@@ -119,7 +122,8 @@ func (h *configHandler) resourceConfigs(kind kmsg.ConfigResourceType, name strin
 // always empty.
 func (h *configHandler) listConfigResources(ctx context.Context, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
 	resp := kmsg.NewPtrListConfigResourcesResponse()
-	if resp.ErrorCode = errorCode(h.authorizer.authorizeCluster(ctx, req)); resp.ErrorCode != 0 || req.Version == 0 {
+	resp.ErrorCode = errorCode(h.authorizer.authorizeCluster(ctx, req))
+	if resp.ErrorCode != 0 || req.Version == 0 {
 		return resp
 	}
 	if slices.ContainsFunc(req.ResourceTypes, func(t int8) bool { return !slices.Contains(kafkaResourceTypes, kmsg.ConfigResourceType(t)) }) {
@@ -177,7 +181,12 @@ func (h *configHandler) checkIsLocalBroker(name string) error {
 func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResourceConfig) {
 	add := func(name, value string, kind kmsg.ConfigType, source kmsg.ConfigSource, why string) {
 		d := kmsg.NewDescribeConfigsResponseResourceConfig()
-		d.Name, d.Value, d.ReadOnly, d.ConfigType, d.Source, d.IsDefault = name, &value, true, kind, source, source == kmsg.ConfigSourceDefaultConfig
+		d.Name = name
+		d.Value = &value
+		d.ReadOnly = true
+		d.ConfigType = kind
+		d.Source = source
+		d.IsDefault = source == kmsg.ConfigSourceDefaultConfig
 		d.Documentation = &why
 		d.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{Name: name, Value: &value, Source: source}}
 		all = append(all, d)
@@ -203,8 +212,10 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		kmsg.ConfigSourceStaticBrokerConfig, "The rack of this broker (--rack).")
 	if self.GetRack() == "" {
 		rack := &all[len(all)-1]
-		rack.Value, rack.ConfigSynonyms = nil, nil
-		rack.Source, rack.IsDefault = kmsg.ConfigSourceDefaultConfig, true
+		rack.Value = nil
+		rack.ConfigSynonyms = nil
+		rack.Source = kmsg.ConfigSourceDefaultConfig
+		rack.IsDefault = true
 	}
 
 	t := h.broker.TopicProperties(nil, h.metadataLookup.defaultReplicationFactor())
@@ -251,8 +262,12 @@ var brokerSettingsWithoutDefault = []string{"log.flush.interval.ms", "log.retent
 func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.DescribeConfigsResponseResourceConfig {
 	value, set := s.EffectiveValue(t)
 	d := kmsg.NewDescribeConfigsResponseResourceConfig()
-	d.Name, d.Value, d.IsDefault, d.Source = s.Name, &value, !set, kmsg.ConfigSourceDefaultConfig
-	d.ConfigType, d.Documentation = kmsg.ConfigType(s.Type), &s.Description
+	d.Name = s.Name
+	d.Value = &value
+	d.IsDefault = !set
+	d.Source = kmsg.ConfigSourceDefaultConfig
+	d.ConfigType = kmsg.ConfigType(s.Type)
+	d.Documentation = &s.Description
 	if set {
 		d.Source = kmsg.ConfigSourceDynamicTopicConfig
 		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: s.Name, Value: &value, Source: d.Source})
@@ -269,7 +284,10 @@ func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.Descr
 func createdTopicConfigs(t settings.TopicProperties) (all []kmsg.CreateTopicsResponseTopicConfig) {
 	for _, d := range topicConfigs(t) {
 		c := kmsg.NewCreateTopicsResponseTopicConfig()
-		c.Name, c.Value, c.ReadOnly, c.Source = d.Name, d.Value, d.ReadOnly, int8(d.Source)
+		c.Name = d.Name
+		c.Value = d.Value
+		c.ReadOnly = d.ReadOnly
+		c.Source = int8(d.Source)
 		all = append(all, c)
 	}
 	return all

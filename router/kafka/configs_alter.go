@@ -77,7 +77,8 @@ func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigs
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	for i, err := range h.alterResources(ctx, req, updates) {
 		got := kmsg.NewAlterConfigsResponseResource()
-		got.ResourceType, got.ResourceName = updates[i].resourceType, updates[i].name
+		got.ResourceType = updates[i].resourceType
+		got.ResourceName = updates[i].name
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
@@ -92,7 +93,8 @@ func (h *configHandler) incrementalAlterConfigs(ctx context.Context, req *kmsg.I
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	for i, err := range h.alterResources(ctx, req, updates) {
 		got := kmsg.NewIncrementalAlterConfigsResponseResource()
-		got.ResourceType, got.ResourceName = updates[i].resourceType, updates[i].name
+		got.ResourceType = updates[i].resourceType
+		got.ResourceName = updates[i].name
 		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
@@ -208,7 +210,8 @@ func (u *configUpdate) settingChanges(t settings.TopicProperties) (changes []*me
 		case kmsg.IncrementalAlterConfigOpSet:
 			change.Value = o.Value
 		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
-			if change.Value, err = editListSetting(t, o); err != nil {
+			change.Value, err = editListSetting(t, o)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -126,13 +126,15 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 	r, err := c.goClient.NewReader(c.ctx, s.name, client.ReadConfig{From: client.Offset(1)})
 	must(t, err)
 	record, err := r.Next(c.ctx)
-	if must(t, errors.Join(err, r.Close())); record.TimestampMillis != at {
+	must(t, errors.Join(err, r.Close()))
+	if record.TimestampMillis != at {
 		t.Errorf("the Go client read the time %d, want %d", record.TimestampMillis, at)
 	}
 	resp, err := newHTTPClient(c.t).Get("http://" + c.Configs[1].HTTPAddr + "/v1/topics/stamped/records")
 	must(t, err)
 	body, err := io.ReadAll(resp.Body)
-	if must(t, errors.Join(err, resp.Body.Close())); strings.Count(string(body), fmt.Sprintf(`"timestamp_ms":%d,`, at)) != 2 {
+	must(t, errors.Join(err, resp.Body.Close()))
+	if strings.Count(string(body), fmt.Sprintf(`"timestamp_ms":%d,`, at)) != 2 {
 		t.Errorf("the HTTP API returned %.200s, want the time %d", body, at)
 	}
 	recordbatch.SetLogAppendTime(batch, 9)
@@ -143,7 +145,8 @@ func testLogAppendTime(t *testing.T, c *cluster) {
 
 func testTimestampBounds(t *testing.T, c *cluster) {
 	s := c.newConfigTestTopic(t, "bounded", "message.timestamp.after.max.ms=3600000 message.timestamp.difference.max.ms=86400000")
-	now, hour := time.Now().UnixMilli(), time.Hour.Milliseconds()
+	now := time.Now().UnixMilli()
+	hour := time.Hour.Milliseconds()
 	got := s.produce(batchWithTimestamps(t, recordbatch.None, recordbatch.LZ4, now, now+2*hour, now, now-25*hour))
 	if got.ErrorCode != kerr.InvalidTimestamp.Code || len(got.ErrorRecords) != 2 || got.ErrorRecords[0].RelativeOffset != 1 || got.ErrorRecords[1].RelativeOffset != 3 {
 		t.Errorf("Produce with out-of-range timestamps = %+v, want INVALID_TIMESTAMP for records 1 and 3", got)
@@ -168,7 +171,9 @@ func testCompressionType(t *testing.T, c *cluster) {
 		var want []string
 		for sent := recordbatch.Plain; sent <= recordbatch.Zstd; sent++ {
 			batch := batchWithTimestamps(t, recordbatch.Producer{ID: 5, Sequence: int32(sent)}, sent, int64(sent))
-			if first, retry := s.mustProduce(batch), s.mustProduce(batch); first.BaseOffset != int64(sent) || retry.BaseOffset != int64(sent) {
+			first := s.mustProduce(batch)
+			retry := s.mustProduce(batch)
+			if first.BaseOffset != int64(sent) || retry.BaseOffset != int64(sent) {
 				t.Errorf("Produce(%v) with compression.type=%s = offset %d, and %d on retry, want %d for both", sent, codec, first.BaseOffset, retry.BaseOffset, int64(sent))
 			}
 			want = append(want, fmt.Sprintf("%d 0 %s", sent, strings.Replace(codec, "uncompressed", "none", 1)))
@@ -222,9 +227,11 @@ func testRestoreKeepsTimestamps(t *testing.T, c *cluster) {
 		for range 2 {
 			s.mustProduce(batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, time.Now().UnixMilli(), time.Now().UnixMilli()+1))
 		}
-		want, dir := s.consume(8), filepath.Join(t.TempDir(), "backup")
+		want := s.consume(8)
+		dir := filepath.Join(t.TempDir(), "backup")
 		result, err := backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{name}})
-		if must(t, err); (result.Manifest.Version == 6) != (name == "switched") {
+		must(t, err)
+		if (result.Manifest.Version == 6) != (name == "switched") {
 			t.Errorf("Backup(%s) wrote format version %d, want 6 exactly if the topic uses LogAppendTime", name, result.Manifest.Version)
 		}
 		for _, noSettings := range []bool{false, true} {
@@ -255,7 +262,8 @@ func testRestoreKeepsCompression(t *testing.T, c *cluster) {
 	compressed, err := recordbatch.Compress(plain, recordbatch.Zstd)
 	must(t, err)
 	s.mustProduce(compressed)
-	if code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name, "message.timestamp.type=CreateTime", false); code != 0 {
+	code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name, "message.timestamp.type=CreateTime", false)
+	if code != 0 {
 		t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
 	}
 	dir := filepath.Join(t.TempDir(), "backup")
@@ -289,7 +297,8 @@ func TestKeepTimestampsOptionRequiresACL(t *testing.T) {
 			return err == nil && len(all.GetUsers()) == 3
 		})
 		must(t, appendAs("writer"))
-		if code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t", "message.timestamp.type=LogAppendTime", false); code != 0 {
+		code, text := g.alterConfigs(g.kafkaClient(saslLoginAs("owner")), kmsg.ConfigResourceTypeTopic, "t", "message.timestamp.type=LogAppendTime", false)
+		if code != 0 {
 			t.Fatalf("setting message.timestamp.type = code %d, %q, want success", code, text)
 		}
 		if err := appendAs("writer"); !errors.Is(err, client.NotAllowed) {

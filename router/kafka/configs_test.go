@@ -21,7 +21,8 @@ import (
 func (c *cluster) describeConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, name string, names ...string) map[string]kmsg.DescribeConfigsResponseResourceConfig {
 	c.t.Helper()
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms, req.IncludeDocumentation = true, true
+	req.IncludeSynonyms = true
+	req.IncludeDocumentation = true
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: names}}
 	r := sendRequestToNode[*kmsg.DescribeConfigsResponse](c, cl, 1, req).Resources[0]
 	if r.ErrorCode != 0 {
@@ -46,7 +47,8 @@ var configOpShorthands = []struct {
 func (c *cluster) alterConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, name, changes string, validateOnly bool) (int16, string) {
 	c.t.Helper()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kind, name
+	r.ResourceType = kind
+	r.ResourceName = name
 	for _, f := range strings.Fields(changes) {
 		for _, o := range configOpShorthands {
 			if name, value, ok := strings.Cut(f, o.mark); ok {
@@ -56,7 +58,8 @@ func (c *cluster) alterConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, nam
 		}
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources, req.ValidateOnly = []kmsg.IncrementalAlterConfigsRequestResource{r}, validateOnly
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{r}
+	req.ValidateOnly = validateOnly
 	got := sendRequestToNode[*kmsg.IncrementalAlterConfigsResponse](c, cl, 1, req).Resources[0]
 	if got.ErrorCode == 0 {
 		return 0, ""
@@ -118,7 +121,8 @@ func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 			if x.set {
 				source = kmsg.ConfigSourceDynamicTopicConfig
 			}
-			if s := got[x.name]; len(got) != 1 || s.Value == nil || *s.Value != x.value || s.Source != source || x.set && s.ConfigSynonyms[0].Source != source || s.ReadOnly || s.Documentation == nil {
+			s := got[x.name]
+			if len(got) != 1 || s.Value == nil || *s.Value != x.value || s.Source != source || x.set && s.ConfigSynonyms[0].Source != source || s.ReadOnly || s.Documentation == nil {
 				t.Errorf("after %q, config %s = %q from %v with synonyms %+v, want %q from %v, writable and documented", x.change, x.name, *s.Value, s.Source, s.ConfigSynonyms, x.value, source)
 			}
 		}
@@ -161,7 +165,9 @@ func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 			for _, name := range names {
 				value := "5000"
 				r := kmsg.NewAlterConfigsRequestResource()
-				r.ResourceType, r.ResourceName, r.Configs = kmsg.ConfigResourceTypeTopic, name, []kmsg.AlterConfigsRequestResourceConfig{{Name: "segment.ms", Value: &value}}
+				r.ResourceType = kmsg.ConfigResourceTypeTopic
+				r.ResourceName = name
+				r.Configs = []kmsg.AlterConfigsRequestResourceConfig{{Name: "segment.ms", Value: &value}}
 				req.Resources = append(req.Resources, r)
 			}
 			for _, r := range sendRequestToNode[*kmsg.AlterConfigsResponse](c, cl, 1, req).Resources {
@@ -169,7 +175,8 @@ func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 			}
 			return codes
 		}
-		if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.bytes=1000 flush.ms=1", false); code != 0 {
+		code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.bytes=1000 flush.ms=1", false)
+		if code != 0 {
 			t.Fatalf("setting retention.bytes and flush.ms = code %d, %q, want success", code, text)
 		}
 		want := []int16{0, kerr.InvalidRequest.Code, kerr.InvalidRequest.Code, kerr.UnknownTopicOrPartition.Code, kerr.InvalidRequest.Code, kerr.InvalidTopicException.Code}
@@ -178,7 +185,8 @@ func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 		}
 		for name, want := range map[string]string{"segment.ms": "5000", "retention.bytes": "-1", "flush.ms": "0", "retention.ms": "604800000"} {
 			s := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t")[name]
-			if set := s.Source == kmsg.ConfigSourceDynamicTopicConfig; *s.Value != want || set != (name == "segment.ms") {
+			set := s.Source == kmsg.ConfigSourceDynamicTopicConfig
+			if *s.Value != want || set != (name == "segment.ms") {
 				t.Errorf("after AlterConfigs, %s = %s (overridden: %v), want %s, with only segment.ms overridden", name, *s.Value, set, want)
 			}
 		}
@@ -215,7 +223,8 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 			{kmsg.ConfigResourceTypeTopic, "nobody", "retention.ms=5", kerr.UnknownTopicOrPartition},
 			{kmsg.ConfigResourceTypeTopic, "nobody", "retention.ms=soon", kerr.InvalidConfig},
 		} {
-			if code, text := c.alterConfigs(cl, x.kind, x.name, x.change, false); x.want == nil && code != 0 || x.want != nil && code != x.want.Code {
+			code, text := c.alterConfigs(cl, x.kind, x.name, x.change, false)
+			if x.want == nil && code != 0 || x.want != nil && code != x.want.Code {
 				t.Errorf("altering %v %q with %q = %v, %q, want %v", x.kind, x.name, x.change, kerr.ErrorForCode(code), text, x.want)
 			}
 		}
@@ -272,7 +281,8 @@ func TestProduceEnforcesMaxMessageBytes(t *testing.T) {
 		c := startCluster(t, 1)
 		c.createTopic("t", 1)
 		cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.NoCompression()))
-		if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "max.message.bytes=2000", false); code != 0 {
+		code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "max.message.bytes=2000", false)
+		if code != 0 {
 			t.Fatalf("setting max.message.bytes = code %d, %q, want success", code, text)
 		}
 		err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 2000)}).FirstErr()

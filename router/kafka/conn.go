@@ -101,7 +101,8 @@ func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
 	k := &conn{Conn: c, id: l.server.lastConnID.Add(1), remoteAddr: c.RemoteAddr().String(), listener: l, authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)}}
 	k.reader = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(peeked), c), readBufferBytes)
-	k.pendingRequestsChanged.L, k.redirectGuard.Budget = &k.mu, &l.server.redirectBudget
+	k.pendingRequestsChanged.L = &k.mu
+	k.redirectGuard.Budget = &l.server.redirectBudget
 	return k
 }
 
@@ -112,7 +113,8 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	defer c.responseBuffer.Close()
 	defer c.redirectGuard.Close()
 	defer c.listener.server.logins.remove(&c.authSession)
-	c.authSession.callerCtx, c.authSession.closeConn = access.ContextWithCaller(ctx, c.authSession.caller), cancel
+	c.authSession.callerCtx = access.ContextWithCaller(ctx, c.authSession.caller)
+	c.authSession.closeConn = cancel
 	c.stuckClientObserver = c.listener.stuckClientWatcher.Watch(guard.ClientHost(ctx), c)
 	err := c.readLoop(ctx)
 	cancel() // wakes a Fetch that is waiting for records
@@ -157,7 +159,9 @@ func (c *conn) enqueueRequest(p pendingRequest) (startResponder bool) {
 	}
 	c.pendingRequests = append(c.pendingRequests, p)
 	c.pendingRequestsChanged.Signal()
-	startResponder, c.responderRunning, c.idle = !c.responderRunning, true, false
+	startResponder = !c.responderRunning
+	c.responderRunning = true
+	c.idle = false
 	return startResponder
 }
 
@@ -168,7 +172,8 @@ func (c *conn) dequeueRequest() (p pendingRequest, ok bool) {
 	defer c.mu.Unlock()
 	for len(c.pendingRequests) == 0 {
 		if c.idle {
-			c.pendingRequests, c.responderRunning = nil, false
+			c.pendingRequests = nil
+			c.responderRunning = false
 			return p, false
 		}
 		c.pendingRequestsChanged.Wait()
@@ -230,13 +235,15 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if err := c.awaitProduceAndFetchQuotas(ctx); err != nil {
 		return r, err
 	}
-	size, key := int(int32(binary.BigEndian.Uint32(prefix[:])))-(requestPrefixBytes-4), int16(binary.BigEndian.Uint16(prefix[4:]))
+	size := int(int32(binary.BigEndian.Uint32(prefix[:]))) - (requestPrefixBytes - 4)
+	key := int16(binary.BigEndian.Uint16(prefix[4:]))
 	r.version = int16(binary.BigEndian.Uint16(prefix[6:]))
 	if err := detectNonKafkaProtocol(prefix); err != nil {
 		return r, err
 	}
 	var ok bool
-	if r.apiSpec, ok = c.listener.supportedAPIs.find(key); !ok {
+	r.apiSpec, ok = c.listener.supportedAPIs.find(key)
+	if !ok {
 		return r, fmt.Errorf("unsupported API key %d (%s)", key, kmsg.NameForKey(key))
 	}
 	if err := c.authSession.admitRequest(r.key); err != nil {
@@ -306,7 +313,10 @@ func (c *conn) readWithTimeout(b []byte, timeout time.Duration) (int, error) {
 // startRequest decodes a request and starts its handler, without blocking. The response is built
 // later, by the buildResponse function of the result.
 func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
-	p.callerCtx, p.reservedBytes, p.headerlessSASL, p.version = c.authSession.callerCtx, r.reservedBytes, r.headerlessSASL, r.version
+	p.callerCtx = c.authSession.callerCtx
+	p.reservedBytes = r.reservedBytes
+	p.headerlessSASL = r.headerlessSASL
+	p.version = r.version
 	defer func() { p.closeAfterResponse = c.authSession.sasl.err != nil }()
 	if r.headerlessSASL {
 		p.buildResponse = c.authSession.authenticate(c.authSession.callerCtx, r.body)
@@ -325,7 +335,8 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	c.listener.server.Counters.countRequest(r.key)
 	req := kmsg.RequestForKey(r.key.Int16())
 	req.SetVersion(r.version)
-	if c.clientID, err = decodeRequest(req, r.body[correlationIDBytes:]); err != nil {
+	c.clientID, err = decodeRequest(req, r.body[correlationIDBytes:])
+	if err != nil {
 		return p, fmt.Errorf("cannot decode %s request version %d: %w", r.key.Name(), r.version, err)
 	}
 	if retained, waits := waitingRequestBytes(req, len(r.body)); waits && retained < p.reservedBytes {

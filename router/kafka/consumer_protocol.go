@@ -34,7 +34,8 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 		return resp
 	}
 	if why := validateHeartbeat(req); why != "" {
-		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, &why
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		resp.ErrorMessage = &why
 		return resp
 	}
 	if req.ServerAssignor != nil && *req.ServerAssignor == "" {
@@ -57,7 +58,9 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 		resp.ErrorCode, resp.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return resp
 	}
-	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &assigned.MemberID, assigned.MemberEpoch, int32(assigned.HeartbeatIntervalMillis)
+	resp.MemberID = &assigned.MemberID
+	resp.MemberEpoch = assigned.MemberEpoch
+	resp.HeartbeatIntervalMillis = int32(assigned.HeartbeatIntervalMillis)
 	if assigned.Assignment != nil {
 		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.toHeartbeatAssignment(assigned.Assignment)}
 	}
@@ -167,12 +170,17 @@ func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.Con
 		if err == nil && h.authorizer.groupUsesUnauthorizedTopic(ctx, d) {
 			err = cmp.Or(h.checkACLsCurrent(ctx), errGroupReadsUnauthorizedTopics)
 		}
-		if got.Group, got.ErrorCode = group, groupErrorCode(err); err != nil {
+		got.Group = group
+		got.ErrorCode = groupErrorCode(err)
+		if err != nil {
 			got.ErrorMessage = kmsg.StringPtr(err.Error())
 			resp.Groups = append(resp.Groups, got)
 			continue
 		}
-		got.State, got.Epoch, got.AssignmentEpoch, got.AssignorName = d.State.String(), d.GroupEpoch, d.GroupEpoch, cmp.Or(d.Protocol, defaultAssignor)
+		got.State = d.State.String()
+		got.Epoch = d.GroupEpoch
+		got.AssignmentEpoch = d.GroupEpoch
+		got.AssignorName = cmp.Or(d.Protocol, defaultAssignor)
 		for _, m := range d.ServerAssignedMembers {
 			got.Members = append(got.Members, h.describeConsumer(m, req.Version))
 		}
@@ -186,14 +194,21 @@ func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.Con
 
 func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16) kmsg.ConsumerGroupDescribeResponseGroupMember {
 	d := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-	d.MemberID, d.InstanceID, d.RackID, d.MemberEpoch = m.GetId(), nilIfEmpty(m.GetInstance()), nilIfEmpty(m.GetRack()), m.GetEpoch()
-	d.ClientID, d.ClientHost, d.SubscribedTopics, d.SubscribedTopicRegex = m.GetClientId(), m.GetHost(), slices.Compact(slices.Sorted(slices.Values(m.GetTopics()))), kmsg.StringPtr(m.GetPattern())
+	d.MemberID = m.GetId()
+	d.InstanceID = nilIfEmpty(m.GetInstance())
+	d.RackID = nilIfEmpty(m.GetRack())
+	d.MemberEpoch = m.GetEpoch()
+	d.ClientID = m.GetClientId()
+	d.ClientHost = m.GetHost()
+	d.SubscribedTopics = slices.Compact(slices.Sorted(slices.Values(m.GetTopics())))
+	d.SubscribedTopicRegex = kmsg.StringPtr(m.GetPattern())
 	// As in Kafka, a revoked partition counts as assigned until the member has released it.
 	d.Assignment, d.TargetAssignment = h.describeAssignment(slices.Concat(m.GetReads(), m.GetRevoked())), h.describeAssignment(m.GetTarget())
 	if m.GetAway() {
 		d.MemberEpoch = coordinator.MemberEpochStaticLeave
 	}
-	if d.MemberType = memberTypeConsumer; m.GetClassic() != nil {
+	d.MemberType = memberTypeConsumer
+	if m.GetClassic() != nil {
 		d.MemberType = memberTypeClassic
 	}
 	return d
@@ -204,7 +219,8 @@ func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16
 const memberTypeClassic, memberTypeConsumer = 0, 1
 
 func (h *groupHandler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.Assignment {
-	a, indexByTopic := kmsg.NewAssignment(), map[uint64]int{}
+	a := kmsg.NewAssignment()
+	indexByTopic := map[uint64]int{}
 	for _, of := range all {
 		topic, ok := h.broker.Table().Meta.Topic(of.GetTopicId())
 		if !ok {

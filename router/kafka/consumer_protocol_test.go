@@ -23,7 +23,8 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 		c.produceRecords("t", 1000)
 		ctx, cancel := context.WithCancel(c.ctx)
 		first := newConsumedValueCounter(1000)
-		a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer()), c.startGroupConsumer(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
+		a := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer())
+		b := c.startGroupConsumer(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
 		<-first.allValuesRead
 		cl := c.kafkaClient()
 		describe := kmsg.NewPtrConsumerGroupDescribeRequest()
@@ -35,7 +36,8 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 				t.Fatalf("ConsumerGroupDescribe = %+v, want code 0 and the uniform assignor", g)
 			}
 			for _, m := range g.Members {
-				if n := len(m.Assignment.TopicPartitions); n > 0 && len(g.Members) == 2 && m.MemberType == 1 && g.State == "Stable" {
+				n := len(m.Assignment.TopicPartitions)
+				if n > 0 && len(g.Members) == 2 && m.MemberType == 1 && g.State == "Stable" {
 					reads += len(m.Assignment.TopicPartitions[0].Partitions)
 				}
 			}

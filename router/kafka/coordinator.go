@@ -121,7 +121,8 @@ type repeatCounter[K comparable] map[K]int
 
 // add counts one mention of key, and returns errTooManyRepeats if it exceeds repeatsPerRequestMax.
 func (c repeatCounter[K]) add(key K) error {
-	if c[key]++; c[key] > repeatsPerRequestMax {
+	c[key]++
+	if c[key] > repeatsPerRequestMax {
 		return errTooManyRepeats
 	}
 	return nil
@@ -134,7 +135,8 @@ func (h *groupHandler) authorizeAndValidateGroup(ctx context.Context, req kmsg.R
 	if err := h.authorizer.authorizeGroup(ctx, req, group); err != nil {
 		return err
 	}
-	if key := kmsg.Key(req.Key()); group == "" && key != kmsg.DescribeGroups && key != kmsg.DeleteGroups && key != kmsg.OffsetFetch {
+	key := kmsg.Key(req.Key())
+	if group == "" && key != kmsg.DescribeGroups && key != kmsg.DeleteGroups && key != kmsg.OffsetFetch {
 		return coordinator.ErrInvalidGroupID
 	}
 	return nil

@@ -26,7 +26,8 @@ func TestTemporaryDenialIsRetriable(t *testing.T) {
 		if g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 2}, req, denial); g.ErrorCode != kerr.NotCoordinator.Code || len(g.Topics) > 0 {
 			t.Errorf("offsetFetchGroupError(v2, %v) = %+v, want NOT_COORDINATOR and no topics", denial, g)
 		}
-		if g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 1}, req, denial); g.Topics[0].Partitions[0].ErrorCode != kerr.NotCoordinator.Code {
+		g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 1}, req, denial)
+		if g.Topics[0].Partitions[0].ErrorCode != kerr.NotCoordinator.Code {
 			t.Errorf("offsetFetchGroupError(v1, %v) = %+v, want NOT_COORDINATOR in the partition", denial, g)
 		}
 	}

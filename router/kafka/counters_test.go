@@ -18,7 +18,8 @@ func (c *Counters) counterValue(name, value string) (n uint64) {
 
 func TestCountersCountNestedErrorCodes(t *testing.T) {
 	var c Counters
-	produced, committed := kmsg.NewPtrProduceResponse(), kmsg.NewPtrOffsetCommitResponse()
+	produced := kmsg.NewPtrProduceResponse()
+	committed := kmsg.NewPtrOffsetCommitResponse()
 	for _, code := range []int16{0, kerr.MessageTooLarge.Code, kerr.MessageTooLarge.Code} {
 		produced.Topics = append(produced.Topics, kmsg.ProduceResponseTopic{Partitions: []kmsg.ProduceResponseTopicPartition{{ErrorCode: code}}})
 		committed.Topics = append(committed.Topics, kmsg.OffsetCommitResponseTopic{Partitions: []kmsg.OffsetCommitResponseTopicPartition{{ErrorCode: code}}})
@@ -40,7 +41,9 @@ func TestAdminRequestsCountedAsOther(t *testing.T) {
 	for _, o := range supportedAPIs(new(listener)) {
 		c.countRequest(o.key)
 	}
-	if one, others := c.counterValue("kafka_requests_total", "fetch"), c.counterValue("kafka_requests_total", "other"); one != 1 || others != uint64(len(supportedAPIs(new(listener)))-len(countedAPIs)) {
+	one := c.counterValue("kafka_requests_total", "fetch")
+	others := c.counterValue("kafka_requests_total", "other")
+	if one != 1 || others != uint64(len(supportedAPIs(new(listener)))-len(countedAPIs)) {
 		t.Errorf("kafka_requests_total = %d for fetch and %d for other, want 1 and the number of APIs without their own label", one, others)
 	}
 }

@@ -24,7 +24,8 @@ func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.Des
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err); err != nil {
+	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
+	if err != nil {
 		// Kafka repeats the error for each requested user, without the user's name.
 		resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
 		return resp
@@ -37,7 +38,8 @@ func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.Des
 		}
 		return resp
 	}
-	mentions, byName := map[string]int{}, map[string]*multiraftv1.UserSummary{}
+	mentions := map[string]int{}
+	byName := map[string]*multiraftv1.UserSummary{}
 	for _, u := range all.GetUsers() {
 		byName[u.GetName()] = u
 	}
@@ -60,9 +62,11 @@ func describeRequestedUser(name string, timesRequested int, user *multiraftv1.Us
 	result.User = name
 	switch {
 	case timesRequested > 1:
-		result.ErrorCode, result.ErrorMessage = kerr.DuplicateResource.Code, kmsg.StringPtr("the request lists the same user more than once")
+		result.ErrorCode = kerr.DuplicateResource.Code
+		result.ErrorMessage = kmsg.StringPtr("the request lists the same user more than once")
 	case len(user.GetMechanisms()) == 0:
-		result.ErrorCode, result.ErrorMessage = kerr.ResourceNotFound.Code, kmsg.StringPtr(fmt.Sprintf("user %.80q has no SCRAM credentials", name))
+		result.ErrorCode = kerr.ResourceNotFound.Code
+		result.ErrorMessage = kmsg.StringPtr(fmt.Sprintf("user %.80q has no SCRAM credentials", name))
 	default:
 		return newCredentialsResult(name, user)
 	}
@@ -71,12 +75,14 @@ func describeRequestedUser(name string, timesRequested int, user *multiraftv1.Us
 
 func newCredentialsResult(name string, u *multiraftv1.UserSummary) kmsg.DescribeUserSCRAMCredentialsResponseResult {
 	result := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-	result.User, result.ErrorMessage = name, new(string)
+	result.User = name
+	result.ErrorMessage = new(string)
 	for number := range int8(len(scramMechanisms)) {
 		i := slices.Index(u.GetMechanisms(), string(scramMechanisms[number+1]))
 		if i >= 0 && i < len(u.GetIterations()) {
 			info := kmsg.NewDescribeUserSCRAMCredentialsResponseResultCredentialInfo()
-			info.Mechanism, info.Iterations = number+1, int32(u.GetIterations()[i])
+			info.Mechanism = number + 1
+			info.Iterations = int32(u.GetIterations()[i])
 			result.CredentialInfos = append(result.CredentialInfos, info)
 		}
 	}
@@ -86,7 +92,8 @@ func newCredentialsResult(name string, u *multiraftv1.UserSummary) kmsg.Describe
 // alterCredentials sets and deletes SCRAM credentials, one user at a time. If any change for a user
 // is invalid, that user is left unchanged.
 func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.authorizer.authorizeCluster(ctx, req)
+	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
+	denied := h.authorizer.authorizeCluster(ctx, req)
 	if logins := &c.listener.server.logins; denied == nil {
 		logins.postponeRevalidation(&c.authSession, coordinatorTimeout)
 		// If the client changes its own password, its login becomes invalid. Keep the connection
@@ -97,7 +104,8 @@ func (h *securityHandler) alterCredentials(ctx context.Context, c *conn, req *km
 	changes := map[string]*credentialChange{}
 	of := func(name string) *credentialChange {
 		if changes[name] == nil {
-			order, changes[name] = append(order, name), &credentialChange{}
+			order = append(order, name)
+			changes[name] = &credentialChange{}
 		}
 		return changes[name]
 	}

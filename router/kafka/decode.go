@@ -99,13 +99,17 @@ func (r *wireReader) skip(n int) {
 func (r *wireReader) nullableString() string {
 	n := r.readLength(2)
 	from := r.remaining
-	if r.skip(n); n <= 0 || r.failed {
+	r.skip(n)
+	if n <= 0 || r.failed {
 		return ""
 	}
 	return string(from[:n])
 }
 
-func (r *wireReader) markFailed() { r.remaining, r.failed = nil, true }
+func (r *wireReader) markFailed() {
+	r.remaining = nil
+	r.failed = true
+}
 
 func (r *wireReader) uint16() uint16 {
 	if len(r.remaining) < 2 {
@@ -177,7 +181,8 @@ type mergedPartitionKey struct {
 // The fields function returns a topic's name or ID, and a pointer to its partition list.
 func mergeRepeatedPartitions[T, P any, K comparable](topics []T, fields func(*T) (K, *[]P), number func(P) int32) (merged []T, repeated map[mergedPartitionKey]bool) {
 	merged = topics[:0]
-	topicIndexes, partitionIndexes := map[K]int{}, map[mergedPartitionKey]int{}
+	topicIndexes := map[K]int{}
+	partitionIndexes := map[mergedPartitionKey]int{}
 	for n := range topics {
 		key, list := fields(&topics[n])
 		partitions := *list
@@ -187,7 +192,8 @@ func mergeRepeatedPartitions[T, P any, K comparable](topics []T, fields func(*T)
 		topicIndex, seen := topicIndexes[key]
 		if !seen {
 			topicIndex, *list = len(merged), partitions[:0]
-			topicIndexes[key], merged = topicIndex, append(merged, topics[n])
+			topicIndexes[key] = topicIndex
+			merged = append(merged, topics[n])
 		}
 		_, kept := fields(&merged[topicIndex])
 		for _, p := range partitions {

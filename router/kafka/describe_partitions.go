@@ -23,7 +23,8 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, 
 	if !hasValidCursor(req) {
 		for _, t := range req.Topics {
 			got := kmsg.NewDescribeTopicPartitionsResponseTopic()
-			got.Topic, got.ErrorCode = &t.Topic, kerr.InvalidRequest.Code
+			got.Topic = &t.Topic
+			got.ErrorCode = kerr.InvalidRequest.Code
 			resp.Topics = append(resp.Topics, got)
 		}
 		return resp
@@ -52,12 +53,14 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, c *conn, 
 			}
 			continue
 		}
-		first, count := 0, len(t.GetPartitions())
+		first := 0
+		count := len(t.GetPartitions())
 		if name == cursor.Topic {
 			first = min(int(cursor.Partition), count)
 		}
 		end := min(first+remaining, count)
-		resp.Topics, remaining = append(resp.Topics, h.describePartitionRange(ctx, t, first, end, brokers)), remaining-(end-first)
+		resp.Topics = append(resp.Topics, h.describePartitionRange(ctx, t, first, end, brokers))
+		remaining = remaining - (end - first)
 		if end < count {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(end)}
 			break

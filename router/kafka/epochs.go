@@ -66,7 +66,9 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 // -1 makes consumers reset their position.
 func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupResults, requested kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
-	got.Partition, got.LeaderEpoch, got.EndOffset = requested.Partition, -1, -1
+	got.Partition = requested.Partition
+	got.LeaderEpoch = -1
+	got.EndOffset = -1
 	led, err := lookups.popResult()
 	if err != nil {
 		got.ErrorCode, _ = codeAndMessage(err)
@@ -90,7 +92,9 @@ func lookUpEpochEndOffset(ctx context.Context, lookups *partitionLookupResults, 
 	// Return the requested epoch unchanged in two cases:
 	//   - No records of that epoch or an earlier one remain (last is 0).
 	//   - It is the current epoch, which exists even before its first record.
-	if got.LeaderEpoch, got.EndOffset = leaderEpoch(last), int64(end); last == 0 || requested.LeaderEpoch == current {
+	got.LeaderEpoch = leaderEpoch(last)
+	got.EndOffset = int64(end)
+	if last == 0 || requested.LeaderEpoch == current {
 		got.LeaderEpoch = requested.LeaderEpoch
 	}
 	return got

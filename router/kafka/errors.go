@@ -93,7 +93,8 @@ func (l *errorMessageLimiter) codeAndMessage(err error) (code int16, text *strin
 	if err == nil {
 		return 0, nil
 	}
-	if l.count++; l.count <= errorMessagesMax {
+	l.count++
+	if l.count <= errorMessagesMax {
 		return codeAndMessage(err)
 	}
 	if coded, ok := errors.AsType[*errorWithKafkaCode](err); ok {

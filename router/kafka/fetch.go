@@ -116,7 +116,9 @@ type fetchResult struct {
 }
 
 func (r *fetchResult) setOffsetBounds(logStart, lastStable, highWatermark raftcore.Offset) {
-	r.logStart, r.lastStable, r.highWatermark = int64(logStart), int64(lastStable), int64(highWatermark)
+	r.logStart = int64(logStart)
+	r.lastStable = int64(lastStable)
+	r.highWatermark = int64(highWatermark)
 }
 
 // topicLookup is the result of looking up and authorizing one topic of a fetch session.
@@ -138,7 +140,8 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	f.deadline = f.startedAt.Add(min(fetchWaitMax, time.Duration(f.req.MaxWaitMillis)*time.Millisecond))
 	f.bytesMax = f.broker.Quotas().AtOnce(ctx, access.Reads, min(max(0, int(f.req.MaxBytes)), fetchBytesMax))
 	f.bytesMin = min(int(f.req.MinBytes), int(f.req.MaxBytes), max(1, f.bytesMax), fetchReservationBytes)
-	f.fetcher.Host, f.fetcher.Conn = guard.ClientHost(ctx), f.conn.remoteAddr
+	f.fetcher.Host = guard.ClientHost(ctx)
+	f.fetcher.Conn = f.conn.remoteAddr
 	f.consumerLocation = f.locateConsumer()
 
 	caller, _ := access.CallerFromContext(ctx) // every Kafka connection has a caller
@@ -221,7 +224,8 @@ func (f *activeFetch) releaseRecords() {
 	for i := 0; f.inMemoryRecordBytes > 0; i++ {
 		if r := &f.results[i]; r.records != nil {
 			r.records.Release()
-			r.records, f.inMemoryRecordBytes = nil, f.inMemoryRecordBytes-r.recordBytes
+			r.records = nil
+			f.inMemoryRecordBytes = f.inMemoryRecordBytes - r.recordBytes
 		}
 	}
 	f.shrinkMemoryReservation(0)
@@ -264,10 +268,12 @@ func (f *activeFetch) readPendingPartitions(ctx context.Context) {
 	f.session.SetAccessState(f.authorizer.accessGate.State())
 	pending := f.session.TakePartitionsToRead()
 	if f.results == nil {
-		f.results, f.unreadPartitions = make([]fetchResult, 0, len(pending)), pending
+		f.results = make([]fetchResult, 0, len(pending))
+		f.unreadPartitions = pending
 	}
 	for _, p := range pending {
-		if f.updateResult(ctx, p); len(f.unreadPartitions) > 0 {
+		f.updateResult(ctx, p)
+		if len(f.unreadPartitions) > 0 {
 			f.unreadPartitions = f.unreadPartitions[1:]
 		}
 	}
@@ -297,13 +303,17 @@ func (f *activeFetch) awaitAcknowledgedRecords(ctx context.Context) {
 // updateResult reads a partition, and adds or replaces its result.
 func (f *activeFetch) updateResult(ctx context.Context, p *fetchsession.Partition) {
 	if p.ResultIndex >= len(f.results) || f.results[p.ResultIndex].partition != p {
-		p.ResultIndex, f.results = len(f.results), append(f.results, fetchResult{})
+		p.ResultIndex = len(f.results)
+		f.results = append(f.results, fetchResult{})
 	}
 	r := &f.results[p.ResultIndex]
 	f.addToTotals(r, -1)
 	*r = fetchResult{partition: p}
 	if err := f.readPartition(ctx, r); err != nil {
-		r.errorCode, r.logStart, r.lastStable, r.highWatermark = fetchErrorCode(err, f.req.Version), -1, -1, -1
+		r.errorCode = fetchErrorCode(err, f.req.Version)
+		r.logStart = -1
+		r.lastStable = -1
+		r.highWatermark = -1
 		r.unknownOrDenied = r.metadata == nil && r.errorCode != kerr.NotLeaderForPartition.Code
 		// An error makes the Fetch respond immediately, with two exceptions:
 		//
@@ -339,14 +349,16 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 		return err
 	}
 	replica := f.broker.WatchPartition(&p.Watch, p, topic, p.Index)
-	r.metadata, r.electionInProgress = topic.GetPartitions()[p.Index], replica.Electing
+	r.metadata = topic.GetPartitions()[p.Index]
+	r.electionInProgress = replica.Electing
 	if err := checkFetchLeader(replica, p.CurrentLeaderEpoch, f.req.Version); err != nil {
 		if f.consumerLocation == sameRack && replica.Led == nil {
 			return f.readFromFollower(ctx, r, err)
 		}
 		return err
 	}
-	replica.Led.Uncommitted, replica.Led.WithMarkers = f.req.IsolationLevel != isolationReadCommitted, true
+	replica.Led.Uncommitted = f.req.IsolationLevel != isolationReadCommitted
+	replica.Led.WithMarkers = true
 	replica.Led.FetchedInSession(f.fetcher, f.session.Activity(), &p.Watch, raftcore.Offset(p.Offset))
 	if len(f.unreadPartitions) > 0 && replica.Led.HasWriteInFlight() {
 		f.awaitAcknowledgedRecords(ctx)
@@ -367,7 +379,8 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 // findTopic looks up a topic of the fetch session, and checks that the caller may read it.
 func (f *activeFetch) findTopic(ctx context.Context, t *fetchsession.Topic) (*metav1.Topic, error) {
 	if last := &f.lastTopicLookup; last.key != t {
-		if last.key = t; f.req.Version >= fetchTopicIDMinVersion {
+		last.key = t
+		if f.req.Version >= fetchTopicIDMinVersion {
 			last.topic, last.err = f.findTopicByID(ctx, t)
 		} else {
 			last.topic, last.err = f.authorizer.findTopic(ctx, f.req, &t.Name, t.ID)
@@ -424,7 +437,9 @@ func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version 
 // checkLastFetchedEpoch sets r.divergence if the partition does not contain the client's last
 // record. Raft never truncates committed records, so that happens only after a disaster recovery.
 func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led, r *fetchResult) error {
-	from, epoch, current := raftcore.Offset(r.partition.Offset), r.partition.LastFetchedEpoch, leaderEpoch(led.Term)
+	from := raftcore.Offset(r.partition.Offset)
+	epoch := r.partition.LastFetchedEpoch
+	current := leaderEpoch(led.Term)
 	b, err := led.Offsets(ctx)
 	switch {
 	case err != nil:
@@ -459,9 +474,11 @@ type partitionReader interface {
 // If a limit leaves records unread, the Fetch responds immediately. Waiting for MinBytes would be
 // pointless, because batches cannot be split and the next one does not fit.
 func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
-	from, spaceLeft := raftcore.Offset(r.partition.Offset), f.responseBytesMax()-f.inMemoryRecordBytes
+	from := raftcore.Offset(r.partition.Offset)
+	spaceLeft := f.responseBytesMax() - f.inMemoryRecordBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	if full := f.quotaThrottleTime > 0 || f.inMemoryRecordBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax); full || !replica.MayHaveRecords(from) {
+	full := f.quotaThrottleTime > 0 || f.inMemoryRecordBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax)
+	if full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
 		r.setOffsetBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
 		f.respondNow = f.respondNow || full && from < replica.ReadableEnd(bounds.LastStable, bounds.HighWatermark)
@@ -484,7 +501,8 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 		// partition. In that case, copy them and release the entry's buffer. Otherwise the Fetch
 		// would use far more memory than inMemoryRecordBytes shows.
 		records.ReleaseIfMostlyUnused(records.Batches)
-		r.records, r.recordBytes = &records, size
+		r.records = &records
+		r.recordBytes = size
 		f.inMemoryRecordBytes += size
 		f.respondNow = f.respondNow || records.Next < replica.ReadableEnd(records.LastStable, records.HighWatermark)
 	default:

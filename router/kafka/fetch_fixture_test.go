@@ -73,7 +73,9 @@ func (f *fetchTestTopic) appendBatch(partition, valueBytes int) {
 
 func partitionAtOffset(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
+	p.Partition = partition
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = 1 << 20
 	return p
 }
 
@@ -81,7 +83,9 @@ func partitionAtOffset(partition int32, offset int64) kmsg.FetchRequestTopicPart
 // not wait for records.
 func (f *fetchTestTopic) request(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.MinBytes, req.Topics = 18, 1, []kmsg.FetchRequestTopic{{Topic: f.name, TopicID: f.id, Partitions: partitions}}
+	req.Version = 18
+	req.MinBytes = 1
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: f.name, TopicID: f.id, Partitions: partitions}}
 	return req
 }
 
@@ -94,7 +98,8 @@ func (f *fetchTestTopic) startRequest(node int32, req kmsg.Request) func() kmsg.
 	conn.send(kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1))
 	return func() kmsg.Response {
 		f.t.Helper()
-		resp, body := req.ResponseKind(), conn.readResponse()[4:]
+		resp := req.ResponseKind()
+		body := conn.readResponse()[4:]
 		if resp.IsFlexible() {
 			body = body[1:] // skip the header's tagged fields
 		}
@@ -191,7 +196,8 @@ func (f *fetchTestTopic) openSession(want string, partitions ...kmsg.FetchReques
 func (s *fetchSession) nextRequest(partitions ...kmsg.FetchRequestTopicPartition) *kmsg.FetchRequest {
 	s.epoch++
 	req := s.request(partitions...)
-	req.SessionID, req.SessionEpoch = s.sessionID, s.epoch
+	req.SessionID = s.sessionID
+	req.SessionEpoch = s.epoch
 	return req
 }
 

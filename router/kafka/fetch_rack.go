@@ -65,7 +65,8 @@ func (f *activeFetch) redirectToFollower(ctx context.Context, led *broker.Led, r
 		return false, err
 	}
 	r.setOffsetBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
-	r.preferredReplica, f.respondNow = int32(nodes[group%uint64(len(nodes))].GetNodeId()), true
+	r.preferredReplica = int32(nodes[group%uint64(len(nodes))].GetNodeId())
+	f.respondNow = true
 	return true, nil
 }
 
@@ -77,7 +78,8 @@ func (f *activeFetch) readFromFollower(ctx context.Context, r *fetchResult, lead
 	if errors.Is(leaderErr, kerr.UnknownLeaderEpoch) {
 		return kerr.NotLeaderForPartition
 	}
-	p, from := r.partition, raftcore.Offset(r.partition.Offset)
+	p := r.partition
+	from := raftcore.Offset(r.partition.Offset)
 	follower := f.replicaSelector.Follower(&p.Watch, p.Index, f.req.IsolationLevel != isolationReadCommitted)
 	if follower == nil || !errors.Is(leaderErr, kerr.NotLeaderForPartition) {
 		return leaderErr
@@ -108,7 +110,8 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 	}
 	leader := f.replicaSelector.RemoteLeaderNode(r.metadata, f.consumerLocation == sameRack)
 	node, _ := f.broker.Table().Meta.Node(leader) // an unknown node is nil and has no address
-	if b, ok := f.metadataLookup.brokerForNode(node); ok && f.conn.redirectGuard.AllowRedirectToLeader(r.metadata.GetGroupId(), time.Now()) {
+	b, ok := f.metadataLookup.brokerForNode(node)
+	if ok && f.conn.redirectGuard.AllowRedirectToLeader(r.metadata.GetGroupId(), time.Now()) {
 		r.preferredReplica = b.NodeID
 	}
 }

@@ -49,7 +49,8 @@ func (f *fetchTestTopic) awaitResponses(t *testing.T, want string, observe func(
 			return kerr.LeaderNotAvailable
 		}
 		follower := leader%3 + 1
-		if got := observe(leader, follower); got != strings.NewReplacer(" LEADER", fmt.Sprint(" ", leader), " FOLLOWER", fmt.Sprint(" ", follower)).Replace(want) {
+		got := observe(leader, follower)
+		if got != strings.NewReplacer(" LEADER", fmt.Sprint(" ", leader), " FOLLOWER", fmt.Sprint(" ", follower)).Replace(want) {
 			return fmt.Errorf("got %q with the leader %d and the follower %d", got, leader, follower)
 		}
 		return nil
@@ -65,7 +66,9 @@ func (f *fetchTestTopic) fetchTwiceInSession(node int32, req *kmsg.FetchRequest)
 		req.SessionEpoch = epoch
 		resp := req.ResponseKind().(*kmsg.FetchResponse)
 		must(f.t, resp.ReadFrom(conn.roundTrip(epoch, req)[5:])) // skip the response header
-		all, req.SessionID, req.Topics = append(all, summarizeFetchWithRedirect(resp)), resp.SessionID, nil
+		all = append(all, summarizeFetchWithRedirect(resp))
+		req.SessionID = resp.SessionID
+		req.Topics = nil
 	}
 	must(f.t, conn.Close())
 	return strings.Join(all, ", ")
@@ -183,7 +186,10 @@ func TestFetchWaitingOnFollowerIsWoken(t *testing.T) {
 			event func(f *fetchTestTopic, leader, follower uint64) error
 			want  string
 		}{
-			{"append", func(f *fetchTestTopic, _, _ uint64) error { f.appendBatch(0, 1); return nil }, "0:[0,1)+"},
+			{"append", func(f *fetchTestTopic, _, _ uint64) error {
+				f.appendBatch(0, 1)
+				return nil
+			}, "0:[0,1)+"},
 			{"move", func(f *fetchTestTopic, leader, follower uint64) error {
 				_, err := c.goClient.MovePartition(c.ctx, f.name, 0, []uint64{leader, 6 - leader - follower})
 				return err

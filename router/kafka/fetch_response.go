@@ -87,10 +87,12 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 			continue
 		}
 		if r.partition.Topic != topic {
-			topic, firstOfTopic = r.partition.Topic, len(partitions)
+			topic = r.partition.Topic
+			firstOfTopic = len(partitions)
 			resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: topic.Name, TopicID: topic.ID})
 		}
-		partitions, resp.records = append(partitions, f.responsePartition(r, resp)), append(resp.records, r.records)
+		partitions = append(partitions, f.responsePartition(r, resp))
+		resp.records = append(resp.records, r.records)
 		resp.Topics[len(resp.Topics)-1].Partitions = partitions[firstOfTopic:]
 	}
 	return resp
@@ -100,14 +102,18 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 // records.
 func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kmsg.FetchResponseTopicPartition {
 	p := kmsg.NewFetchResponseTopicPartition()
-	p.Partition, p.ErrorCode = r.partition.Index, r.errorCode
-	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = r.highWatermark, r.lastStable, r.logStart
+	p.Partition = r.partition.Index
+	p.ErrorCode = r.errorCode
+	p.HighWatermark = r.highWatermark
+	p.LastStableOffset = r.lastStable
+	p.LogStartOffset = r.logStart
 	if r.preferredReplica != 0 {
 		p.PreferredReadReplica = r.preferredReplica
 	}
 	switch {
 	case r.divergence != nil:
-		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = leaderEpoch(r.divergence.Term), int64(r.divergence.EndOffset)
+		p.DivergingEpoch.Epoch = leaderEpoch(r.divergence.Term)
+		p.DivergingEpoch.EndOffset = int64(r.divergence.EndOffset)
 	case r.unknownOrDenied && r.errorCode != kerr.InconsistentTopicID.Code, r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
 		// Kafka sends an empty list of aborted transactions for an unknown or denied partition, and
 		// for a successful read_committed fetch. Otherwise it sends null.
@@ -129,7 +135,8 @@ func (f *activeFetch) addLeaderHint(partition *metav1.Partition, p *kmsg.FetchRe
 	if !ok {
 		return
 	}
-	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = b.NodeID, leaderEpoch(leader.Term)
+	p.CurrentLeader.LeaderID = b.NodeID
+	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
 	i, listed := slices.BinarySearchFunc(resp.Brokers, b.NodeID, func(e kmsg.FetchResponseBroker, id int32) int { return cmp.Compare(e.NodeID, id) })
 	if !listed {
 		resp.Brokers = slices.Insert(resp.Brokers, i, kmsg.FetchResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})

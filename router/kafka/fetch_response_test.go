@@ -30,7 +30,9 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 				f.SetVersion(version)
 				m := outgoing.NewMessage(f.batches())
 				f.encodeInto(m)
-				if got, want := bytes.Join(m.NetBuffers(), nil), f.FetchResponse.AppendTo(nil); !bytes.Equal(got, want) {
+				got := bytes.Join(m.NetBuffers(), nil)
+				want := f.FetchResponse.AppendTo(nil)
+				if !bytes.Equal(got, want) {
 					t.Fatalf("v%d encoding of %+v =\n%x, want kmsg's\n%x", version, f.FetchResponse, got, want)
 				}
 			}
@@ -45,7 +47,8 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 	f.ErrorCode, f.SessionID = int16(rnd.IntN(3)), rnd.Int32()
 	for i := range rnd.IntN(3) {
 		topic := kmsg.NewFetchResponseTopic()
-		topic.Topic, topic.TopicID = "topic"[:i+1], [16]byte{byte(i), 15: 1}
+		topic.Topic = "topic"[:i+1]
+		topic.TopicID = [16]byte{byte(i), 15: 1}
 		for range rnd.IntN(4) {
 			p := kmsg.NewFetchResponseTopicPartition()
 			p.Partition, p.ErrorCode, p.HighWatermark, p.LastStableOffset, p.LogStartOffset = rnd.Int32(), int16(rnd.IntN(9)), rnd.Int64(), rnd.Int64(), rnd.Int64()
@@ -63,7 +66,8 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 				r.Batches = append(r.Batches, bytes.Repeat([]byte{byte(rnd.Int())}, rnd.IntN(20_000)))
 			}
 			p.RecordBatches = append([]byte{}, slices.Concat(r.Batches...)...)
-			topic.Partitions, f.records = append(topic.Partitions, p), append(f.records, r)
+			topic.Partitions = append(topic.Partitions, p)
+			f.records = append(f.records, r)
 		}
 		f.Topics = append(f.Topics, topic)
 	}
@@ -79,7 +83,8 @@ func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
 
 func TestFetchResponseReleaseDropsRecords(t *testing.T) {
 	f := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: []*broker.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}}}
-	if f.releaseRecordBuffers(); len(f.batches()) != 0 || len(f.records) != 1 {
+	f.releaseRecordBuffers()
+	if len(f.batches()) != 0 || len(f.records) != 1 {
 		t.Errorf("records after releaseRecordBuffers() = %+v, want 1 entry without batches", f.records)
 	}
 }

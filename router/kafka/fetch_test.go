@@ -69,7 +69,10 @@ func TestFetchResponseUsesSpareMemory(t *testing.T) {
 			{4 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1)+ 3:[0,1)+ 4:[0,1)+ 5:[0,1)"},
 			{1 << 30, "0:[0,1)+ 1:[0,1)+ 2:[0,1) 3:[0,1) 4:[0,1) 5:[0,1)"},
 		} {
-			c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV, cfg.MemoryBytes = store.NewMem(), test.memoryBytes })
+			c := startCluster(t, 1, func(cfg *node.Config) {
+				cfg.KV = store.NewMem()
+				cfg.MemoryBytes = test.memoryBytes
+			})
 			f := c.createFetchTestTopic(t, "large", 6)
 			var positions []kmsg.FetchRequestTopicPartition
 			for partition := range 6 {
@@ -89,7 +92,8 @@ func testFetchVersions(f *fetchTestTopic) {
 	for version := int16(4); version <= 18; version++ {
 		offset := int64(version - 4)
 		req := f.request(partitionAtOffset(0, offset))
-		req.Version, req.IsolationLevel = version, int8(version%2)
+		req.Version = version
+		req.IsolationLevel = int8(version % 2)
 		want := fmt.Sprintf("0:[0,%d)+", offset+1)
 		if version == 4 { // this version has no log start offset
 			want = "0:[-1,1)+"
@@ -164,7 +168,8 @@ func testFetchMinBytes(f *fetchTestTopic) {
 	// limit of 2500 bytes, and they are smaller than the MinBytes of 2500.
 	f.appendBatch(0, 1000)
 	req = withLongWait(f.request(partitionAtOffset(0, 0)))
-	req.MinBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 2500, 2500
+	req.MinBytes = 2500
+	req.Topics[0].Partitions[0].PartitionMaxBytes = 2500
 	f.fetchAndCheck(req, "0:[0,3)++")
 }
 
@@ -184,7 +189,8 @@ func testFetchRecreatedTopic(f *fetchTestTopic) {
 	}
 	f.fetchAndCheck(f.request(partitionAtOffset(0, 0)), "0:UNKNOWN_TOPIC_ID")
 	req := s.nextRequest()
-	req.Topics, req.ForgottenTopics = namesake.request(partitionAtOffset(0, 0)).Topics, []kmsg.FetchRequestForgottenTopic{{TopicID: f.id, Partitions: []int32{0}}}
+	req.Topics = namesake.request(partitionAtOffset(0, 0)).Topics
+	req.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{TopicID: f.id, Partitions: []int32{0}}}
 	f.fetchAndCheck(req, "0:[0,1)+")
 }
 
@@ -208,7 +214,8 @@ func testFetchSession(f *fetchTestTopic) {
 	req = s.nextRequest()
 	req.Version = 12
 	f.fetchAndCheck(req, "FETCH_SESSION_TOPIC_ID_ERROR")
-	req.SessionEpoch, req.Topics = -1, nil
+	req.SessionEpoch = -1
+	req.Topics = nil
 	f.fetchAndCheck(req, "")
 	f.awaitWaitingReaders(1, 1, 0)
 	f.fetchAndCheck(s.nextRequest(), "FETCH_SESSION_ID_NOT_FOUND")
@@ -282,7 +289,8 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		f.awaitLeader(cl, before.Leader)
 		atEpochs := func(offset int64, current, lastFetched int32) *kmsg.FetchRequest {
 			p := partitionAtOffset(0, offset)
-			p.CurrentLeaderEpoch, p.LastFetchedEpoch = current, lastFetched
+			p.CurrentLeaderEpoch = current
+			p.LastFetchedEpoch = lastFetched
 			return f.request(p)
 		}
 		response := f.startRequest(before.Leader, withLongWait(atEpochs(1, before.LeaderEpoch, -1)))
@@ -292,7 +300,8 @@ func TestFetchAfterLeaderChange(t *testing.T) {
 		must(t, err)
 		f.checkFetchResponse(response(), "0:FENCED_LEADER_EPOCH")
 		f.awaitLeader(cl, leader)
-		old, epoch := before.LeaderEpoch, f.metadata().Partitions[0].LeaderEpoch
+		old := before.LeaderEpoch
+		epoch := f.metadata().Partitions[0].LeaderEpoch
 
 		for _, c := range []struct {
 			node, epoch int32
@@ -335,7 +344,8 @@ func TestFetchSessionAuthorization(t *testing.T) {
 		adaReads := []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")}
 		g.createUser("ada", adaReads...)
 		g.createUser("bob", allowRule("bob", acl.Read, acl.Topic, "t"))
-		ada, bob := g.kafkaClient(saslLoginAs("ada")), g.kafkaClient(saslLoginAs("bob"))
+		ada := g.kafkaClient(saslLoginAs("ada"))
+		bob := g.kafkaClient(saslLoginAs("bob"))
 		f := &fetchTestTopic{cluster: g.cluster, name: "t"}
 		f.id = mustSendRequest[*kmsg.MetadataResponse](g.cluster, ada, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &f.name}}}).Topics[0].TopicID
 		send := func(cl *kgo.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
@@ -364,7 +374,8 @@ type writeBlockingKV struct {
 }
 
 func (k *writeBlockingKV) Commit(b *store.Batch, sync bool) error {
-	if prefix := k.prefix.Load(); prefix != nil && slices.ContainsFunc(b.Ops(), func(op store.Op) bool { return bytes.HasPrefix(op.Key, *prefix) }) {
+	prefix := k.prefix.Load()
+	if prefix != nil && slices.ContainsFunc(b.Ops(), func(op store.Op) bool { return bytes.HasPrefix(op.Key, *prefix) }) {
 		<-k.writesUnblocked
 	}
 	return k.KV.Commit(b, sync)

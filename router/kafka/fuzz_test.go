@@ -46,7 +46,9 @@ func TestDecodeAcceptsValidProduce(t *testing.T) {
 	id := "transaction"
 	for v := int16(3); v <= 13; v++ {
 		req := kmsg.NewPtrProduceRequest()
-		req.Version, req.TransactionID, req.Acks = v, &id, -1
+		req.Version = v
+		req.TransactionID = &id
+		req.Acks = -1
 		for _, name := range []string{"one", "two"} {
 			topic := kmsg.NewProduceRequestTopic()
 			topic.Topic = name

@@ -47,7 +47,8 @@ func (w groupConn) startRequest(req kmsg.Request) {
 
 func readGroupResponse[T kmsg.Response](w groupConn, req kmsg.Request) T {
 	w.t.Helper()
-	resp, body := req.ResponseKind(), w.readResponse()[4:]
+	resp := req.ResponseKind()
+	body := w.readResponse()[4:]
 	if resp.IsFlexible() {
 		body = body[1:] // the header's tagged fields
 	}
@@ -155,7 +156,8 @@ func TestGroupRequestsMatchKafka(t *testing.T) {
 
 // A request with the ID of a deleted topic must not act on a new topic with the same name.
 func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
-	old, byID := w.topicID(name), kmsg.OffsetCommitRequest{Version: 10, Group: name, Generation: -1}
+	old := w.topicID(name)
+	byID := kmsg.OffsetCommitRequest{Version: 10, Group: name, Generation: -1}
 	partitions := func(id [16]byte) kmsg.OffsetFetchRequestGroupTopic {
 		return kmsg.OffsetFetchRequestGroupTopic{TopicID: id, Partitions: []int32{0, 1}}
 	}
@@ -171,7 +173,8 @@ func testOffsetTopicIDs(t *testing.T, c *cluster, w groupConn, name string) {
 	c.createTopic(name, 2)
 	testkit.Eventually(t, "the node knows the new topic", func() bool { return w.topicID(name) != old })
 	wantErrors(t, "commit with the old ID", w.commitOffsets(byID, offsetsToCommit("", old, 1)), kerr.UnknownTopicID)
-	if got := formatOffsets(w.fetchOffsets(10, name, partitions(old), partitions(w.topicID(name)))); got != "0=-1/0 1=-1/0 0=-1/100 1=-1/100" {
+	got := formatOffsets(w.fetchOffsets(10, name, partitions(old), partitions(w.topicID(name))))
+	if got != "0=-1/0 1=-1/0 0=-1/100 1=-1/100" {
 		t.Errorf("OffsetFetch(old and new topic ID) = %s, want 0=-1/0 1=-1/0 0=-1/100 1=-1/100 (partition=offset/code)", got)
 	}
 }
@@ -190,7 +193,8 @@ func testPartialCommit(t *testing.T, _ *cluster, w groupConn, name string) {
 // request. Only the offset of its own partition is stored.
 func testCommitOfUnownedPartition(t *testing.T, c *cluster, w groupConn, name string) {
 	c.createTopic(name+"2", 1)
-	own, foreign := offsetsToCommit(name, w.topicID(name), 1), offsetsToCommit(name+"2", w.topicID(name+"2"), 0)
+	own := offsetsToCommit(name, w.topicID(name), 1)
+	foreign := offsetsToCommit(name+"2", w.topicID(name+"2"), 0)
 	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "other", name+"2"))
 	epoch := groupRoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](w, regexJoinRequest(name, "me", name)).MemberEpoch
 	wantErrors(t, "commit", w.commitOffsets(kmsg.OffsetCommitRequest{Version: 9, Group: name, Generation: epoch, MemberID: "me"}, foreign, own), kerr.StaleMemberEpoch, nil)
@@ -216,7 +220,8 @@ func testUnknownGroup(t *testing.T, _ *cluster, w groupConn, name string) {
 	wantErrorCode(t, "LeaveGroup 2", groupRoundTrip[*kmsg.LeaveGroupResponse](w, &kmsg.LeaveGroupRequest{Version: 2, Group: name, MemberID: "m"}).ErrorCode, kerr.UnknownMemberID)
 	// A client that has received a member ID but has not joined does not prevent the deletion of
 	// the consumer group.
-	if joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(7, name, "", nil)); joined.ErrorCode != kerr.MemberIDRequired.Code || joined.Protocol != nil {
+	joined := groupRoundTrip[*kmsg.JoinGroupResponse](w, joinGroupRequest(7, name, "", nil))
+	if joined.ErrorCode != kerr.MemberIDRequired.Code || joined.Protocol != nil {
 		t.Errorf("JoinGroup v7 without a member ID = %+v, want MEMBER_ID_REQUIRED and a null protocol", joined)
 	}
 	for _, want := range []error{nil, kerr.GroupIDNotFound} {
@@ -281,7 +286,8 @@ func testConsumerGroupDescribe(t *testing.T, _ *cluster, w groupConn, name strin
 	groupRoundTrip[kmsg.Response](w, regexJoinRequest(name, "second", name))
 	heartbeat("first", epoch) // this heartbeat revokes one of the member's two partitions
 	first := describe().Members[0]
-	if assigned := first.Assignment.TopicPartitions; len(first.SubscribedTopics) != 1 || len(assigned) != 1 || len(assigned[0].Partitions) != 2 {
+	assigned := first.Assignment.TopicPartitions
+	if len(first.SubscribedTopics) != 1 || len(assigned) != 1 || len(assigned[0].Partitions) != 2 {
 		t.Errorf("ConsumerGroupDescribe during a revocation has member %+v, want 1 subscribed topic with both partitions still assigned", first)
 	}
 	heartbeat("first", -1)
@@ -297,7 +303,8 @@ func testLimitOnRepeatedNames(t *testing.T, _ *cluster, w groupConn, name string
 	wantErrorCode(t, "8th mention of a group", described[7].ErrorCode, nil)
 	wantErrorCode(t, "9th mention of a group", described[8].ErrorCode, kerr.InvalidRequest)
 	wantErrorCode(t, "8 mentions of a partition", w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 8)}).ErrorCode, nil)
-	if g := w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 9)}); g.ErrorCode != kerr.InvalidRequest.Code || len(g.Topics) > 0 {
+	g := w.fetchOffsets(8, name, kmsg.OffsetFetchRequestGroupTopic{Topic: name, Partitions: make([]int32, 9)})
+	if g.ErrorCode != kerr.InvalidRequest.Code || len(g.Topics) > 0 {
 		t.Errorf("OffsetFetch naming a partition 9 times = %+v, want INVALID_REQUEST and no topics", g)
 	}
 }
@@ -327,7 +334,9 @@ func testOffsetDeleteWithRegex(t *testing.T, c *cluster, w groupConn, name strin
 // six can be read only if each request releases most of its reservation while it waits.
 func testLargeWaitingRequests(t *testing.T, c *cluster, _ groupConn, name string) {
 	large := make([]byte, 300_000)
-	conns, joins, syncs := make([]groupConn, 6), make([]*kmsg.JoinGroupRequest, 6), make([]*kmsg.SyncGroupRequest, 6)
+	conns := make([]groupConn, 6)
+	joins := make([]*kmsg.JoinGroupRequest, 6)
+	syncs := make([]*kmsg.SyncGroupRequest, 6)
 	for i := range conns {
 		conns[i] = c.dialGroupConn(t)
 		// Get a member ID for each client first, so that the coordinator waits for all clients to
@@ -420,7 +429,8 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 1)
-		w, ada := c.dialGroupConn(t), kmsg.StringPtr("ada")
+		w := c.dialGroupConn(t)
+		ada := kmsg.StringPtr("ada")
 		altered := groupRoundTrip[*kmsg.AlterClientQuotasResponse](w, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
 			quotaChange(ada, "producer_byte_rate", 1), quotaChange(nil, "request_percentage", 0), quotaChange(ada, "consumer_byte_rate", 1)}}).Entries
 		if len(altered) != 2 || altered[0].ErrorCode != kerr.InvalidRequest.Code || altered[1].ErrorCode != 0 {
@@ -437,9 +447,11 @@ func TestSecurityRequestsMatchKafka(t *testing.T) {
 		wantErrorCode(t, "ACL filter for TWO_PHASE_COMMIT", groupRoundTrip[*kmsg.DescribeACLsResponse](w, twoPhaseCommit).ErrorCode, nil)
 		upsert := &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "ada", Mechanism: 3}}}
 		wantErrorCode(t, "unknown mechanism and no iterations", groupRoundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](w, upsert).Results[0].ErrorCode, kerr.UnsupportedSaslMechanism)
-		handshakes, handshake := c.dialGroupConn(t), &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
+		handshakes := c.dialGroupConn(t)
+		handshake := &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
 		groupRoundTrip[kmsg.Response](handshakes, handshake)
-		if second := groupRoundTrip[*kmsg.SASLHandshakeResponse](handshakes, handshake); second.ErrorCode != kerr.IllegalSaslState.Code || len(second.SupportedMechanisms) > 0 {
+		second := groupRoundTrip[*kmsg.SASLHandshakeResponse](handshakes, handshake)
+		if second.ErrorCode != kerr.IllegalSaslState.Code || len(second.SupportedMechanisms) > 0 {
 			t.Errorf("second SaslHandshake = %+v, want ILLEGAL_SASL_STATE and no mechanisms", second)
 		}
 		wantErrorCode(t, "SaslAuthenticate without a handshake", groupRoundTrip[*kmsg.SASLAuthenticateResponse](w, &kmsg.SASLAuthenticateRequest{}).ErrorCode, kerr.IllegalSaslState)

@@ -54,7 +54,8 @@ func (h *groupHandler) checkACLsCurrent(ctx context.Context) error {
 // KIP-848 consumer groups as classic ones, so that lag monitors which send only DescribeGroups can
 // see them.
 func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
-	resp, mentions := kmsg.NewPtrDescribeGroupsResponse(), repeatCounter[string]{}
+	resp := kmsg.NewPtrDescribeGroupsResponse()
+	mentions := repeatCounter[string]{}
 	for _, group := range req.Groups {
 		d, err := h.describeGroup(ctx, req, group, mentions)
 		got := kmsg.NewDescribeGroupsResponseGroup()
@@ -64,7 +65,8 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 			got.ErrorCode, got.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		case req.Version >= 6 && d.State == coordinator.Dead:
 			got.State = coordinator.Dead.String()
-			got.ErrorCode, got.ErrorMessage = kerr.GroupIDNotFound.Code, kmsg.StringPtr("no consumer group has this ID")
+			got.ErrorCode = kerr.GroupIDNotFound.Code
+			got.ErrorMessage = kmsg.StringPtr("no consumer group has this ID")
 		default:
 			h.fillGroupDescription(ctx, &got, d)
 			if req.IncludeAuthorizedOperations {
@@ -81,15 +83,20 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 // keeps its last assignments.
 func (h *groupHandler) fillGroupDescription(ctx context.Context, got *kmsg.DescribeGroupsResponseGroup, d coordinator.GroupDescription) {
 	rebalancing := d.State == coordinator.PreparingRebalance || d.State == coordinator.CompletingRebalance
-	got.State, got.ProtocolType = d.State.String(), d.ProtocolType
+	got.State = d.State.String()
+	got.ProtocolType = d.ProtocolType
 	if !rebalancing && d.State != coordinator.Empty {
 		got.Protocol = d.Protocol
 	}
 	for _, m := range append(d.Members, h.asClassicMembers(d)...) {
 		member := kmsg.NewDescribeGroupsResponseGroupMember()
-		member.MemberID, member.InstanceID, member.ClientID, member.ClientHost = m.GetId(), nilIfEmpty(m.GetInstance()), m.GetClientId(), m.GetHost()
+		member.MemberID = m.GetId()
+		member.InstanceID = nilIfEmpty(m.GetInstance())
+		member.ClientID = m.GetClientId()
+		member.ClientHost = m.GetHost()
 		if !h.authorizer.memberUsesUnauthorizedTopic(ctx, d.ProtocolType, m) {
-			if member.MemberAssignment = m.GetAssignment(); !rebalancing {
+			member.MemberAssignment = m.GetAssignment()
+			if !rebalancing {
 				member.ProtocolMetadata = memberMetadata(m)
 			}
 		}
@@ -117,8 +124,10 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 		// the whole listing.
 		return &coordinator.ListGroupsRequest{Reply: func(all []coordinator.GroupDescription, _ error) { results <- all }}
 	})
-	resp, mayListAll := kmsg.NewPtrListGroupsResponse(), h.authorizer.hasClusterPermission(ctx, req)
-	wantsState, wantsType := listGroupsFilter(req.StatesFilter), listGroupsFilter(req.TypesFilter)
+	resp := kmsg.NewPtrListGroupsResponse()
+	mayListAll := h.authorizer.hasClusterPermission(ctx, req)
+	wantsState := listGroupsFilter(req.StatesFilter)
+	wantsType := listGroupsFilter(req.TypesFilter)
 	for range asked {
 		select {
 		case groups := <-results:
@@ -130,12 +139,14 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 				}
 			}
 		case <-ctx.Done():
-			resp.ErrorCode, resp.Groups = kerr.CoordinatorNotAvailable.Code, nil
+			resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
+			resp.Groups = nil
 			return resp
 		}
 	}
 	if err := h.checkACLsCurrent(ctx); err != nil {
-		resp.ErrorCode, resp.Groups = groupErrorCode(err), nil
+		resp.ErrorCode = groupErrorCode(err)
+		resp.Groups = nil
 	}
 	return resp
 }
@@ -153,7 +164,8 @@ func listGroupsFilter(names []string) func(string) bool {
 // deleteGroups deletes consumer groups that have no members. A consumer group that the request
 // names more than once gets one result.
 func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) kmsg.Response {
-	resp, seen := kmsg.NewPtrDeleteGroupsResponse(), map[string]bool{}
+	resp := kmsg.NewPtrDeleteGroupsResponse()
+	seen := map[string]bool{}
 	for _, group := range req.Groups {
 		if seen[group] {
 			continue
@@ -166,7 +178,9 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 			})
 		}
 		got := kmsg.NewDeleteGroupsResponseGroup()
-		if got.Group, got.ErrorCode = group, groupErrorCode(err); err != nil {
+		got.Group = group
+		got.ErrorCode = groupErrorCode(err)
+		if err != nil {
 			got.ErrorMessage = kmsg.StringPtr(err.Error())
 		}
 		resp.Groups = append(resp.Groups, got)
@@ -179,7 +193,8 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 func (h *groupHandler) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	topics, err := h.deleteOffsets(ctx, req)
-	if resp.ErrorCode = groupErrorCode(err); err == nil {
+	resp.ErrorCode = groupErrorCode(err)
+	if err == nil {
 		resp.Topics = topics
 	}
 	return resp
@@ -233,7 +248,8 @@ func (h *groupHandler) deleteOffsets(ctx context.Context, req *kmsg.OffsetDelete
 // subscribes to a topic. If the subscription of a classic member cannot be decoded, the function
 // returns true for every topic.
 func subscriptionMatcher(d coordinator.GroupDescription) func(name string, id uint64) bool {
-	names, ids := map[string]bool{}, map[uint64]bool{}
+	names := map[string]bool{}
+	ids := map[uint64]bool{}
 	for _, m := range d.Members {
 		var subscription kmsg.ConsumerMemberMetadata
 		if subscription.ReadFrom(memberMetadata(m)) != nil {

@@ -38,7 +38,8 @@ func newConsumedValueCounter(want int) *consumedValueCounter {
 func (r *consumedValueCounter) add(rec *kgo.Record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.readCountByValue[string(rec.Value)]++; r.readCountByValue[string(rec.Value)] == 1 && len(r.readCountByValue) == r.wantDistinctValues {
+	r.readCountByValue[string(rec.Value)]++
+	if r.readCountByValue[string(rec.Value)] == 1 && len(r.readCountByValue) == r.wantDistinctValues {
 		close(r.allValuesRead)
 	}
 }
@@ -64,7 +65,8 @@ func TestConsumerGroupReadsOnceAndResumes(t *testing.T) {
 		c.produceRecords("t", 1000)
 		ctx, cancel := context.WithCancel(c.ctx)
 		first := newConsumedValueCounter(1000)
-		a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t")), c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"))
+		a := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"))
+		b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"))
 		<-first.allValuesRead
 		must(t, a.CommitUncommittedOffsets(c.ctx))
 		must(t, b.CommitUncommittedOffsets(c.ctx))
@@ -131,14 +133,17 @@ func TestConsumerGroupsListDescribeDelete(t *testing.T) {
 		cancel()
 		member.Close()
 		fetch := kmsg.NewPtrOffsetFetchRequest()
-		fetch.Group, fetch.Groups = "readers", []kmsg.OffsetFetchRequestGroup{{Group: "readers"}}
-		if got := mustSendRequest[*kmsg.OffsetFetchResponse](c, cl, fetch); len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
+		fetch.Group = "readers"
+		fetch.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "readers"}}
+		got := mustSendRequest[*kmsg.OffsetFetchResponse](c, cl, fetch)
+		if len(got.Groups) != 1 || len(got.Groups[0].Topics) != 1 || got.Groups[0].Topics[0].Topic != "t" {
 			t.Errorf("OffsetFetch = %+v, want one group with offsets for topic t only", got)
 		}
 		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != 0 {
 			t.Errorf("DeleteGroups(empty group) = %v, want success", kerr.ErrorForCode(code))
 		}
-		if code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode; code != kerr.GroupIDNotFound.Code {
+		code := mustSendRequest[*kmsg.DeleteGroupsResponse](c, cl, drop).Groups[0].ErrorCode
+		if code != kerr.GroupIDNotFound.Code {
 			t.Errorf("DeleteGroups(deleted group) = %v, want GROUP_ID_NOT_FOUND", kerr.ErrorForCode(code))
 		}
 	})

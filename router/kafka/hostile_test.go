@@ -112,9 +112,15 @@ var disconnectingInputs = map[string][]byte{
 
 // batchCorruptions holds functions that each corrupt a batch of one record.
 var batchCorruptions = map[string]func(b []byte) []byte{
-	"records with a wrong magic":    func(b []byte) []byte { b[16] = 1; return b },
-	"records with a wrong checksum": func(b []byte) []byte { b[17]++; return b },
-	"records that are none":         func([]byte) []byte { return bytes.Repeat([]byte("records "), 20) },
+	"records with a wrong magic": func(b []byte) []byte {
+		b[16] = 1
+		return b
+	},
+	"records with a wrong checksum": func(b []byte) []byte {
+		b[17]++
+		return b
+	},
+	"records that are none": func([]byte) []byte { return bytes.Repeat([]byte("records "), 20) },
 	"a batch with a wrong count": func(b []byte) []byte {
 		b[60]++ // increase the record count; the next line increases the last offset delta to match
 		b[26]++

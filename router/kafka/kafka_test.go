@@ -189,7 +189,8 @@ func TestAPIVersionsRejectsUnknownVersion(t *testing.T) {
 			t.Errorf("ApiVersions v99 = %+v, want UNSUPPORTED_VERSION and only the ApiVersions key", resp)
 		}
 		for _, k := range roundTripAtVersion[*kmsg.ApiVersionsResponse](w, resp.ApiKeys[0].MaxVersion, req).ApiKeys {
-			if most := kmsg.RequestForKey(k.ApiKey).MaxVersion(); k.MinVersion < 0 || k.MaxVersion < k.MinVersion || k.MaxVersion > most {
+			most := kmsg.RequestForKey(k.ApiKey).MaxVersion()
+			if k.MinVersion < 0 || k.MaxVersion < k.MinVersion || k.MaxVersion > most {
 				t.Errorf("ApiVersions lists %s v%d to v%d, want a range within 0 to %d", kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, most)
 			}
 		}
@@ -204,9 +205,13 @@ func TestProduceAcksZeroErrorClosesConnection(t *testing.T) {
 		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		partition := kmsg.NewProduceRequestTopicPartition()
 		topic := kmsg.NewProduceRequestTopic()
-		topic.Topic, topic.Partitions = "no-such", []kmsg.ProduceRequestTopicPartition{partition}
+		topic.Topic = "no-such"
+		topic.Partitions = []kmsg.ProduceRequestTopicPartition{partition}
 		req := kmsg.NewPtrProduceRequest()
-		req.Version, req.Acks, req.TimeoutMillis, req.Topics = 7, 0, 10_000, []kmsg.ProduceRequestTopic{topic}
+		req.Version = 7
+		req.Acks = 0
+		req.TimeoutMillis = 10_000
+		req.Topics = []kmsg.ProduceRequestTopic{topic}
 		w.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
 		if !w.isClosedByNode() {
 			t.Error("the connection stayed open after a failed Produce with acks=0, want it closed")

@@ -45,7 +45,10 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 		stored := map[string][2]time.Time{"nobody": late, "idle": early, "careless": early, "slow": either, "well": either}
 		var work sync.WaitGroup
 		ctx, stop := context.WithCancel(c.ctx)
-		t.Cleanup(func() { stop(); work.Wait() })
+		t.Cleanup(func() {
+			stop()
+			work.Wait()
+		})
 		for name := range wantLagCauses { // order does not matter
 			if name != "nobody" {
 				work.Go(func() { consumeWithFault(ctx, newManualCommitMember(c, name), name) })
@@ -54,7 +57,8 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 		left := []string{"nobody", "idle", "careless", "slow"}
 		testkit.Eventually(t, "every fault is diagnosed", func() error {
 			left = slices.DeleteFunc(left, func(g string) bool { return hasLagCause(c, g, stored[g]) })
-			if hasLagCause(c, "well", stored["well"]); len(left) > 0 {
+			hasLagCause(c, "well", stored["well"])
+			if len(left) > 0 {
 				return fmt.Errorf("no cause for the groups %q", left)
 			}
 			return nil
@@ -146,11 +150,13 @@ func checkLagMetrics(c *cluster, appendTimeRanges map[string][2]time.Time) {
 		if g.GetGroup() == "well" {
 			continue
 		}
-		least, most := began.Sub(appendTimeRanges[g.GetGroup()][1])-tolerance, time.Since(appendTimeRanges[g.GetGroup()][0])+tolerance
+		least := began.Sub(appendTimeRanges[g.GetGroup()][1]) - tolerance
+		most := time.Since(appendTimeRanges[g.GetGroup()][0]) + tolerance
 		if lag := time.Duration(g.GetLagMs()) * time.Millisecond; lag < least || lag > most {
 			c.t.Errorf("ListConsumerGroups() has %v, want a lag of %v to %v", g, least, most)
 		}
-		leastSum, mostSum = leastSum+least, mostSum+most
+		leastSum = leastSum + least
+		mostSum = mostSum + most
 	}
 	if s := sums["consumer_lag_seconds"]; s < leastSum.Seconds() || s > mostSum.Seconds() {
 		c.t.Errorf("the metrics report %v s of lag in total, want %v to %v", s, leastSum, mostSum)

@@ -49,12 +49,14 @@ type partitionLookupResults struct {
 }
 
 func (p *partitionLookupResults) add(led *broker.Led, err error) {
-	p.partitions, p.errs = append(p.partitions, led), append(p.errs, err)
+	p.partitions = append(p.partitions, led)
+	p.errs = append(p.errs, err)
 }
 
 func (p *partitionLookupResults) popResult() (*broker.Led, error) {
 	led, err := p.partitions[0], p.errs[0]
-	p.partitions, p.errs = p.partitions[1:], p.errs[1:]
+	p.partitions = p.partitions[1:]
+	p.errs = p.errs[1:]
 	return led, err
 }
 
@@ -104,7 +106,10 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 // error.
 func lookUpPartitionOffset(ctx context.Context, lookups *partitionLookupResults, requested kmsg.ListOffsetsRequestTopicPartition, committedOnly bool) kmsg.ListOffsetsResponseTopicPartition {
 	got := kmsg.NewListOffsetsResponseTopicPartition()
-	got.Partition, got.Timestamp, got.Offset, got.LeaderEpoch = requested.Partition, -1, -1, -1
+	got.Partition = requested.Partition
+	got.Timestamp = -1
+	got.Offset = -1
+	got.LeaderEpoch = -1
 	led, err := lookups.popResult()
 	if err != nil {
 		got.ErrorCode, _ = codeAndMessage(err)
@@ -138,7 +143,8 @@ func lookUpLogStartOrEnd(ctx context.Context, led *broker.Led, result *kmsg.List
 	if err != nil {
 		return err
 	}
-	if result.Offset = int64(led.ReadableEnd(b.LastStable, b.HighWatermark)); timestamp != timestampLatest {
+	result.Offset = int64(led.ReadableEnd(b.LastStable, b.HighWatermark))
+	if timestamp != timestampLatest {
 		result.Offset = int64(b.LogStart)
 	}
 	result.LeaderEpoch = leaderEpoch(led.Term)
@@ -160,7 +166,9 @@ func lookUpOffsetByTimestamp(ctx context.Context, led *broker.Led, result *kmsg.
 		ok = err == nil && found.Offset < b.LastStable
 	}
 	if ok {
-		result.Offset, result.Timestamp, result.LeaderEpoch = int64(found.Offset), found.TimeMillis, found.Epoch
+		result.Offset = int64(found.Offset)
+		result.Timestamp = found.TimeMillis
+		result.LeaderEpoch = found.Epoch
 	}
 	return err
 }

@@ -17,8 +17,11 @@ func TestRequiringLoginClosesAnonymousConns(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
-		addr, metadata := g.Configs[1].KafkaAddrs[0], &kmsg.MetadataRequest{Version: 1}
-		anonymous, loggingIn, loggedIn := g.dial(addr), g.dial(addr), g.dial(addr)
+		addr := g.Configs[1].KafkaAddrs[0]
+		metadata := &kmsg.MetadataRequest{Version: 1}
+		anonymous := g.dial(addr)
+		loggingIn := g.dial(addr)
+		loggedIn := g.dial(addr)
 		handshake := &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}
 		authenticate := &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00" + rootPassword)}
 		anonymous.roundTrip(1, metadata)

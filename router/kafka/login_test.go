@@ -42,7 +42,8 @@ func TestSASLPasswordMechanisms(t *testing.T) {
 				t.Errorf("%s login with a wrong password = %v, want SASL_AUTHENTICATION_FAILED: user or password is wrong", name, err)
 			}
 		}
-		if err := g.kafkaClient(saslPasswordOption("eve", "eve")).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) {
+		err := g.kafkaClient(saslPasswordOption("eve", "eve")).Ping(g.ctx)
+		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 			t.Errorf("login as an unknown user = %v, want SASL_AUTHENTICATION_FAILED", err)
 		}
 	})
@@ -126,7 +127,8 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 				must(t, err)
 				return got.Topics[0].Partitions[0].ErrorCode == 0
 			})
-			fetch.MaxWaitMillis, fetch.MinBytes = 30_000, 1
+			fetch.MaxWaitMillis = 30_000
+			fetch.MinBytes = 1
 			ended := make(chan error, 1)
 			go func() {
 				_, err := fetch.RequestWith(g.ctx, cl.Broker(1))

@@ -137,7 +137,8 @@ func (s *authSession) authenticateBearer(message []byte) error {
 	case !s.tokenExpiry.IsZero() && s.caller.User != h.User:
 		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s", s.caller.User, h.User)
 	}
-	s.sasl, s.tokenExpiry = saslState{}, h.ExpiresAt
+	s.sasl = saslState{}
+	s.tokenExpiry = h.ExpiresAt
 	s.caller.User = h.User
 	s.callerCtx = access.ContextWithCaller(s.callerCtx, s.caller)
 	s.server.logins.add(s, activeLogin{tokenExpiry: h.ExpiresAt})

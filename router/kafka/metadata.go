@@ -66,7 +66,9 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 	// List the brokers only after waiting for leaders, because nodes can fail or return during the
 	// wait.
 	brokers := h.listBrokers()
-	resp.ClusterID, resp.Brokers, resp.ControllerID = kmsg.StringPtr(h.broker.Cluster()), brokers.available, brokers.controllerID
+	resp.ClusterID = kmsg.StringPtr(h.broker.Cluster())
+	resp.Brokers = brokers.available
+	resp.ControllerID = brokers.controllerID
 	for _, t := range topics {
 		resp.Topics = append(resp.Topics, h.describeTopic(ctx, req, t, brokers))
 	}
@@ -107,7 +109,8 @@ func awaitLeader(ctx context.Context, b *broker.Direct, p *metav1.Partition, dea
 // resolveTopics returns the requested topics without duplicates, and an error entry for each topic
 // that cannot be returned. It auto-creates missing topics if that is allowed.
 func (h *metadataHandler) resolveTopics(ctx context.Context, req *kmsg.MetadataRequest) (topics []*metav1.Topic, missing []kmsg.MetadataResponseTopic) {
-	create, seen := h.autoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4), map[any]bool{}
+	create := h.autoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4)
+	seen := map[any]bool{}
 	for _, want := range req.Topics {
 		// The ID takes precedence, because the Java client sends an empty name with it. Before
 		// version 12, Kafka has no lookup by ID.
@@ -144,7 +147,8 @@ var kafkaInternalTopics = []string{"__consumer_offsets", "__transaction_state", 
 // err.
 func (h *metadataHandler) describeMissingTopic(ctx context.Context, want kmsg.MetadataRequestTopic, err error, includeOperations bool) kmsg.MetadataResponseTopic {
 	got := kmsg.NewMetadataResponseTopic()
-	got.Topic, got.TopicID = want.Topic, want.TopicID
+	got.Topic = want.Topic
+	got.TopicID = want.TopicID
 	got.ErrorCode, _ = codeAndMessage(err)
 	// NoLeader means that this node's metadata may be stale. Return LEADER_NOT_AVAILABLE instead of
 	// the usual NOT_LEADER_OR_FOLLOWER, because librdkafka would treat the latter as a permanent
@@ -191,7 +195,8 @@ func omitUnavailableReplicas(p *kmsg.MetadataResponseTopicPartition, brokers bro
 	if p.ErrorCode == 0 && slices.ContainsFunc(p.Replicas, unavailable) {
 		p.ErrorCode = kerr.ReplicaNotAvailable.Code
 	}
-	p.Replicas, p.ISR = slices.DeleteFunc(p.Replicas, unavailable), slices.DeleteFunc(p.ISR, unavailable)
+	p.Replicas = slices.DeleteFunc(p.Replicas, unavailable)
+	p.ISR = slices.DeleteFunc(p.ISR, unavailable)
 }
 
 // describePartition builds the Metadata entry of one partition.
@@ -202,7 +207,9 @@ func omitUnavailableReplicas(p *kmsg.MetadataResponseTopicPartition, brokers bro
 //   - The leader is -1 unless it is an available broker.
 func (h *metadataHandler) describePartition(number int32, v broker.Partition, brokers brokerList) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
-	p.Partition, p.Leader, p.LeaderEpoch = number, -1, leaderEpoch(v.Term)
+	p.Partition = number
+	p.Leader = -1
+	p.LeaderEpoch = leaderEpoch(v.Term)
 	if brokers.isAvailable(int32(v.Node)) {
 		p.Leader = int32(v.Node)
 	} else {
@@ -231,7 +238,11 @@ func (h *metadataHandler) findCoordinator(ctx context.Context, c *conn, req *kms
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < 4 {
 		one := h.lookUpCoordinator(ctx, c, req, req.CoordinatorKey)
-		resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = one.NodeID, one.Host, one.Port, one.ErrorCode, one.ErrorMessage
+		resp.NodeID = one.NodeID
+		resp.Host = one.Host
+		resp.Port = one.Port
+		resp.ErrorCode = one.ErrorCode
+		resp.ErrorMessage = one.ErrorMessage
 		return resp
 	}
 	for _, key := range req.CoordinatorKeys {
@@ -242,13 +253,16 @@ func (h *metadataHandler) findCoordinator(ctx context.Context, c *conn, req *kms
 
 func (h *metadataHandler) lookUpCoordinator(ctx context.Context, c *conn, req *kmsg.FindCoordinatorRequest, key string) kmsg.FindCoordinatorResponseCoordinator {
 	one := kmsg.NewFindCoordinatorResponseCoordinator()
-	one.Key, one.NodeID, one.Port = key, -1, -1
+	one.Key = key
+	one.NodeID = -1
+	one.Port = -1
 	authorize := h.authorizer.authorizeGroup
 	if req.CoordinatorType == coordinatorTypeTransaction && h.broker.Transactions().Enabled() {
 		authorize = h.authorizer.authorizeTransactionalID
 	} else if req.CoordinatorType != coordinatorTypeGroup {
 		code, message := unsupportedCoordinatorError(req.CoordinatorType, c.clientLibrary())
-		one.ErrorCode, one.ErrorMessage = code.Code, &message
+		one.ErrorCode = code.Code
+		one.ErrorMessage = &message
 		return one
 	}
 	if err := authorize(ctx, req, key); err != nil {
@@ -258,7 +272,9 @@ func (h *metadataHandler) lookUpCoordinator(ctx context.Context, c *conn, req *k
 	id, err := h.broker.CoordinatorNode(ctx, key)
 	n, known := h.broker.Table().Meta.Node(id)
 	if b, serves := h.metadataLookup.brokerForNode(n); err == nil && known && serves {
-		one.NodeID, one.Host, one.Port = b.NodeID, b.Host, b.Port
+		one.NodeID = b.NodeID
+		one.Host = b.Host
+		one.Port = b.Port
 		return one
 	}
 	if err == nil {

@@ -17,8 +17,11 @@ import (
 // partitions.
 func (w *rawConn) partitionLeaders(topic string) (all []int32) {
 	w.t.Helper()
-	req, resp := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
-	req.Version, resp.Version, req.Topics = 1, 1, []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	req := kmsg.NewPtrMetadataRequest()
+	resp := kmsg.NewPtrMetadataResponse()
+	req.Version = 1
+	resp.Version = 1
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	must(w.t, resp.ReadFrom(w.roundTrip(1, req)[4:]))
 	for _, p := range resp.Topics[0].Partitions {
 		all = append(all, p.Leader)
@@ -91,7 +94,8 @@ func TestStuckClientWarningIsLogged(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		var warnings stuckClientWarningCounter
 		c := startCluster(t, 1, func(cfg *node.Config) {
-			cfg.AdvertiseKafka, cfg.Logger = []string{"unreachable.invalid:9092"}, slog.New(slog.NewTextHandler(&warnings, nil))
+			cfg.AdvertiseKafka = []string{"unreachable.invalid:9092"}
+			cfg.Logger = slog.New(slog.NewTextHandler(&warnings, nil))
 		})
 		c.createTopic("t", 1)
 		w := c.dial(c.Configs[1].KafkaAddrs[0])

@@ -46,7 +46,8 @@ func TestMetricsCountKafkaActivity(t *testing.T) {
 		}
 		cl := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.UnknownTopicRetries(1))
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
-		if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "other"}).FirstErr(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "other"}).FirstErr()
+		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 			t.Errorf("Produce to a missing topic = %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 		}
 		must(t, cl.PollFetches(c.ctx).Err())

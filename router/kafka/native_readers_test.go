@@ -179,7 +179,8 @@ func testReadCommittedOnReplicas(p *transactionalTopic) {
 		}
 		for from, want := range map[int64][]int64{0: {0}, 2: nil, 3: nil} { // the order does not matter
 			stream, _ = p.openStream(addr, &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{Offset: from}})
-			if got, err := p.receiveBatches(stream, 6); !slices.Equal(got, want) || status.Code(err) != codes.FailedPrecondition {
+			got, err := p.receiveBatches(stream, 6)
+			if !slices.Equal(got, want) || status.Code(err) != codes.FailedPrecondition {
 				p.t.Errorf("Read() on node %d from offset %d without takes_gaps = batches %v, %v, want %v, FailedPrecondition", id, from, got, err, want)
 			}
 		}
@@ -201,7 +202,8 @@ func (p *transactionalTopic) httpGet(path string) string {
 	resp, err := newHTTPClient(p.t).Do(req)
 	must(p.t, err)
 	body, err := io.ReadAll(resp.Body)
-	if must(p.t, errors.Join(err, resp.Body.Close())); resp.StatusCode != http.StatusOK {
+	must(p.t, errors.Join(err, resp.Body.Close()))
+	if resp.StatusCode != http.StatusOK {
 		p.t.Fatalf("GET %s = %d %s, want 200", path, resp.StatusCode, body)
 	}
 	return string(body)
@@ -240,7 +242,8 @@ func testReadCommittedInConsole(p *transactionalTopic) {
 // consumerPosition returns the position of the consumer group that is named after the topic.
 func (p *transactionalTopic) consumerPosition() *multiraftv1.ConsumerPosition {
 	group, err := p.goClient.DescribeConsumerGroup(p.ctx, p.name)
-	if must(p.t, err); len(group.GetPositions()) == 0 {
+	must(p.t, err)
+	if len(group.GetPositions()) == 0 {
 		return nil
 	}
 	return group.GetPositions()[0]
@@ -260,7 +263,8 @@ func (p *transactionalTopic) consume(cfg client.ConsumerConfig, lastValue string
 	go func() {
 		var err error
 		for record := (client.Consumed{}); err == nil && string(record.Value) != lastValue; {
-			if record, err = consumer.Next(p.ctx); err == nil {
+			record, err = consumer.Next(p.ctx)
+			if err == nil {
 				offsets = append(offsets, record.Offset)
 			}
 		}
@@ -283,7 +287,8 @@ func testConsumerReachesEnd(p *transactionalTopic) {
 		p.t.Errorf("consumed offsets %v, want [0 1 5]", got)
 	}
 	p.beginTransaction("open")
-	if got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")(); !slices.Equal(got, []int64{5}) || p.consumerPosition().GetCommitted() != 6 {
+	got := p.consume(client.ConsumerConfig{ToEnd: true}, "none")()
+	if !slices.Equal(got, []int64{5}) || p.consumerPosition().GetCommitted() != 6 {
 		p.t.Errorf("consuming up to an open transaction = offsets %v, position %v, want [5] and committed offset 6", got, p.consumerPosition())
 	}
 }
@@ -295,7 +300,8 @@ func testConsumerAwaitsStableOffsets(p *transactionalTopic) {
 	must(p.t, err)
 	resp, err := (&kmsg.TxnOffsetCommitRequest{TransactionalID: p.name, Group: p.name, ProducerID: id, ProducerEpoch: epoch, Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: p.name, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}}}}}).RequestWith(p.ctx, p.producer)
-	if must(p.t, err); resp.Topics[0].Partitions[0].ErrorCode != 0 {
+	must(p.t, err)
+	if resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		p.t.Fatalf("TxnOffsetCommit = %+v, want success", resp)
 	}
 	wait := p.consume(client.ConsumerConfig{ToEnd: true}, "none")
@@ -342,7 +348,8 @@ func (p *transactionalTopic) backUp(runs map[string]backup.Options) {
 		result, err := backup.Backup(p.ctx, p.goClient, o)
 		must(p.t, err)
 		_, problems, err := backup.Verify(p.ctx, o.Dir, nil)
-		if must(p.t, errors.Join(append(problems, err)...)); len(result.Notes) > 0 {
+		must(p.t, errors.Join(append(problems, err)...))
+		if len(result.Notes) > 0 {
 			p.t.Errorf("Backup(%s) returned warnings %q, want none", name, result.Notes)
 		}
 	}
@@ -396,7 +403,8 @@ func testBackupAwaitsTransaction(p *transactionalTopic) {
 	if result.Holdback == nil || !strings.Contains(strings.Join(result.Notes, "\n"), p.name+"/0") {
 		p.t.Fatalf("Backup() during an open transaction = %+v, want a warning that names the partition", result)
 	}
-	o.Timeout, o.Progress = 0, new(backup.Progress)
+	o.Timeout = 0
+	o.Progress = new(backup.Progress)
 	done := make(chan error, 1)
 	go func() {
 		_, err := backup.Backup(p.ctx, p.goClient, o)
@@ -416,7 +424,8 @@ func testBackupAfterMarkerExpired(p *transactionalTopic) {
 	p.backUp(runs)
 	resp, err := (&kmsg.DeleteRecordsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: p.name,
 		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 5}}}}}).RequestWith(p.ctx, p.producer)
-	if must(p.t, err); resp.Topics[0].Partitions[0].LowWatermark != 5 {
+	must(p.t, err)
+	if resp.Topics[0].Partitions[0].LowWatermark != 5 {
 		p.t.Fatalf("DeleteRecords = %+v, want low watermark 5", resp)
 	}
 	p.runTransaction(kgo.TryCommit, "second")

@@ -47,7 +47,8 @@ func (h *groupHandler) findTopicForOffsets(ctx context.Context, req kmsg.Request
 // unauthorized or assigned to another member, or if their metadata is too large.
 func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	commit := &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)}
-	resp, meta := kmsg.NewPtrOffsetCommitResponse(), h.broker.Table().Meta
+	resp := kmsg.NewPtrOffsetCommitResponse()
+	meta := h.broker.Table().Meta
 	groupErr := h.authorizeAndValidateGroup(ctx, req, req.Group)
 	var codes []*int16 // codes[i] points to the response's error code for commit.Offsets[i]
 	for _, t := range req.Topics {
@@ -57,10 +58,13 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 			found, err = h.findTopicForOffsets(ctx, req, meta, t.Topic, t.TopicID)
 		}
 		topic := kmsg.NewOffsetCommitResponseTopic()
-		topic.Topic, topic.TopicID, topic.Partitions = t.Topic, t.TopicID, make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
+		topic.Topic = t.Topic
+		topic.TopicID = t.TopicID
+		topic.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
-			switch got.Partition = p.Partition; {
+			got.Partition = p.Partition
+			switch {
 			case err != nil:
 				got.ErrorCode = groupErrorCode(err)
 			case p.Partition < 0 || int(p.Partition) >= len(found.GetPartitions()):
@@ -155,7 +159,8 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 // fetched.
 func offsetFetchGroupError(parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup, err error) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
-	resp.Group, resp.ErrorCode = req.Group, groupErrorCode(err)
+	resp.Group = req.Group
+	resp.ErrorCode = groupErrorCode(err)
 	if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 		// Older Java consumers throw an exception for COORDINATOR_NOT_AVAILABLE in an OffsetFetch
 		// response.
@@ -173,7 +178,8 @@ func offsetFetchGroupError(parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetch
 // the given error code.
 func newOffsetFetchTopic(req kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg.OffsetFetchResponseGroupTopic {
 	topic := kmsg.NewOffsetFetchResponseGroupTopic()
-	topic.Topic, topic.TopicID = req.Topic, req.TopicID
+	topic.Topic = req.Topic
+	topic.TopicID = req.TopicID
 	for _, p := range req.Partitions {
 		got := newOffsetFetchPartition(p, fetchedOffset{})
 		got.ErrorCode = code
@@ -188,7 +194,8 @@ func newOffsetFetchTopic(req kmsg.OffsetFetchRequestGroupTopic, code int16) kmsg
 // It accepts partition numbers that this node does not know yet, because the coordinator may
 // already have offsets for newly added partitions.
 func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
-	meta, mentions := h.broker.Table().Meta, repeatCounter[coordinator.Partition]{}
+	meta := h.broker.Table().Meta
+	mentions := repeatCounter[coordinator.Partition]{}
 	var topics, failed []kmsg.OffsetFetchResponseGroupTopic
 	// keys lists the partitions to look up. It must not be nil, because readCommittedOffsets treats
 	// nil as "all partitions".
@@ -222,7 +229,8 @@ func (h *groupHandler) fetchRequestedOffsets(ctx context.Context, parent *kmsg.O
 	}
 	for _, t := range topics {
 		for i, p := range t.Partitions {
-			t.Partitions[i], keys = newOffsetFetchPartition(p.Partition, committed[keys[0]]), keys[1:]
+			t.Partitions[i] = newOffsetFetchPartition(p.Partition, committed[keys[0]])
+			keys = keys[1:]
 		}
 	}
 	return append(topics, failed...), nil
@@ -319,11 +327,15 @@ func hasTopicNewerThanMetadata(meta *metadata.State, offsets []fetchedOffset) bo
 // zero value (nothing is committed), or if an open transaction may still change it.
 func newOffsetFetchPartition(partition int32, o fetchedOffset) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, kmsg.StringPtr(o.GetMetadata())
+	p.Partition = partition
+	p.Offset = -1
+	p.LeaderEpoch = -1
+	p.Metadata = kmsg.StringPtr(o.GetMetadata())
 	if o.hasPendingTxnCommit {
 		p.ErrorCode = kerr.UnstableOffsetCommit.Code
 	} else if o.Committed != nil {
-		p.Offset, p.LeaderEpoch = o.GetOffset(), o.GetLeaderEpoch()
+		p.Offset = o.GetOffset()
+		p.LeaderEpoch = o.GetLeaderEpoch()
 	}
 	return p
 }

@@ -95,7 +95,8 @@ func compareByPartition(a, b partitionChange) int {
 // electLeaders transfers leadership to the preferred replicas. As in Kafka, the response to a
 // request for all partitions lists every topic, but omits the partitions that needed no election.
 func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLeadersRequest) kmsg.Response {
-	resp, all := kmsg.NewPtrElectLeadersResponse(), req.Topics == nil
+	resp := kmsg.NewPtrElectLeadersResponse()
+	all := req.Topics == nil
 	requestErr := h.authorizer.authorizeCluster(ctx, req)
 	switch {
 	case requestErr != nil, !all && len(req.Topics) == 0:
@@ -112,7 +113,8 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 	var changes []partitionChange
 	for _, t := range req.Topics {
 		got := kmsg.NewElectLeadersResponseTopic()
-		got.Topic, got.Partitions = t.Topic, make([]kmsg.ElectLeadersResponseTopicPartition, len(t.Partitions))
+		got.Topic = t.Topic
+		got.Partitions = make([]kmsg.ElectLeadersResponseTopicPartition, len(t.Partitions))
 		for i, n := range t.Partitions {
 			p := &got.Partitions[i]
 			p.Partition = n
@@ -169,7 +171,8 @@ func (h *placementHandler) alterReassignments(ctx context.Context, req *kmsg.Alt
 	var changes []partitionChange
 	for _, t := range req.Topics {
 		got := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		got.Topic, got.Partitions = t.Topic, make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(t.Partitions))
+		got.Topic = t.Topic
+		got.Partitions = make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(t.Partitions))
 		for i, to := range t.Partitions {
 			p := &got.Partitions[i]
 			p.Partition = to.Partition
@@ -274,7 +277,9 @@ func (h *placementHandler) listReassignments(ctx context.Context, req *kmsg.List
 // removed replicas are sorted.
 func describeReassignment(n int32, v broker.Partition, target metadata.Target) kmsg.ListPartitionReassignmentsResponseTopicPartition {
 	p := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-	p.Partition, p.AddingReplicas, p.RemovingReplicas = n, brokerIDs(v.Adding), brokerIDs(v.Removing)
+	p.Partition = n
+	p.AddingReplicas = brokerIDs(v.Adding)
+	p.RemovingReplicas = brokerIDs(v.Removing)
 	slices.Sort(p.AddingReplicas)
 	slices.Sort(p.RemovingReplicas)
 	p.Replicas = append(brokerIDs(target.Nodes()), p.RemovingReplicas...)

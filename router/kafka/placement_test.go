@@ -61,7 +61,9 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 		cl := c.kafkaClient()
 		elect := func(kind int8, topics ...kmsg.ElectLeadersRequestTopic) map[string]int16 {
 			req := kmsg.NewPtrElectLeadersRequest()
-			req.ElectionType, req.Topics, req.TimeoutMillis = kind, topics, 20_000
+			req.ElectionType = kind
+			req.Topics = topics
+			req.TimeoutMillis = 20_000
 			codes := map[string]int16{}
 			for _, t := range sendRequestToNode[*kmsg.ElectLeadersResponse](c, cl, 1, req).Topics {
 				for _, p := range t.Partitions {
@@ -104,8 +106,10 @@ func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 			return slices.Contains(c.partitionMetadata(cl, other, "t").OfflineReplicas, preferred)
 		})
 		req := kmsg.NewPtrElectLeadersRequest()
-		req.Topics, req.TimeoutMillis = []kmsg.ElectLeadersRequestTopic{named}, 20_000
-		if p := sendRequestToNode[*kmsg.ElectLeadersResponse](c, cl, other, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code || p.ErrorMessage == nil {
+		req.Topics = []kmsg.ElectLeadersRequestTopic{named}
+		req.TimeoutMillis = 20_000
+		p := sendRequestToNode[*kmsg.ElectLeadersResponse](c, cl, other, req).Topics[0].Partitions[0]
+		if p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code || p.ErrorMessage == nil {
 			t.Errorf("ElectLeaders with the preferred replica down = %+v, want PREFERRED_LEADER_NOT_AVAILABLE with a message", p)
 		}
 	})
@@ -122,7 +126,8 @@ func TestReassignmentMovesPartition(t *testing.T) {
 		allowFactorChange := false
 		move := func(topic string, partition int32, replicas []int32) int16 {
 			req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-			req.TimeoutMillis, req.AllowReplicationFactorChange = 20_000, allowFactorChange
+			req.TimeoutMillis = 20_000
+			req.AllowReplicationFactorChange = allowFactorChange
 			req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}}}}
 			p := sendRequestToNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, 1, req).Topics[0].Partitions[0]
 			if (p.ErrorCode == 0) != (p.ErrorMessage == nil) {
@@ -231,7 +236,8 @@ func TestDescribeClusterListsBrokers(t *testing.T) {
 		if len(resp.Brokers) != 3 || resp.ControllerID < 1 || resp.ClusterID == "" || resp.ErrorCode != 0 {
 			t.Errorf("DescribeCluster = %+v, want code 0, 3 brokers, a controller and a cluster ID", resp)
 		}
-		if req.EndpointType = 2; sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
+		req.EndpointType = 2
+		if sendRequestToNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
 			t.Error("DescribeCluster(controller endpoints) returned the wrong code, want MISMATCHED_ENDPOINT_TYPE")
 		}
 	})
@@ -271,7 +277,8 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 			return len(resp.Dirs) == 1 && len(resp.Dirs[0].Topics) == 1 && resp.Dirs[0].Topics[0].Partitions[0].Size > 0
 		})
 	})
-	partitions, bytes := 0, int64(0)
+	partitions := 0
+	bytes := int64(0)
 	for node := 1; node <= 3; node++ {
 		for _, topics := range [][]kmsg.DescribeLogDirsRequestTopic{nil, {{Topic: "t", Partitions: []int32{0, 1, 2, 3, -1}}, {Topic: "nobody", Partitions: []int32{0}}}} {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
@@ -281,7 +288,8 @@ func TestDescribeLogDirsReportsSizes(t *testing.T) {
 				t.Fatalf("DescribeLogDirs on node %d = %+v, want one named directory with one topic, TotalBytes > 0 and UsableBytes <= TotalBytes", node, resp)
 			}
 			for _, p := range resp.Dirs[0].Topics[0].Partitions {
-				partitions, bytes = partitions+1, bytes+p.Size
+				partitions = partitions + 1
+				bytes = bytes + p.Size
 			}
 		}
 	}

@@ -99,7 +99,9 @@ type pendingProduceBatch struct {
 // builds the response.
 func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) buildResponseFunc {
 	req := r.(*kmsg.ProduceRequest)
-	acks, timeout, sendsHints := req.Acks, produceTimeout(req), req.Version >= produceLeaderHintMinVersion
+	acks := req.Acks
+	timeout := produceTimeout(req)
+	sendsHints := req.Version >= produceLeaderHintMinVersion
 	hintDeadline := time.Now().Add(leaderWaitMax)
 	admitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -111,16 +113,20 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	return func(ctx context.Context) kmsg.Response {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		resp, failed, messages := kmsg.NewPtrProduceResponse(), false, errorMessageLimiter{}
+		resp := kmsg.NewPtrProduceResponse()
+		failed := false
+		messages := errorMessageLimiter{}
 		for _, pending := range started {
 			t := kmsg.NewProduceResponseTopic()
-			t.Topic, t.TopicID = pending.key.name, pending.key.id
+			t.Topic = pending.key.name
+			t.TopicID = pending.key.id
 			for _, b := range pending.batches {
 				p := b.awaitResult(ctx, &messages)
 				if r := reason.FromError(b.err); sendsHints && (r == reason.NotLeader || r == reason.NoLeader) {
 					h.addProduceLeaderHint(ctx, resp, &p, pending.topic, hintDeadline)
 				}
-				t.Partitions, failed = append(t.Partitions, p), failed || p.ErrorCode != 0
+				t.Partitions = append(t.Partitions, p)
+				failed = failed || p.ErrorCode != 0
 			}
 			resp.Topics = append(resp.Topics, t)
 		}
@@ -146,16 +152,20 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 	started := make([]pendingProduceTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		pending := &started[i]
-		pending.key, pending.batches = produceTopicKey{t.Topic, t.TopicID}, make([]pendingProduceBatch, len(t.Partitions))
+		pending.key = produceTopicKey{t.Topic, t.TopicID}
+		pending.batches = make([]pendingProduceBatch, len(t.Partitions))
 		err := denied
 		if err == nil {
 			pending.topic, err = h.findProduceTopic(ctx, req, pending.key)
 		}
 		for j, p := range t.Partitions {
 			b := &pending.batches[j]
-			b.partition, b.err, b.requestVersion = p.Partition, err, req.Version
+			b.partition = p.Partition
+			b.err = err
+			b.requestVersion = req.Version
 			opts := broker.AppendOptions{OldestUnacked: h.inspectBatchHeader(c, b, pending.key, p.Records)}
-			if b.transactional = req.TransactionID != nil && isTransactionalBatch(p); b.transactional {
+			b.transactional = req.TransactionID != nil && isTransactionalBatch(p)
+			if b.transactional {
 				opts.Transaction = &transaction.Writer{ID: *req.TransactionID, AddsParticipant: req.Version >= produceMinVersionForTxnV2}
 			}
 			if b.err == nil {
@@ -219,7 +229,8 @@ func (h *recordHandler) inspectBatchHeader(c *conn, b *pendingProduceBatch, topi
 	if b.library.restartsSequence() || !b.isSingleV2Batch || header.ProducerID < 0 || !h.broker.Table().Meta.Version().Has(raftcore.FeatureNonzeroFirstSequence) {
 		return false
 	}
-	b.resendTracker, b.resendKey = &c.resendTracker, newResendKey(topic, b.partition)
+	b.resendTracker = &c.resendTracker
+	b.resendKey = newResendKey(topic, b.partition)
 	b.producer = recordbatch.Producer{ID: header.ProducerID, Epoch: header.ProducerEpoch, Sequence: header.FirstSequence}
 	isAlone := b.library.sendsOneBatchAtATime() && c.unansweredProduces.Load() == 0
 	return b.resendTracker.recordArrival(b.resendKey, b.producer, isAlone)
@@ -228,7 +239,8 @@ func (h *recordHandler) inspectBatchHeader(c *conn, b *pendingProduceBatch, topi
 // awaitResult waits for the append to complete and returns the partition's response entry.
 func (b *pendingProduceBatch) awaitResult(ctx context.Context, messages *errorMessageLimiter) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
-	p.Partition, p.BaseOffset = b.partition, -1
+	p.Partition = b.partition
+	p.BaseOffset = -1
 	if b.err == nil {
 		var receipt *multiraftv1.Receipt
 		receipt, b.err = b.inFlightAppend.Wait(ctx)
@@ -305,7 +317,8 @@ func (h *recordHandler) addProduceLeaderHint(ctx context.Context, resp *kmsg.Pro
 	if !known || !advertised {
 		return
 	}
-	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = addr.NodeID, leaderEpoch(leader.Term)
+	p.CurrentLeader.LeaderID = addr.NodeID
+	p.CurrentLeader.LeaderEpoch = leaderEpoch(leader.Term)
 	if !slices.ContainsFunc(resp.Brokers, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == addr.NodeID }) {
 		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: addr.NodeID, Host: addr.Host, Port: addr.Port, Rack: addr.Rack})
 	}

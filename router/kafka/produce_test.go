@@ -128,13 +128,16 @@ func TestProduce(t *testing.T) {
 
 // A request for the ID of a deleted topic must not write to a new topic that has the same name.
 func testProduceByTopicID(t *testing.T, c *cluster, topic string) {
-	cl, w := c.kafkaClient(), c.dialAsLibrary("test")
+	cl := c.kafkaClient()
+	w := c.dialAsLibrary("test")
 	produce := func(id [16]byte, value, want string) {
 		t.Helper()
 		req := produceRequestFor("", encodeProducerBatch(t, recordbatch.None, value))
-		req.Version, req.Topics[0].TopicID = 13, id
+		req.Version = 13
+		req.Topics[0].TopicID = id
 		resp := w.sendProduce(req)
-		if wantProduceResults(t, resp, want); resp.Topics[0].TopicID != id {
+		wantProduceResults(t, resp, want)
+		if resp.Topics[0].TopicID != id {
 			t.Errorf("the response has topic ID %x, want %x", resp.Topics[0].TopicID, id)
 		}
 	}
@@ -148,11 +151,13 @@ func testProduceByTopicID(t *testing.T, c *cluster, topic string) {
 }
 
 func testProduceAcks(t *testing.T, c *cluster, topic string) {
-	w, batch := c.dialAsLibrary("test"), encodeProducerBatch(t, recordbatch.None, "v")
+	w := c.dialAsLibrary("test")
+	batch := encodeProducerBatch(t, recordbatch.None, "v")
 	// Even a timeout of 0 or -1 must succeed, because Kafka ignores the timeout for acks=1.
 	for offset, timeout := range []int32{0, -1} {
 		req := produceRequestFor(topic, batch)
-		req.Acks, req.TimeoutMillis = 1, timeout
+		req.Acks = 1
+		req.TimeoutMillis = timeout
 		wantProduceResults(t, w.sendProduce(req), fmt.Sprintf("OK %d 0", offset))
 	}
 	// Kafka rejects these values of acks, but this server accepts them.
@@ -185,7 +190,8 @@ func testProduceInvalidBatches(t *testing.T, c *cluster, topic string) {
 	valid := encodeProducerBatch(t, recordbatch.None, string(bytes.Repeat([]byte("v"), 1000)))
 	wrongChecksum := slices.Clone(valid)
 	wrongChecksum[17]++
-	header, records := valid[:recordbatch.HeaderBytes], valid[recordbatch.HeaderBytes:]
+	header := valid[:recordbatch.HeaderBytes]
+	records := valid[recordbatch.HeaderBytes:]
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, nil, []byte{})), "INVALID_RECORD -1 -1", "INVALID_RECORD -1 -1")
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, slices.Concat(valid, valid), wrongChecksum)), "INVALID_RECORD -1 -1", "CORRUPT_MESSAGE -1 -1")
 	withS2 := setBatchAttributes(slices.Concat(header, s2.Encode(nil, records)), uint16(recordbatch.Snappy))
@@ -196,7 +202,8 @@ func testProduceInvalidBatches(t *testing.T, c *cluster, topic string) {
 // If a Produce request has a transactional batch but no transactional ID, the whole request fails.
 // A transactional ID in a request without transactional batches is ignored.
 func testProduceTransactional(t *testing.T, c *cluster, topic string) {
-	w, plain := c.dialAsLibrary("test"), encodeProducerBatch(t, recordbatch.None, "v")
+	w := c.dialAsLibrary("test")
+	plain := encodeProducerBatch(t, recordbatch.None, "v")
 	transactional := setBatchAttributes(encodeProducerBatch(t, recordbatch.Producer{ID: 1}, "v"), 0x10)
 	const denied = "TRANSACTIONAL_ID_AUTHORIZATION_FAILED -1 -1"
 	wantProduceResults(t, w.sendProduce(produceRequestFor(topic, plain, transactional)), denied, denied)
@@ -316,13 +323,15 @@ func TestProduceReturnsLeaderHint(t *testing.T) {
 		c := startCluster(t, 3)
 		_, _, err := c.goClient.CreateTopic(c.ctx, "t", 1, 2)
 		must(t, err)
-		cl, batch := c.kafkaClient(), encodeProducerBatch(t, recordbatch.None, "v")
+		cl := c.kafkaClient()
+		batch := encodeProducerBatch(t, recordbatch.None, "v")
 		for id, n := range c.Nodes { // order does not matter
 			w := c.dial(n.KafkaAddrs()[0])
 			// Leadership can move while the topic is new, and nodes learn of the leader asynchronously.
 			testkit.Eventually(t, fmt.Sprintf("node %d stores the batch or names the leader", id), func() bool {
 				resp := w.sendProduce(produceRequestFor("t", batch))
-				got, want := resp.Topics[0].Partitions[0], c.fetchTopicMetadata(cl, "t").Partitions
+				got := resp.Topics[0].Partitions[0]
+				want := c.fetchTopicMetadata(cl, "t").Partitions
 				if got.ErrorCode == 0 {
 					return got.CurrentLeader.LeaderID == -1 && len(resp.Brokers) == 0
 				}
@@ -335,7 +344,8 @@ func TestProduceReturnsLeaderHint(t *testing.T) {
 			})
 			old := produceRequestFor("t", batch)
 			old.Version = 9
-			if resp := w.sendProduce(old); len(resp.Brokers) > 0 || resp.Topics[0].Partitions[0].CurrentLeader.LeaderID != -1 {
+			resp := w.sendProduce(old)
+			if len(resp.Brokers) > 0 || resp.Topics[0].Partitions[0].CurrentLeader.LeaderID != -1 {
 				t.Errorf("Produce v9 = %+v, want no leader hint", resp)
 			}
 		}
@@ -363,7 +373,8 @@ func TestInitProducerID(t *testing.T) {
 			{kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: 5}, kerr.InvalidRequest},
 			{kmsg.InitProducerIDRequest{TransactionalID: kmsg.StringPtr("")}, kerr.InvalidRequest},
 		} {
-			if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, &x.req); got.ErrorCode != x.want.Code || got.ProducerID != -1 || got.ProducerEpoch != -1 {
+			got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, &x.req)
+			if got.ErrorCode != x.want.Code || got.ProducerID != -1 || got.ProducerEpoch != -1 {
 				t.Errorf("InitProducerId(%+v) = %+v, want %s with ID and epoch -1", x.req, got, x.want.Message)
 			}
 		}
@@ -379,7 +390,8 @@ func TestInitProducerIDWithoutQuorum(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 2)
 		c.Stop(2)
-		if got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, kmsg.NewPtrInitProducerIDRequest()); got.ErrorCode != kerr.CoordinatorLoadInProgress.Code {
+		got := requestAtVersion[*kmsg.InitProducerIDResponse](c, 5, kmsg.NewPtrInitProducerIDRequest())
+		if got.ErrorCode != kerr.CoordinatorLoadInProgress.Code {
 			t.Errorf("InitProducerId without a quorum = %+v, want COORDINATOR_LOAD_IN_PROGRESS", got)
 		}
 	})

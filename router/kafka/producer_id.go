@@ -23,8 +23,10 @@ func (l *listener) initProducerID(ctx context.Context, c *conn, req *kmsg.InitPr
 // there is no transactional ID.
 func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := kmsg.NewPtrInitProducerIDResponse()
-	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	if resp.ErrorCode = h.checkInitProducerID(ctx, req); resp.ErrorCode != 0 {
+	resp.ProducerID = -1
+	resp.ProducerEpoch = -1
+	resp.ErrorCode = h.checkInitProducerID(ctx, req)
+	if resp.ErrorCode != 0 {
 		return resp
 	}
 	ctx, cancel := context.WithTimeout(ctx, initProducerTimeout)
@@ -37,7 +39,8 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return resp
 	}
-	resp.ProducerID, resp.ProducerEpoch = id, 0
+	resp.ProducerID = id
+	resp.ProducerEpoch = 0
 	return resp
 }
 

@@ -49,7 +49,8 @@ func TestResendTrackerIsBounded(t *testing.T) {
 		if tracker.recordArrival(key, batch, false) {
 			t.Fatalf("partition %d: recordArrival(first attempt) = true, want false", partition)
 		}
-		if tracker.recordResult(key, batch, false); !tracker.recordArrival(key, batch, false) {
+		tracker.recordResult(key, batch, false)
+		if !tracker.recordArrival(key, batch, false) {
 			t.Fatalf("partition %d: recordArrival(resend) = false, want true", partition)
 		}
 	}

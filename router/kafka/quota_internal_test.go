@@ -10,7 +10,8 @@ import (
 
 func TestFetchQuotaThrottleExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, began := new(conn), time.Now()
+		c := new(conn)
+		began := time.Now()
 		c.pendingRequestsChanged.L = &c.mu
 		if c.throttleForFetchQuota(0) != (time.Time{}) {
 			t.Error("throttleForFetchQuota(0) returned a deadline, want the zero time")
@@ -21,7 +22,8 @@ func TestFetchQuotaThrottleExpires(t *testing.T) {
 			<-time.After(1500 * time.Millisecond)
 			c.throttleForFetchQuota(time.Hour) // simulates a second Fetch that exceeds the quota
 		}()
-		if err := c.awaitProduceAndFetchQuotas(t.Context()); err != nil || time.Since(began) != 1500*time.Millisecond+access.ThrottleWaitMax {
+		err := c.awaitProduceAndFetchQuotas(t.Context())
+		if err != nil || time.Since(began) != 1500*time.Millisecond+access.ThrottleWaitMax {
 			t.Errorf("awaitProduceAndFetchQuotas() = %v after %v, want nil after %v", err, time.Since(began), 1500*time.Millisecond+access.ThrottleWaitMax)
 		}
 	})

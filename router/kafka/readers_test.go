@@ -44,7 +44,9 @@ func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 		}
 		var all sync.WaitGroup
 		for reader := range readers {
-			p, rnd, sizes := reader%readerTestPartitions, rand.New(rand.NewPCG(uint64(reader), 1)), rand.New(rand.NewPCG(uint64(reader), 2))
+			p := reader % readerTestPartitions
+			rnd := rand.New(rand.NewPCG(uint64(reader), 1))
+			sizes := rand.New(rand.NewPCG(uint64(reader), 2))
 			all.Go(func() {
 				for range rounds {
 					readWithGoClient(c, p, 1+rnd.IntN(readerTestRecords), uint32(1+rnd.IntN(200_000)))
@@ -133,7 +135,9 @@ func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 		}
 		_, err := io.ReadFull(slow, answer)
 		must(t, err)
-		if a, b := bytes.Count(answer, []byte("aaaa")), bytes.Count(answer, []byte("bbbb")); a < batches*batchBytes/4 || b > 0 {
+		a := bytes.Count(answer, []byte("aaaa"))
+		b := bytes.Count(answer, []byte("bbbb"))
+		if a < batches*batchBytes/4 || b > 0 {
 			t.Errorf("the slowly read Fetch response has %d 4-byte runs from its partition and %d from the other, want at least %d and 0", a, b, batches*batchBytes/4)
 		}
 	})

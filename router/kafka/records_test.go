@@ -51,7 +51,8 @@ func (c *cluster) offsetForLeaderEpoch(version int16, topic string, current, epo
 	c.t.Helper()
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.LeaderEpoch = current, epoch
+	p.CurrentLeaderEpoch = current
+	p.LeaderEpoch = epoch
 	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{p}}}
 	return requestAtVersion[*kmsg.OffsetForLeaderEpochResponse](c, version, req).Topics[0].Partitions[0]
 }
@@ -79,7 +80,8 @@ func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 			for _, want := range []struct{ millis, offset, found int64 }{
 				{0, 0, 1000}, {1000, 0, 1000}, {1001, 1, 5000}, {5000, 1, 5000}, {5001, -1, -1}, {-1, 5, -1}, {-2, 0, -1},
 			} {
-				if got := c.listOffset(version, "t", want.millis); got.ErrorCode != 0 || got.Offset != want.offset || got.Timestamp != want.found {
+				got := c.listOffset(version, "t", want.millis)
+				if got.ErrorCode != 0 || got.Offset != want.offset || got.Timestamp != want.found {
 					t.Errorf("ListOffsets v%d for timestamp %d = %+v, want offset %d, timestamp %d", version, want.millis, got, want.offset, want.found)
 				}
 			}
@@ -158,7 +160,8 @@ func TestDeleteRecordsChecksEachPartition(t *testing.T) {
 				got = append(got, fmt.Sprint(topic.Topic, " ", p.ErrorCode, " ", p.LowWatermark))
 			}
 		}
-		if want := []string{"t 0 1", fmt.Sprint("compacted ", kerr.PolicyViolation.Code, " -1"), fmt.Sprint("unknown ", kerr.UnknownTopicOrPartition.Code, " -1")}; !slices.Equal(got, want) {
+		want := []string{"t 0 1", fmt.Sprint("compacted ", kerr.PolicyViolation.Code, " -1"), fmt.Sprint("unknown ", kerr.UnknownTopicOrPartition.Code, " -1")}
+		if !slices.Equal(got, want) {
 			t.Errorf("DeleteRecords (topic, code, low watermark) = %q, want %q", got, want)
 		}
 	})
@@ -220,7 +223,8 @@ func TestOffsetForLeaderEpochReturnsEnd(t *testing.T) {
 				{term, term, term, 3, 0}, {-1, term, term, 3, 0}, {term, 0, 0, 0, 0}, {term, term + 1, -1, -1, 0}, {term, -1, -1, -1, 0},
 				{term + 1, term, -1, -1, kerr.UnknownLeaderEpoch.Code}, {term - 1, term, -1, -1, kerr.FencedLeaderEpoch.Code}, {term, -2, -2, 0, 0},
 			} {
-				if got := c.offsetForLeaderEpoch(version, "t", want.current, want.epoch); got.ErrorCode != want.code || got.LeaderEpoch != want.last || got.EndOffset != want.end {
+				got := c.offsetForLeaderEpoch(version, "t", want.current, want.epoch)
+				if got.ErrorCode != want.code || got.LeaderEpoch != want.last || got.EndOffset != want.end {
 					t.Errorf("OffsetForLeaderEpoch v%d (epoch %d, current %d) = %+v, want code %d, epoch %d, end offset %d", version, want.epoch, want.current, got, want.code, want.last, want.end)
 				}
 			}
@@ -247,7 +251,8 @@ func TestOffsetForLeaderEpochOfNewLeader(t *testing.T) {
 		return term > oldTerm
 	})
 	for _, epoch := range []int32{oldTerm, term} {
-		if got := c.offsetForLeaderEpoch(4, "t", term, epoch); got.ErrorCode != 0 || got.LeaderEpoch != epoch || got.EndOffset != 3 {
+		got := c.offsetForLeaderEpoch(4, "t", term, epoch)
+		if got.ErrorCode != 0 || got.LeaderEpoch != epoch || got.EndOffset != 3 {
 			t.Errorf("OffsetForLeaderEpoch(epoch %d, current %d) = %+v, want that epoch with end offset 3", epoch, term, got)
 		}
 	}

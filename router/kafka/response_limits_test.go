@@ -25,7 +25,9 @@ func TestRequestsWithManyFailingPartitionsAreBounded(t *testing.T) {
 			t.Errorf("DescribeProducers results 1000 and 1001 = %+v and %+v, want an error with a message and an error without", within, beyond)
 		}
 		aborted := roundTripAtVersion[*kmsg.WriteTxnMarkersResponse](w, 1, abortMarkerRequest("missing", 1, 0, partitions...)).Markers[0].Topics[0].Partitions
-		if within, beyond := aborted[19_999].ErrorCode, aborted[20_000].ErrorCode; within == kerr.InvalidRequest.Code || beyond != kerr.InvalidRequest.Code {
+		within := aborted[19_999].ErrorCode
+		beyond := aborted[20_000].ErrorCode
+		if within == kerr.InvalidRequest.Code || beyond != kerr.InvalidRequest.Code {
 			t.Errorf("WriteTxnMarkers results 20000 and 20001 = codes %d and %d, want INVALID_REQUEST only for the second", within, beyond)
 		}
 	})

@@ -58,7 +58,8 @@ func (j *consumedRecordHistory) consumeUntilOffsets(ctx context.Context, c *clus
 		j.mu.Lock()
 		for _, r := range records {
 			j.valuesByPartitionOffset[partitionOffsetKey(r.Partition, r.Offset)] = append(j.valuesByPartitionOffset[partitionOffsetKey(r.Partition, r.Offset)], string(r.Value))
-			committed[r.Partition], reached[r.Partition] = r.Offset+1, r.Offset+1
+			committed[r.Partition] = r.Offset + 1
+			reached[r.Partition] = r.Offset + 1
 		}
 		if len(records) > 0 && len(j.valuesByPartitionOffset) == ordersRecordCount {
 			close(j.allRecordsRead)
@@ -99,7 +100,8 @@ func (j *consumedRecordHistory) verifyRemainingRecords(c *cluster, values map[st
 			other++
 		}
 	}
-	if c.t.Logf("committed %v before; records read twice %d, skipped %d, others than at that offset before %d", committed, twice, skipped, other); twice+skipped+other > 0 {
+	c.t.Logf("committed %v before; records read twice %d, skipped %d, others than at that offset before %d", committed, twice, skipped, other)
+	if twice+skipped+other > 0 {
 		c.t.Errorf("the resumed consumers saw %d duplicate, %d skipped and %d changed records, want none", twice, skipped, other)
 	}
 }
@@ -126,7 +128,8 @@ func deleteTestRecordsBefore(c *cluster, partition int32, before int64) {
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "orders", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: before}}}}
-	if got := requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics[0].Partitions[0]; got.LowWatermark != before {
+	got := requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics[0].Partitions[0]
+	if got.LowWatermark != before {
 		c.t.Fatalf("DeleteRecords(partition %d) = low watermark %d, want %d", partition, got.LowWatermark, before)
 	}
 }
@@ -137,7 +140,8 @@ func offsetForTimestamp(c *cluster, topic string, partition int32, millis int64)
 	c.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
 	p := kmsg.NewListOffsetsRequestTopicPartition()
-	p.Partition, p.Timestamp = partition, millis
+	p.Partition = partition
+	p.Timestamp = millis
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
 	got := mustSendRequest[*kmsg.ListOffsetsResponse](c, c.kafkaClient(), req).Topics[0].Partitions[0]
 	must(c.t, kerr.ErrorForCode(got.ErrorCode))
@@ -187,7 +191,8 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 		desc, err = to.goClient.Describe(to.ctx, "orders", true)
 		must(t, err)
 		for _, p := range desc.GetPartitions() {
-			if want := starts[int32(p.GetPartition())]; p.GetLogStart() != want || p.GetHighWatermark() != ordersRecordCount/ordersPartitionCount {
+			want := starts[int32(p.GetPartition())]
+			if p.GetLogStart() != want || p.GetHighWatermark() != ordersRecordCount/ordersPartitionCount {
 				t.Errorf("restored partition %d has offsets [%d, %d), want [%d, %d)", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want, ordersRecordCount/ordersPartitionCount)
 			}
 		}

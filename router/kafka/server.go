@@ -157,10 +157,12 @@ func (s *Server) serveConn(raw net.Conn, l *listener) {
 // logDisconnect logs why a client was disconnected. It logs a warning at most once per
 // disconnectWarningInterval, and otherwise logs at debug level.
 func (s *Server) logDisconnect(host string, err error) {
-	log, now := s.Logger.Debug, time.Now()
+	log := s.Logger.Debug
+	now := time.Now()
 	s.mu.Lock()
 	if now.Sub(s.lastDisconnectWarningAt) >= disconnectWarningInterval {
-		s.lastDisconnectWarningAt, log = now, s.Logger.Warn
+		s.lastDisconnectWarningAt = now
+		log = s.Logger.Warn
 	}
 	s.mu.Unlock()
 	log("closed Kafka client connection", "host", host, "why", err)
@@ -240,7 +242,8 @@ func (s *Server) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, pe
 // clients need.
 func (s *Server) tlsConfig() *tls.Config {
 	cfg := s.TLS.Server().Clone()
-	cfg.NextProtos, cfg.MinVersion = nil, tls.VersionTLS12
+	cfg.NextProtos = nil
+	cfg.MinVersion = tls.VersionTLS12
 	cfg.CipherSuites = []uint16{
 		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,

@@ -114,11 +114,13 @@ func (s *authSession) allowedMechanisms() []string {
 // handleSASLHandshake selects the SASL mechanism. It runs on the read goroutine, because it
 // determines how the next message is read.
 func (s *authSession) handleSASLHandshake(r kmsg.Request) buildResponseFunc {
-	req, resp := r.(*kmsg.SASLHandshakeRequest), kmsg.NewPtrSASLHandshakeResponse()
+	req := r.(*kmsg.SASLHandshakeRequest)
+	resp := kmsg.NewPtrSASLHandshakeResponse()
 	resp.SupportedMechanisms = s.allowedMechanisms()
 	switch {
 	case s.caller.Login != nil || s.sasl.mechanism != "" || !s.tokenExpiry.IsZero() && req.Mechanism != mechanismOAuthBearer:
-		resp.ErrorCode, resp.SupportedMechanisms = kerr.IllegalSaslState.Code, nil
+		resp.ErrorCode = kerr.IllegalSaslState.Code
+		resp.SupportedMechanisms = nil
 	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 	default:
@@ -170,7 +172,8 @@ func (s *authSession) advanceSASL(token []byte) (reply []byte, err error) {
 	case p.mechanism == mechanismOAuthBearer:
 		return nil, s.authenticateBearer(token)
 	case p.scramExchange == nil:
-		if p.scramExchange, err = scram.Begin(m, token); err != nil {
+		p.scramExchange, err = scram.Begin(m, token)
+		if err != nil {
 			return nil, err
 		}
 		p.unverifiedUserName = p.scramExchange.User()
@@ -210,7 +213,8 @@ func (s *authSession) authenticatePlain(token []byte) error {
 // stays valid until the user's password changes.
 func (s *authSession) completeLogin(user *metav1.User) {
 	s.sasl = saslState{}
-	s.caller.User, s.caller.Login = user.GetName(), user
+	s.caller.User = user.GetName()
+	s.caller.Login = user
 	s.callerCtx = access.ContextWithCaller(s.callerCtx, s.caller)
 	s.server.logins.add(s, activeLogin{userAtLogin: user})
 }

@@ -41,7 +41,9 @@ func TestTLSRequiresClientCertificate(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		paths, clientTLS := writeCertificates(t)
 		c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS = paths })
-		clientTLS.MinVersion, clientTLS.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 // like Java 8
+		// like Java 8
+		clientTLS.MinVersion = tls.VersionTLS12
+		clientTLS.MaxVersion = tls.VersionTLS12
 		must(t, c.kafkaClient(tlsDialer(t, clientTLS)).Ping(c.ctx))
 		none := clientTLS.Clone()
 		none.GetClientCertificate = nil
@@ -63,7 +65,10 @@ func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		paths, clientTLS := writeCertificates(t)
-		c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS, cfg.TLSOptional = paths, true })
+		c := startCluster(t, 1, func(cfg *node.Config) {
+			cfg.ClientTLS = paths
+			cfg.TLSOptional = true
+		})
 		c.createTopic("t", 1)
 		// The value is large enough to span several TCP packets.
 		value := make([]byte, 100_000)

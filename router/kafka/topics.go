@@ -53,7 +53,8 @@ var (
 func changeTopics(ctx context.Context, timeoutMillis int32, errs []error, change func(ctx context.Context, i int) error) {
 	var onSuccess error
 	if timeoutMillis <= 0 {
-		timeoutMillis, onSuccess = int32(adminTimeoutFallback.Milliseconds()), errZeroTimeout
+		timeoutMillis = int32(adminTimeoutFallback.Milliseconds())
+		onSuccess = errZeroTimeout
 	}
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
@@ -72,7 +73,8 @@ func deduplicate[T any, K comparable](items []T, key func(T) K) (unique []T, rep
 	repeated = map[K]bool{}
 	for _, item := range items {
 		_, seen := repeated[key(item)]
-		if repeated[key(item)] = seen; !seen {
+		repeated[key(item)] = seen
+		if !seen {
 			unique = append(unique, item)
 		}
 	}
@@ -101,7 +103,8 @@ type requestedTopic struct {
 
 func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	wanted, repeated := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
-	topics, errs := make([]requestedTopic, len(wanted)), make([]error, len(wanted))
+	topics := make([]requestedTopic, len(wanted))
+	errs := make([]error, len(wanted))
 	for i, t := range wanted {
 		topics[i].spec.Name = t.Topic
 		if repeated[t.Topic] {
@@ -130,8 +133,10 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 
 func (h *topicHandler) describeNewTopic(ctx context.Context, t requestedTopic, err error) kmsg.CreateTopicsResponseTopic {
 	got := kmsg.NewCreateTopicsResponseTopic()
-	got.Topic, got.Configs = t.spec.Name, []kmsg.CreateTopicsResponseTopicConfig{}
-	if got.ErrorCode, got.ErrorMessage = codeAndMessage(err); err != nil {
+	got.Topic = t.spec.Name
+	got.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
+	got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
+	if err != nil {
 		return got
 	}
 	got.TopicID = t.id
@@ -139,7 +144,9 @@ func (h *topicHandler) describeNewTopic(ctx context.Context, t requestedTopic, e
 		got.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 		return got
 	}
-	got.NumPartitions, got.ReplicationFactor, got.Configs = int32(t.spec.Partitions), int16(t.spec.ReplicationFactor), createdTopicConfigs(t.properties)
+	got.NumPartitions = int32(t.spec.Partitions)
+	got.ReplicationFactor = int16(t.spec.ReplicationFactor)
+	got.Configs = createdTopicConfigs(t.properties)
 	return got
 }
 
@@ -354,7 +361,8 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
 	wanted, repeated := deduplicate(req.Topics, topicRefOf)
-	results, errs := make([]kmsg.DeleteTopicsResponseTopic, len(wanted)), make([]error, len(wanted))
+	results := make([]kmsg.DeleteTopicsResponseTopic, len(wanted))
+	errs := make([]error, len(wanted))
 	foundByName := map[[16]byte]bool{}
 	for i, want := range wanted {
 		results[i], errs[i] = h.findTopicToDelete(ctx, req, want, repeated[topicRefOf(want)])
@@ -389,7 +397,8 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 // both the name and the ID if the topic was found.
 func (h *topicHandler) findTopicToDelete(ctx context.Context, req *kmsg.DeleteTopicsRequest, want kmsg.DeleteTopicsRequestTopic, repeated bool) (kmsg.DeleteTopicsResponseTopic, error) {
 	got := kmsg.NewDeleteTopicsResponseTopic()
-	got.Topic, got.TopicID = want.Topic, want.TopicID
+	got.Topic = want.Topic
+	got.TopicID = want.TopicID
 	switch {
 	case (want.Topic == nil) == (want.TopicID == [16]byte{}):
 		return got, &errorWithKafkaCode{kerr.InvalidRequest.Code, "specify either the name or the ID of the topic"}
@@ -415,7 +424,8 @@ func mapLookupError(err error) error {
 // createPartitions increases the partition count of topics.
 func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsRequest) kmsg.Response {
 	wanted, repeated := deduplicate(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
-	topics, errs := make([]*metav1.Topic, len(wanted)), make([]error, len(wanted))
+	topics := make([]*metav1.Topic, len(wanted))
+	errs := make([]error, len(wanted))
 	for i, want := range wanted {
 		if repeated[want.Topic] {
 			errs[i] = errDuplicateTopic

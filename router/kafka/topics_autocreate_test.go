@@ -242,7 +242,8 @@ func TestCreateTopicsChecksPermissions(t *testing.T) {
 		if got[0].ErrorCode != kerr.TopicAuthorizationFailed.Code || got[1].ErrorCode != kerr.InvalidConfig.Code {
 			t.Errorf("CreateTopics with invalid configs = %+v, want TOPIC_AUTHORIZATION_FAILED and INVALID_CONFIG", got[:2])
 		}
-		if created := got[2]; created.ErrorCode != 0 || created.ConfigErrorCode != kerr.TopicAuthorizationFailed.Code || len(created.Configs) > 0 {
+		created := got[2]
+		if created.ErrorCode != 0 || created.ConfigErrorCode != kerr.TopicAuthorizationFailed.Code || len(created.Configs) > 0 {
 			t.Errorf("CreateTopics with only the Create permission = %+v, want success, no configs and config error TOPIC_AUTHORIZATION_FAILED", created)
 		}
 		list, err := g.adminClient.ListAutoCreateBlocks(g.ctx, &multiraftv1.ListAutoCreateBlocksRequest{})

@@ -16,7 +16,8 @@ import (
 // Unlike a client library, it never changes, reroutes or retries the request.
 func sendRawRequestToNode[T kmsg.Response](c *cluster, id raftcore.NodeID, req kmsg.Request) T {
 	c.t.Helper()
-	resp, headerBytes := req.ResponseKind(), 4
+	resp := req.ResponseKind()
+	headerBytes := 4
 	if req.IsFlexible() {
 		headerBytes++ // the header ends with an empty list of tagged fields
 	}
@@ -83,7 +84,8 @@ func checkCreateTopicsResponses(c *cluster) {
 	if ms := c.topicSummary("a.b").GetRetention().GetRetentionMs(); ms != 5000 {
 		c.t.Errorf("retention.ms after CreateTopics set it twice = %d, want the last value, 5000", ms)
 	}
-	nullValue, assigned := topicToCreate("null", 1, 1), topicToCreate("assigned", 1, -1)
+	nullValue := topicToCreate("null", 1, 1)
+	assigned := topicToCreate("assigned", 1, -1)
 	nullValue.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms"}}
 	assigned.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}}
 	for _, validateOnly := range []bool{true, false} {
@@ -93,7 +95,9 @@ func checkCreateTopicsResponses(c *cluster) {
 		req.ValidateOnly = validateOnly
 		got := c.wantCreateTopicsResult(1, req, kerr.TopicAlreadyExists, nil, nil, kerr.InvalidRequest,
 			kerr.InvalidConfig, kerr.InvalidReplicationFactor, kerr.InvalidPartitions, kerr.InvalidReplicationFactor, nil)
-		if failed, valid := got[0], got[len(got)-1]; failed.Configs == nil || failed.NumPartitions != -1 || failed.TopicID != [16]byte{} || valid.TopicID == [16]byte{} {
+		failed := got[0]
+		valid := got[len(got)-1]
+		if failed.Configs == nil || failed.NumPartitions != -1 || failed.TopicID != [16]byte{} || valid.TopicID == [16]byte{} {
 			c.t.Errorf("CreateTopics(validate only: %v) = failed %+v and valid %+v, want non-null configs and -1 partitions in the first, an ID only in the second", validateOnly, failed, valid)
 		}
 	}
@@ -103,7 +107,8 @@ func checkCreateTopicsResponses(c *cluster) {
 func checkDeleteTopicsResponses(c *cluster) {
 	created := c.wantCreateTopicsResult(1, createTopicsRequest(topicToCreate("x", 1, 1), topicToCreate("y", 1, 1)), nil, nil)
 	type ref = kmsg.DeleteTopicsRequestTopic
-	xByName, xByID := ref{Topic: new("x")}, ref{TopicID: created[0].TopicID}
+	xByName := ref{Topic: new("x")}
+	xByID := ref{TopicID: created[0].TopicID}
 	remove := func(topics []ref, want ...*kerr.Error) []kmsg.DeleteTopicsResponseTopic {
 		c.t.Helper()
 		got := sendRawRequestToNode[*kmsg.DeleteTopicsResponse](c, 1, &kmsg.DeleteTopicsRequest{Version: 6, TimeoutMillis: 20_000, Topics: topics}).Topics
@@ -138,7 +143,8 @@ func checkCreatePartitionsResponses(c *cluster) {
 	}
 
 	// Exactly one of several concurrent requests for the same count succeeds.
-	conns, successes := []*rawConn{c.dial(c.Nodes[1].KafkaAddrs()[0]), c.dial(c.Nodes[1].KafkaAddrs()[0])}, 0
+	conns := []*rawConn{c.dial(c.Nodes[1].KafkaAddrs()[0]), c.dial(c.Nodes[1].KafkaAddrs()[0])}
+	successes := 0
 	for _, w := range conns {
 		w.send(kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.CreatePartitionsRequest{TimeoutMillis: 20_000, Topics: []growth{{Topic: "p", Count: 2}}}, 1))
 	}

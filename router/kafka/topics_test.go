@@ -56,17 +56,21 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 			{"badly-kept", 1, 1, []string{"retention.ms", "a week"}, kerr.InvalidConfig},
 		} {
 			topic := kmsg.NewCreateTopicsRequestTopic()
-			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = x.name, x.partitions, x.replicas
+			topic.Topic = x.name
+			topic.NumPartitions = x.partitions
+			topic.ReplicationFactor = x.replicas
 			for i := 0; i < len(x.configs); i += 2 {
 				topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: x.configs[i], Value: &x.configs[i+1]})
 			}
 			req := kmsg.NewPtrCreateTopicsRequest()
-			req.Topics, req.TimeoutMillis = []kmsg.CreateTopicsRequestTopic{topic}, 20_000
+			req.Topics = []kmsg.CreateTopicsRequestTopic{topic}
+			req.TimeoutMillis = 20_000
 			resp, err := req.RequestWith(c.ctx, cl)
 			must(t, err)
 			got := resp.Topics[0]
 			if want := int16(0); x.want != nil {
-				if want = x.want.Code; got.ErrorCode != want || got.ErrorMessage == nil || *got.ErrorMessage == "" {
+				want = x.want.Code
+				if got.ErrorCode != want || got.ErrorMessage == nil || *got.ErrorMessage == "" {
 					t.Errorf("CreateTopics(%q) = code %d, want %v with a message", x.name, got.ErrorCode, x.want)
 				}
 			} else if got.ErrorCode != want {
@@ -78,14 +82,17 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 		if s := c.topicSummary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 || s.GetRetention().GetRetentionMs() != 7*day {
 			t.Errorf("topic created with defaults = %+v, want 4 partitions, 3 replicas and 7 days of retention", s)
 		}
-		if compact, both := c.topicSummary("compact"), c.topicSummary("both"); compact.GetRetention().GetRetentionMs() != 0 || both.GetRetention().GetRetentionMs() != 7*day {
+		compact := c.topicSummary("compact")
+		both := c.topicSummary("both")
+		if compact.GetRetention().GetRetentionMs() != 0 || both.GetRetention().GetRetentionMs() != 7*day {
 			t.Errorf("topics with policies compact and compact,delete = %+v and %+v, want no retention limit and 7 days", compact, both)
 		}
 		if s := c.topicSummary("kept"); s.GetPartitions() != 2 || s.GetRetention().GetRetentionMs() != day {
 			t.Errorf("topic created with retention.ms = %+v, want 2 partitions and 1 day of retention", s)
 		}
 		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.TopicNames, req.TimeoutMillis = []string{"plain", "no-such"}, 20_000
+		req.TopicNames = []string{"plain", "no-such"}
+		req.TimeoutMillis = 20_000
 		req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &req.TopicNames[0]}, {Topic: &req.TopicNames[1]}}
 		resp, err := req.RequestWith(c.ctx, cl)
 		must(t, err)
@@ -124,10 +131,14 @@ func TestCreatePartitionsIncreasesCount(t *testing.T) {
 		} {
 			req := kmsg.NewPtrCreatePartitionsRequest()
 			topic := kmsg.NewCreatePartitionsRequestTopic()
-			if topic.Topic, topic.Count = x.topic, x.count; x.placed {
+			topic.Topic = x.topic
+			topic.Count = x.count
+			if x.placed {
 				topic.Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: []int32{1, 2, 3}}}
 			}
-			req.Topics, req.ValidateOnly, req.TimeoutMillis = []kmsg.CreatePartitionsRequestTopic{topic}, x.validateOnly, 20_000
+			req.Topics = []kmsg.CreatePartitionsRequestTopic{topic}
+			req.ValidateOnly = x.validateOnly
+			req.TimeoutMillis = 20_000
 			got := sendRequestToNode[*kmsg.CreatePartitionsResponse](c, cl, 1, req).Topics[0]
 			if x.want == nil && got.ErrorCode != 0 || x.want != nil && (got.ErrorCode != x.want.Code || got.ErrorMessage == nil) {
 				t.Errorf("CreatePartitions(%s, count %d) = %v, want %v, with a message on error", x.topic, x.count, kerr.ErrorForCode(got.ErrorCode), x.want)
@@ -165,7 +176,9 @@ func TestCreateTopicsRejectsDuplicates(t *testing.T) {
 		req.TimeoutMillis = 20_000
 		for _, name := range []string{"twice", "once", "twice"} {
 			topic := kmsg.NewCreateTopicsRequestTopic()
-			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 1, 1
+			topic.Topic = name
+			topic.NumPartitions = 1
+			topic.ReplicationFactor = 1
 			req.Topics = append(req.Topics, topic)
 		}
 		resp, err := req.RequestWith(c.ctx, c.kafkaClient())
@@ -191,8 +204,11 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 		c.createTopic("t", 2)
 		w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		ask := func(topics ...kmsg.MetadataRequestTopic) []kmsg.MetadataResponseTopic {
-			req, resp := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
-			req.Version, resp.Version, req.Topics = 12, 12, topics
+			req := kmsg.NewPtrMetadataRequest()
+			resp := kmsg.NewPtrMetadataResponse()
+			req.Version = 12
+			resp.Version = 12
+			req.Topics = topics
 			must(t, resp.ReadFrom(w.roundTrip(1, req)[5:])) // skip the correlation ID and the tagged fields
 			return resp.Topics
 		}
@@ -201,7 +217,8 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 		if len(first) != 1 || len(first[0].Partitions) != 2 || first[0].TopicID == [16]byte{} {
 			t.Fatalf("Metadata by name = %+v, want one topic with an ID and 2 partitions", first)
 		}
-		id, foreign := first[0].TopicID, first[0].TopicID
+		id := first[0].TopicID
+		foreign := first[0].TopicID
 		foreign[0]++ // a topic ID from another cluster
 		got := ask(kmsg.MetadataRequestTopic{Topic: &name}, kmsg.MetadataRequestTopic{TopicID: id}, kmsg.MetadataRequestTopic{Topic: &name},
 			kmsg.MetadataRequestTopic{Topic: &other}, kmsg.MetadataRequestTopic{TopicID: foreign}, kmsg.MetadataRequestTopic{Topic: &other})
@@ -222,14 +239,16 @@ func TestMetadataReportsRemoteLeaders(t *testing.T) {
 		c := startCluster(t, 3)
 		_, _, err := c.goClient.CreateTopic(c.ctx, "t", 6, 1)
 		must(t, err)
-		cl, name := c.kafkaClient(), "t"
+		cl := c.kafkaClient()
+		name := "t"
 		for node := 1; node <= 3; node++ {
 			testkit.Eventually(t, fmt.Sprintf("node %d knows all leaders", node), func() bool {
 				req := kmsg.NewPtrMetadataRequest()
 				req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 				leaders := map[int32]int{}
 				for _, p := range sendRequestToNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions {
-					if leaders[p.Leader]++; p.Leader != -1 && (len(p.Replicas) != 1 || p.Leader != p.Replicas[0]) {
+					leaders[p.Leader]++
+					if p.Leader != -1 && (len(p.Replicas) != 1 || p.Leader != p.Replicas[0]) {
 						t.Fatalf("Metadata on node %d has partition %+v, want a single replica that is the leader", node, p)
 					}
 				}

@@ -36,7 +36,10 @@ func TestTraceCoversFetchAndCommit(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio, cfg.LagInterval = 1e-9, time.Second })
+		c := startCluster(t, 3, func(cfg *node.Config) {
+			cfg.Tracing.Ratio = 1e-9
+			cfg.LagInterval = time.Second
+		})
 		c.createTopic("t", 1)
 		id := fmt.Sprintf("%032x", 7)
 		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))

@@ -84,8 +84,10 @@ func (c *conn) transactionConnection() transaction.Connection {
 
 // initProducerID serves InitProducerId with a transactional ID.
 func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *kmsg.InitProducerIDRequest) kmsg.Response {
-	resp, p := kmsg.NewPtrInitProducerIDResponse(), transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
-	resp.ProducerID, resp.ProducerEpoch = -1, -1
+	resp := kmsg.NewPtrInitProducerIDResponse()
+	p := transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+	resp.ProducerID = -1
+	resp.ProducerEpoch = -1
 	switch err := h.checkTransactionalID(ctx, req, *req.TransactionalID); {
 	case err != nil:
 		resp.ErrorCode = transactionErrorCode(req, err)
@@ -96,14 +98,17 @@ func (h *transactionHandler) initProducerID(ctx context.Context, c *conn, req *k
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 	default:
 		p, err = h.broker.Transactions().Init(ctx, transaction.InitRequest{ID: *req.TransactionalID, TimeoutMillis: req.TransactionTimeoutMillis, Producer: p, Connection: c.transactionConnection()})
-		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = p.ID, p.Epoch, transactionErrorCode(req, err)
+		resp.ProducerID = p.ID
+		resp.ProducerEpoch = p.Epoch
+		resp.ErrorCode = transactionErrorCode(req, err)
 	}
 	return resp
 }
 
 // addPartitions serves AddPartitionsToTxn. If one partition is unknown or denied, none is added.
 func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAddPartitionsToTxnResponse(), h.checkTransactionalID(ctx, req, req.TransactionalID)
+	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
+	denied := h.checkTransactionalID(ctx, req, req.TransactionalID)
 	add := transaction.AddRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Connection: c.transactionConnection()}
 	var codes []*int16 // the error code fields in resp, one for each added partition
 	allFound := true
@@ -112,11 +117,14 @@ func (h *transactionHandler) addPartitions(ctx context.Context, c *conn, req *km
 		topic := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.AddPartitionsToTxnResponseTopicPartition, len(t.Partitions))}
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
-			if got.Partition = p; code != 0 || p < 0 || int(p) >= len(found.GetPartitions()) {
-				got.ErrorCode, allFound = cmp.Or(code, kerr.UnknownTopicOrPartition.Code), false
+			got.Partition = p
+			if code != 0 || p < 0 || int(p) >= len(found.GetPartitions()) {
+				got.ErrorCode = cmp.Or(code, kerr.UnknownTopicOrPartition.Code)
+				allFound = false
 				continue
 			}
-			codes, add.Participants = append(codes, &got.ErrorCode), append(add.Participants, raftcore.GroupID(found.GetPartitions()[p].GetGroupId()))
+			codes = append(codes, &got.ErrorCode)
+			add.Participants = append(add.Participants, raftcore.GroupID(found.GetPartitions()[p].GetGroupId()))
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
@@ -168,7 +176,8 @@ func (h *transactionHandler) checkTxnIDAndConsumerGroup(ctx context.Context, req
 
 // addOffsets serves AddOffsetsToTxn, which adds the consumer group's coordinator to the transaction.
 func (h *transactionHandler) addOffsets(ctx context.Context, c *conn, req *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
-	resp, transactions := kmsg.NewPtrAddOffsetsToTxnResponse(), h.broker.Transactions()
+	resp := kmsg.NewPtrAddOffsetsToTxnResponse()
+	transactions := h.broker.Transactions()
 	g, err := transactions.CoordinatorGroup(req.Group)
 	if err = cmp.Or(h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group), err); err == nil {
 		err = transactions.Add(ctx, transaction.AddRequest{
@@ -181,10 +190,12 @@ func (h *transactionHandler) addOffsets(ctx context.Context, c *conn, req *kmsg.
 
 func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndTxnRequest) kmsg.Response {
 	end := transaction.EndRequest{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Commit: req.Commit}
-	if end.RaiseEpoch = req.Version >= endTxnMinVersionForTxnV2; !end.RaiseEpoch {
+	end.RaiseEpoch = req.Version >= endTxnMinVersionForTxnV2
+	if !end.RaiseEpoch {
 		end.Connection = c.transactionConnection()
 	}
-	next, err := transaction.NoProducer, h.checkTransactionalID(ctx, req, req.TransactionalID)
+	next := transaction.NoProducer
+	err := h.checkTransactionalID(ctx, req, req.TransactionalID)
 	if err == nil {
 		next, err = h.broker.Transactions().End(ctx, end)
 	}
@@ -195,7 +206,9 @@ func (h *transactionHandler) endTxn(ctx context.Context, c *conn, req *kmsg.EndT
 	}
 
 	resp := kmsg.NewPtrEndTxnResponse()
-	resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = next.ID, next.Epoch, transactionErrorCode(req, err)
+	resp.ProducerID = next.ID
+	resp.ProducerEpoch = next.Epoch
+	resp.ErrorCode = transactionErrorCode(req, err)
 	return resp
 }
 
@@ -205,17 +218,20 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 		Writer:  transaction.Writer{ID: req.TransactionalID, Producer: transaction.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}},
 		Request: &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, MemberID: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)},
 	}
-	if commit.Writer.AddsParticipant = req.Version >= offsetCommitMinVersionForTxnV2; !commit.Writer.AddsParticipant {
+	commit.Writer.AddsParticipant = req.Version >= offsetCommitMinVersionForTxnV2
+	if !commit.Writer.AddsParticipant {
 		commit.Connection = c.transactionConnection()
 	}
-	resp, denied := kmsg.NewPtrTxnOffsetCommitResponse(), h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group)
+	resp := kmsg.NewPtrTxnOffsetCommitResponse()
+	denied := h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group)
 	var codes []*int16 // the error code fields in resp, one for each offset to commit
 	for _, t := range req.Topics {
 		found, code := h.findTopic(ctx, req, t.Topic, denied)
 		topic := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions))}
 		for i, p := range t.Partitions {
 			got := &topic.Partitions[i]
-			if got.Partition = p.Partition; code != 0 || p.Partition < 0 || int(p.Partition) >= len(found.GetPartitions()) {
+			got.Partition = p.Partition
+			if code != 0 || p.Partition < 0 || int(p.Partition) >= len(found.GetPartitions()) {
 				got.ErrorCode = cmp.Or(code, kerr.UnknownTopicOrPartition.Code)
 				continue
 			}
@@ -230,7 +246,8 @@ func (h *transactionHandler) commitOffsets(ctx context.Context, c *conn, req *km
 	}
 	rejected, err := h.broker.Transactions().CommitOffsets(ctx, commit)
 	for i, code := range codes {
-		switch *code = transactionErrorCode(req, cmp.Or(err, rejected[i])); {
+		*code = transactionErrorCode(req, cmp.Or(err, rejected[i]))
+		switch {
 		case *code == kerr.StaleMemberEpoch.Code:
 			// Producers do not handle STALE_MEMBER_EPOCH, so return the classic protocol's
 			// equivalent.

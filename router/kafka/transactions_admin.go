@@ -42,7 +42,8 @@ func (h *transactionHandler) describeProducers(ctx context.Context, req *kmsg.De
 		}
 	}
 	h.broker.Confirm(ctx, found.partitions...)
-	resp, share := kmsg.NewPtrDescribeProducersResponse(), describedProducersMax/max(1, len(found.partitions))
+	resp := kmsg.NewPtrDescribeProducersResponse()
+	share := describedProducersMax / max(1, len(found.partitions))
 	var messages errorMessageLimiter
 	for _, t := range topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
@@ -83,7 +84,8 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 	var pattern *regexp.Regexp
 	if text := stringOrEmpty(req.TransactionalIDPattern); text != "" {
 		var err error
-		if pattern, err = coordinator.CompilePattern(text); err != nil {
+		pattern, err = coordinator.CompilePattern(text)
+		if err != nil {
 			resp.ErrorCode = kerr.InvalidRegularExpression.Code
 			return resp
 		}
@@ -112,7 +114,9 @@ func (h *transactionHandler) listTransactions(ctx context.Context, req *kmsg.Lis
 // function. A duration filter matches only unfinished transactions. The second result lists the
 // requested state names that Kafka does not define.
 func listTransactionsFilter(req *kmsg.ListTransactionsRequest, nowMillis int64) (filter func(transaction.Summary) bool, unknownStates []string) {
-	states, producers, millis := map[transaction.State]bool{}, map[int64]bool{}, req.DurationFilterMillis
+	states := map[transaction.State]bool{}
+	producers := map[int64]bool{}
+	millis := req.DurationFilterMillis
 	for _, name := range req.StateFilters {
 		if !states[transaction.State(name)] && !slices.Contains(kafkaTransactionStates, transaction.State(name)) {
 			unknownStates = append(unknownStates, name)
@@ -132,7 +136,8 @@ func listTransactionsFilter(req *kmsg.ListTransactionsRequest, nowMillis int64) 
 func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg.DescribeTransactionsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	resp, mentions := kmsg.NewPtrDescribeTransactionsResponse(), repeatCounter[string]{}
+	resp := kmsg.NewPtrDescribeTransactionsResponse()
+	mentions := repeatCounter[string]{}
 	for _, id := range req.TransactionalIDs {
 		var d *multiraftv1.DescribeTransactionResponse
 		err := cmp.Or(h.authorizer.authorizeTransactionalID(ctx, req, id), mentions.add(id), ctx.Err())
@@ -144,8 +149,11 @@ func (h *transactionHandler) describeTransactions(ctx context.Context, req *kmsg
 		}
 		got := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: transactionErrorCode(req, err)}
 		if t := d.GetTransaction(); t != nil {
-			got.State, got.TimeoutMillis, got.StartTimestamp = t.GetState(), t.GetTimeoutMs(), cmp.Or(t.GetStartMs(), -1)
-			got.ProducerID, got.ProducerEpoch = t.GetProducerId(), int16(t.GetProducerEpoch())
+			got.State = t.GetState()
+			got.TimeoutMillis = t.GetTimeoutMs()
+			got.StartTimestamp = cmp.Or(t.GetStartMs(), -1)
+			got.ProducerID = t.GetProducerId()
+			got.ProducerEpoch = int16(t.GetProducerEpoch())
 		}
 		for _, t := range d.GetTopics() {
 			topic := kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: t.GetName()}
@@ -212,7 +220,8 @@ var errTooManyMarkers = &errorWithKafkaCode{kerr.InvalidRequest.Code, "the reque
 // abort aborts the transaction that the producer in marker m has open in partition p. As in Kafka,
 // it succeeds if the producer has no open transaction there.
 func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersRequestMarker, p markerPartition) error {
-	if w.partitionsProcessed++; w.partitionsProcessed > transaction.ParticipantsMax {
+	w.partitionsProcessed++
+	if w.partitionsProcessed > transaction.ParticipantsMax {
 		return errTooManyMarkers
 	}
 	t, err := w.findTransaction(ctx, m, p)

@@ -66,7 +66,8 @@ func TestTransactionAdmin(t *testing.T) {
 		c := audited.cluster
 		c.awaitCoordinators()
 		c.createTopic("t", 2)
-		leader, admin := int(audited.awaitTopic("t")), c.kafkaClient()
+		leader := int(audited.awaitTopic("t"))
+		admin := c.kafkaClient()
 		// Find a transactional ID whose coordinator is not on the node that leads partition 0.
 		var id string
 		for i := 0; id == ""; i++ {
@@ -136,7 +137,8 @@ func (c *auditedCluster) awaitAbortAuditLines(targets ...string) {
 				done = append(done, l.Target)
 			}
 		}
-		if slices.Sort(done); !slices.Equal(done, targets) {
+		slices.Sort(done)
+		if !slices.Equal(done, targets) {
 			return fmt.Errorf("got %q", done)
 		}
 		return nil
@@ -150,11 +152,14 @@ func checkTransactionFilters(c *cluster, admin *kgo.Client, id string, producerI
 		change func(*request)
 		want   string
 	}{
-		"none":            {func(*request) {}, open + " idle:Empty"},
-		"state":           {func(r *request) { r.StateFilters = []string{"Empty", "Dead"} }, "idle:Empty"},
-		"unknown state":   {func(r *request) { r.StateFilters = []string{"ongoing"} }, "ongoing"},
-		"producer":        {func(r *request) { r.ProducerIDFilters = []int64{producerID} }, open},
-		"short duration":  {func(r *request) { r.DurationFilterMillis, r.StateFilters = 0, []string{"Empty"} }, ""},
+		"none":          {func(*request) {}, open + " idle:Empty"},
+		"state":         {func(r *request) { r.StateFilters = []string{"Empty", "Dead"} }, "idle:Empty"},
+		"unknown state": {func(r *request) { r.StateFilters = []string{"ongoing"} }, "ongoing"},
+		"producer":      {func(r *request) { r.ProducerIDFilters = []int64{producerID} }, open},
+		"short duration": {func(r *request) {
+			r.DurationFilterMillis = 0
+			r.StateFilters = []string{"Empty"}
+		}, ""},
 		"long duration":   {func(r *request) { r.DurationFilterMillis = 3600_000 }, ""},
 		"pattern":         {func(r *request) { r.TransactionalIDPattern = new("i.*") }, "idle:Empty"},
 		"partial pattern": {func(r *request) { r.TransactionalIDPattern = new("idl") }, ""},
@@ -175,7 +180,8 @@ func checkOpenTransactionIsDescribed(c *cluster, admin *kgo.Client, id string, p
 	slices.SortFunc(described.TransactionStates, func(a, b kmsg.DescribeTransactionsResponseTransactionState) int {
 		return strings.Compare(a.TransactionalID, b.TransactionalID)
 	})
-	if s := described.TransactionStates; s[0].State != "Ongoing" || s[0].ProducerID != producerID || s[0].StartTimestamp <= 0 ||
+	s := described.TransactionStates
+	if s[0].State != "Ongoing" || s[0].ProducerID != producerID || s[0].StartTimestamp <= 0 ||
 		len(s[0].Topics) != 1 || !slices.Equal(s[0].Topics[0].Partitions, []int32{0, 1}) || s[1].ErrorCode != kerr.TransactionalIDNotFound.Code {
 		c.t.Errorf("DescribeTransactions(open, unknown) = %+v, want Ongoing for producer %d on partitions [0 1] with a start time, and TRANSACTIONAL_ID_NOT_FOUND", s, producerID)
 	}
@@ -237,13 +243,19 @@ func TestOptionalTransactionalIDNeedsACL(t *testing.T) {
 		g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "*"), allowRule("ada", acl.All, acl.Group, "*"), allowRule("ada", acl.All, acl.Cluster, ""))
 		ada := g.kafkaClient(saslLoginAs("ada"))
 		requests := sampleRequestsByAPI(t, "app-1")
-		find, initID, produce := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest), requests[kmsg.InitProducerID].(*kmsg.InitProducerIDRequest), requests[kmsg.Produce].(*kmsg.ProduceRequest)
-		find.CoordinatorType, initID.TransactionalID, initID.TransactionTimeoutMillis, produce.TransactionID = 1, new("app-1"), 60_000, new("app-1")
+		find := requests[kmsg.FindCoordinator].(*kmsg.FindCoordinatorRequest)
+		initID := requests[kmsg.InitProducerID].(*kmsg.InitProducerIDRequest)
+		produce := requests[kmsg.Produce].(*kmsg.ProduceRequest)
+		find.CoordinatorType = 1
+		initID.TransactionalID = new("app-1")
+		initID.TransactionTimeoutMillis = 60_000
+		produce.TransactionID = new("app-1")
 		markTransactional(produce.Topics[0].Partitions[0].Records)
 		check := func(when string, want ...bool) {
 			t.Helper()
 			for i, req := range []kmsg.Request{find, initID, g.withProduceTopicID(produce)} {
-				if resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req); hasAuthorizationError(reflect.ValueOf(resp).Elem()) == want[i] {
+				resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
+				if hasAuthorizationError(reflect.ValueOf(resp).Elem()) == want[i] {
 					t.Errorf("%s %s: got %+v, want allowed = %v", kmsg.NameForKey(req.Key()), when, resp, want[i])
 				}
 			}
@@ -265,7 +277,10 @@ func markTransactional(batch []byte) {
 	if err := b.ReadFrom(batch); err != nil {
 		panic(err)
 	}
-	b.Attributes, b.ProducerID, b.ProducerEpoch, b.FirstSequence = b.Attributes|0x10, 1, 0, 0
+	b.Attributes = b.Attributes | 0x10
+	b.ProducerID = 1
+	b.ProducerEpoch = 0
+	b.FirstSequence = 0
 	const crcEnd = 21
 	b.CRC = int32(crc32.Checksum(b.AppendTo(nil)[crcEnd:], crc32.MakeTable(crc32.Castagnoli)))
 	copy(batch, b.AppendTo(nil))

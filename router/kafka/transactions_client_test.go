@@ -32,7 +32,8 @@ func (c *cluster) readUntilValue(topic string, partition int32, level kgo.Isolat
 		fetches := consumer.PollFetches(c.ctx)
 		must(c.t, fetches.Err())
 		for _, r := range fetches.Records() {
-			if records = append(records, fmt.Sprintf("%d:%s", r.Offset, r.Value)); string(r.Value) == last {
+			records = append(records, fmt.Sprintf("%d:%s", r.Offset, r.Value))
+			if string(r.Value) == last {
 				return records
 			}
 		}
@@ -49,7 +50,8 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 				c := &cluster{Cluster: c.Cluster, t: t, ctx: c.ctx, goClient: c.goClient}
 				c.createTopic(name, 2)
 				opts := append(slices.Clone(versions), kgo.TransactionalID(name), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-				first, second := c.kafkaClient(opts...), c.kafkaClient(opts...)
+				first := c.kafkaClient(opts...)
+				second := c.kafkaClient(opts...)
 				c.writeTransaction(first, name, "committed")
 				must(t, first.EndTransaction(c.ctx, kgo.TryCommit))
 				c.writeTransaction(first, name, "aborted")
@@ -64,7 +66,9 @@ func TestTransactionsWithFranzGo(t *testing.T) {
 					if got, want := c.readUntilValue(name, partition, kgo.ReadCommitted(), "last"), []string{"0:committed", "6:last"}; !slices.Equal(got, want) {
 						t.Errorf("read_committed: got %q, want %q", got, want)
 					}
-					if got, want := c.readUntilValue(name, partition, kgo.ReadUncommitted(), "last"), []string{"0:committed", "2:aborted", "4:fenced", "6:last"}; !slices.Equal(got, want) {
+					got := c.readUntilValue(name, partition, kgo.ReadUncommitted(), "last")
+					want := []string{"0:committed", "2:aborted", "4:fenced", "6:last"}
+					if !slices.Equal(got, want) {
 						t.Errorf("read_uncommitted: got %q, want %q", got, want)
 					}
 				}

@@ -76,7 +76,9 @@ func (p *txnProducer) produceRequest(partition int32, value string) *kmsg.Produc
 	batch := encodeProducerBatch(p.t, recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.nextSequence[partition]}, value)
 	recordbatch.SetTransactional(batch, true)
 	req := produceRequestFor(p.name, batch)
-	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = p.requestVersion(12), &p.name, partition
+	req.Version = p.requestVersion(12)
+	req.TransactionID = &p.name
+	req.Topics[0].Partitions[0].Partition = partition
 	return req
 }
 
@@ -93,15 +95,20 @@ func (p *txnProducer) endTxnRequest(commit bool) *kmsg.EndTxnRequest {
 func (p *txnProducer) send(req kmsg.Request) kmsg.Response {
 	p.t.Helper()
 	resp := roundTripAtVersion[kmsg.Response](p.conn, req.GetVersion(), req)
-	id, epoch := int64(-1), int16(-1)
+	id := int64(-1)
+	epoch := int16(-1)
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
-		id, epoch = resp.ProducerID, resp.ProducerEpoch
+		id = resp.ProducerID
+		epoch = resp.ProducerEpoch
 	case *kmsg.EndTxnResponse:
-		id, epoch = resp.ProducerID, resp.ProducerEpoch
+		id = resp.ProducerID
+		epoch = resp.ProducerEpoch
 	}
 	if id >= 0 && (id != p.producerID || epoch != p.epoch) {
-		p.producerID, p.epoch, p.nextSequence = id, epoch, [2]int32{}
+		p.producerID = id
+		p.epoch = epoch
+		p.nextSequence = [2]int32{}
 	}
 	return resp
 }
@@ -209,7 +216,8 @@ func describeBatches(t testing.TB, resp kmsg.Response) string {
 	var all []string
 	for _, topic := range resp.(*kmsg.FetchResponse).Topics {
 		for _, p := range topic.Partitions {
-			if must(t, kerr.ErrorForCode(p.ErrorCode)); len(p.AbortedTransactions) > 0 {
+			must(t, kerr.ErrorForCode(p.ErrorCode))
+			if len(p.AbortedTransactions) > 0 {
 				t.Errorf("Fetch returned aborted transactions %v, want none", p.AbortedTransactions)
 			}
 			all = append(all, fmt.Sprintf("%d/%d", p.LastStableOffset, p.HighWatermark))

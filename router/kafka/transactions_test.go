@@ -40,12 +40,14 @@ func TestTransactionRequests(t *testing.T) {
 }
 
 func testTxnInit(p *txnProducer) {
-	first, retry := p.producerID, p.initProducerIDRequest()
+	first := p.producerID
+	retry := p.initProducerIDRequest()
 	// A new transactional ID must start at epoch 0, because Flink uses that to recognize an unused
 	// ID.
 	wantText(p.t, fmt.Sprint(p.epoch), "0")
 	for range 2 {
-		if p.sendAndWantErrors(retry, nil); p.producerID != first || p.epoch != 1 {
+		p.sendAndWantErrors(retry, nil)
+		if p.producerID != first || p.epoch != 1 {
 			p.t.Errorf("InitProducerId = producer %d in epoch %d, want %d in epoch 1", p.producerID, p.epoch, first)
 		}
 	}
@@ -119,7 +121,9 @@ func testTxnEnd(p *txnProducer) {
 	p.sendAndWantErrors(p.endTxnRequest(true), kerr.InvalidTxnState)
 	for _, commit := range []bool{true, false} {
 		p.write(0, "a")
-		wantEpoch, same, opposite := p.epoch, p.endTxnRequest(commit), p.endTxnRequest(!commit)
+		wantEpoch := p.epoch
+		same := p.endTxnRequest(commit)
+		opposite := p.endTxnRequest(!commit)
 		if p.usesProtocolV2 {
 			wantEpoch++
 		}
@@ -225,7 +229,8 @@ func testTxnOffsetErrors(p *txnProducer) {
 		p.sendAndWantErrors(p.addOffsetsRequest(), nil)
 	}
 	stranger := p.commitOffsetRequest(2)
-	stranger.MemberID, stranger.Generation = "stranger", 1
+	stranger.MemberID = "stranger"
+	stranger.Generation = 1
 	p.sendAndWantErrors(stranger, kerr.IllegalGeneration)
 	mixed := p.commitOffsetRequest(3)
 	mixed.Topics[0].Partitions = append([]kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: 2}, {Partition: 1, Metadata: new(strings.Repeat("m", 4097))}}, mixed.Topics[0].Partitions...)
@@ -239,7 +244,8 @@ func testTxnOffsetErrors(p *txnProducer) {
 func testTxnDelayedRequests(abandoned *txnProducer) {
 	abandoned.write(0, "first")
 	abandoned.commitOffset(1)
-	delayedEnd, delayedOffset := abandoned.endTxnRequest(true), abandoned.commitOffsetRequest(1)
+	delayedEnd := abandoned.endTxnRequest(true)
+	delayedOffset := abandoned.commitOffsetRequest(1)
 	p := abandoned.withNewConnection(1)
 	// This EndTxn is not rejected as a delayed request, because p has the producer's newest
 	// connection.
@@ -342,7 +348,8 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 		awaitCoordinator := func(stopped int32) (node int32) {
 			testkit.Eventually(t, "a coordinator serves requests", func() bool {
 				found := f.startRequest(stopped%3+1, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: f.name})().(*kmsg.FindCoordinatorResponse)
-				if node = found.NodeID; found.ErrorCode != 0 || node == stopped {
+				node = found.NodeID
+				if found.ErrorCode != 0 || node == stopped {
 					return false
 				}
 				return (&txnProducer{fetchTestTopic: f}).withNewConnection(node).fetchOffset(false) == "none"
@@ -380,10 +387,12 @@ func TestTransactionsNeedTransactionalIDACL(t *testing.T) {
 		g.createUser("ada")
 		g.createTopicAsAdmin("t")
 		g.changeACLs([]*multiraftv1.AccessRule{allowRule("ada", acl.All, acl.Topic, "t"), allowRule("ada", acl.All, acl.Group, "t")}, nil)
-		ada, p := g.kafkaClient(saslLoginAs("ada")), &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
+		ada := g.kafkaClient(saslLoginAs("ada"))
+		p := &txnProducer{fetchTestTopic: &fetchTestTopic{cluster: g.cluster, name: "t"}}
 		for _, req := range []kmsg.Request{p.initProducerIDRequest(), p.addPartitionsRequest(0), p.addOffsetsRequest(), p.produceRequest(0, "a"), p.commitOffsetRequest(1), p.endTxnRequest(true)} {
 			resp := sendRequestToNode[kmsg.Response](g.cluster, ada, 1, req)
-			if got := responseErrors(reflect.ValueOf(resp).Elem()); len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
+			got := responseErrors(reflect.ValueOf(resp).Elem())
+			if len(got) != 1 || got[0] != kerr.TransactionalIDAuthorizationFailed {
 				t.Errorf("%s without a transactional ID ACL = %v, want TRANSACTIONAL_ID_AUTHORIZATION_FAILED", kmsg.NameForKey(req.Key()), got)
 			}
 		}

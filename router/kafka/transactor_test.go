@@ -131,7 +131,8 @@ func (f *transactorFixture) wantNextValue(k *client.Consumer, want string) {
 func (f *transactorFixture) wantCommittedOffset(want int64) {
 	f.t.Helper()
 	g, err := f.goClient.DescribeConsumerGroup(f.ctx, f.name)
-	if must(f.t, err); len(g.GetPositions()) != 1 || g.GetPositions()[0].GetCommitted() != want {
+	must(f.t, err)
+	if len(g.GetPositions()) != 1 || g.GetPositions()[0].GetCommitted() != want {
 		f.t.Fatalf("the positions are %v, want the committed offset %d", g.GetPositions(), want)
 	}
 }
@@ -186,7 +187,10 @@ func testTransactorAborts(f *transactorFixture) {
 	t := f.newTransactor(f.goClient, client.TransactorConfig{Producer: client.ProducerConfig{Compression: client.Zstd}})
 	must(f.t, t.Do(f.ctx, func(*client.Tx) error { return nil }))
 	var ended *client.Tx
-	must(f.t, f.runTransaction(t, "first", func(tx *client.Tx) error { ended = tx; return nil }))
+	must(f.t, f.runTransaction(t, "first", func(tx *client.Tx) error {
+		ended = tx
+		return nil
+	}))
 	if err := f.write(ended, "late"); !errors.Is(err, client.ErrClosed) {
 		f.t.Errorf("Append() after the transaction ended = %v, want ErrClosed", err)
 	}
@@ -196,7 +200,10 @@ func testTransactorAborts(f *transactorFixture) {
 		return nil
 	}), client.ErrAborted)
 	ctx, cancel := context.WithCancel(f.ctx)
-	f.wantTransactionError(t.Do(ctx, func(tx *client.Tx) error { defer cancel(); return f.write(tx, "canceled") }), client.ErrAborted)
+	f.wantTransactionError(t.Do(ctx, func(tx *client.Tx) error {
+		defer cancel()
+		return f.write(tx, "canceled")
+	}), client.ErrAborted)
 	func() {
 		defer func() {
 			if r := recover(); r != errRejectedByTest {
@@ -245,7 +252,8 @@ func testTransactorTimeout(f *transactorFixture) {
 			}
 			return err
 		})
-		if f.wantTransactionError(err, client.ErrAborted); !strings.Contains(err.Error(), "timed out") {
+		f.wantTransactionError(err, client.ErrAborted)
+		if !strings.Contains(err.Error(), "timed out") {
 			f.t.Errorf("Do() past the transaction timeout = %v, want an error containing \"timed out\"", err)
 		}
 	}
@@ -277,7 +285,8 @@ func testTransactorRecreatedTopic(f *transactorFixture) {
 		_, err = tx.Append(f.ctx, f.name, 0, client.Record{Value: []byte("old transaction")})
 		return err
 	})
-	if f.wantTransactionError(err, client.ErrAborted); !errors.Is(err, client.UnknownTopic) {
+	f.wantTransactionError(err, client.ErrAborted)
+	if !errors.Is(err, client.UnknownTopic) {
 		f.t.Errorf("transaction on a recreated topic = %v, want UnknownTopic", err)
 	}
 	f.wantCommitted(t)
@@ -365,7 +374,8 @@ func testTransactorOutcomeUnknown(f *transactorFixture) {
 	var beforeLosingResponse func()
 	c := f.clientWithHook(v1.TransactionService_EndTransaction_FullMethodName, func() error {
 		hook := beforeLosingResponse
-		if beforeLosingResponse = nil; hook == nil {
+		beforeLosingResponse = nil
+		if hook == nil {
 			return nil
 		}
 		hook()
@@ -412,7 +422,8 @@ func testTransactorChecksMembership(f *transactorFixture) {
 	_, err = v1.NewConsumerServiceClient(conn).ConsumerHeartbeat(f.ctx, &v1.ConsumerHeartbeatRequest{Group: f.name, MemberId: g.GetMembers()[0].GetMemberId(), MemberEpoch: -1})
 	must(f.t, err)
 	err = f.runTransaction(t, "removed", nil)
-	if f.wantTransactionError(err, client.ErrAborted); !errors.Is(err, client.ConsumerReplaced) {
+	f.wantTransactionError(err, client.ErrAborted)
+	if !errors.Is(err, client.ConsumerReplaced) {
 		f.t.Errorf("transaction of a removed group member = %v, want ConsumerReplaced", err)
 	}
 	f.wantNextValue(k, "a")
@@ -437,7 +448,8 @@ func testTransactorDelaysRebalance(f *transactorFixture) {
 	observed, err := f.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			err := invoke(ctx, method, req, resp, conn, opts...)
-			if r, ok := resp.(*v1.ConsumerHeartbeatResponse); ok && len(r.GetReads()) == 1 && len(r.GetReads()[0].GetPartitions()) == 1 {
+			r, ok := resp.(*v1.ConsumerHeartbeatResponse)
+			if ok && len(r.GetReads()) == 1 && len(r.GetReads()[0].GetPartitions()) == 1 {
 				reportRevoked()
 			}
 			return err

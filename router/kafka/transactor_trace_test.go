@@ -39,7 +39,8 @@ func (f *transactorFixture) wantSpans(traceID string, want map[string]int) {
 		got := map[string]int{}
 		for _, n := range nodes {
 			for _, s := range n.GetSpans() {
-				if got[s.GetName()]++; s.GetName() == trace.SpanTransactionWrite {
+				got[s.GetName()]++
+				if s.GetName() == trace.SpanTransactionWrite {
 					got[appendLinkCountKey] += len(s.GetLinks())
 				}
 			}
@@ -57,7 +58,10 @@ func testTransactorTrace(f *transactorFixture) {
 	t := f.newTransactor(f.Client(client.Config{Tracer: sampleAllTracer{}}), client.TransactorConfig{})
 	f.wantNextValue(f.newInputConsumer(t, client.ConsumerConfig{}, "a"), "a")
 	var traceID string
-	must(f.t, f.runTransaction(t, "a", func(tx *client.Tx) error { traceID = tx.TraceID(); return nil }))
+	must(f.t, f.runTransaction(t, "a", func(tx *client.Tx) error {
+		traceID = tx.TraceID()
+		return nil
+	}))
 	f.wantSpans(traceID, map[string]int{trace.SpanTransactionCoordinate: 1, trace.SpanTransactionAdd: 3, trace.SpanTransactionBegin: 3, trace.SpanAppend: 2,
 		trace.SpanTransactionDecision: 1, trace.SpanTransactionEnd: 3, trace.SpanCommit: 12, "multiraft.v1.TransactionService/EndTransaction": 1})
 }

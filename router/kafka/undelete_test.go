@@ -35,7 +35,9 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 		committed := j.consumeUntilOffsets(c.ctx, c, halfwayOffsets)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		name := "orders"
-		req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
+		req.TopicNames = []string{name}
+		req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
+		req.TimeoutMillis = 20_000
 		must(t, kerr.ErrorForCode(mustSendRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
 		for _, p := range before.GetPartitions() {
 			// The test expects the undelete to restart the replicas, so wait until they have stopped. A
@@ -50,7 +52,8 @@ func TestConsumersResumeAfterUndelete(t *testing.T) {
 			t.Fatalf("UndeleteTopic() = %v with topic ID %v, want ready and the ID of %v", back, after.GetTopicId(), before)
 		}
 		for i, p := range after.GetPartitions() {
-			if was := before.GetPartitions()[i]; p.GetHighWatermark() != was.GetHighWatermark() || p.GetTerm() <= was.GetTerm() {
+			was := before.GetPartitions()[i]
+			if p.GetHighWatermark() != was.GetHighWatermark() || p.GetTerm() <= was.GetTerm() {
 				t.Errorf("undeleted partition %d has high watermark %d in term %d, want %d in a term above %d", i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
 			}
 		}

@@ -47,7 +47,8 @@ func (m *Memory) Expect(bytes int) {
 		return
 	}
 	bytes = min(bytes, preallocatedBytesMax)
-	if bytes += bytes/headerOverheadDivisor + headerOverheadBytes; bytes <= len(m.freeBufferSpace) {
+	bytes += bytes/headerOverheadDivisor + headerOverheadBytes
+	if bytes <= len(m.freeBufferSpace) {
 		return
 	}
 	b := bufferPool.Get(bytes)
@@ -67,7 +68,8 @@ func (m *Memory) Release() {
 	for _, b := range m.borrowedBuffers {
 		bufferPool.Put(b)
 	}
-	m.borrowedBuffers, m.freeBufferSpace = nil, nil
+	m.borrowedBuffers = nil
+	m.freeBufferSpace = nil
 }
 
 // ReleaseIfMostlyUnused frees m early if most of its memory is wasted. values must list everything

@@ -42,7 +42,8 @@ type uncopiedSlice struct {
 func NewMessage(parts [][]byte) *Message {
 	copiedBytes := messageBufferBytesMin
 	for _, p := range parts {
-		if copiedBytes += partHeaderBytes; len(p) <= copiedPartBytesMax {
+		copiedBytes += partHeaderBytes
+		if len(p) <= copiedPartBytesMax {
 			copiedBytes += len(p)
 		}
 	}
@@ -106,7 +107,9 @@ func (m *Message) NetBuffers() net.Buffers {
 func (m *Message) Release() {
 	*m.copiedBytesBuffer = m.CopiedBytes
 	bufferPool.Put(m.copiedBytesBuffer)
-	m.CopiedBytes, m.uncopiedSlices, m.copiedBytesBuffer = nil, nil, nil
+	m.CopiedBytes = nil
+	m.uncopiedSlices = nil
+	m.copiedBytesBuffer = nil
 }
 
 // GRPCBuffers returns the message as gRPC buffers. onWritten is called once gRPC has finished with

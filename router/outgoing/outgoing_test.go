@@ -18,7 +18,8 @@ import (
 // one-byte key, repeated.
 func newFilledStore(t *testing.T) store.View {
 	t.Helper()
-	kv, b := store.NewMem(), new(store.Batch)
+	kv := store.NewMem()
+	b := new(store.Batch)
 	for i := range 64 {
 		b.Set([]byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, 1+i*i*20))
 	}
@@ -47,7 +48,8 @@ func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Mess
 		}
 		values = append(values, value)
 	}
-	packed, want := NewMessage(values), []byte(nil)
+	packed := NewMessage(values)
+	want := []byte(nil)
 	for i, k := range keys {
 		head := fmt.Sprint(k)
 		packed.CopiedBytes = append(packed.CopiedBytes, head...)
@@ -58,7 +60,8 @@ func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Mess
 }
 
 func TestMessageBuffersMatchInput(t *testing.T) {
-	v, rnd := newFilledStore(t), rand.New(rand.NewPCG(1, 2))
+	v := newFilledStore(t)
+	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var m Memory
 		packed, want := buildResponse(t, v, &m, rnd)
@@ -77,7 +80,8 @@ func TestMemoryNotReusedWhileGRPCReads(t *testing.T) {
 		all.Go(func() {
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			for range 200 {
-				m, released := new(Memory), make(chan struct{})
+				m := new(Memory)
+				released := make(chan struct{})
 				packed, want := buildResponse(t, v, m, rnd)
 				s := packed.GRPCBuffers(func() {
 					m.Release()
@@ -114,7 +118,8 @@ func readLikeGRPC(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) 
 func TestPreallocateCapsHugeSizeHint(t *testing.T) {
 	for _, bytes := range []int{math.MinInt, 0, math.MaxInt} {
 		var m Memory
-		if m.Expect(bytes); len(m.freeBufferSpace) > 2*preallocatedBytesMax {
+		m.Expect(bytes)
+		if len(m.freeBufferSpace) > 2*preallocatedBytesMax {
 			t.Errorf("Expect(%d) preallocated %d bytes, want at most %d", bytes, len(m.freeBufferSpace), 2*preallocatedBytesMax)
 		}
 		m.Release()
@@ -124,18 +129,21 @@ func TestPreallocateCapsHugeSizeHint(t *testing.T) {
 // Release must return each buffer to the pool once, even if called repeatedly, and must accept a
 // nil or empty Memory.
 func TestReleaseReturnsBuffersOnce(t *testing.T) {
-	counting, shared := &countingPool{BufferPool: bufferPool}, bufferPool
+	counting := &countingPool{BufferPool: bufferPool}
+	shared := bufferPool
 	bufferPool = counting
 	t.Cleanup(func() { bufferPool = shared })
 	(*Memory)(nil).Release()
 	var m Memory
-	if m.Release(); counting.putCount != 0 {
+	m.Release()
+	if counting.putCount != 0 {
 		t.Errorf("a nil and an empty Memory returned %d buffers, want 0", counting.putCount)
 	}
 	m.Expect(1 << 10)
 	m.Expect(1 << 20)
 	m.Release()
-	if m.Release(); counting.putCount != 2 || m.freeBufferSpace != nil {
+	m.Release()
+	if counting.putCount != 2 || m.freeBufferSpace != nil {
 		t.Errorf("two Release() calls returned %d buffers and kept %d bytes, want 2 and 0", counting.putCount, len(m.freeBufferSpace))
 	}
 }
@@ -159,8 +167,10 @@ func TestMemoryReleasedIfMostlyUnused(t *testing.T) {
 		copy(buffer, "batch")
 		values := [][]byte{buffer[:usedBytes]}
 		m.ReleaseIfMostlyUnused(values)
-		released, copied := len(m.borrowedBuffers) == 0, &values[0][0] != &buffer[0]
-		if want := usedBytes < expectedBytes; released != want || copied != want || len(values[0]) != usedBytes || string(values[0][:5]) != "batch" {
+		released := len(m.borrowedBuffers) == 0
+		copied := &values[0][0] != &buffer[0]
+		want := usedBytes < expectedBytes
+		if released != want || copied != want || len(values[0]) != usedBytes || string(values[0][:5]) != "batch" {
 			t.Errorf("ReleaseIfMostlyUnused(%d bytes used): released %v, copied %v, value %.5q, want both %v and the value \"batch\" intact", usedBytes, released, copied, values[0], want)
 		}
 		m.Release()

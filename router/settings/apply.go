@@ -38,12 +38,14 @@ func FindByName(name string) (*Setting, bool) {
 
 // EffectiveValue returns the value of s that applies to topic t, and whether it was set explicitly.
 func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
-	if value, set = metadata.LookupSetting(t.Config, s.Name); set {
+	value, set = metadata.LookupSetting(t.Config, s.Name)
+	if set {
 		return value, true
 	}
 	// A retention limit that was set through the gRPC API is stored only in a numeric field of the
 	// config, and not as a named setting. Check those fields too.
-	switch value = s.defaultValue(t); s.Name {
+	value = s.defaultValue(t)
+	switch s.Name {
 	case RetentionMs:
 		if ms := t.Config.GetRetentionMs(); ms != defaultRetentionMsForPolicy(t.Config) {
 			value = formatRetentionLimit(ms)
@@ -84,7 +86,8 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 		return nil, nil, err
 	}
 	applyRetentionChanges(t.Config, next, changes)
-	if policy, _ := metadata.LookupSetting(next, metadata.SettingCleanupPolicy); policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
+	policy, _ := metadata.LookupSetting(next, metadata.SettingCleanupPolicy)
+	if policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
 		return nil, nil, newInvalidSettingError(metadata.SettingCleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, changes, nil
@@ -94,7 +97,8 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 // so whatever the cleanup policy is.
 func checkCompactionLagRange(c *metav1.TopicConfig) error {
 	minLag, _ := metadata.LookupSetting(c, compaction.SettingMinLagMs)
-	if maxLag, set := metadata.LookupSetting(c, compaction.SettingMaxLagMs); set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
+	maxLag, set := metadata.LookupSetting(c, compaction.SettingMaxLagMs)
+	if set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
 		return newInvalidSettingError(compaction.SettingMinLagMs, "cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag", minLag, compaction.SettingMaxLagMs, maxLag)
 	}
 	return nil

@@ -164,7 +164,8 @@ func TestAppendRulesOfDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(10, func() { rules = AppendRulesOf(config) }); n != 0 {
 		t.Errorf("AppendRulesOf() made %v allocations, want 0", n)
 	}
-	if earliest, latest := rules.TimestampRange(100); !rules.RequiresCodec || rules.CompressionLevel != 1 || earliest != 70 || latest != math.MaxInt64 {
+	earliest, latest := rules.TimestampRange(100)
+	if !rules.RequiresCodec || rules.CompressionLevel != 1 || earliest != 70 || latest != math.MaxInt64 {
 		t.Errorf("AppendRulesOf() = %+v with TimestampRange(100) = %d to %d, want a required codec at level 1 and 70 to MaxInt64", rules, earliest, latest)
 	}
 }
@@ -183,7 +184,8 @@ func FuzzApplyChanges(f *testing.F) {
 		if again, _, err := ApplyChanges(newTopic(), changes); err != nil || !proto.Equal(again, config) {
 			t.Errorf("ApplyChanges(normalized changes) = %v, %v, want %v", again, err, config)
 		}
-		if r := AppendRulesOf(config); min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 || min(r.TimestampPastMillisMax, r.TimestampFutureMillisMax) < 0 {
+		r := AppendRulesOf(config)
+		if min(r.BatchBytesMax, r.DecompressedRecordBytesMax) < 0 || min(r.TimestampPastMillisMax, r.TimestampFutureMillisMax) < 0 {
 			t.Errorf("AppendRulesOf(%v) = %+v, want no negative limit", config, r)
 		}
 	})
@@ -208,7 +210,8 @@ func TestDefaultsCanBeSetExplicitly(t *testing.T) {
 			t.Errorf("EffectiveValue(%s) after setting it = %q, %v, want %q, true", s.Name, v, set, held)
 		}
 		if s.Support == Unsupported {
-			if _, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: s.Name, Value: proto.String("17")}}); err == nil {
+			_, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: s.Name, Value: proto.String("17")}})
+			if err == nil {
 				t.Errorf("ApplyChanges(%s=17) succeeded for an unsupported setting, want an error", s.Name)
 			}
 		}
@@ -252,7 +255,8 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 			t.Errorf("%s: setup: ApplyChanges(%q) = %v, want nil", x.name, x.before, err)
 			continue
 		}
-		topic.Config, topic.ReplicationFactor = config, x.replicas
+		topic.Config = config
+		topic.ReplicationFactor = x.replicas
 		next, _, err := ApplyChanges(topic, parseSettings(x.change))
 		var refused *InvalidSettingError
 		switch {
@@ -270,7 +274,8 @@ func TestVersion7RejectsCompactWithRetention(t *testing.T) {
 	topic := newTopic()
 	topic.ClusterVersion = raftcore.Version7
 	for _, limit := range []string{"retention.ms=5", "retention.bytes=5"} {
-		if _, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+limit)); err == nil || !strings.Contains(err.Error(), "while the topic has a retention limit") {
+		_, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+limit))
+		if err == nil || !strings.Contains(err.Error(), "while the topic has a retention limit") {
 			t.Errorf("ApplyChanges(cleanup.policy=compact %s) at version 7 = %v, want an error about the retention limit", limit, err)
 		}
 	}
@@ -298,9 +303,11 @@ func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		topic.Config, config.Compacting = config, x.compacting
+		topic.Config = config
+		config.Compacting = x.compacting
 		before, set := retentionMs.EffectiveValue(topic)
-		if topic.Config, _, err = ApplyChanges(topic, parseSettings("cleanup.policy="+x.newPolicy)); err != nil {
+		topic.Config, _, err = ApplyChanges(topic, parseSettings("cleanup.policy="+x.newPolicy))
+		if err != nil {
 			t.Fatal(err)
 		}
 		after, _ := retentionMs.EffectiveValue(topic)

@@ -20,7 +20,8 @@ func TrimValue(v string) string {
 
 // SplitList returns the trimmed items of a value of type List.
 func SplitList(v string) []string {
-	if v = TrimValue(v); v == "" {
+	v = TrimValue(v)
+	if v == "" {
 		return nil
 	}
 	items := strings.Split(v, ",")
@@ -36,7 +37,8 @@ func (t ValueType) normalize(v string) (string, error) {
 	v = TrimValue(v)
 	switch t {
 	case Boolean:
-		if v = strings.ToLower(v); v != "true" && v != "false" {
+		v = strings.ToLower(v)
+		if v != "true" && v != "false" {
 			return "", errors.New("the value must be true or false")
 		}
 	case Int:

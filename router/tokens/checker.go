@@ -72,7 +72,8 @@ func (c *Checker) RunKeyReloadLoop(ctx context.Context) {
 // token names an unknown key. It always waits at least keyReloadRetryInterval, so that clients
 // cannot force frequent reloads. It returns false if ctx is done.
 func (c *Checker) waitUntilReloadDue(ctx context.Context, next time.Duration) bool {
-	soonest, latest := time.NewTimer(keyReloadRetryInterval), time.NewTimer(next)
+	soonest := time.NewTimer(keyReloadRetryInterval)
+	latest := time.NewTimer(next)
 	defer soonest.Stop()
 	defer latest.Stop()
 	select {

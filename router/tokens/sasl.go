@@ -18,7 +18,8 @@ func ParseOAuthBearer(message []byte) (token, authzID string, err error) {
 		return "", "", ErrMalformed
 	}
 	if fields[1] != "" {
-		if authzID, ok = strings.CutPrefix(fields[1], "a="); !ok || authzID == "" {
+		authzID, ok = strings.CutPrefix(fields[1], "a=")
+		if !ok || authzID == "" {
 			return "", "", ErrMalformed
 		}
 		authzID = strings.NewReplacer("=2C", ",", "=3D", "=").Replace(authzID)

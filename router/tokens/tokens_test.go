@@ -62,7 +62,8 @@ func signToken(t testing.TB, algorithm jose.SignatureAlgorithm, key any, id stri
 func validClaimsWith(change map[string]any) map[string]any {
 	all := map[string]any{"iss": "https://issuer", "aud": []string{"else", "multiraftd"}, "sub": "ada", "exp": time.Now().Add(time.Hour).Unix()}
 	for name, value := range change { // claims are independent, so order does not matter
-		if all[name] = value; value == nil {
+		all[name] = value
+		if value == nil {
 			delete(all, name)
 		}
 	}
@@ -79,7 +80,9 @@ func newChecker(t testing.TB, keySet []byte) *Checker {
 }
 
 func TestCheckVerifiesSignatureAndClaims(t *testing.T) {
-	key, other, secret := newKey(t), newKey(t), []byte(strings.Repeat("secret", 6))
+	key := newKey(t)
+	other := newKey(t)
+	secret := []byte(strings.Repeat("secret", 6))
 	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one"), jose.JSONWebKey{Key: secret, KeyID: "shared"}))
 	in := func(d time.Duration) int64 { return time.Now().Add(d).Unix() }
 	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), ".")[1] + "."
@@ -113,7 +116,8 @@ func TestCheckUsesCustomUserClaim(t *testing.T) {
 	key := newKey(t)
 	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one")))
 	c.cfg.UserClaim = "azp"
-	if h, err := c.Check(signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"azp": "billing"}))); err != nil || h.User != "billing" {
+	h, err := c.Check(signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"azp": "billing"})))
+	if err != nil || h.User != "billing" {
 		t.Errorf("Check(token) with user claim azp = %v, %v, want user billing", h, err)
 	}
 }
@@ -167,7 +171,10 @@ func TestKeysKeptWhenReloadFails(t *testing.T) {
 	must(t, c.reloadKeys(t.Context()))
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	go func() { defer close(ended); c.RunKeyReloadLoop(ctx) }()
+	go func() {
+		defer close(ended)
+		c.RunKeyReloadLoop(ctx)
+	}()
 	<-again
 	cancel()
 	<-ended

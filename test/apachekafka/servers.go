@@ -94,9 +94,11 @@ func (s *Servers) propertiesFileContent(i int) string {
 	for j, addr := range s.ControllerAddrs {
 		voters[j] = fmt.Sprintf("%d@%s", j+1, addr)
 	}
-	protocol, settings := "PLAINTEXT", s.Settings
+	protocol := "PLAINTEXT"
+	settings := s.Settings
 	if s.TLS {
-		protocol, settings = "SSL", slices.Concat([]string{"security.inter.broker.protocol=SSL"}, settings)
+		protocol = "SSL"
+		settings = slices.Concat([]string{"security.inter.broker.protocol=SSL"}, settings)
 	}
 	if s.Racks != nil {
 		settings = slices.Concat(settings, []string{"broker.rack=" + s.Racks[i]})

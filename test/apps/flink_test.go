@@ -40,7 +40,8 @@ rest.bind-address = 127.0.0.1
 func TestFlinkExactlyOnce(t *testing.T) {
 	for _, naming := range []string{"INCREMENTING", "POOLING"} {
 		t.Run(naming, func(t *testing.T) {
-			p, checkpointDir := newPipeline(t), t.TempDir()
+			p := newPipeline(t)
+			checkpointDir := t.TempDir()
 			properties := fmt.Sprintf(flinkProperties, checkpointDir)
 			p.startApplication(t, "flink", properties, p.bootstrapServers(), naming, p.pauseFile)
 			p.checkProcessesNewInput(t)
@@ -104,7 +105,8 @@ func latestCheckpoint(t *testing.T, dir string) string {
 		number, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(filepath.Dir(file)), "chk-"))
 		testkit.Must(t, err)
 		if number > latestNumber {
-			latest, latestNumber = filepath.Dir(file), number
+			latest = filepath.Dir(file)
+			latestNumber = number
 		}
 	}
 	if latest == "" {

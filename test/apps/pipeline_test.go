@@ -48,7 +48,8 @@ type pipeline struct {
 func newPipeline(t *testing.T) *pipeline {
 	t.Helper()
 	p := &pipeline{dir: t.ArtifactDir()}
-	p.pauseFile, p.writeInput = filepath.Join(p.dir, "pause"), p.produceInput
+	p.pauseFile = filepath.Join(p.dir, "pause")
+	p.writeInput = p.produceInput
 	p.cluster, p.client = harness.StartCluster(t, p.dir)
 	p.client.CreateTopic(t, inputTopic, partitionCount, nil)
 	p.client.CreateTopic(t, outputTopic, partitionCount, nil)
@@ -139,7 +140,8 @@ func (p *pipeline) killCoordinator(t *testing.T, record *kgo.Record) {
 	p.checkCommitted(t, record, false)
 	p.application.WaitUntil(t, "the transaction is listed as open", func() error {
 		coordinators, err := p.client.OpenTransactions(t.Context())
-		if p.killedNode = coordinators[record.ProducerID]; err == nil && p.killedNode == 0 {
+		p.killedNode = coordinators[record.ProducerID]
+		if err == nil && p.killedNode == 0 {
 			return fmt.Errorf("producer %d is not among %v", record.ProducerID, coordinators)
 		}
 		return err
@@ -173,7 +175,8 @@ func (p *pipeline) waitUntilOutputEqualsInput(t *testing.T) {
 		lastValues := map[string]int{}
 		for _, r := range output.Records {
 			key := string(r.Key)
-			if lastValues[key]++; valueOf(t, r) != lastValues[key] || lastValues[key] > p.newestInputValue {
+			lastValues[key]++
+			if valueOf(t, r) != lastValues[key] || lastValues[key] > p.newestInputValue {
 				t.Fatalf("committed record number %d of %s has the value %s (partition %d, offset %d); the input ends at %d",
 					lastValues[key], key, r.Value, r.Partition, r.Offset, p.newestInputValue)
 			}

@@ -31,7 +31,8 @@ func (a *comparedConfigs) String() string { return fmt.Sprint(*a) }
 // Set implements flag.Value. It parses "name=[VARIABLE=value ...] directory [flag ...]".
 func (a *comparedConfigs) Set(s string) error {
 	name, rest, ok := strings.Cut(s, "=")
-	words, variables := strings.Fields(rest), 0
+	words := strings.Fields(rest)
+	variables := 0
 	for variables < len(words) && strings.Contains(words[variables], "=") {
 		variables++
 	}

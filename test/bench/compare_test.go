@@ -11,7 +11,8 @@ func TestConfigFlagParsing(t *testing.T) {
 	if err := a.Set("one=bin --trace-ratio 0.01"); err != nil || a[0].name != "one" || a[0].binDir != "bin" || len(a[0].flags) != 2 {
 		t.Errorf("Set(config with flags) gave %+v, %v, want name one, binDir bin and 2 flag arguments", a, err)
 	}
-	if err := a.Set("two=A=1 B=x=y bin"); err != nil || a[1].binDir != "bin" || len(a[1].env) != 2 || a[1].env[1] != "B=x=y" || len(a[1].flags) != 0 {
+	err := a.Set("two=A=1 B=x=y bin")
+	if err != nil || a[1].binDir != "bin" || len(a[1].env) != 2 || a[1].env[1] != "B=x=y" || len(a[1].flags) != 0 {
 		t.Errorf("Set(config with environment) gave %+v, %v, want a second config with binDir bin, env [A=1 B=x=y] and no flags", a, err)
 	}
 	for _, bad := range []string{"", "one", "=bin", "one=", "one=A=1"} {

@@ -16,7 +16,8 @@ var batchingRatios = []counterRatio{
 // formatDeltaRatio returns, as text, the increase of the numerator counter divided by the increase
 // of the denominator counter. before and after are two scrapes of the nodes' metrics.
 func (r counterRatio) formatDeltaRatio(before, after map[string]float64) string {
-	of, per := after[r.numerator]-before[r.numerator], after[r.denominator]-before[r.denominator]
+	of := after[r.numerator] - before[r.numerator]
+	per := after[r.denominator] - before[r.denominator]
 	if per == 0 {
 		return fmt.Sprintf("%s: %s did not move", r.name, r.denominator)
 	}

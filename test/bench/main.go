@@ -45,7 +45,8 @@ func main() {
 	flag.DurationVar(&o.postLoadMeasureTime, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
 	flag.IntVar(&o.basePort, "ports", 0, "first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
 	flag.Parse()
-	o.recordSizes, o.mrbenchArgs = strings.Split(*sizes, ","), flag.Args()
+	o.recordSizes = strings.Split(*sizes, ",")
+	o.mrbenchArgs = flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err := runBenchmarkOrComparison(ctx, o)
 	stop()
@@ -109,7 +110,8 @@ func benchmarkRecordSize(ctx context.Context, c *localcluster.Cluster, o options
 	args := append([]string{"append", "--addr", c.ClientAddrsFlagValue(), "--verify"}, o.mrbenchAppendArgs(0, "bench-"+size, size)...)
 	fmt.Printf("== %s B, %d partitions: mrbench %s\n", size, o.partitions.forConfig(0), strings.Join(args, " "))
 	cmd := c.Command(ctx, "mrbench", args...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("mrbench: %w", err)
 	}

@@ -81,7 +81,8 @@ func (o options) measureReadLoad(ctx context.Context, c *localcluster.Cluster, t
 // number.
 func (o options) runMrbenchPerTopic(ctx context.Context, c *localcluster.Cluster, topicPrefix string, args func(topic string) []string) (trial.Results, error) {
 	return trial.MeasureResourceUse(ctx, c, nodeIDs, o.postLoadMeasureTime, func() (trial.Results, error) {
-		each, errs := make([]trial.Results, o.topicCount), make([]error, o.topicCount)
+		each := make([]trial.Results, o.topicCount)
+		errs := make([]error, o.topicCount)
 		var wg sync.WaitGroup
 		for i := range each {
 			args := append(args(fmt.Sprint(topicPrefix, i)), "--addr", c.ClientAddrsFlagValue(), "-o", "json")
@@ -101,7 +102,8 @@ func combineResults(results []trial.Results) (combined trial.Results) {
 		combined.Records += f.Records
 		combined.RecordsPerS += f.RecordsPerS
 		combined.MBPerS += f.MBPerS
-		combined.Latency.P50, combined.Latency.P99 = max(combined.Latency.P50, f.Latency.P50), max(combined.Latency.P99, f.Latency.P99)
+		combined.Latency.P50 = max(combined.Latency.P50, f.Latency.P50)
+		combined.Latency.P99 = max(combined.Latency.P99, f.Latency.P99)
 	}
 	return combined
 }

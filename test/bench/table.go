@@ -69,7 +69,8 @@ func (t *comparisonTable) print(out io.Writer) error {
 func (t *comparisonTable) printStatistic(w io.Writer, f statistic) {
 	columns := make([][]float64, len(t.configs))
 	for at := range t.configs {
-		if columns[at] = t.valuesPerRound(at, f.value); slices.Min(columns[at]) <= 0 {
+		columns[at] = t.valuesPerRound(at, f.value)
+		if slices.Min(columns[at]) <= 0 {
 			return
 		}
 	}

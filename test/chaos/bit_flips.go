@@ -93,7 +93,8 @@ func (c *cluster) flipBitOnNode(ctx context.Context, id int, kind dataFileKind, 
 		return "", false, err
 	}
 	logProgress("%s of node %d", where, id)
-	before, began := strings.Count(c.LogTail(id), "replica is corrupt"), time.Now()
+	before := strings.Count(c.LogTail(id), "replica is corrupt")
+	began := time.Now()
 	if !kind.flipWhileRunning {
 		if err := c.Start(id); err != nil {
 			return "", false, err
@@ -130,7 +131,8 @@ func flipBitInFile(glob string, r *rand.Rand) (where string, err error) {
 	for _, n := range names {
 		// Stat fails if the file was just deleted.
 		if info, err := os.Stat(n); err == nil && info.Size() >= size {
-			name, size = n, info.Size()
+			name = n
+			size = info.Size()
 		}
 	}
 	if size == 0 {

@@ -55,7 +55,8 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	other, none := good, good
-	other.floodKinds, none.raftGroupCount = []string{"pings", "frogs"}, 0
+	other.floodKinds = []string{"pings", "frogs"}
+	none.raftGroupCount = 0
 	if err := other.validate(); err == nil || !strings.Contains(err.Error(), `"frogs"`) {
 		t.Errorf("validate() with the unknown flood kind frogs = %v, want an error that names it", err)
 	}
@@ -119,13 +120,15 @@ func TestStallsAttributedToRestartPhase(t *testing.T) {
 		{Millis: 40, At: after(980)}, {Millis: 50, At: after(4490)},
 		{Millis: 60, At: after(2400)}, {Millis: 70, At: after(4800)}, // during a startup
 	}, restarts)
-	if want := (longestStallByPhase{shutdown: 50 * time.Millisecond, startup: 70 * time.Millisecond, steadyState: 90 * time.Millisecond}); w != want {
+	want := (longestStallByPhase{shutdown: 50 * time.Millisecond, startup: 70 * time.Millisecond, steadyState: 90 * time.Millisecond})
+	if w != want {
 		t.Errorf("findLongestStallByPhase = %v, want %v", w, want)
 	}
 }
 
 func TestMedianOfEvenCount(t *testing.T) {
-	if m := medianMillis([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond}); m != 3 {
+	m := medianMillis([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond})
+	if m != 3 {
 		t.Errorf("medianMillis(4ms, 100ms, 2ms, 1ms) = %v, want 3", m)
 	}
 }

@@ -68,7 +68,8 @@ type consumerGroup struct {
 
 func (g *consumerGroup) addMember() error {
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stderr = append(os.Environ(), consumerProcessEnvVar+"="+g.brokerAddrs+" "+consumerScenarioTopic+" "+g.groupProtocol), os.Stderr
+	cmd.Env = append(os.Environ(), consumerProcessEnvVar+"="+g.brokerAddrs+" "+consumerScenarioTopic+" "+g.groupProtocol)
+	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -211,7 +212,8 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
 	err = waitUntil(ctx, "the group has a coordinator", func() (bool, error) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
-		req.CoordinatorKey, req.CoordinatorKeys = consumerGroupName, []string{consumerGroupName}
+		req.CoordinatorKey = consumerGroupName
+		req.CoordinatorKeys = []string{consumerGroupName}
 		resp, err := cl.Request(ctx, req)
 		if err != nil {
 			return false, err

@@ -153,7 +153,8 @@ type mrctlProcess struct {
 
 func (c *cluster) startMrctl(ctx context.Context, args ...string) (*mrctlProcess, error) {
 	o := &mrctlProcess{cmd: c.MrctlCommand(ctx, append(args, "--timeout", operationTimeout)...), exitResult: make(chan error, 1)}
-	o.cmd.Stdout, o.cmd.Stderr = &o.output, &o.output
+	o.cmd.Stdout = &o.output
+	o.cmd.Stderr = &o.output
 	if err := o.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting mrctl: %w", err)
 	}

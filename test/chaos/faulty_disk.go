@@ -51,7 +51,8 @@ func newFaultyDisk(ctx context.Context, bin, dir string) (*faultyDisk, error) {
 	if err := errors.Join(errIn, errOut); err != nil {
 		return nil, err
 	}
-	d.commandPipe, d.replyReader = in, bufio.NewReader(out)
+	d.commandPipe = in
+	d.replyReader = bufio.NewReader(out)
 	if err := d.process.Start(); err != nil {
 		return nil, err
 	}

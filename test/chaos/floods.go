@@ -117,7 +117,8 @@ func (c *cluster) measureFlood(ctx context.Context, st *scenarioEnv, kind string
 	}
 	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", fmt.Sprint(st.floodNiceLevel), filepath.Join(st.binDir, "flood"), "-kind", kind}, args...)...)
 	var out, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &stderr
+	cmd.Stdout = &out
+	cmd.Stderr = &stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return f, fmt.Errorf("making a pipe: %w", err)
@@ -135,7 +136,8 @@ func (c *cluster) measureFlood(ctx context.Context, st *scenarioEnv, kind string
 	if err := json.Unmarshal(out.Bytes(), &did); err != nil {
 		return f, fmt.Errorf("reading what the flood did, %q: %w", out.Bytes(), err)
 	}
-	if f.floodOperationCount = did.Did; f.floodOperationCount == 0 {
+	f.floodOperationCount = did.Did
+	if f.floodOperationCount == 0 {
 		return f, errors.New("the flood did nothing")
 	}
 	return f, nil

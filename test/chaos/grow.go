@@ -85,10 +85,12 @@ func (g *clusterGrowth) run(ctx context.Context, c *cluster) (err error) {
 	if err := sleepWithContext(ctx, growWarmup+growBaselineDuration); err != nil {
 		return err
 	}
-	if g.before, err = c.countPlacement(ctx, 3); err != nil {
+	g.before, err = c.countPlacement(ctx, 3)
+	if err != nil {
 		return err
 	}
-	g.after, g.joinedAt = g.before, time.Now()
+	g.after = g.before
+	g.joinedAt = time.Now()
 	if err := c.joinThreeNodes(ctx); err != nil {
 		return err
 	}
@@ -119,7 +121,8 @@ func (g *clusterGrowth) poll(ctx context.Context, c *cluster) error {
 		g.lastTransferAt = time.Now()
 	}
 	g.after = now
-	if g.healthChecks++; g.healthChecks%5 == 0 {
+	g.healthChecks++
+	if g.healthChecks%5 == 0 {
 		logProgress("%d replicas moved; replicas %v, leaders %v", g.movedReplicaCount(), now.replicas, now.leaders)
 	}
 	h, err := c.queryHealth(ctx)
@@ -151,7 +154,8 @@ func (c *cluster) countPlacement(ctx context.Context, n int) (p placementCounts,
 			return p, err
 		}
 		replicas := int(m["multiraft_replicas"]) - 1 // exclude the node's metadata Raft group replica
-		p.replicas, p.leaders = append(p.replicas, replicas), append(p.leaders, int(m["multiraft_replicas_leading"]))
+		p.replicas = append(p.replicas, replicas)
+		p.leaders = append(p.leaders, int(m["multiraft_replicas_leading"]))
 		p.replicasCreated += replicas + int(m["multiraft_router_replicas_deleted_total"])
 		p.leaderTransfers += int(m["multiraft_replica_transfers_total"])
 	}
@@ -161,7 +165,8 @@ func (c *cluster) countPlacement(ctx context.Context, n int) (p placementCounts,
 // isBalanced reports whether every count is within growTolerancePercent of the average, or differs
 // from it by less than one.
 func isBalanced(counts []int) bool {
-	total, n := sumOf(counts), len(counts)
+	total := sumOf(counts)
+	n := len(counts)
 	return total > 0 && !slices.ContainsFunc(counts, func(count int) bool {
 		// deviation is |count - average| multiplied by n, which avoids fractions.
 		deviation := max(count*n-total, total-count*n)

@@ -76,7 +76,8 @@ func (p *keyedProducer) send(ctx context.Context, count int) error {
 // returns the number of records that it has read.
 func (p *keyedProducer) verify(ctx context.Context) (read int, err error) {
 	p.client.AddConsumeTopics(p.topic)
-	unfinished, isCurrent := maps.Clone(p.lastOffsetByPartition), map[string]bool{}
+	unfinished := maps.Clone(p.lastOffsetByPartition)
+	isCurrent := map[string]bool{}
 
 	for len(unfinished) > 0 {
 		fetches := p.client.PollFetches(ctx)

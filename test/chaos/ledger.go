@@ -78,7 +78,8 @@ func (l *ledger) newTransfer() *transfer {
 func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t.postings, t.state = postings, transferCommitting
+	t.postings = postings
+	t.state = transferCommitting
 	for _, p := range postings {
 		if l.transfersByOffset[p.partition] == nil {
 			l.transfersByOffset[p.partition] = map[int64]*transfer{}
@@ -89,7 +90,8 @@ func (l *ledger) requestCommit(t *transfer, postings []posting) error {
 		l.transfersByOffset[p.partition][p.offset] = t
 		for _, r := range l.readers {
 			if r.nextOffsets[p.partition] > p.offset {
-				t.state, t.resultSource = transferAborted, "a reader skipped it before its commit was requested"
+				t.state = transferAborted
+				t.resultSource = "a reader skipped it before its commit was requested"
 			}
 		}
 	}
@@ -108,7 +110,8 @@ func (t *transfer) recordObservedResult(result transferState, evidence string) e
 	switch t.state {
 	case result:
 	case transferOpen, transferCommitting:
-		t.state, t.resultSource = result, evidence
+		t.state = result
+		t.resultSource = evidence
 	default:
 		return fmt.Errorf("transfer %d is both committed and aborted: %s, but %s; its postings are %+v", t.id, t.resultSource, evidence, t.postings)
 	}
@@ -140,13 +143,15 @@ func (l *ledger) newReader() *ledgerReader {
 func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
-	position, byOffset := &r.nextOffsets[partition], r.ledger.transfersByOffset[partition]
+	position := &r.nextOffsets[partition]
+	byOffset := r.ledger.transfersByOffset[partition]
 	if offset < *position {
 		return fmt.Errorf("duplicated: offset %d of partition %d was returned after offset %d", offset, partition, *position-1)
 	}
 	for ; *position <= offset; *position++ {
 		if t := byOffset[*position]; t != nil && (*position < offset || value == nil) {
-			if err := t.recordObservedResult(transferAborted, fmt.Sprintf("a reader skipped offset %d of partition %d", *position, partition)); err != nil {
+			err := t.recordObservedResult(transferAborted, fmt.Sprintf("a reader skipped offset %d of partition %d", *position, partition))
+			if err != nil {
 				return fmt.Errorf("lost or torn: %w", err)
 			}
 		}
@@ -156,7 +161,8 @@ func (r *ledgerReader) read(partition int32, offset int64, value []byte) error {
 	}
 	var id int
 	got := posting{partition: partition, offset: offset}
-	if _, err := fmt.Sscan(string(value), &id, &got.account, &got.amount); err != nil || id < 0 || id >= len(r.ledger.transfers) {
+	_, err := fmt.Sscan(string(value), &id, &got.account, &got.amount)
+	if err != nil || id < 0 || id >= len(r.ledger.transfers) {
 		return fmt.Errorf("offset %d of partition %d has the record %q, which no producer wrote", offset, partition, value)
 	}
 	return r.apply(r.ledger.transfers[id], got)
@@ -169,14 +175,16 @@ func (r *ledgerReader) apply(t *transfer, got posting) error {
 	if r.ledger.transfersByOffset[got.partition][got.offset] != t {
 		return fmt.Errorf("duplicated: %+v of transfer %d is not among its acknowledged postings %+v", got, t.id, t.postings)
 	}
-	if err := t.recordObservedResult(transferCommitted, fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition)); err != nil {
+	err := t.recordObservedResult(transferCommitted, fmt.Sprintf("a reader saw offset %d of partition %d", got.offset, got.partition))
+	if err != nil {
 		return fmt.Errorf("aborted or torn: %w", err)
 	}
 	r.balanceSum += got.amount
 	if r.unreadPostingCounts[t] == 0 {
 		r.unreadPostingCounts[t] = len(t.postings)
 	}
-	if r.unreadPostingCounts[t]--; r.unreadPostingCounts[t] == 0 {
+	r.unreadPostingCounts[t]--
+	if r.unreadPostingCounts[t] == 0 {
 		delete(r.unreadPostingCounts, t)
 	}
 	return nil
@@ -196,7 +204,8 @@ func (r *ledgerReader) checkBalancesSumToZero() error {
 			}
 		}
 	}
-	if r.balanceCheckCount++; r.balanceSum+inTransit != 0 {
+	r.balanceCheckCount++
+	if r.balanceSum+inTransit != 0 {
 		return fmt.Errorf("wrong sum: the balances add up to %d, and %d is in transit, at offsets %v", r.balanceSum, inTransit, r.nextOffsets)
 	}
 	return nil

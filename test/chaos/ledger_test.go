@@ -11,9 +11,11 @@ import (
 // offset 0 of partition 0, and its credit is at offset 0 of partition 1.
 func runLedgerScript(script string) error {
 	var l ledger
-	transfer, reader := l.newTransfer(), l.newReader()
+	transfer := l.newTransfer()
+	reader := l.newReader()
 	postings := []posting{{partition: 0, account: 0, amount: -5}, {partition: 1, account: 1, amount: 5}}
-	debit, credit := formatPosting(transfer, postings[0]), formatPosting(transfer, postings[1])
+	debit := formatPosting(transfer, postings[0])
+	credit := formatPosting(transfer, postings[1])
 	steps := map[string]func() error{
 		"request":       func() error { return l.requestCommit(transfer, postings) },
 		"reuse-offsets": func() error { return l.requestCommit(l.newTransfer(), postings) },
@@ -27,8 +29,11 @@ func runLedgerScript(script string) error {
 		"marker0":       func() error { return reader.read(0, 1, nil) },
 		"marker1":       func() error { return reader.read(1, 1, nil) },
 		"overwritten":   func() error { return reader.read(1, 0, nil) },
-		"new-reader":    func() error { reader = l.newReader(); return nil },
-		"end":           l.checkComplete,
+		"new-reader": func() error {
+			reader = l.newReader()
+			return nil
+		},
+		"end": l.checkComplete,
 	}
 	for step := range strings.FieldsSeq(script) {
 		if err := steps[step](); err != nil {

@@ -139,7 +139,8 @@ func (c *cluster) joinNode(ctx context.Context, id, seedNode int) error {
 
 // movePartition moves one or two of a partition's three replicas to nodes 4 and 5.
 func (c *clusterResizer) movePartition(ctx context.Context, topic string, p int) error {
-	old, new := []int{1, 2, 3}, []int{4, 5}
+	old := []int{1, 2, 3}
+	new := []int{4, 5}
 	to := []int{new[p%2], old[p%3], old[(p+1)%3]}
 	if p%3 == 0 {
 		to[1] = new[(p+1)%2]

@@ -54,7 +54,8 @@ func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, a
 		"--until-eof", "--verify", "-o", "json"}, args...)
 	l := &loadGenerator{exited: make(chan struct{})}
 	cmd := c.Command(ctx, "mrbench", all...)
-	cmd.Stdout, cmd.Stderr = &l.stdout, &l.stderr
+	cmd.Stdout = &l.stdout
+	cmd.Stderr = &l.stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, fmt.Errorf("making a pipe: %w", err)

@@ -122,7 +122,8 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 		}
 		for r := range fetches.RecordsAll() {
 			offset := nextOffsets[r.Partition]
-			if want := offset*p.partitions + int(r.Partition); r.Offset != int64(offset) || !slices.Equal(r.Value, p.value(want)) {
+			want := offset*p.partitions + int(r.Partition)
+			if r.Offset != int64(offset) || !slices.Equal(r.Value, p.value(want)) {
 				return fmt.Errorf("partition %d has %.8x at offset %d, want record %#x at offset %d", r.Partition, r.Value, r.Offset, want, offset)
 			}
 			nextOffsets[r.Partition]++

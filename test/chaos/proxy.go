@@ -64,7 +64,11 @@ func (p *faultProxy) setFaults(snapshotBytes, cuts, flips int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.bytesBeforeDisconnectMax = snapshotBytes / 2 / max(cuts, 1)
-	p.disconnectsLeft, p.bitFlipsLeft, p.disconnectsInjected, p.bitFlipsInjected, p.bytesUntilBitFlip = cuts, flips, 0, 0, 0
+	p.disconnectsLeft = cuts
+	p.bitFlipsLeft = flips
+	p.disconnectsInjected = 0
+	p.bitFlipsInjected = 0
+	p.bytesUntilBitFlip = 0
 }
 
 // faultCounts returns the number of connection cuts and bit flips since setFaults.
@@ -138,12 +142,15 @@ func (p *faultProxy) forward(in, out net.Conn) {
 // connection carries a snapshot.
 func (p *faultProxy) copyToNode(in io.Reader, out io.Writer) {
 	buf := make([]byte, copyBufferBytes)
-	snapshot, budget := false, p.pickBytesUntilDisconnect()
+	snapshot := false
+	budget := p.pickBytesUntilDisconnect()
 	for {
 		n, err := in.Read(buf)
 		if n > 0 {
-			if snapshot = snapshot || bytes.Contains(buf[:n], encodedInstallSnapshotPath); snapshot {
-				if budget -= n; p.injectFault(buf[:n], budget) {
+			snapshot = snapshot || bytes.Contains(buf[:n], encodedInstallSnapshotPath)
+			if snapshot {
+				budget -= n
+				if p.injectFault(buf[:n], budget) {
 					return
 				}
 			}

@@ -74,7 +74,8 @@ func (r *consumerReadChecker) handleRead(member, p int, first, last int64) {
 	case s.nextOffset < 0 && first > part.readUpToOffset, s.nextOffset >= 0 && first != s.nextOffset:
 		r.fail("partition %d: member %d reads %d after %d: records are lost, or out of order", p, member, first, max(s.nextOffset, part.readUpToOffset))
 	}
-	s.nextOffset, part.readUpToOffset = last+1, max(part.readUpToOffset, last+1)
+	s.nextOffset = last + 1
+	part.readUpToOffset = max(part.readUpToOffset, last+1)
 	r.recordsRead += last - first + 1
 	updateLongestReadGap(&r.lastReadAt, &r.longestGapBetweenReads)
 	updateLongestReadGap(&part.lastReadAt, &r.longestPartitionReadGap)

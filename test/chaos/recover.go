@@ -109,7 +109,8 @@ func (d *diskLossCluster) loseDisks(ctx context.Context) (err error) {
 	if _, err := d.runMrctl(ctx, "topic", "create", recoverTopic, "--partitions", fmt.Sprint(d.partitions), "--replicas", "3", "--timeout", createTimeout); err != nil {
 		return err
 	}
-	if d.load, err = newRecoveryWorkload(d.brokers[:len(d.lostNodes)+len(d.survivors)], d.partitions); err != nil {
+	d.load, err = newRecoveryWorkload(d.brokers[:len(d.lostNodes)+len(d.survivors)], d.partitions)
+	if err != nil {
 		return err
 	}
 	d.load.start(ctx)
@@ -150,11 +151,13 @@ func (d *diskLossCluster) runDisasterRecovery(ctx context.Context) error {
 	d.timeToRecoveryReport = time.Since(began)
 	logProgress("the report is there after %s", formatSeconds(d.timeToRecoveryReport))
 	if len(d.survivors) > 1 {
-		if out, err = d.collectRecoveryReports(ctx, out); err != nil {
+		out, err = d.collectRecoveryReports(ctx, out)
+		if err != nil {
 			return err
 		}
 	}
-	if d.reportRows, err = parseRecoveryReport(out); err != nil {
+	d.reportRows, err = parseRecoveryReport(out)
+	if err != nil {
 		return err
 	}
 	if err := d.applyRecovery(ctx, out); err != nil {
@@ -218,11 +221,13 @@ func (d *diskLossCluster) applyRecovery(ctx context.Context, out string) error {
 	}
 	for i, id := range d.survivors {
 		if i > 0 {
-			if line, err = findCommand(out, "--apply"); err != nil {
+			line, err = findCommand(out, "--apply")
+			if err != nil {
 				return err
 			}
 		}
-		if out, err = d.runRecoverCommand(ctx, id, line); err != nil {
+		out, err = d.runRecoverCommand(ctx, id, line)
+		if err != nil {
 			return err
 		}
 	}
@@ -259,7 +264,8 @@ func (d *diskLossCluster) runRecoverCommand(ctx context.Context, id int, line st
 	if err != nil {
 		return "", err
 	}
-	cmd.Path, cmd.Dir = binary, d.dir
+	cmd.Path = binary
+	cmd.Dir = d.dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", line, err, out)
@@ -311,7 +317,8 @@ func (d *diskLossCluster) checkLostRecords(ctx context.Context) (string, error) 
 		case !cut && kept < acked:
 			return "", fmt.Errorf("partition %d was left alone, and has lost records from offset %d to %d", p, kept, acked)
 		case kept < acked:
-			gone, partitions = gone+acked-kept, partitions+1
+			gone = gone + acked - kept
+			partitions = partitions + 1
 		}
 	}
 	return fmt.Sprintf("of %d acknowledged records %d are gone, in %d partitions, all of them behind the offsets that the report had named for %d partitions", d.load.ackedRecords.Load(), gone, partitions, len(d.reportRows)), nil

@@ -152,7 +152,8 @@ func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker s
 	}
 	defer cl.Close()
 	kept = make([]int64, len(l.endOffsets))
-	first, ended := make([]int64, len(l.endOffsets)), 0
+	first := make([]int64, len(l.endOffsets))
+	ended := 0
 	for p := range first {
 		first[p] = -1
 	}

@@ -91,7 +91,8 @@ func (w *suggestedFixCluster) startAndCreateTopics(ctx context.Context) error {
 		return err
 	}
 	for topic, partitions := range map[string]string{"t": "4", "log": "1"} {
-		if _, err := w.runMrctl(ctx, "topic", "create", topic, "--partitions", partitions, "--replicas", "3"); err != nil {
+		_, err := w.runMrctl(ctx, "topic", "create", topic, "--partitions", partitions, "--replicas", "3")
+		if err != nil {
 			return err
 		}
 	}
@@ -200,10 +201,12 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 	if err := w.appendNumberedLines(ctx, "bulk", 0, bulkTopicRecords); err != nil {
 		return err
 	}
-	if file, err = w.disk.fill(left); err != nil {
+	file, err = w.disk.fill(left)
+	if err != nil {
 		return err
 	}
-	if r, err = w.waitForHealthProblem(ctx, "^the disk of node 2 is nearly full"); err != nil {
+	r, err = w.waitForHealthProblem(ctx, "^the disk of node 2 is nearly full")
+	if err != nil {
 		return err
 	}
 	for _, line := range commandsInSuggestedFix(r.Try) {

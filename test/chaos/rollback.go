@@ -154,7 +154,8 @@ func (w *suggestedFixCluster) expectProblemAfterRestart(ctx context.Context, id 
 		if err := w.Start(id); err != nil {
 			return r, err
 		}
-		if r, err = w.waitForHealthProblem(ctx, pattern); err != nil {
+		r, err = w.waitForHealthProblem(ctx, pattern)
+		if err != nil {
 			return r, err
 		}
 		if !strings.Contains(r.Try, fmt.Sprintf("restart node %d and keep its log for a bug report. If the replica fails again, ", id)) {

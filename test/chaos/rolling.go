@@ -47,7 +47,8 @@ func runRollingRestartScenario(ctx context.Context, st *scenarioEnv) (result str
 		if err != nil {
 			return "", err
 		}
-		term, kill = append(term, t), append(kill, k)
+		term = append(term, t)
+		kill = append(kill, k)
 	}
 	return fmt.Sprintf("3 nodes restarted one after the other, %d partitions, %d records/s; longest stop of a partition: SIGTERM %s; SIGKILL %s",
 		st.partitions, rollingRecordsPerSecond, formatStalls(term), formatStalls(kill)), nil
@@ -137,7 +138,9 @@ func findLongestStallByPhase(stalls []appendStall, restarts []restartTimestamps)
 func formatStalls(all []longestStallByPhase) string {
 	var ends, starts, calms []time.Duration
 	for _, w := range all {
-		ends, starts, calms = append(ends, w.shutdown), append(starts, w.startup), append(calms, w.steadyState)
+		ends = append(ends, w.shutdown)
+		starts = append(starts, w.startup)
+		calms = append(calms, w.steadyState)
 	}
 	return fmt.Sprintf("at a node's end %s, median %.0f ms (at its start %s, while nothing happens %s)", formatMillis(ends), medianMillis(ends), formatMillis(starts), formatMillis(calms))
 }

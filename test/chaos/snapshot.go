@@ -152,7 +152,8 @@ func (b *snapshotCatchUpTest) killUntilLogTruncated(ctx context.Context) error {
 type snapshotSenderMetrics struct{ streamsResumed, chunksSent float64 }
 
 func (b *snapshotCatchUpTest) readSnapshotSenderMetrics(ctx context.Context) (s snapshotSenderMetrics, err error) {
-	if s.streamsResumed, err = b.cluster.sumMetric(ctx, "multiraft_transport_snapshot_streams_resumed_total", 1, 2); err != nil {
+	s.streamsResumed, err = b.cluster.sumMetric(ctx, "multiraft_transport_snapshot_streams_resumed_total", 1, 2)
+	if err != nil {
 		return s, err
 	}
 	s.chunksSent, err = b.cluster.sumMetric(ctx, "multiraft_transport_snapshot_chunks_sent_total", 1, 2)

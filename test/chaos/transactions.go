@@ -147,7 +147,8 @@ func (b *bankWorkload) waitForCommits(ctx context.Context, c *cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, bankProgressTimeout)
 	defer cancel()
 	for _, addr := range b.brokerAddrs {
-		if err := waitUntil(ctx, "a node listens on "+addr, func() (bool, error) { return acceptsConnections(ctx, addr), c.UnexpectedExitError() }); err != nil {
+		err := waitUntil(ctx, "a node listens on "+addr, func() (bool, error) { return acceptsConnections(ctx, addr), c.UnexpectedExitError() })
+		if err != nil {
 			return err
 		}
 	}
@@ -209,13 +210,15 @@ func (b *bankWorkload) checkFinalState(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return false, ctx.Err()
 		}
-		ends, lastErr = high, cmp.Or(stableErr, highErr, checkNoOpenTransactions(stable, high))
+		ends = high
+		lastErr = cmp.Or(stableErr, highErr, checkNoOpenTransactions(stable, high))
 		return lastErr == nil, nil
 	}); err != nil {
 		return errors.Join(lastErr, err)
 	}
 	for _, r := range b.ledger.readers {
-		if err := waitUntil(ctx, fmt.Sprint("the readers reach the offsets ", ends), func() (bool, error) { return r.hasReached(ends), nil }); err != nil {
+		err := waitUntil(ctx, fmt.Sprint("the readers reach the offsets ", ends), func() (bool, error) { return r.hasReached(ends), nil })
+		if err != nil {
 			return err
 		}
 	}
@@ -231,11 +234,13 @@ func checkNoOpenTransactions(lastStable, highWatermarks [ledgerPartitionCount]in
 
 // listEndOffsets returns the last stable offset or the high watermark of each partition.
 func listEndOffsets(ctx context.Context, cl *kgo.Client, lastStable bool) (ends [ledgerPartitionCount]int64, err error) {
-	req, topic := kmsg.NewPtrListOffsetsRequest(), kmsg.ListOffsetsRequestTopic{Topic: bankTopic}
+	req := kmsg.NewPtrListOffsetsRequest()
+	topic := kmsg.ListOffsetsRequestTopic{Topic: bankTopic}
 	for p := range int32(ledgerPartitionCount) {
 		topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
 	}
-	if req.Topics = append(req.Topics, topic); lastStable {
+	req.Topics = append(req.Topics, topic)
+	if lastStable {
 		req.IsolationLevel = 1
 	}
 	resp, err := req.RequestWith(ctx, cl)
@@ -244,7 +249,8 @@ func listEndOffsets(ctx context.Context, cl *kgo.Client, lastStable bool) (ends 
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			ends[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+			ends[p.Partition] = p.Offset
+			err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
 	return ends, err

@@ -108,7 +108,8 @@ func (p *transferProducer) runRandomTransfer(ctx context.Context) error {
 	if err := p.ensureClient(ctx); err != nil {
 		return err
 	}
-	t, choice := p.ledger.newTransfer(), rand.IntN(100)
+	t := p.ledger.newTransfer()
+	choice := rand.IntN(100)
 	if choice == 0 {
 		return p.abandonTransaction(ctx, t)
 	}
@@ -208,7 +209,8 @@ func (p *transferProducer) commitAfterBeingFenced(ctx context.Context, t *transf
 	if err := p.ledger.recordResult(t, transferAborted, "its producer was fenced"); err != nil {
 		return err
 	}
-	if err := zombie.EndTransaction(ctx, kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) && !errors.Is(err, kerr.InvalidProducerIDMapping) {
+	err := zombie.EndTransaction(ctx, kgo.TryCommit)
+	if !errors.Is(err, kerr.ProducerFenced) && !errors.Is(err, kerr.InvalidProducerIDMapping) {
 		return fmt.Errorf("a fenced producer's commit of transfer %d with %+v returned %v", t.id, postings, err)
 	}
 	p.fencedProducerCount.Add(1)

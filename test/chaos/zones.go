@@ -229,7 +229,8 @@ func (c *multiRackCluster) waitForVoters(ctx context.Context, firstGroup int, co
 	var voters []int
 	err := waitUntil(ctx, "every Raft group "+condition, func() (_ bool, err error) {
 		for group = firstGroup; group <= c.groupCount; group++ {
-			if voters, err = c.votersOf(ctx, group); err != nil {
+			voters, err = c.votersOf(ctx, group)
+			if err != nil {
 				return false, err
 			}
 			votersByRack := map[string]int{}

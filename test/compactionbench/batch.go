@@ -59,7 +59,9 @@ func (e *batchEncoder) setKeyAndVersion(i int, key, version uint64) {
 
 // encode returns a batch of the first header.NumRecords records. It is valid until the next call.
 func (e *batchEncoder) encode(header kmsg.RecordBatch) []byte {
-	header.Magic, header.PartitionLeaderEpoch, header.LastOffsetDelta = 2, -1, header.NumRecords-1
+	header.Magic = 2
+	header.PartitionLeaderEpoch = -1
+	header.LastOffsetDelta = header.NumRecords - 1
 	header.AppendTo(e.buf[:0])
 	batch := e.buf[:e.recordEnds[header.LastOffsetDelta]]
 	binary.BigEndian.PutUint32(batch[batchLengthStart:], uint32(len(batch)-batchLengthStart-4))
@@ -82,7 +84,8 @@ func (o *keyGenerator) next() uint64 {
 	width := uint(bits.Len64(length))
 	mask := uint64(1)<<width - 1
 	for {
-		x, cycle := o.counter&mask, o.counter>>width
+		x := o.counter & mask
+		cycle := o.counter >> width
 		o.counter++
 		for range 3 {
 			// Both statements map distinct width-bit numbers to distinct results, so the loop is a

@@ -48,13 +48,16 @@ func measureLoad(ctx context.Context, o *options, c *cluster, name string, keys,
 		if err := r.produceAndAwaitCompaction(ctx, o, t, updates); err != nil {
 			return err
 		}
-		if r.readableRecords, err = t.verify(ctx); err != nil {
+		r.readableRecords, err = t.verify(ctx)
+		if err != nil {
 			return err
 		}
-		if r.peakResidentBytes, err = peakResidentBytes(c.PIDs); err != nil {
+		r.peakResidentBytes, err = peakResidentBytes(c.PIDs)
+		if err != nil {
 			return err
 		}
-		if r.metrics, err = c.Metrics(ctx); err != nil {
+		r.metrics, err = c.Metrics(ctx)
+		if err != nil {
 			return err
 		}
 		c.Logf("every key has its last value")
@@ -85,10 +88,12 @@ func (r *loadResults) produceAndAwaitCompaction(ctx context.Context, o *options,
 	}
 	c.Logf("writing %d keys %d times", t.keyCount, updates)
 	c.disk.takeSamples()
-	if r.produceResult, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerSecond: o.loadRecordsPerSecond, recordsPerKey: float64(updates)}); err != nil {
+	r.produceResult, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerSecond: o.loadRecordsPerSecond, recordsPerKey: float64(updates)})
+	if err != nil {
 		return err
 	}
-	loadEnd, samples := time.Now(), c.disk.takeSamples()
+	loadEnd := time.Now()
+	samples := c.disk.takeSamples()
 	r.medianDiskBytes = trial.Median(samples)
 	c.Logf("wrote %.0f records/s, with a median of %.0f MiB on disk; waiting until the topic is clean", r.recordsPerSecond(), r.medianDiskBytes/mib)
 
@@ -145,7 +150,8 @@ func (t *topic) produceMeasuringCPU(ctx context.Context, w workload) (p produceR
 	if err != nil {
 		return p, 0, err
 	}
-	if p, err = t.produce(ctx, w); err != nil {
+	p, err = t.produce(ctx, w)
+	if err != nil {
 		return p, 0, err
 	}
 	after, err := trial.ReadResourceUsage(t.cluster.PIDs)

@@ -127,10 +127,12 @@ func run(ctx context.Context, o *options, r *report) error {
 // measures the disk use of the whole data directory, which must not hold other topics' data.
 func (r *systemResults) measure(ctx context.Context, o *options, c *cluster) (err error) {
 	if o.isMeasurementSelected(loadMeasurement) {
-		if r.load, err = measureLoad(ctx, o, c, loadMeasurement, o.keyCount, o.updatesPerKey); err != nil {
+		r.load, err = measureLoad(ctx, o, c, loadMeasurement, o.keyCount, o.updatesPerKey)
+		if err != nil {
 			return err
 		}
-		if r.baselineCPUPerGB, err = measureCPUWithoutCompaction(ctx, o, c); err != nil {
+		r.baselineCPUPerGB, err = measureCPUWithoutCompaction(ctx, o, c)
+		if err != nil {
 			return err
 		}
 	}

@@ -64,13 +64,15 @@ func (p *producer) start(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		p.header.ProducerID, p.header.ProducerEpoch = resp.ProducerID, resp.ProducerEpoch
+		p.header.ProducerID = resp.ProducerID
+		p.header.ProducerEpoch = resp.ProducerEpoch
 		return kerr.ErrorForCode(resp.ErrorCode)
 	})
 	if err != nil {
 		return err
 	}
-	if p.leader, err = p.topic.leader(ctx, p.partition); err != nil {
+	p.leader, err = p.topic.leader(ctx, p.partition)
+	if err != nil {
 		return err
 	}
 	return p.sendDummyRecord(ctx, time.Now())
@@ -96,7 +98,8 @@ func (p *producer) sendUpdates(ctx context.Context, n int) error {
 func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
 	p.header.NumRecords, p.header.FirstTimestamp, p.header.MaxTimestamp = int32(n), timestamp.UnixMilli(), timestamp.UnixMilli()
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, kafkabench.RequestTimeoutMillis
+	req.Acks = -1
+	req.TimeoutMillis = kafkabench.RequestTimeoutMillis
 	req.Topics = []kmsg.ProduceRequestTopic{{Topic: p.topic.name, TopicID: p.topic.id,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.partition, Records: p.encoder.encode(p.header)}}}}
 	p.header.FirstSequence = (p.header.FirstSequence + int32(n)) & math.MaxInt32
@@ -165,7 +168,8 @@ func (t *topic) produce(ctx context.Context, w workload) (total produceResult, e
 	}
 	total.elapsed = time.Since(start)
 	for _, r := range results {
-		total.records, total.latencies = total.records+r.records, append(total.latencies, r.latencies...)
+		total.records = total.records + r.records
+		total.latencies = append(total.latencies, r.latencies...)
 	}
 	slices.Sort(total.latencies)
 	return total, nil

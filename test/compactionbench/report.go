@@ -110,7 +110,8 @@ func (r *report) markdown(o *options) string {
 		addComparison(name+" while cleaning, "+unit, trial.Median(ours[duringCompaction]), trial.Median(kafka[duringCompaction]))
 		comparison.Add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
 	}
-	ours, kafka := r.multiraftd.rounds, r.kafka.rounds
+	ours := r.multiraftd.rounds
+	kafka := r.kafka.rounds
 	addArms("Produce p99", "ms", ours.p99Millis, kafka.p99Millis)
 	addArms("CPU at the fixed rate", "cores", ours.cpuCores, kafka.cpuCores)
 	addArms("Other topic", "records/s", ours.throughputTopicRecordsPerSecond, kafka.throughputTopicRecordsPerSecond)
@@ -139,7 +140,8 @@ func (r *report) goalsTable(o *options) (t kafkabench.Table) {
 		_, cleaning := r.multiraftd.cpuPerGB()
 		atMost("CPU for cleaning / CPU of Kafka's cleaner threads", cpuRatioToKafkaMax, cleaning/l.cleanerCPUSecondsPerGB)
 	}
-	p99, other := r.multiraftd.rounds.p99Millis, r.multiraftd.rounds.throughputTopicRecordsPerSecond
+	p99 := r.multiraftd.rounds.p99Millis
+	other := r.multiraftd.rounds.throughputTopicRecordsPerSecond
 	t.AddRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99LatencyRatioMax), p99[duringCompaction], p99[withoutCompaction],
 		func(ratio float64) bool { return ratio <= p99LatencyRatioMax })
 	t.AddRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), other[duringCompaction], other[withoutCompaction],

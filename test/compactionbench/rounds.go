@@ -66,7 +66,8 @@ func (r *systemResults) measureRounds(ctx context.Context, o *options, c *cluste
 }
 
 func (r *roundRunner) run(ctx context.Context) error {
-	compacted, c := r.topics[duringCompaction], r.throughputTopic.cluster
+	compacted := r.topics[duringCompaction]
+	c := r.throughputTopic.cluster
 	c.Logf("writing every key once, and warming up")
 	if _, err := compacted.produce(ctx, workload{batchRecords: batchRecordsMax, recordsPerKey: 1}); err != nil {
 		return err

@@ -38,12 +38,14 @@ type topic struct {
 // and the updates parameter is the number of writes per key in one cycle.
 func (c *cluster) withTopic(ctx context.Context, name string, partitions, keys, updates int, settings []string, f func(*topic) error) (err error) {
 	t := &topic{cluster: c, name: name, partitions: partitions, keyCount: keys}
-	if t.admin, err = c.Connect(); err != nil {
+	t.admin, err = c.Connect()
+	if err != nil {
 		return err
 	}
 	defer t.admin.Close()
 	settings = append([]string{fmt.Sprint("segment.bytes=", segmentBytes), fmt.Sprint("segment.ms=", segmentAge.Milliseconds())}, settings...)
-	if t.id, err = kafkabench.CreateTopic(ctx, t.admin, name, partitions, settings...); err != nil {
+	t.id, err = kafkabench.CreateTopic(ctx, t.admin, name, partitions, settings...)
+	if err != nil {
 		return fmt.Errorf("creating topic %s: %w", name, err)
 	}
 	for i := range producerCount(partitions) {

@@ -97,7 +97,8 @@ func diskUse(dirs []string) (largest, total float64, err error) {
 		if err != nil {
 			return 0, 0, err
 		}
-		largest, total = max(largest, bytes), total+bytes
+		largest = max(largest, bytes)
+		total = total + bytes
 	}
 	return largest, total, nil
 }
@@ -118,7 +119,8 @@ func (c *cluster) readUsage() (u resourceUsage, err error) {
 	}
 	u = resourceUsage{sampledAt: time.Now(), cpuSeconds: processes.CPUTime.Seconds(), cleanerCPUSeconds: math.NaN()}
 	if c.Name == apacheKafka {
-		if u.cleanerCPUSeconds, err = threadCPUSeconds(c.PIDs, kafkaCleanerThread); err != nil {
+		u.cleanerCPUSeconds, err = threadCPUSeconds(c.PIDs, kafkaCleanerThread)
+		if err != nil {
 			return u, err
 		}
 	}
@@ -148,7 +150,8 @@ func threadCPUSeconds(pids []int, name string) (seconds float64, err error) {
 				if _, err := fmt.Sscan(strings.Join(strings.Fields(rest)[11:13], " "), &user, &system); err != nil {
 					return 0, fmt.Errorf("reading %s: %w", file, err)
 				}
-				seconds, found = seconds+(user+system)/clockTicksPerSec, true
+				seconds = seconds + (user+system)/clockTicksPerSec
+				found = true
 			}
 		}
 		if !found {
@@ -190,7 +193,8 @@ func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSam
 			u.cleanerCPUSeconds-previous.cleanerCPUSeconds > idleCleanerCPUSecondsMax {
 			idleSince = u
 		}
-		previous, err = u, errors.Join(metricsErr, usageErr)
+		previous = u
+		err = errors.Join(metricsErr, usageErr)
 	}
 	return idleSince, err
 }

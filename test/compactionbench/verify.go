@@ -44,7 +44,8 @@ func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit f
 				return r.Offset, false, nil
 			}
 		}
-		if offset = next; offset >= fetched.HighWatermark {
+		offset = next
+		if offset >= fetched.HighWatermark {
 			return offset, true, nil
 		}
 	}
@@ -54,14 +55,20 @@ func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit f
 // the partition's leader again and updates *leader.
 func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset int64) (fetched kgo.FetchPartition, next int64, err error) {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, fetchBytesMax
+	p.Partition = partition
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = fetchBytesMax
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 500, 1, fetchBytesMax
+	req.MaxWaitMillis = 500
+	req.MinBytes = 1
+	req.MaxBytes = fetchBytesMax
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, TopicID: t.id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	attempts := 0
 	err = kafkabench.Retry(ctx, func() (err error) {
-		if attempts++; attempts > 1 {
-			if *leader, err = t.leader(ctx, partition); err != nil {
+		attempts++
+		if attempts > 1 {
+			*leader, err = t.leader(ctx, partition)
+			if err != nil {
 				return err
 			}
 		}

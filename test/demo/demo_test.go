@@ -12,7 +12,8 @@ import (
 
 func TestParseAckLineNeedsSixNumbers(t *testing.T) {
 	r, err := parseAckLine("2\t1000\t50\t7\t1234\t3")
-	if want := (appendAck{partition: 2, offset: 1000, recordCount: 50, term: 7, index: 1234, fsyncedReplicas: 3}); err != nil || r != want {
+	want := (appendAck{partition: 2, offset: 1000, recordCount: 50, term: 7, index: 1234, fsyncedReplicas: 3})
+	if err != nil || r != want {
 		t.Errorf("parseAckLine = %+v, %v, want %+v", r, err, want)
 	}
 	for _, bad := range []string{"", "1\t2\t3\t4\t5", "1\t2\t3\t4\t5\tx", "1 2 3 4 5 6"} {

@@ -78,7 +78,9 @@ func (w *lineWriter) copyGoFileLines(path string, d fs.DirEntry, err error) erro
 }
 
 func (w *lineWriter) write(line string) error {
-	w.lines, w.bytes, w.longestLineBytes = w.lines+1, w.bytes+int64(len(line))+1, max(w.longestLineBytes, len(line))
+	w.lines = w.lines + 1
+	w.bytes = w.bytes + int64(len(line)) + 1
+	w.longestLineBytes = max(w.longestLineBytes, len(line))
 	w.out.WriteString(line)
 	if err := w.out.WriteByte('\n'); err != nil {
 		return err

@@ -50,7 +50,8 @@ func main() {
 // failed or the user gave -keep or -dir.
 func run(ctx context.Context, o options) (err error) {
 	if o.dir == "" {
-		if o.dir, err = os.MkdirTemp("", "multiraftd-demo-"); err != nil {
+		o.dir, err = os.MkdirTemp("", "multiraftd-demo-")
+		if err != nil {
 			return fmt.Errorf("creating a temporary directory: %w", err)
 		}
 	} else {
@@ -89,7 +90,10 @@ func runFailoverDemos(ctx context.Context, o options, in inputFile) (err error) 
 		{topic: "one", partitions: 1, leaderKills: o.leaderKills, verify: verifyOnePartition},
 		{topic: "three", partitions: 3, leaderKills: (o.leaderKills + 3) / 4, verify: verifyThreePartitions},
 	} {
-		p.cluster, p.input, p.killInterval, p.dir = c, in, o.killInterval, o.dir
+		p.cluster = c
+		p.input = in
+		p.killInterval = o.killInterval
+		p.dir = o.dir
 		if err := p.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", &p, err)
 		}

@@ -127,7 +127,8 @@ func (p *failoverRun) startAppend(ctx context.Context) (*appendProcess, error) {
 	defer in.Close() // Closing is safe: the mrctl process has its own descriptor for the file.
 	a := &appendProcess{ackTracker: newAckTracker(), exited: make(chan struct{})}
 	cmd := p.cluster.MrctlCommand(ctx, args...)
-	cmd.Stdin, cmd.Stderr = in, &a.stderr
+	cmd.Stdin = in
+	cmd.Stderr = &a.stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, fmt.Errorf("making a pipe: %w", err)

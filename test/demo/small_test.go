@@ -21,7 +21,8 @@ func TestSmallDemoLosesNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	if err := run(ctx, options{binDir: bin, inputLines: 60_000, leaderKills: 2, killInterval: 2 * time.Second}); err != nil {
+	err := run(ctx, options{binDir: bin, inputLines: 60_000, leaderKills: 2, killInterval: 2 * time.Second})
+	if err != nil {
 		t.Fatal(err)
 	}
 }

@@ -80,7 +80,8 @@ func floodConnections(ctx context.Context, t *floodTarget) error {
 				return err
 			}
 			t.operationCount.Add(1)
-			if kept = append(kept, c); len(kept) > 1000 {
+			kept = append(kept, c)
+			if len(kept) > 1000 {
 				_ = kept[0].Close() // The node may have closed the connection.
 				kept = kept[1:]
 			}
@@ -92,7 +93,8 @@ func floodConnections(ctx context.Context, t *floodTarget) error {
 func floodStreams(ctx context.Context, t *floodTarget) error {
 	n := 0
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error {
-		if n++; n > 10_000 {
+		n++
+		if n > 10_000 {
 			waitClosed(ctx, c)
 		}
 		_, err := c.OpenStream(appendRPCPath)
@@ -115,7 +117,8 @@ func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 	content := make([]byte, size-1)
 	n := 0
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error {
-		if n++; n > 4 {
+		n++
+		if n > 4 {
 			waitClosed(ctx, c)
 		}
 		id, err := c.OpenStream(appendOnceRPCPath)
@@ -183,7 +186,8 @@ func floodAppendsIgnoringResponses(ctx context.Context, t *floodTarget) error {
 func (t *floodTarget) openCallsWithoutReading(ctx context.Context, calls int, path string, send func(*guardtest.Client, uint32) error) error {
 	n := 0
 	return t.repeatUntilConnectionCloses(ctx, func(c *guardtest.Client) error {
-		if n++; n > calls {
+		n++
+		if n > calls {
 			waitClosed(ctx, c)
 		}
 		id, err := c.OpenStream(path)

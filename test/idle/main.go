@@ -45,7 +45,8 @@ func run(ctx context.Context, n *nodeProcess, kafkaAddrs []string, connections, 
 		return err
 	}
 	fmt.Printf("alone: %.1f MiB, %.3f cores\n", bytesToMiB(alone.memoryBytes), alone.cpuCores)
-	open, began := make([]*kafkaConn, connections), time.Now()
+	open := make([]*kafkaConn, connections)
+	began := time.Now()
 	// Keep the connections referenced, or the garbage collector would close them.
 	defer runtime.KeepAlive(open)
 	if err := forEachConcurrently(connections, func(i int) (err error) {

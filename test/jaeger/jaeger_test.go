@@ -45,11 +45,13 @@ func newFixtureWithNodeFlags(t *testing.T, joiners int, nodeFlags map[int][]stri
 	t.Cleanup(cancel)
 	r := &fixture{t: t, ctx: ctx}
 	var err error
-	if r.jaeger, err = Start(ctx, filepath.Join(bin, "jaeger"), t.TempDir()); err != nil {
+	r.jaeger, err = Start(ctx, filepath.Join(bin, "jaeger"), t.TempDir())
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.jaeger.Close)
-	if r.cluster, err = localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), JoiningNodes: joiners, NodeFlags: nodeFlags, Flags: append([]string{"--otlp-endpoint", r.jaeger.OTLPEndpoint}, flags...)}); err != nil {
+	r.cluster, err = localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), JoiningNodes: joiners, NodeFlags: nodeFlags, Flags: append([]string{"--otlp-endpoint", r.jaeger.OTLPEndpoint}, flags...)})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -82,7 +84,8 @@ func (r *fixture) appendTracedRecord(topic, value string) string {
 	r.t.Helper()
 	cmd := r.cluster.MrctlCommand(r.ctx, "append", topic, "--partition", "0", "--trace", "--otlp-endpoint", r.jaeger.OTLPEndpoint)
 	var stderr bytes.Buffer
-	cmd.Stdin, cmd.Stderr = strings.NewReader(value+"\n"), &stderr
+	cmd.Stdin = strings.NewReader(value + "\n")
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		r.t.Fatalf("mrctl append: %v\n%s", err, &stderr)
 	}
@@ -148,7 +151,8 @@ func (r *fixture) waitTrace(id string, want map[string]int) []Span {
 	var spans []Span
 	var err error
 	r.waitUntil(func() string {
-		if spans, err = r.jaeger.TraceSpans(r.ctx, id); err != nil {
+		spans, err = r.jaeger.TraceSpans(r.ctx, id)
+		if err != nil {
 			return err.Error()
 		}
 		return diffSpanCounts(spans, want)
@@ -172,7 +176,8 @@ func (r *fixture) waitUntil(describeMissing func() string, details func() string
 func (r *fixture) checkAppendTrace(spans []Span) {
 	t := r.t
 	t.Helper()
-	byID, processes := map[string]Span{}, map[string]bool{}
+	byID := map[string]Span{}
+	processes := map[string]bool{}
 	for _, s := range spans {
 		byID[s.ID] = s
 		if s.Service == "multiraftd" {
@@ -218,7 +223,8 @@ func (r *fixture) checkAppendTrace(spans []Span) {
 			}
 		}
 	}
-	if quorum := strings.Split(one("commit").Tags["multiraft.quorum"], ","); len(quorum) != 2 || quorum[0] == quorum[1] {
+	quorum := strings.Split(one("commit").Tags["multiraft.quorum"], ",")
+	if len(quorum) != 2 || quorum[0] == quorum[1] {
 		t.Errorf("multiraft.quorum of the commit span = %v, want 2 different replicas", quorum)
 	}
 	if t.Failed() {
@@ -244,7 +250,8 @@ func (r *fixture) checkFsyncSpanLinks(write Span) {
 		if i < 0 {
 			return "no span " + to.SpanID
 		}
-		if f := spans[i]; f.Name != "fsync" || f.ProcessName != write.ProcessName || !slices.Contains(f.Links, Link{write.TraceID, write.ID}) {
+		f := spans[i]
+		if f.Name != "fsync" || f.ProcessName != write.ProcessName || !slices.Contains(f.Links, Link{write.TraceID, write.ID}) {
 			r.t.Errorf("log write span of %s links to span %q of %s with links %v, want an fsync span of the same process that links back", write.ProcessName, f.Name, f.ProcessName, f.Links)
 		}
 		return ""
@@ -323,7 +330,8 @@ func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 	load := r.cluster.Command(r.ctx, "mrbench", "append", "--addr", r.cluster.ClientAddrsFlagValue(), "--topic", "orders", "--partitions", "1", "--replicas", "3",
 		"--rate", "1000", "--duration", "8s", "--size", "100", "--clients", "4", "--mode", "unary")
 	var output bytes.Buffer
-	load.Stdout, load.Stderr = &output, &output
+	load.Stdout = &output
+	load.Stderr = &output
 	if err := load.Start(); err != nil {
 		t.Fatal(err)
 	}

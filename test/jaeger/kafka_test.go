@@ -16,7 +16,8 @@ func TestKafkaProduceTraceCoversThreeNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	flags, addrs := map[int][]string{}, []string{}
+	flags := map[int][]string{}
+	addrs := []string{}
 	for id := 1; id <= 3; id++ {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
 		flags[id] = []string{"--kafka-addr", addrs[id-1]}
@@ -34,7 +35,8 @@ func TestKafkaProduceTraceCoversThreeNodes(t *testing.T) {
 	for _, digit := range []string{"1", "2"} {
 		id = strings.Repeat(digit, 32)
 		header := kgo.RecordHeader{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}
-		if err := cl.ProduceSync(r.ctx, &kgo.Record{Value: []byte("hello"), Headers: []kgo.RecordHeader{header}}).FirstErr(); err != nil {
+		err := cl.ProduceSync(r.ctx, &kgo.Record{Value: []byte("hello"), Headers: []kgo.RecordHeader{header}}).FirstErr()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -41,7 +41,8 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 		"--query.http-server.host-port", port(0), "--collector.otlp.grpc.host-port", port(1), "--collector.otlp.http.host-port", port(2),
 		"--collector.grpc-server.host-port", port(3), "--collector.http-server.host-port", port(4), "--query.grpc-server.host-port", port(5),
 		"--admin.http.host-port", port(6))
-	s.cmd.Stdout, s.cmd.Stderr = log, log
+	s.cmd.Stdout = log
+	s.cmd.Stderr = log
 	if err := s.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting Jaeger: %w", err)
 	}

@@ -33,7 +33,8 @@ func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) erro
 	}
 	cfg.MrctlFlags = []string{"--tls-ca", r.certPath("ca.crt"), "--tls-cert", r.certPath("client-" + adminUser + ".crt"), "--tls-key", r.certPath("client-" + adminUser + ".key")}
 	for _, args := range steps {
-		if _, err := r.runProgram(ctx, "", filepath.Join(r.binDir, "mrctl"), append([]string{"cert"}, args...)...); err != nil {
+		_, err := r.runProgram(ctx, "", filepath.Join(r.binDir, "mrctl"), append([]string{"cert"}, args...)...)
+		if err != nil {
 			return err
 		}
 	}

@@ -72,7 +72,8 @@ var pythonAuthScript []byte
 // login. The script tests both allowed and denied requests.
 func newPythonSASLCheck(protocol, mechanism string) func(context.Context, *fixture) error {
 	return func(ctx context.Context, r *fixture) error {
-		name, file := strings.ToLower("python-"+protocol+"-"+mechanism), filepath.Join(r.dir, "guarded.py")
+		name := strings.ToLower("python-" + protocol + "-" + mechanism)
+		file := filepath.Join(r.dir, "guarded.py")
 		if err := errors.Join(r.createTopic(ctx, name), r.createUser(ctx, name, "--read", name, "--write", name, "--group", name), os.WriteFile(file, pythonAuthScript, 0o644)); err != nil {
 			return err
 		}
@@ -164,7 +165,8 @@ func checkKafkaACLsTool(ctx context.Context, r *fixture) error {
 	if _, err := acls("--remove", "--force", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-", "--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
 		return err
 	}
-	if out, err = acls("--list", "--principal", "User:acl"); err != nil || strings.Contains(out, "READ") {
+	out, err = acls("--list", "--principal", "User:acl")
+	if err != nil || strings.Contains(out, "READ") {
 		return fmt.Errorf("rules stay that were removed: %s, %w", out, err)
 	}
 	return nil
@@ -214,7 +216,8 @@ func checkKafkaQuotas(ctx context.Context, r *fixture) error {
 	if out, err := r.runKafkaConfigs(ctx, "dave", "--describe"); err != nil || strings.Contains(out, "=") {
 		return fmt.Errorf("after it was deleted there is %s, %w", out, err)
 	}
-	if _, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50"); err == nil || !strings.Contains(err.Error(), "is not supported: use producer_byte_rate") {
+	_, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50")
+	if err == nil || !strings.Contains(err.Error(), "is not supported: use producer_byte_rate") {
 		return fmt.Errorf("a quota of processor time: %w", err)
 	}
 	return nil

@@ -29,7 +29,8 @@ func (r *fixture) writeSigningKeys() error {
 	if err != nil {
 		return err
 	}
-	if r.jwtSigner, err = jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil); err != nil {
+	r.jwtSigner, err = jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil)
+	if err != nil {
 		return err
 	}
 	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "one", Use: "sig"}}})
@@ -54,7 +55,8 @@ func checkJavaBearerToken(ctx context.Context, r *fixture) error {
 	if err != nil {
 		return err
 	}
-	tokenFile, file := filepath.Join(r.dir, "bearer.jwt"), filepath.Join(r.dir, "bearer.properties")
+	tokenFile := filepath.Join(r.dir, "bearer.jwt")
+	file := filepath.Join(r.dir, "bearer.properties")
 	err = errors.Join(os.WriteFile(tokenFile, []byte(token), 0o600), os.WriteFile(file, fmt.Appendf(nil, `security.protocol=SASL_SSL
 ssl.truststore.type=PEM
 ssl.truststore.location=%s

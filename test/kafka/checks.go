@@ -49,7 +49,8 @@ func (all clientCheckSuite) runTests(ctx context.Context, r *fixture, _ string) 
 func (c clientCheck) runAndReport(ctx context.Context, r *fixture, output io.Writer) testOutcome {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	begun, o := time.Now(), passed
+	begun := time.Now()
+	o := passed
 	err := c.run(ctx, r)
 	if err != nil {
 		o = failed
@@ -63,7 +64,9 @@ func (c clientCheck) runAndReport(ctx context.Context, r *fixture, output io.Wri
 func (r *fixture) runProgram(ctx context.Context, input, program string, args ...string) (string, error) {
 	cmd := r.command(ctx, program, args...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &stdout, &stderr
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("%s %s: %w\n%s%s", program, strings.Join(args, " "), errors.Join(err, ctx.Err()), &stdout, &stderr)
 	}
@@ -87,7 +90,8 @@ func checkSameLines(got, want string) error {
 		missing[line]++
 	}
 	for line := range strings.Lines(got) {
-		if missing[line]--; missing[line] < 0 {
+		missing[line]--
+		if missing[line] < 0 {
 			return fmt.Errorf("read once too often, or never written: %q", line)
 		}
 		if missing[line] == 0 {

@@ -65,7 +65,8 @@ func newCompactedLog() *compactedLog {
 func (l *compactedLog) addBatch(codec, batch string) {
 	l.producerInput += codec
 	for _, kind := range batch {
-		offset, key := len(l.records), overwrittenKey
+		offset := len(l.records)
+		key := overwrittenKey
 		if kind == 'k' {
 			key = fmt.Sprint("key", offset)
 		}
@@ -89,7 +90,8 @@ func (l *compactedLog) addBatch(codec, batch string) {
 type compactionSuite struct{}
 
 func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
-	l, goClients := newCompactedLog(), filepath.Join(r.binDir, "kafka", "goclients")
+	l := newCompactedLog()
+	goClients := filepath.Join(r.binDir, "kafka", "goclients")
 	if err := errors.Join(os.WriteFile(filepath.Join(r.dir, "read_offsets.py"), pythonReaderSource, 0o644), os.WriteFile(filepath.Join(r.dir, "ReadOffsets.java"), javaReaderSource, 0o644)); err != nil {
 		return nil, err
 	}

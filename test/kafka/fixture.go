@@ -113,7 +113,8 @@ func (r *fixture) close() error {
 // when ctx is done.
 func (r *fixture) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.WaitDelay = r.dir, exitWaitMax
+	cmd.Dir = r.dir
+	cmd.WaitDelay = exitWaitMax
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd

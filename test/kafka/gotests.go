@@ -58,7 +58,8 @@ func (r *fixture) runTestBinary(cmd *exec.Cmd) (testOutcomes, error) {
 		return nil, err
 	}
 	defer output.Close() // A Close error does not matter: only the child process writes.
-	cmd.Stdout, cmd.Stderr = output, output
+	cmd.Stdout = output
+	cmd.Stderr = output
 	_ = cmd.Run() // A failed test makes Run fail; the outcomes come from the output.
 	if _, err := output.Seek(0, 0); err != nil {
 		return nil, err

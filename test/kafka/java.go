@@ -34,7 +34,8 @@ func javaChecks() clientCheckSuite {
 
 // createTopic creates a topic with one partition.
 func (r *fixture) createTopic(ctx context.Context, topic string) error {
-	if out, err := r.cluster.MrctlCommand(ctx, "topic", "create", topic, "--partitions", "1", "--replicas", fmt.Sprint(nodeCount)).CombinedOutput(); err != nil {
+	out, err := r.cluster.MrctlCommand(ctx, "topic", "create", topic, "--partitions", "1", "--replicas", fmt.Sprint(nodeCount)).CombinedOutput()
+	if err != nil {
 		return fmt.Errorf("creating a topic: %w: %s", err, out)
 	}
 	return nil

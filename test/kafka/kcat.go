@@ -77,7 +77,8 @@ func (r *fixture) startConsumerProcess(ctx context.Context, name, program string
 	}
 	defer notes.Close()
 	cmd := r.command(ctx, program, args...)
-	cmd.Stdout, cmd.Stderr = records, notes
+	cmd.Stdout = records
+	cmd.Stderr = notes
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

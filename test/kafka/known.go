@@ -37,13 +37,15 @@ func readKnownFailures(files fs.FS, suite string) (knownFailures, error) {
 	}
 	list := knownFailures{}
 	for i, line := range strings.Split(string(text), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		name, reason, ok := strings.Cut(line, ": ")
 		k := alwaysFails
 		if name != "" && (failureKind(name[0]) == flaky || failureKind(name[0]) == notRun) {
-			k, name = failureKind(name[0]), name[1:]
+			k = failureKind(name[0])
+			name = name[1:]
 		}
 		if _, twice := list[name]; !ok || twice || strings.TrimSpace(reason) == "" {
 			return nil, fmt.Errorf("%s:%d: a line is a test, a colon and its reason, and each test stands there once", file, i+1)

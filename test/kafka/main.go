@@ -57,7 +57,8 @@ func parseFlags(args []string) (o options, err error) {
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	if o.suites, err = selectSuites(*names); err != nil {
+	o.suites, err = selectSuites(*names)
+	if err != nil {
 		return o, err
 	}
 	o.binDir, err = filepath.Abs(o.binDir)

@@ -42,12 +42,14 @@ func addRacks(cfg *localcluster.Config) {
 // startProxies puts a proxy in front of followerNode's peer address, and one in front of
 // joiningNode's Kafka address.
 func (r *fixture) startProxies() (err error) {
-	if r.peerProxy, err = startProxy(r.cluster.PeerAddr(followerNode)); err != nil {
+	r.peerProxy, err = startProxy(r.cluster.PeerAddr(followerNode))
+	if err != nil {
 		return err
 	}
 	r.cluster.SetAdvertisedPeerAddr(followerNode, r.peerProxy.addr())
 	addr := strings.Replace(kafkaAddr(joiningNode), "localhost", "127.0.0.1", 1)
-	if r.kafkaProxy, err = startProxy(addr); err != nil {
+	r.kafkaProxy, err = startProxy(addr)
+	if err != nil {
 		return err
 	}
 	r.cluster.SetNodeFlags(joiningNode, []string{"--rack", consumerRack, "--kafka-addr", addr, "--advertise-kafka", r.kafkaProxy.addr()})
@@ -117,14 +119,22 @@ func (n *followerFetchRun) faultChecks(suiteCtx context.Context) (checks clientC
 			return errors.Join(n.checkConsumersDuringFault(ctx, name, inject), heal(ctx), n.awaitSameRackFetching(ctx))
 		}})
 	}
-	do := func(f func()) step { return func(context.Context) error { f(); return nil } }
+	do := func(f func()) step {
+		return func(context.Context) error {
+			f()
+			return nil
+		}
+	}
 	transferTo := func(node string) step {
 		return func(ctx context.Context) error {
 			return n.mrctl(ctx, "partition", "transfer-leader", followerFetchTopic, "0", "--to", node)
 		}
 	}
 	moveToJoiningNode := func(ctx context.Context) error { return n.movePartitionTo(ctx, "1,2,4") }
-	kill := func(context.Context) error { _, err := n.cluster.Kill(joiningNode); return err }
+	kill := func(context.Context) error {
+		_, err := n.cluster.Kill(joiningNode)
+		return err
+	}
 	add("FollowerCutOff", true, do(n.peerProxy.block), do(n.peerProxy.unblock))
 	add("FollowerMadeLeader", true, transferTo("3"), transferTo("1"))
 	add("FollowerMoved", true, moveToJoiningNode, do(func() {}))
@@ -175,7 +185,8 @@ func (n *followerFetchRun) checkFetchesFromOwnRack(ctx context.Context, c *rackA
 	}
 	same, errSame := n.fetchedBytes(ctx, followerNode)
 	other, errOther := n.fetchedBytes(ctx, 1, 2)
-	same, other = same-sameBefore, other-otherBefore
+	same = same - sameBefore
+	other = other - otherBefore
 	percent := 100 * same / (same + other)
 	fmt.Fprintf(&n.measurementReport, "%s: %.2f%% of %.0f bytes from its own rack\n", c.name, percent, same+other)
 	if same == 0 || percent < sameRackPercentMin {
@@ -236,12 +247,14 @@ func (n *followerFetchRun) awaitSameRackFetching(ctx context.Context) error {
 // each record once and in order. It returns each consumer's longest time without a new record.
 func awaitRecords(ctx context.Context, count int, consumers ...*consumerProcess) (pauses []time.Duration, err error) {
 	pauses = make([]time.Duration, len(consumers))
-	counts, progressAt := make([]int, len(consumers)), slices.Repeat([]time.Time{time.Now()}, len(consumers))
+	counts := make([]int, len(consumers))
+	progressAt := slices.Repeat([]time.Time{time.Now()}, len(consumers))
 	if err = waitUntil(ctx, func() bool {
 		for i, c := range consumers {
 			pauses[i] = max(pauses[i], time.Since(progressAt[i]))
 			if now := c.lineCount(); now > counts[i] {
-				counts[i], progressAt[i] = now, time.Now()
+				counts[i] = now
+				progressAt[i] = time.Now()
 			}
 		}
 		return slices.Min(counts) >= count

@@ -63,8 +63,14 @@ func (p *proxy) forward(in net.Conn) {
 		return
 	}
 	defer out.Close()
-	p.goroutines.Go(func() { _, _ = io.Copy(in, out); cancel() })
-	p.goroutines.Go(func() { _, _ = io.Copy(out, in); cancel() })
+	p.goroutines.Go(func() {
+		_, _ = io.Copy(in, out)
+		cancel()
+	})
+	p.goroutines.Go(func() {
+		_, _ = io.Copy(out, in)
+		cancel()
+	})
 	<-ctx.Done()
 }
 

@@ -113,8 +113,10 @@ func (c *transactionalClient) start(ctx context.Context, r *fixture) (err error)
 		return err
 	}
 	cmd := r.command(ctx, c.command[0], c.command[1:]...)
-	cmd.Stdout, cmd.Stderr = &c.stdout, &c.stderr
-	if c.stdin, err = cmd.StdinPipe(); err != nil {
+	cmd.Stdout = &c.stdout
+	cmd.Stderr = &c.stderr
+	c.stdin, err = cmd.StdinPipe()
+	if err != nil {
 		return err
 	}
 	if err := cmd.Start(); err != nil {

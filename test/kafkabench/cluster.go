@@ -64,7 +64,8 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{Name: config.Name, Brokers: loopbackAddrs(port)}
-	if c.dir, err = os.MkdirTemp("", "multiraftd-benchmark-"); err != nil {
+	c.dir, err = os.MkdirTemp("", "multiraftd-benchmark-")
+	if err != nil {
 		return nil, err
 	}
 	c.Logf("starting in %s", c.dir)
@@ -106,7 +107,8 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 	if config.TLS {
 		c.addTLSFlags(&nodes)
 	}
-	if c.Nodes, err = localcluster.New(nodes); err != nil {
+	c.Nodes, err = localcluster.New(nodes)
+	if err != nil {
 		return err
 	}
 	for id := 1; id <= ServerCount; id++ {
@@ -148,7 +150,8 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []s
 			return err
 		}
 		c.kafkaServers = append(c.kafkaServers, p)
-		c.PIDs, c.DataDirs = append(c.PIDs, p.PID()), append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
+		c.PIDs = append(c.PIDs, p.PID())
+		c.DataDirs = append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
 	}
 	return nil
 }
@@ -164,7 +167,8 @@ func (c *Cluster) Kill(brokerID int) (err error) {
 		return err
 	}
 	p := c.kafkaServers[brokerID-1]
-	if c.kafkaServers[brokerID-1] = nil; p == nil {
+	c.kafkaServers[brokerID-1] = nil
+	if p == nil {
 		return nil
 	}
 	if !p.Running() {

@@ -27,7 +27,8 @@ func (c *Cluster) createCertificates(ctx context.Context, binDir string) error {
 		commands = append(commands, []string{"cert", "node", c.certificateDir(), fmt.Sprint(id), "127.0.0.1"})
 	}
 	for _, args := range commands {
-		if output, err := exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), args...).CombinedOutput(); err != nil {
+		output, err := exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), args...).CombinedOutput()
+		if err != nil {
 			return fmt.Errorf("issuing a certificate: %w: %s", err, output)
 		}
 	}

@@ -47,13 +47,16 @@ func Sleep(ctx context.Context, d time.Duration) error {
 // CreateTopic creates a topic with settings of the form name=value, and returns its ID.
 func CreateTopic(ctx context.Context, client *kgo.Client, topic string, partitions int, settings ...string) (id [16]byte, err error) {
 	spec := kmsg.NewCreateTopicsRequestTopic()
-	spec.Topic, spec.NumPartitions, spec.ReplicationFactor = topic, int32(partitions), ServerCount
+	spec.Topic = topic
+	spec.NumPartitions = int32(partitions)
+	spec.ReplicationFactor = ServerCount
 	for _, s := range settings {
 		name, value, _ := strings.Cut(s, "=")
 		spec.Configs = append(spec.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.Topics = RequestTimeoutMillis, append(req.Topics, spec)
+	req.TimeoutMillis = RequestTimeoutMillis
+	req.Topics = append(req.Topics, spec)
 	err = Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, client)
 		if err != nil {

@@ -22,7 +22,8 @@ const (
 )
 
 func prepareColdBacklog(ctx context.Context, r *runner) ([]benchmarkStep, error) {
-	backlog, live := topic{name: "backlog", partitions: defaultPartitions}, topic{name: "live", partitions: defaultPartitions}
+	backlog := topic{name: "backlog", partitions: defaultPartitions}
+	live := topic{name: "live", partitions: defaultPartitions}
 	clusters, err := r.sharedClusters(ctx, backlog, live)
 	if err != nil {
 		return nil, err
@@ -64,7 +65,8 @@ func consumeUncachedBacklog(ctx context.Context, c *cluster, backlog topic, prod
 	if err != nil {
 		return nil, err
 	}
-	backlogMB, readMB := float64(end.sum())*kib/1e6, float64(readAfter-readBefore)/1e6
+	backlogMB := float64(end.sum()) * kib / 1e6
+	readMB := float64(readAfter-readBefore) / 1e6
 	if readMB < diskReadFractionMin*backlogMB {
 		return nil, fmt.Errorf("the servers read only %.0f of %.0f MB from the disk, so the backlog was cached; set TMPDIR to a directory on a disk", readMB, backlogMB)
 	}

@@ -115,7 +115,8 @@ func (r *results) chart() string {
 		return ""
 	}
 	const title = "multiraftd compared with Apache Kafka"
-	axis, plotBottom := newLogAxis(bars), float64(plotTop+len(bars)*rowHeight)
+	axis := newLogAxis(bars)
+	plotBottom := float64(plotTop + len(bars)*rowHeight)
 	var w svgWriter
 	w.element(`<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]g" viewBox="0 0 %[1]d %[2]g" role="img" `+
 		`font-family="Helvetica, Arial, sans-serif" font-size="13">`, chartWidth, plotBottom+footerHeight)
@@ -125,7 +126,8 @@ func (r *results) chart() string {
 	w.text(chartMargin, 53, "start", colorMuted, "multiraftd fsyncs every record on a majority of the replicas. Kafka has its default setting, and does not fsync.")
 	w.drawLegend(80)
 	for exponent := axis.minExponent; exponent <= axis.maxExponent; exponent++ {
-		x, label := axis.xPosition(math.Exp2(exponent)), fmt.Sprint(math.Exp2(exponent))
+		x := axis.xPosition(math.Exp2(exponent))
+		label := fmt.Sprint(math.Exp2(exponent))
 		if exponent < 0 {
 			label = fmt.Sprint("1/", math.Exp2(-exponent))
 		}

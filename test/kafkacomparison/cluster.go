@@ -40,7 +40,8 @@ type cluster struct {
 // creating the given topics in them. The first call starts the clusters.
 func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluster, error) {
 	if r.longLivedClusters == nil {
-		if _, err := r.startClusters(ctx, &r.longLivedClusters, kafkabench.Config{KafkaSettings: sharedKafkaSettings}); err != nil {
+		_, err := r.startClusters(ctx, &r.longLivedClusters, kafkabench.Config{KafkaSettings: sharedKafkaSettings})
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -51,14 +52,18 @@ func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluste
 // appends every started cluster to *owner, even if it then fails, so that the caller can close
 // them.
 func (r *runner) startClusters(ctx context.Context, owner *[]*cluster, config kafkabench.Config) (started []*cluster, err error) {
-	config.BinDir, config.Binary, config.KafkaSettings = r.binDir, r.binary, slices.Concat(kafkaSettings, config.KafkaSettings)
+	config.BinDir = r.binDir
+	config.Binary = r.binary
+	config.KafkaSettings = slices.Concat(kafkaSettings, config.KafkaSettings)
 	for _, system := range []string{multiraftd, kafka} {
 		if !slices.Contains(r.systems, system) {
 			continue
 		}
-		config.Name, config.UseApacheKafka = system, system == kafka
+		config.Name = system
+		config.UseApacheKafka = system == kafka
 		c := new(cluster)
-		if c.Cluster, err = kafkabench.Start(ctx, config); err != nil {
+		c.Cluster, err = kafkabench.Start(ctx, config)
+		if err != nil {
 			return nil, err
 		}
 		*owner, started = append(*owner, c), append(started, c)
@@ -70,7 +75,8 @@ func (r *runner) startClusters(ctx context.Context, owner *[]*cluster, config ka
 }
 
 func (c *cluster) initialize(ctx context.Context, warmup time.Duration) (err error) {
-	if c.admin, err = c.Connect(kgo.MetadataMinAge(100 * time.Millisecond)); err != nil {
+	c.admin, err = c.Connect(kgo.MetadataMinAge(100 * time.Millisecond))
+	if err != nil {
 		return err
 	}
 	if c.Nodes != nil {

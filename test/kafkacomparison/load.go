@@ -213,11 +213,13 @@ func (r *loadRun) produce(ctx context.Context, wait func() error) (loadResult, e
 // numbered and assigned round-robin to the producers. With a fixed rate, the producer sends every
 // record that was scheduled before the load stopped, even if it has fallen behind.
 func (r *loadRun) runProducer(ctx context.Context, index int) error {
-	client, promise := r.clients[index], func(_ *kgo.Record, err error) { r.recordResult(0, err) }
+	client := r.clients[index]
+	promise := func(_ *kgo.Record, err error) { r.recordResult(0, err) }
 	recordsPerBatch := (batchBytesMax - batchHeaderBytes) / (r.recordBytes + recordOverheadBytes)
 	var partition topicPartition
 	for sent := 0; ctx.Err() == nil; sent++ {
-		number, due := sent*r.producers+index, time.Since(r.start)
+		number := sent*r.producers + index
+		due := time.Since(r.start)
 		if r.targetRecordsPerSecond > 0 {
 			due = time.Duration(float64(number) / r.targetRecordsPerSecond * float64(time.Second))
 			promise = func(_ *kgo.Record, err error) { r.recordResult(due, err) }

@@ -47,7 +47,8 @@ func fixedRateStepName(percent int) string { return fmt.Sprintf("%dpct", percent
 
 func fixedRateRows() (rows []row) {
 	for _, percent := range percentsOfPeakThroughput {
-		label, name := fmt.Sprintf("Produce latency at %d%% of peak", percent), fixedRateStepName(percent)
+		label := fmt.Sprintf("Produce latency at %d%% of peak", percent)
+		name := fixedRateStepName(percent)
 		rows = append(rows, row{label: label + ": p50", unit: "ms", metric: metricKey(name, latencyP50)},
 			row{label: label + ": p99", unit: "ms", metric: metricKey(name, latencyP99)})
 	}
@@ -63,9 +64,12 @@ func prepareFixedRates(ctx context.Context, r *runner) (steps []benchmarkStep, e
 	if err != nil {
 		return nil, err
 	}
-	l, peak, source := oneKiBRecordLoad(t), r.peakRate, "set with -peak"
+	l := oneKiBRecordLoad(t)
+	peak := r.peakRate
+	source := "set with -peak"
 	if peak == 0 {
-		if peak, source, err = r.measureLowestPeakThroughput(ctx, clusters, l); err != nil {
+		peak, source, err = r.measureLowestPeakThroughput(ctx, clusters, l)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -88,10 +92,12 @@ func (r *runner) measureLowestPeakThroughput(ctx context.Context, clusters []*cl
 		peaks[i] = append(peaks[i], m[recordsPerSecond])
 		return err
 	})
-	lowest, source = math.Inf(1), "the lowest measured peak"
+	lowest = math.Inf(1)
+	source = "the lowest measured peak"
 	for i, run := range runs {
 		peak := trial.Median(peaks[i])
-		lowest, source = min(lowest, peak), source+fmt.Sprintf("; %s %.0f", run.cluster.Name, peak)
+		lowest = min(lowest, peak)
+		source = source + fmt.Sprintf("; %s %.0f", run.cluster.Name, peak)
 	}
 	return lowest, source, err
 }
@@ -125,7 +131,8 @@ func measureAtRetentionLimit(ctx context.Context, c *cluster, t topic, duration 
 			if err := kafkabench.Sleep(ctx, wait); err != nil {
 				return err
 			}
-			if after, err = c.listOffsets(ctx, earliestOffset, t); err != nil || countUnchangedOffsets(before, after) == 0 {
+			after, err = c.listOffsets(ctx, earliestOffset, t)
+			if err != nil || countUnchangedOffsets(before, after) == 0 {
 				return err
 			}
 		}
@@ -149,7 +156,8 @@ func countUnchangedOffsets(before, after offsets) (partitions int) {
 // partitions get separate clusters, because even when idle they would slow down the measurement
 // with 50 partitions.
 func prepareManyPartitions(ctx context.Context, r *runner) ([]benchmarkStep, error) {
-	few, many := partitionTestLoad(10), partitionTestLoad(1000)
+	few := partitionTestLoad(10)
+	many := partitionTestLoad(1000)
 	small, err := r.sharedClusters(ctx, few.topics...)
 	if err != nil {
 		return nil, err

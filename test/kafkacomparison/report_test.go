@@ -67,7 +67,8 @@ func TestReadResultsPrefersLaterFile(t *testing.T) {
 		}
 	}
 	merged, err := readResults(files)
-	if bars := merged.bars(); err != nil || len(bars) != 2 || math.Round(bars[0].ratio) != 4 || math.Round(bars[1].ratio) != 2 {
+	bars := merged.bars()
+	if err != nil || len(bars) != 2 || math.Round(bars[0].ratio) != 4 || math.Round(bars[1].ratio) != 2 {
 		t.Errorf("readResults = bars %+v, %v, want the ratios 4 and 2", bars, err)
 	}
 }
@@ -80,7 +81,8 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 		newCaseResult("tail", serverCPUPerRecord, []float64{10, 10}, []float64{39, 41}),
 		newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{2}),
 	}}
-	if b := all.bars()[0]; math.Round(b.ratio) != 4 || math.Round(b.goalRatio) != 3 || b.low >= b.ratio || b.high <= b.ratio {
+	b := all.bars()[0]
+	if math.Round(b.ratio) != 4 || math.Round(b.goalRatio) != 3 || b.low >= b.ratio || b.high <= b.ratio {
 		t.Errorf("CPU bar = %+v, want a ratio of 4 within its interval and a goal of 3", b)
 	}
 	var image struct {
@@ -92,8 +94,10 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 	if err := xml.Unmarshal([]byte(all.chart()), &image); err != nil {
 		t.Fatal(err)
 	}
-	one, drawn := newLogAxis(all.bars()).xPosition(1), image.Rects[len(image.Rects)-2:]
-	if won, lost := drawn[0], drawn[1]; won.Color != colorBetterThanKafka || math.Abs(won.X-one) > 0.1 || lost.Color != colorWorseThanKafka || lost.X > one-10 {
+	one := newLogAxis(all.bars()).xPosition(1)
+	drawn := image.Rects[len(image.Rects)-2:]
+	won, lost := drawn[0], drawn[1]
+	if won.Color != colorBetterThanKafka || math.Abs(won.X-one) > 0.1 || lost.Color != colorWorseThanKafka || lost.X > one-10 {
 		t.Errorf("chart bars = %+v, want a %s bar starting at x=%v (ratio 1) and a %s bar to its left", drawn, colorBetterThanKafka, one, colorWorseThanKafka)
 	}
 }

@@ -53,7 +53,8 @@ func runCases(ctx context.Context, o *options) (all results, err error) {
 		start := time.Now()
 		r.currentResult = &caseResult{Name: c.name, Started: start.UTC().Truncate(time.Second), Scale: float64(o.scale)}
 		caseErr := withDiskLimit(ctx, func(ctx context.Context) error { return r.runCase(ctx, c) })
-		if caseErr = errors.Join(caseErr, closeClusters(&r.caseClusters)); caseErr != nil {
+		caseErr = errors.Join(caseErr, closeClusters(&r.caseClusters))
+		if caseErr != nil {
 			// The next case gets new clusters, because the failure may have left these unusable.
 			caseErr = errors.Join(caseErr, closeClusters(&r.longLivedClusters))
 			r.currentResult.Error = caseErr.Error()

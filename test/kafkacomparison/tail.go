@@ -45,7 +45,8 @@ func measureTailingConsumers(ctx context.Context, c *cluster, t topic, records i
 	defer producer.Close()
 	consumers := make([]*kgo.Client, tailConsumers)
 	for i := range consumers {
-		if consumers[i], err = c.newConsumer(end, kgo.FetchMaxWait(fetchWaitMax)); err != nil {
+		consumers[i], err = c.newConsumer(end, kgo.FetchMaxWait(fetchWaitMax))
+		if err != nil {
 			return nil, err
 		}
 		defer consumers[i].Close()

@@ -43,12 +43,14 @@ type toolRun struct {
 func (r *runner) runTool(ctx context.Context, c *cluster, class string, t topic, records int, args ...string) (run toolRun, err error) {
 	brokers := c.Brokers
 	if c.SASLBrokers != nil {
-		brokers, args = c.SASLBrokers, append(args, "--command-config", c.clientPropertiesFile())
+		brokers = c.SASLBrokers
+		args = append(args, "--command-config", c.clientPropertiesFile())
 	}
 	args = append(args, "--bootstrap-server", strings.Join(brokers, ","), "--topic", t.name, "--num-records", fmt.Sprint(records))
 	var stdout, stderr strings.Builder
 	cmd := apachekafka.ToolCommand(ctx, kafkabench.KafkaJARDir(r.binDir), class, args...)
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	run.serverCPU, err = measureCPU(c.PIDs, cmd.Run)
 	warnings := stderr.String()[:min(stderr.Len(), toolLogBytesMax)]
 	if err != nil {
@@ -166,7 +168,8 @@ func (c *cluster) clientPropertiesFile() string {
 
 // createSCRAMUser creates a user, and writes the settings with which a Java client logs in.
 func (c *cluster) createSCRAMUser(ctx context.Context) error {
-	password, salt := rand.Text(), []byte(rand.Text())
+	password := rand.Text()
+	salt := []byte(rand.Text())
 	salted, err := pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
 	if err != nil {
 		return err

@@ -70,7 +70,8 @@ func (c *cluster) deleteTopics(ctx context.Context) error {
 		return nil
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis, req.TopicNames = kafkabench.RequestTimeoutMillis, c.topics
+	req.TimeoutMillis = kafkabench.RequestTimeoutMillis
+	req.TopicNames = c.topics
 	for _, name := range c.topics {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
@@ -88,15 +89,18 @@ func (c *cluster) deleteTopics(ctx context.Context) error {
 // listOffsets returns the log end offset (if timestamp is latestOffset) or the log start offset (if
 // it is earliestOffset) of every partition of the topics.
 func (c *cluster) listOffsets(ctx context.Context, timestamp int64, topics ...topic) (offsets, error) {
-	req, partitions := kmsg.NewPtrListOffsetsRequest(), 0
+	req := kmsg.NewPtrListOffsetsRequest()
+	partitions := 0
 	for _, t := range topics {
 		requested := kmsg.ListOffsetsRequestTopic{Topic: t.name}
 		for i := range t.partitions {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp = int32(i), timestamp
+			p.Partition = int32(i)
+			p.Timestamp = timestamp
 			requested.Partitions = append(requested.Partitions, p)
 		}
-		req.Topics, partitions = append(req.Topics, requested), partitions+t.partitions
+		req.Topics = append(req.Topics, requested)
+		partitions = partitions + t.partitions
 	}
 	found := make(offsets)
 	err := kafkabench.Retry(ctx, func() error {

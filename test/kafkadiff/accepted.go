@@ -80,7 +80,8 @@ func (c *differencePattern) compile() (err error) {
 	case !isRequestName(c.Request):
 		return errors.New("unknown request")
 	}
-	if c.versions, err = parseVersions(c.Versions); err != nil {
+	c.versions, err = parseVersions(c.Versions)
+	if err != nil {
 		return err
 	}
 	var field strings.Builder
@@ -127,7 +128,8 @@ func parseVersions(text string) (versionRange, error) {
 	if !isRange {
 		last = first
 		if open, ok := strings.CutSuffix(text, "+"); ok {
-			first, last = open, strconv.Itoa(math.MaxInt16)
+			first = open
+			last = strconv.Itoa(math.MaxInt16)
 		}
 	}
 	low, lowErr := strconv.ParseInt(first, 10, 16)
@@ -146,7 +148,8 @@ func (list acceptedDifferences) accept(d *difference) (accepted bool) {
 		for _, c := range entry.Cases {
 			if c.Request == e.Key.Name() && c.versions.contains(e.Version) && c.field.MatchString(d.field) && c.kafka.MatchString(d.kafka) &&
 				c.multiraftd.MatchString(d.multiraftd) && c.matchesRequest(d) {
-				accepted, c.matched = true, true
+				accepted = true
+				c.matched = true
 			}
 		}
 	}

@@ -107,10 +107,14 @@ func TestParseRejectsInvalidPatterns(t *testing.T) {
 // differ only in the script named "random/7".
 func reportText(t *testing.T, p testPlan, offered apiVersions, accepted acceptedDifferences) (text string, passed bool) {
 	t.Helper()
-	kafka, multiraftd := &recording{Offered: offered}, &recording{Offered: offered}
+	kafka := &recording{Offered: offered}
+	multiraftd := &recording{Offered: offered}
 	for _, spec := range p.scripts(offered) {
-		a, b := testKafka.transcript(testKafka.produce(0, 0)), testMultiraftd.transcript(testMultiraftd.produce(0, 0))
-		if a.Script, b.Script = spec.name, spec.name; spec.name == "random/7" {
+		a := testKafka.transcript(testKafka.produce(0, 0))
+		b := testMultiraftd.transcript(testMultiraftd.produce(0, 0))
+		a.Script = spec.name
+		b.Script = spec.name
+		if spec.name == "random/7" {
 			b.Exchanges[0] = testMultiraftd.produce(0, kerr.InvalidRecord.Code)
 		}
 		kafka.Transcripts, multiraftd.Transcripts = append(kafka.Transcripts, a), append(multiraftd.Transcripts, b)

@@ -71,7 +71,9 @@ func (b *batch) withCodec(codec kgo.CompressionCodecType) *batch {
 }
 
 func (b *batch) withProducer(id int64, epoch int16, sequence int32) *batch {
-	b.ProducerID, b.ProducerEpoch, b.FirstSequence = id, epoch, sequence
+	b.ProducerID = id
+	b.ProducerEpoch = epoch
+	b.FirstSequence = sequence
 	return b
 }
 
@@ -130,7 +132,8 @@ func decodeBatches(data []byte) []decodedBatch {
 		if err != nil {
 			decoded.Invalid = err.Error()
 		}
-		batches, data = append(batches, decoded), data[size:]
+		batches = append(batches, decoded)
+		data = data[size:]
 	}
 	return batches
 }
@@ -195,7 +198,11 @@ var batchDefects = []batchDefect{
 		return encoded
 	}},
 	{"magic 1", encodeWithChange(func(b *batch) { b.Magic = 1 })},
-	{"no records in batch", encodeWithChange(func(b *batch) { b.records, b.NumRecords, b.LastOffsetDelta = nil, 0, -1 })},
+	{"no records in batch", encodeWithChange(func(b *batch) {
+		b.records = nil
+		b.NumRecords = 0
+		b.LastOffsetDelta = -1
+	})},
 	{"fewer records than declared", encodeWithChange(func(b *batch) { b.records = b.records[:len(b.records)-1] })},
 	{"wrong last offset delta", encodeWithChange(func(b *batch) { b.LastOffsetDelta++ })},
 	{"wrong record offset delta", encodeWithChange(func(b *batch) { b.records[0].OffsetDelta = 1 })},

@@ -88,7 +88,8 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 	var requests, responses [2][]*messageNode
 	for side, t := range []*transcript{kafka, multiraftd} {
 		var err error
-		if requests[side], responses[side], err = normalizeTranscript(t); err != nil {
+		requests[side], responses[side], err = normalizeTranscript(t)
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", t.Script, err)
 		}
 		if t.Failure != "" {
@@ -98,7 +99,8 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 	diverged := false
 	for i := 0; i < min(len(kafka.Exchanges), len(multiraftd.Exchanges)) && !diverged; i++ {
 		s := &comparedRequest{script: c.script, number: i + 1, exchange: multiraftd.Exchanges[i], request: requests[1][i], responses: [2]*messageNode{responses[0][i], responses[1][i]}}
-		if other := (&comparedRequest{exchange: kafka.Exchanges[i], request: requests[0][i]}); other.describe(nil) != s.describe(nil) {
+		other := (&comparedRequest{exchange: kafka.Exchanges[i], request: requests[0][i]})
+		if other.describe(nil) != s.describe(nil) {
 			if !c.hasDifferenceIn(s.exchange.Key) {
 				c.recordRequestMismatch(fmt.Sprintf("request %d differs\n      kafka:      %s\n      multiraftd: %s", i+1, other.describe(nil), s.describe(nil)))
 			}
@@ -156,7 +158,8 @@ func normalizeTranscript(t *transcript) (requests, responses []*messageNode, err
 		if err != nil {
 			return nil, nil, err
 		}
-		requests, responses = append(requests, request), append(responses, response)
+		requests = append(requests, request)
+		responses = append(responses, response)
 	}
 	for start, end := 0, 0; start < len(responses); start = end {
 		race := t.Exchanges[start].Race
@@ -182,7 +185,9 @@ func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multi
 	pairs := pairChildren(kafka, multiraftd)
 	// If the error codes differ, compare only the error codes. Differences in the other fields are
 	// just a consequence.
-	if a, b := kafka.child("ErrorCode"), multiraftd.child("ErrorCode"); kafka.kind == structNode && a != nil && a.value != b.value {
+	a := kafka.child("ErrorCode")
+	b := multiraftd.child("ErrorCode")
+	if kafka.kind == structNode && a != nil && a.value != b.value {
 		pairs = [][2]*messageNode{{a, b}}
 	}
 	// Find the list item keys, such as topic names, that occur more often in one cluster's response
@@ -195,9 +200,11 @@ func (s *comparedRequest) compareNodes(field string, keys []string, kafka, multi
 	}
 	for _, pair := range pairs {
 		name := cmp.Or(pair[0], pair[1]).name
-		childField, childKeys := strings.TrimPrefix(field+"."+name, "."), keys
+		childField := strings.TrimPrefix(field+"."+name, ".")
+		childKeys := keys
 		if kafka.kind == listNode {
-			childField, childKeys = field+"["+name+"]", append(slices.Clip(keys), name)
+			childField = field + "[" + name + "]"
+			childKeys = append(slices.Clip(keys), name)
 		}
 		switch {
 		case pair[0] == nil:
@@ -234,7 +241,8 @@ func pairChildren(a, b *messageNode) (pairs [][2]*messageNode) {
 	}
 	for _, c := range b.children {
 		if positions := unpaired[c.name]; len(positions) > 0 {
-			pairs[positions[0]][1], unpaired[c.name] = c, positions[1:]
+			pairs[positions[0]][1] = c
+			unpaired[c.name] = positions[1:]
 		} else {
 			pairs = append(pairs, [2]*messageNode{nil, c})
 		}

@@ -72,7 +72,10 @@ func (c testCluster) produce(errorCodes ...int16) *exchange {
 	for i, code := range errorCodes {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: newBatch(int64(i)).encode()})
 		p := kmsg.NewProduceResponseTopicPartition()
-		p.Partition, p.ErrorCode, p.BaseOffset, p.ErrorMessage = int32(i), code, -int64(code), new(fmt.Sprint("the wording of port ", c.port))
+		p.Partition = int32(i)
+		p.ErrorCode = code
+		p.BaseOffset = -int64(code)
+		p.ErrorMessage = new(fmt.Sprint("the wording of port ", c.port))
 		resp.Topics[0].Partitions = append(resp.Topics[0].Partitions, p)
 	}
 	return c.exchange(req, resp)
@@ -122,7 +125,10 @@ func TestCompareMetadata(t *testing.T) {
 		{"order of replicas", func(r *response) { slices.Reverse(r.Topics[0].Partitions[0].Replicas) }, "Topics[a].Partitions[0].Replicas: [1 2 3], [3 2 1]"},
 		{"missing partition", func(r *response) { r.Topics[0].Partitions = r.Topics[0].Partitions[:1] }, "Topics[a].Partitions[1]: present, absent"},
 		{"duplicate topic", func(r *response) { r.Topics = append(r.Topics, r.Topics[0]) }, "Topics[a]: absent, present"},
-		{"error hides other fields", func(r *response) { r.Topics[0].ErrorCode, r.Topics[0].Partitions = 3, nil }, "Topics[a].ErrorCode: NONE, UNKNOWN_TOPIC_OR_PARTITION"},
+		{"error hides other fields", func(r *response) {
+			r.Topics[0].ErrorCode = 3
+			r.Topics[0].Partitions = nil
+		}, "Topics[a].ErrorCode: NONE, UNKNOWN_TOPIC_OR_PARTITION"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			checkDifferences(t, mustCompare(t, testKafka.metadata(func(*response) {}), testMultiraftd.metadata(c.change), nil), c.want)
@@ -179,7 +185,9 @@ func collectLeafFields(v reflect.Value, name string, leaves map[string]reflect.V
 func TestCompareFindsChangeInEveryField(t *testing.T) {
 	t.Parallel()
 	for key := range randomSenderByRequestType { // The order of the checks does not matter.
-		req, resp, leaves := key.Request(), key.Response(), map[string]reflect.Value{}
+		req := key.Request()
+		resp := key.Response()
+		leaves := map[string]reflect.Value{}
 		req.SetVersion(req.MaxVersion())
 		collectLeafFields(reflect.ValueOf(resp).Elem(), key.Name(), leaves)
 		original := testKafka.exchange(req, resp)
@@ -210,7 +218,8 @@ func TestCompareFindsChangeInEveryField(t *testing.T) {
 func TestCompareDetectsMissingResponse(t *testing.T) {
 	t.Parallel()
 	closed := testMultiraftd.produce(0)
-	closed.Response, closed.Outcome = nil, outcomeClosed
+	closed.Response = nil
+	closed.Outcome = outcomeClosed
 	checkDifferences(t, mustCompare(t, testKafka.transcript(testKafka.produce(0)), testMultiraftd.transcript(closed), nil), "(outcome): response, connection closed")
 }
 

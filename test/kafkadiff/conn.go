@@ -71,7 +71,8 @@ func (c *conn) read(req kmsg.Request, correlationID int32) ([]byte, error) {
 	if _, err := io.ReadFull(c.socket, header[:]); err != nil {
 		return nil, err
 	}
-	size, id := binary.BigEndian.Uint32(header[:]), int32(binary.BigEndian.Uint32(header[4:]))
+	size := binary.BigEndian.Uint32(header[:])
+	id := int32(binary.BigEndian.Uint32(header[4:]))
 	if size < 4 || size > responseBytesMax || id != correlationID {
 		return nil, fmt.Errorf("%w: size %d, correlation ID %d instead of %d", errMalformed, size, id, correlationID)
 	}

@@ -114,7 +114,8 @@ func (g *classicGroup) join(m *classicMember, req kmsg.JoinGroupRequest) {
 
 // rejoin makes a member discover the rebalance in progress, and then join the consumer group again.
 func (g *classicGroup) rejoin(m *classicMember) {
-	s, id := g.s, g.identityOf(m)
+	s := g.s
+	id := g.identityOf(m)
 	s.annotateNextRequest("during a rebalance")
 	switch pick(s, kmsg.Heartbeat, kmsg.Heartbeat, kmsg.SyncGroup, kmsg.OffsetCommit, kmsg.DescribeGroups) {
 	case kmsg.Heartbeat:
@@ -136,7 +137,9 @@ func (g *classicGroup) applyJoinResponse(m *classicMember, req kmsg.JoinGroupReq
 		return
 	}
 	g.s.registerAlias(resp.MemberID, "member")
-	m.lastJoinRequest, g.generation, g.protocol = req, resp.Generation, resp.Protocol
+	m.lastJoinRequest = req
+	g.generation = resp.Generation
+	g.protocol = resp.Protocol
 	m.lastJoinRequest.MemberID = resp.MemberID
 	if resp.LeaderID == resp.MemberID {
 		g.leader = m
@@ -150,7 +153,8 @@ func (g *classicGroup) applyJoinResponse(m *classicMember, req kmsg.JoinGroupReq
 
 func sendRandomJoinGroup(s *script, version int16) {
 	g := &s.groups.classic
-	m, req := new(classicMember), g.firstJoinRequest(version)
+	m := new(classicMember)
+	req := g.firstJoinRequest(version)
 	if len(g.members) == groupMembersMax || len(g.members) > 0 && pick(s, true, false) {
 		m = pick(s, g.members...)
 		req = m.lastJoinRequest
@@ -224,7 +228,8 @@ func sendRandomSyncGroup(s *script, version int16) {
 	}
 	waitsForLeader := m != g.leader && g.describe().State == stateCompleting
 	req := g.syncRequest(version, maybeInvalidateIdentity(s, g.identityOf(m)))
-	req.ProtocolType, req.Protocol = pickUsualOrUnusual(s, req.ProtocolType, nil, new("other")), pickUsualOrUnusual(s, req.Protocol, nil, new("other"))
+	req.ProtocolType = pickUsualOrUnusual(s, req.ProtocolType, nil, new("other"))
+	req.Protocol = pickUsualOrUnusual(s, req.Protocol, nil, new("other"))
 	if m == g.leader || chance(s, 10) {
 		all := g.assignments()
 		req.GroupAssignment = pickUsualOrUnusual(s, all, nil, all[:1], append(all, kmsg.SyncGroupRequestGroupAssignment{MemberID: s.name("stranger"), MemberAssignment: []byte("x")}))

@@ -15,7 +15,8 @@ func sendRandomAPIVersions(s *script, version int16) {
 	to := s.withNewConn(s.routeToAnyBroker(), s.cluster.addrs)
 	req := &kmsg.ApiVersionsRequest{Version: version, ClientSoftwareName: pickUsualOrUnusual(s, "kafkadiff", "", "bad name"), ClientSoftwareVersion: pickUsualOrUnusual(s, "1.0", "", "-1"), NodeID: -1}
 	if chance(s, 50) {
-		req.ClusterID, req.NodeID = pickUsualOrUnusual(s, &s.cluster.id, nil, new("another cluster")), pickUsualOrUnusual(s, to.broker, -1, nextBroker(to.broker))
+		req.ClusterID = pickUsualOrUnusual(s, &s.cluster.id, nil, new("another cluster"))
+		req.NodeID = pickUsualOrUnusual(s, to.broker, -1, nextBroker(to.broker))
 	}
 	s.send(to, req)
 }

@@ -183,7 +183,8 @@ func sendRandomIncrementalAlterConfigs(s *script, version int16) {
 		if setting.name == "message.timestamp.type" {
 			disableSegmentRolling(s, name)
 		}
-		req.Version, s.topics.brokerRewritesBatches = version, s.topics.brokerRewritesBatches || setting.name != "max.message.bytes"
+		req.Version = version
+		s.topics.brokerRewritesBatches = s.topics.brokerRewritesBatches || setting.name != "max.message.bytes"
 		s.send(s.routeToAnyBroker(), req)
 		return
 	}

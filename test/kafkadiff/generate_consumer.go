@@ -44,8 +44,11 @@ func (g *consumerGroup) joinRequest(version int16, m *consumerMember) *kmsg.Cons
 	if m.id == "" && version >= 1 { // From version 1, the client chooses its member ID.
 		req.MemberID = g.s.uniqueName("member")
 	}
-	req.MemberEpoch, req.InstanceID, req.RebalanceTimeoutMillis = joinEpoch, m.instanceID, memberTimeoutMillis
-	req.SubscribedTopicNames, req.Topics = []string{g.s.name("a")}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	req.MemberEpoch = joinEpoch
+	req.InstanceID = m.instanceID
+	req.RebalanceTimeoutMillis = memberTimeoutMillis
+	req.SubscribedTopicNames = []string{g.s.name("a")}
+	req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	return req
 }
 
@@ -80,7 +83,8 @@ func (g *consumerGroup) applyHeartbeatResponse(m *consumerMember, req *kmsg.Cons
 		g.members = slices.DeleteFunc(g.members, func(other *consumerMember) bool { return other == m })
 		return
 	}
-	if m.id = req.MemberID; m.id == "" && resp.MemberID != nil {
+	m.id = req.MemberID
+	if m.id == "" && resp.MemberID != nil {
 		m.id = *resp.MemberID
 		g.s.registerAlias(m.id, "member")
 	}
@@ -137,7 +141,8 @@ func sendRandomConsumerGroupHeartbeat(s *script, version int16) {
 	case chance(s, 10):
 		req.MemberEpoch = leaveEpoch
 		if m.instanceID != nil {
-			req.MemberEpoch, req.InstanceID = pick[int32](s, leaveEpoch, staticLeaveEpoch), m.instanceID
+			req.MemberEpoch = pick[int32](s, leaveEpoch, staticLeaveEpoch)
+			req.InstanceID = m.instanceID
 		}
 	case chance(s, 10):
 		s.annotateNextRequest("rejoin")
@@ -155,7 +160,8 @@ func sendRandomConsumerGroupHeartbeat(s *script, version int16) {
 func (g *consumerGroup) sendRandomJoin(version int16, m *consumerMember) {
 	s := g.s
 	req := g.joinRequest(version, m)
-	req.SubscribedTopicNames, req.RackID = g.pickSubscription(m), pickUsualOrUnusual(s, nil, new("rack1"), new(""))
+	req.SubscribedTopicNames = g.pickSubscription(m)
+	req.RackID = pickUsualOrUnusual(s, nil, new("rack1"), new(""))
 	req.ServerAssignor = pickUsualOrUnusual(s, nil, new("uniform"), new("range"), new("unknown"))
 	if chance(s, 25) {
 		switch s.rand.IntN(8) {
@@ -193,7 +199,8 @@ func makeHeartbeatInvalid(s *script, m *consumerMember, req *kmsg.ConsumerGroupH
 	case "epoch -3":
 		req.MemberEpoch = -3
 	case "unknown member":
-		req.MemberID, req.MemberEpoch = s.name("stranger"), pick(s, m.epoch, leaveEpoch)
+		req.MemberID = s.name("stranger")
+		req.MemberEpoch = pick(s, m.epoch, leaveEpoch)
 	case "empty member ID":
 		req.MemberID = ""
 	case "unknown instance":

@@ -35,13 +35,18 @@ type fetchSession struct {
 // newFetchRequest returns a Fetch request that uses no fetch session and does not wait for records.
 func newFetchRequest(version int16) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ReplicaID, req.MaxBytes, req.SessionEpoch = version, -1, largeFetchBytes, noSessionEpoch
+	req.Version = version
+	req.ReplicaID = -1
+	req.MaxBytes = largeFetchBytes
+	req.SessionEpoch = noSessionEpoch
 	return req
 }
 
 func newFetchPartition(number int32, offset int64) kmsg.FetchRequestTopicPartition {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = number, offset, largeFetchBytes
+	p.Partition = number
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = largeFetchBytes
 	return p
 }
 
@@ -69,7 +74,9 @@ func sendRandomFetch(s *script, version int16) {
 	if inSession {
 		version = pickUsualOrUnusual(s, s.session.version, max(version, fetchSessionVersionMin))
 	}
-	to, byTopic, req := pickLeaderRoute(s), pickPartitions(s, version >= fetchByTopicIDVersionMin), newFetchRequest(version)
+	to := pickLeaderRoute(s)
+	byTopic := pickPartitions(s, version >= fetchByTopicIDVersionMin)
+	req := newFetchRequest(version)
 	// readsFollower is true if the request reads a partition from a follower. A Kafka follower's
 	// high watermark lags by an unknown amount, so it returns an unpredictable number of records.
 	// To keep those records from affecting anything else, such a request gets no size limit and
@@ -84,13 +91,17 @@ func sendRandomFetch(s *script, version int16) {
 		}
 		return pick[int32](s, largeFetchBytes, math.MaxInt32, 0, 1, 100, 150, 200, 300)
 	}
-	req.MaxBytes, req.IsolationLevel, req.Rack = pickLimit(), pick[int8](s, 0, 1), pickUsualOrUnusual(s, "", "rack1")
-	req.MaxWaitMillis, req.MinBytes = pick[int32](s, 0, 10, -1), pick[int32](s, 0, 1, 1, largeFetchBytes, -1)
+	req.MaxBytes = pickLimit()
+	req.IsolationLevel = pick[int8](s, 0, 1)
+	req.Rack = pickUsualOrUnusual(s, "", "rack1")
+	req.MaxWaitMillis = pick[int32](s, 0, 10, -1)
+	req.MinBytes = pick[int32](s, 0, 1, 1, largeFetchBytes, -1)
 	for _, targets := range byTopic {
 		topic := kmsg.FetchRequestTopic{Topic: targets[0].name, TopicID: targets[0].id}
 		for _, t := range targets {
 			p := newFetchPartition(t.number, pickOffset(s, t))
-			p.PartitionMaxBytes, p.CurrentLeaderEpoch = pickLimit(), pickCurrentEpoch(s, t)
+			p.PartitionMaxBytes = pickLimit()
+			p.CurrentLeaderEpoch = pickCurrentEpoch(s, t)
 			if state := t.state(); t.isLedBy(to.broker) {
 				p.LastFetchedEpoch = pickUsualOrUnusual(s, -1, state.Epoch, state.Epoch, state.olderEpoch(), state.Epoch+1)
 			} else if state != nil {
@@ -107,7 +118,8 @@ func sendRandomFetch(s *script, version int16) {
 	if inSession {
 		makeFetchIncremental(s, req)
 	} else if chance(s, 50) {
-		req.SessionID, req.SessionEpoch = pick(s, 0, s.session.id), 0
+		req.SessionID = pick(s, 0, s.session.id)
+		req.SessionEpoch = 0
 	}
 	sendSessionFetch(s, req)
 }

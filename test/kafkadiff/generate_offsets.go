@@ -48,7 +48,8 @@ func pickMemberIdentity(s *script) memberIdentity {
 	}
 	id := memberIdentity{group: s.groups.name(pickUsualOrUnusual(s, memberlessGroupLabel, classicGroupLabel, kip848GroupLabel, secondaryBrokerGroupLabel)), generation: -1}
 	if chance(s, 5) {
-		id.memberID, id.generation = pick(s, "", s.name("stranger")), pick[int32](s, -1, 0, 1)
+		id.memberID = pick(s, "", s.name("stranger"))
+		id.generation = pick[int32](s, -1, 0, 1)
 	}
 	return id
 }
@@ -136,7 +137,8 @@ func sendRandomOffsetFetch(s *script, version int16) {
 		id := pickMemberIdentity(s)
 		group := kmsg.OffsetFetchRequestGroup{Group: pickUsualOrUnusual(s, id.group, s.groups.name(missingGroupLabel)), MemberEpoch: -1}
 		if chance(s, 50) {
-			group.MemberID, group.MemberEpoch = &id.memberID, id.generation
+			group.MemberID = &id.memberID
+			group.MemberEpoch = id.generation
 		}
 		if version < 2 || !chance(s, 40) { // From version 2, a null list selects all topics.
 			group.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
@@ -151,7 +153,8 @@ func sendRandomOffsetFetch(s *script, version int16) {
 		req.Groups = randomDistinctList(s, pickGroup, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
 	} else {
 		group := pickGroup()
-		if req.Group = group.Group; group.Topics != nil {
+		req.Group = group.Group
+		if group.Topics != nil {
 			req.Topics = []kmsg.OffsetFetchRequestTopic{}
 		}
 		for _, t := range group.Topics {

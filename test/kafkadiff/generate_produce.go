@@ -139,7 +139,9 @@ func makeIdempotent(s *script, p *partition, b *batch) *batch {
 	if s.producer == nil {
 		s.producer = newProducer(s)
 	}
-	last, epoch, sequence := s.producer.lastBatch[p], s.producer.epoch, s.producer.nextSequence[p]
+	last := s.producer.lastBatch[p]
+	epoch := s.producer.epoch
+	sequence := s.producer.nextSequence[p]
 	if last == nil {
 		return b.withProducer(s.producer.id, epoch, 0)
 	}
@@ -170,7 +172,8 @@ func sendRandomInitProducerID(s *script, version int16) {
 		if s.producer == nil {
 			s.producer = newProducer(s)
 		}
-		req.ProducerID, req.ProducerEpoch = pickUsualOrUnusual(s, s.producer.id, unknownProducerID, -1), pickUsualOrUnusual[int16](s, 0, -1, math.MaxInt16)
+		req.ProducerID = pickUsualOrUnusual(s, s.producer.id, unknownProducerID, -1)
+		req.ProducerEpoch = pickUsualOrUnusual[int16](s, 0, -1, math.MaxInt16)
 	}
 	s.send(s.routeToAnyBroker(), req)
 }
@@ -202,11 +205,13 @@ func deleteRecords(s *script, to route, req *kmsg.DeleteRecordsRequest) {
 	}
 	for _, topic := range resp.Topics {
 		for _, p := range topic.Partitions {
-			if state := (partitionRef{topicRef{topic: s.topics.liveByName[topic.Topic]}, p.Partition}).state(); state != nil && p.ErrorCode == 0 {
+			state := (partitionRef{topicRef{topic: s.topics.liveByName[topic.Topic]}, p.Partition}).state()
+			if state != nil && p.ErrorCode == 0 {
 				if p.LowWatermark < 0 {
 					s.must(fmt.Errorf("DeleteRecords returned the low watermark %d without an error", p.LowWatermark))
 				}
-				state.start, state.end = p.LowWatermark, max(state.end, p.LowWatermark)
+				state.start = p.LowWatermark
+				state.end = max(state.end, p.LowWatermark)
 			}
 		}
 	}

@@ -59,7 +59,8 @@ func sendRandomSASLAuthenticate(s *script, version int16) {
 	}
 	mechanism := pick(s, scramMechanism{name: mechanismPlain}, scramMechanisms[0], scramMechanisms[1])
 	s.send(to, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism.name})
-	user, password := pickUsualOrUnusual(s, loginUser, s.name("missing")), pickUsualOrUnusual(s, loginPassword, "wrong")
+	user := pickUsualOrUnusual(s, loginUser, s.name("missing"))
+	password := pickUsualOrUnusual(s, loginPassword, "wrong")
 	var accepted bool
 	switch {
 	case chance(s, 10):
@@ -69,7 +70,8 @@ func sendRandomSASLAuthenticate(s *script, version int16) {
 	default:
 		client, err := scram.HashGeneratorFcn(mechanism.newHash).NewClient(user, password, "")
 		s.must(err)
-		conversation, reply := client.NewConversation(), ""
+		conversation := client.NewConversation()
+		reply := ""
 		for accepted = true; accepted; {
 			message, err := conversation.Step(reply)
 			s.must(err)
@@ -79,7 +81,8 @@ func sendRandomSASLAuthenticate(s *script, version int16) {
 			// For an unknown user, stop after the first SCRAM message. A server may reject the user
 			// at either the first or the second message, so Kafka and multiraftd could differ from
 			// here on.
-			if reply, accepted = authenticate(message); user != loginUser {
+			reply, accepted = authenticate(message)
+			if user != loginUser {
 				return
 			}
 		}

@@ -28,7 +28,8 @@ func userNames(s *script) []string {
 }
 
 func removeUsers(s *script, names []string) {
-	acls, quotas := &kmsg.DeleteACLsRequest{Version: 1}, &kmsg.AlterClientQuotasRequest{}
+	acls := &kmsg.DeleteACLsRequest{Version: 1}
+	quotas := &kmsg.AlterClientQuotasRequest{}
 	for _, name := range names {
 		acls.Filters = append(acls.Filters, aclFilterFor("User:"+name))
 		quotas.Entries = append(quotas.Entries, quotaEntry(&name, kmsg.AlterClientQuotasRequestEntryOp{Key: producerRateKey, Remove: true},
@@ -67,9 +68,12 @@ func pickACL(s *script) kmsg.CreateACLsRequestCreation {
 		PermissionType: pick(s, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny)}
 	switch s.rand.IntN(6) {
 	case 0:
-		acl.ResourceName, acl.ResourcePatternType = "*", kmsg.ACLResourcePatternTypeLiteral
+		acl.ResourceName = "*"
+		acl.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
 	case 1:
-		acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = kmsg.ACLResourceTypeCluster, clusterResourceName, kmsg.ACLResourcePatternTypeLiteral
+		acl.ResourceType = kmsg.ACLResourceTypeCluster
+		acl.ResourceName = clusterResourceName
+		acl.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
 		acl.Operation = pick(s, kmsg.ACLOperationAlter, kmsg.ACLOperationIdempotentWrite)
 	}
 	return acl

@@ -106,7 +106,8 @@ func pickTopicSpec(s *script, freshNames []string, validateOnly bool) kmsg.Creat
 		t.Topic = existing
 	}
 	if validateOnly && chance(s, 20) {
-		t.NumPartitions, t.ReplicationFactor = pickUsualOrUnusual[int32](s, -1, 1), pickUsualOrUnusual[int16](s, -1, 3)
+		t.NumPartitions = pickUsualOrUnusual[int32](s, -1, 1)
+		t.ReplicationFactor = pickUsualOrUnusual[int16](s, -1, 3)
 		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Partition: pickUsualOrUnusual[int32](s, 0, 1), Replicas: pickReplicas(s)}}
 	}
 	if chance(s, 50) {

@@ -62,7 +62,8 @@ func (gs *groupSet) name(label string) string {
 	if len(unused) == 0 {
 		gs.s.must(fmt.Errorf("broker %d coordinates too few of %d consumer group names", broker, groupNameCandidateCount))
 	}
-	gs.nameByLabel[label], gs.unusedNames[broker] = unused[0], unused[1:]
+	gs.nameByLabel[label] = unused[0]
+	gs.unusedNames[broker] = unused[1:]
 	gs.s.transcript.Aliases[unused[0]] = label
 	return unused[0]
 }

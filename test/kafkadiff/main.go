@@ -72,7 +72,8 @@ func parseFlags(args []string) (o options, err error) {
 		return o, errors.New("arguments are not accepted, and -parallel must be at least 1")
 	}
 	if o.randomScriptCount < 0 {
-		if o.randomScriptCount = fullRandomScriptCount; o.short {
+		o.randomScriptCount = fullRandomScriptCount
+		if o.short {
 			o.randomScriptCount = shortRandomScriptCount
 		}
 	}

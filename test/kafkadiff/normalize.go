@@ -195,7 +195,8 @@ func (sc valueContext) forStruct(v reflect.Value) valueContext {
 	} else if id := v.FieldByName("TopicID"); id.IsValid() {
 		sc.partitions = sc.exchange.Partitions[topicIDText(id.Interface().([16]byte))]
 	}
-	if number := v.FieldByName("Partition"); number.IsValid() && number.Int() >= 0 && number.Int() < int64(len(sc.partitions)) {
+	number := v.FieldByName("Partition")
+	if number.IsValid() && number.Int() >= 0 && number.Int() < int64(len(sc.partitions)) {
 		sc.partition = &sc.partitions[number.Int()]
 	}
 	switch item := v.Interface().(type) {
@@ -214,7 +215,8 @@ func (n *normalizer) convertList(sc valueContext, name string, v reflect.Value) 
 	}
 	for i := range v.Len() {
 		item := n.convert(sc, "", v.Index(i))
-		if item.name = itemKey(item); item.name == "" || slices.Contains(orderedListFields, name) {
+		item.name = itemKey(item)
+		if item.name == "" || slices.Contains(orderedListFields, name) {
 			item.name = strconv.Itoa(i)
 		}
 		// Drop the items of other test scripts, which run concurrently. Each script prefixes its
@@ -283,7 +285,8 @@ func mergeItemsWithSameKey(items []*messageNode) []*messageNode {
 			group.children = append(group.children, item.children[i].children...)
 			sortItems(group.children)
 		} else if len(item.children[i].children) > 0 {
-			kept, groupByKey[item.name] = append(kept, item), item.children[i]
+			kept = append(kept, item)
+			groupByKey[item.name] = item.children[i]
 		}
 	}
 	return kept
@@ -346,7 +349,8 @@ func (n *normalizer) stringText(sc valueContext, name, value string) string {
 	}
 	text := strings.ReplaceAll(cmp.Or(n.transcript.Aliases[value], value), n.transcript.Prefix, "")
 	label, _, isID := strings.Cut(text, "#")
-	if deleted := sc.exchange.DeletedTopics; slices.Contains(deleted, value) || isID && slices.Contains(deleted, n.transcript.Prefix+label) {
+	deleted := sc.exchange.DeletedTopics
+	if slices.Contains(deleted, value) || isID && slices.Contains(deleted, n.transcript.Prefix+label) {
 		text += "(deleted)"
 	}
 	return shorten(text)
@@ -397,7 +401,8 @@ func firstError(resp kmsg.Response, ignored ...*kerr.Error) error {
 				err = find(v.Index(i))
 			}
 		} else if v.Kind() == reflect.Struct {
-			if code := v.FieldByName("ErrorCode"); code.IsValid() && code.Int() != 0 && !slices.Contains(ignored, kerr.TypedErrorForCode(int16(code.Int()))) {
+			code := v.FieldByName("ErrorCode")
+			if code.IsValid() && code.Int() != 0 && !slices.Contains(ignored, kerr.TypedErrorForCode(int16(code.Int()))) {
 				return kerr.ErrorForCode(int16(code.Int()))
 			}
 			for i := 0; i < v.NumField() && err == nil; i++ {

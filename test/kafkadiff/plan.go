@@ -135,7 +135,8 @@ func sendEveryVersion(s *script, key kmsg.Key, startPlain bool) {
 		s.reseedForNextStep()
 		randomSenderByRequestType[key](s, offered.Max-i%count)
 	}
-	if s.usualValuesOnly = startPlain; s.usualValuesOnly {
+	s.usualValuesOnly = startPlain
+	if s.usualValuesOnly {
 		for i := range count {
 			generate(i)
 		}

@@ -38,7 +38,9 @@ func randomList[T any](s *script, item func() T) []T {
 // randomDistinctList returns a random list whose items usually have distinct keys. Occasionally it
 // keeps a duplicate, and then marks the next request with the note "duplicate" for the report.
 func randomDistinctList[T any, K comparable](s *script, item func() T, key func(T) K) []T {
-	allowDuplicates, seen, items := chance(s, unusualValuePercent), map[K]bool{}, []T{}
+	allowDuplicates := chance(s, unusualValuePercent)
+	seen := map[K]bool{}
+	items := []T{}
 	for _, candidate := range randomList(s, item) {
 		if seen[key(candidate)] {
 			if !allowDuplicates {

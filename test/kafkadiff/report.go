@@ -41,7 +41,8 @@ func compareRecordings(p testPlan, kafka, multiraftd *recording, accepted accept
 		return r, nil
 	}
 	for _, spec := range p.scripts(multiraftd.Offered) {
-		a, b := kafka.find(spec.name), multiraftd.find(spec.name)
+		a := kafka.find(spec.name)
+		b := multiraftd.find(spec.name)
 		if a == nil || b == nil {
 			r.problems = append(r.problems, spec.name+" has not been recorded for both clusters")
 			continue
@@ -125,7 +126,9 @@ func (r *report) write(out io.Writer, brief bool) error {
 	}
 	var steps, skipped, differences, unaccepted int
 	for _, c := range r.comparisons {
-		steps, skipped, unaccepted = steps+len(c.steps), skipped+c.skippedSteps, unaccepted+len(c.unacceptedDifferences())
+		steps = steps + len(c.steps)
+		skipped = skipped + c.skippedSteps
+		unaccepted = unaccepted + len(c.unacceptedDifferences())
 		for _, s := range c.steps {
 			differences += len(s.differences)
 		}
@@ -202,8 +205,10 @@ func (w *reportWriter) writeSummary(failures []*comparison) {
 }
 
 func (w *reportWriter) writeDifferenceGroup(values string, group []*difference) {
-	example, exampleText := group[0], group[0].step.describe(group[0].keys)
-	versions, keys := versionRange{example.step.exchange.Version, example.step.exchange.Version}, map[string]bool{}
+	example := group[0]
+	exampleText := group[0].step.describe(group[0].keys)
+	versions := versionRange{example.step.exchange.Version, example.step.exchange.Version}
+	keys := map[string]bool{}
 	for _, d := range group {
 		versions = versionRange{min(versions.Min, d.step.exchange.Version), max(versions.Max, d.step.exchange.Version)}
 		keys[strings.Join(d.keys, "/")] = true

@@ -40,7 +40,8 @@ func replicaAssignmentScenario(s *script) {
 	s.awaitMetadata()
 
 	for _, p := range s.topics.awaitAndRecordLeaders(name, "has its preferred leader", hasPreferredLeader).partitions {
-		p.LeaderPlaced, p.ReplicasPlaced = true, true
+		p.LeaderPlaced = true
+		p.ReplicasPlaced = true
 	}
 	s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), name))
 }

@@ -41,7 +41,9 @@ func findCoordinatorOf(s *script, group string) route {
 }
 
 func emptyGroupIDScenario(s *script) {
-	t, to, id := s.topics.create("a", 1), findCoordinatorOf(s, ""), memberIdentity{generation: -1}
+	t := s.topics.create("a", 1)
+	to := findCoordinatorOf(s, "")
+	id := memberIdentity{generation: -1}
 	s.send(to, &kmsg.DescribeGroupsRequest{Version: latestVersion(s, kmsg.DescribeGroups), Groups: []string{""}})
 	s.send(to, &kmsg.ConsumerGroupDescribeRequest{Version: latestVersion(s, kmsg.ConsumerGroupDescribe), Groups: []string{""}})
 	s.send(to, heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
@@ -67,7 +69,8 @@ func internalTopicsScenario(s *script) {
 // partition of the topic "a", has the only replica of the topic "single", and coordinates one
 // consumer group.
 func brokerDownScenario(s *script) {
-	a, single := s.topics.create("a", 3), s.topics.create("single", 1)
+	a := s.topics.create("a", 3)
+	single := s.topics.create("single", 1)
 	s.topics.moveLeaders(assignment{single.name: {0: {s.secondaryBroker}}})
 	s.awaitMetadata()
 	s.topics.awaitAndRecordLeaders(single.name, "has its preferred leader", hasPreferredLeader)

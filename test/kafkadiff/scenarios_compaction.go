@@ -103,7 +103,8 @@ func compactionSettingsScenario(s *script) {
 func compactedRecordsScenario(s *script) {
 	const oldKey, lastTimestamp = "old", 10_000
 	t := s.topics.create("compacted", 1, "segment.ms", "1000")
-	notes, remaining := map[int64]string{}, 0
+	notes := map[int64]string{}
+	remaining := 0
 	write := func(b *batch, remainingRecords int, notesByIndex ...string) {
 		for i, note := range notesByIndex {
 			notes[t.partitions[0].end+int64(i)] = note
@@ -168,7 +169,8 @@ func awaitRecordCount(s *script, t *topic, want int) {
 				return fmt.Errorf("a fetch from offset %d returns no batch: %+v", offset, resp.Topics[0].Partitions[0])
 			}
 			for _, b := range batches {
-				count, offset = count+len(b.Records), b.FirstOffset+int64(b.LastOffsetDelta)+1
+				count = count + len(b.Records)
+				offset = b.FirstOffset + int64(b.LastOffsetDelta) + 1
 			}
 		}
 		if count != want {

@@ -37,7 +37,8 @@ func (g *classicGroup) leave(m *classicMember) {
 
 // classicGroupScenario takes a consumer group through all its states.
 func classicGroupScenario(s *script) {
-	t, g := s.topics.create("a", 2), &s.groups.classic
+	t := s.topics.create("a", 2)
+	g := &s.groups.classic
 	useIdentity := func(note string, id memberIdentity) {
 		s.annotateNextRequest(note)
 		s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), id))
@@ -45,7 +46,8 @@ func classicGroupScenario(s *script) {
 		s.send(s.routeToCoordinator(), commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(len(s.transcript.Exchanges)), 0, 1))
 		inspectGroup(s, id.group)
 	}
-	first, second := g.ensureMember(), new(classicMember)
+	first := g.ensureMember()
+	second := new(classicMember)
 	useIdentity("before SyncGroup", g.identityOf(first))
 	g.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
 	old := g.identityOf(first)
@@ -66,7 +68,8 @@ func classicGroupScenario(s *script) {
 // staticMembersScenario restarts both static members (the group leader and one other member) of a
 // stable consumer group.
 func staticMembersScenario(s *script) {
-	t, g := s.topics.create("a", 2), &s.groups.classic
+	t := s.topics.create("a", 2)
+	g := &s.groups.classic
 	for _, instance := range []string{"leader", "follower"} {
 		req := g.firstJoinRequest(latestVersion(s, kmsg.JoinGroup))
 		req.InstanceID = &instance
@@ -78,8 +81,10 @@ func staticMembersScenario(s *script) {
 	g.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
 	for _, version := range []int16{staticMembershipVersionMin, latestVersion(s, kmsg.JoinGroup)} {
 		for _, m := range g.members {
-			replaced, req := g.identityOf(m), m.lastJoinRequest
-			req.Version, req.MemberID = version, ""
+			replaced := g.identityOf(m)
+			req := m.lastJoinRequest
+			req.Version = version
+			req.MemberID = ""
 			s.annotateNextRequest("restart of a static member")
 			g.join(m, req)
 			s.send(s.routeToCoordinator(), g.syncRequest(latestVersion(s, kmsg.SyncGroup), g.identityOf(m)))
@@ -95,7 +100,9 @@ func staticMembersScenario(s *script) {
 // consumerGroupScenario adds a second member to a KIP-848 consumer group, and compares each step in
 // which the first member hands partitions over to it.
 func consumerGroupScenario(s *script) {
-	t, g, version := s.topics.create("a", 4), &s.groups.consumer, latestVersion(s, kmsg.ConsumerGroupHeartbeat)
+	t := s.topics.create("a", 4)
+	g := &s.groups.consumer
+	version := latestVersion(s, kmsg.ConsumerGroupHeartbeat)
 	name := s.groups.name(kip848GroupLabel)
 	commit := func(note string, m *consumerMember, epoch int32) {
 		s.annotateNextRequest(note)
@@ -104,7 +111,8 @@ func consumerGroupScenario(s *script) {
 	first := g.ensureMember()
 	g.acknowledgeAssignment(version, first)
 	commit("own partitions", first, first.epoch)
-	second, firstEpoch := g.newMember(), first.epoch
+	second := g.newMember()
+	firstEpoch := first.epoch
 	g.heartbeat(second, g.joinRequest(version, second))
 	inspectGroup(s, name)
 	for _, m := range []*consumerMember{first, second, first, second, second} {
@@ -116,7 +124,8 @@ func consumerGroupScenario(s *script) {
 	commit("future epoch", first, first.epoch+100)
 	// Simulate a lost response: the first member sends a heartbeat with its previous epoch.
 	retry := g.heartbeatRequest(version, first)
-	retry.MemberEpoch, retry.Topics = firstEpoch, first.assigned
+	retry.MemberEpoch = firstEpoch
+	retry.Topics = first.assigned
 	s.annotateNextRequest("previous epoch")
 	g.heartbeat(first, retry)
 	for _, m := range []*consumerMember{second, first} {
@@ -144,7 +153,8 @@ func patternSubscriptionScenario(s *script) {
 		s.must(err)
 		s.must(firstError(resp))
 		g.applyHeartbeatResponse(m, req, resp)
-		if req = g.heartbeatRequest(1, m); len(m.assigned) == 0 {
+		req = g.heartbeatRequest(1, m)
+		if len(m.assigned) == 0 {
 			return errors.New("the assignment is empty")
 		}
 		return nil
@@ -157,7 +167,8 @@ func patternSubscriptionScenario(s *script) {
 // that uses the classic protocol.
 func protocolUpgradeScenario(s *script) {
 	s.topics.create("a", 2)
-	classic, consumer := &s.groups.classic, &s.groups.consumer
+	classic := &s.groups.classic
+	consumer := &s.groups.consumer
 	old := classic.ensureMember()
 	classic.sendLeaderSyncGroup(latestVersion(s, kmsg.SyncGroup))
 	s.groups.nameByLabel[kip848GroupLabel] = classic.name()
@@ -172,7 +183,8 @@ func protocolUpgradeScenario(s *script) {
 // concurrentCommitsScenario sends concurrent offset commits that create a consumer group, and then
 // concurrent requests to delete it.
 func concurrentCommitsScenario(s *script) {
-	t, id := s.topics.create("a", 4), memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
+	t := s.topics.create("a", 4)
+	id := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	var commits []kmsg.Request
 	for number := range int32(len(t.partitions)) {
 		commits = append(commits, commitRequest(latestVersion(s, kmsg.OffsetCommit), id, t, int64(number), number))

@@ -82,7 +82,8 @@ func compressionTypeScenario(s *script) {
 }
 
 func logAppendTimeScenario(s *script) {
-	t, p := s.topics.create("a", 1), newProducer(s)
+	t := s.topics.create("a", 1)
+	p := newProducer(s)
 	produce(s, t, 0, newBatch(1, 2))
 	disableSegmentRolling(s, t.name)
 	s.send(s.routeToAnyBroker(), setConfigRequest(t.name, "message.timestamp.type", "LogAppendTime"))
@@ -152,7 +153,8 @@ func deleteRecordsBefore(s *script, t *topic, number int32, offset int64) {
 }
 
 func idempotenceScenario(s *script) {
-	t, p := s.topics.create("a", 1), newProducer(s)
+	t := s.topics.create("a", 1)
+	p := newProducer(s)
 	send := func(note string, epoch int16, sequence int32) {
 		s.annotateNextRequest(note)
 		produce(s, t, 0, newBatch(1, 2).withProducer(p.id, epoch, sequence))
@@ -177,7 +179,8 @@ func idempotenceScenario(s *script) {
 // unknownProducerScenario sends an idempotent producer's first batch to a partition with a sequence
 // number other than 0.
 func unknownProducerScenario(s *script) {
-	t, p := s.topics.create("a", 2), newProducer(s)
+	t := s.topics.create("a", 2)
+	p := newProducer(s)
 	produce(s, t, 1, newBatch(1))
 	s.annotateNextRequest("unknown producer on an empty partition")
 	produce(s, t, 0, newBatch(1).withProducer(p.id, 0, 5))
@@ -186,7 +189,9 @@ func unknownProducerScenario(s *script) {
 }
 
 func concurrentProducersScenario(s *script) {
-	t, p, version := s.topics.create("a", 1), newProducer(s), latestVersion(s, kmsg.Produce)
+	t := s.topics.create("a", 1)
+	p := newProducer(s)
+	version := latestVersion(s, kmsg.Produce)
 	request := func(b *batch) kmsg.Request { return produceRequest(version, t, 0, b.encode()) }
 	s.sendConcurrently([]route{s.routeToLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(1, 2))}, 5)...)
 	s.sendConcurrently([]route{s.routeToLeader()}, slices.Repeat([]kmsg.Request{request(newBatch(3).withProducer(p.id, 0, 0))}, 5)...)
@@ -199,7 +204,8 @@ func concurrentProducersScenario(s *script) {
 
 // fetchLimitsScenario fetches two partitions with limits around the sizes of their batches.
 func fetchLimitsScenario(s *script) {
-	t, size := s.topics.create("a", 2), int32(len(newBatch(1, 2).encode()))
+	t := s.topics.create("a", 2)
+	size := int32(len(newBatch(1, 2).encode()))
 	for range 3 {
 		produce(s, t, 0, newBatch(1, 2))
 		produce(s, t, 1, newBatch(1, 2))
@@ -217,10 +223,12 @@ func fetchLimitsScenario(s *script) {
 // fetchWaitScenario sends Fetch requests with a long MaxWaitMillis, in situations in which the
 // broker must respond early.
 func fetchWaitScenario(s *script) {
-	t, size := s.topics.create("a", 2), int32(len(newBatch(1, 2).encode()))
+	t := s.topics.create("a", 2)
+	size := int32(len(newBatch(1, 2).encode()))
 	waiting := func(minBytes int32, offset int64, numbers ...int32) *kmsg.FetchRequest {
 		req := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, numbers...)
-		req.MaxWaitMillis, req.MinBytes = veryLongFetchWaitMillis, minBytes
+		req.MaxWaitMillis = veryLongFetchWaitMillis
+		req.MinBytes = minBytes
 		return req
 	}
 	pending := s.sendAsync(s.routeToLeader(), waiting(2*size, 0, 0, 1))
@@ -243,7 +251,8 @@ func fetchSessionScenario(s *script) {
 	t := s.topics.create("a", 2)
 	next := func(offset int64, numbers ...int32) *kmsg.FetchRequest {
 		req := fetchRequest(latestVersion(s, kmsg.Fetch), t, offset, numbers...)
-		req.SessionID, req.SessionEpoch = s.session.id, s.session.epoch
+		req.SessionID = s.session.id
+		req.SessionEpoch = s.session.epoch
 		return req
 	}
 	sendSessionFetch(s, next(0, 0, 1))
@@ -271,7 +280,8 @@ func fetchSessionScenario(s *script) {
 	repeated := next(0)
 	repeated.SessionEpoch--
 	sendSessionFetch(s, repeated)
-	afterClose, closing := next(0), next(0)
+	afterClose := next(0)
+	closing := next(0)
 	closing.SessionEpoch = noSessionEpoch
 	sendSessionFetch(s, closing)
 	sendSessionFetch(s, afterClose)
@@ -280,22 +290,26 @@ func fetchSessionScenario(s *script) {
 // leaderChangeScenario moves a partition's leadership. It then sends requests to both the old and
 // the new leader, with old, current and future leader epochs.
 func leaderChangeScenario(s *script) {
-	t, p := s.topics.create("a", 1), newProducer(s)
+	t := s.topics.create("a", 1)
+	p := newProducer(s)
 	beforeChange := newBatch(1, 2).withProducer(p.id, 0, 0)
 	produce(s, t, 0, beforeChange)
 	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.secondaryBroker)}})
 	s.awaitMetadata()
 	s.topics.awaitAndRecordLeaders(t.name, "has its preferred leader", hasPreferredLeader)
 	s.send(s.routeToAnyBroker(), metadataRequest(latestVersion(s, kmsg.Metadata), t.name))
-	state, oldLeader := t.partitions[0], route{broker: s.primaryBroker, role: "former leader"}
+	state := t.partitions[0]
+	oldLeader := route{broker: s.primaryBroker, role: "former leader"}
 	s.send(oldLeader, produceRequest(latestVersion(s, kmsg.Produce), t, 0, newBatch(3).encode()))
 	s.annotateNextRequest("retry")
 	produce(s, t, 0, beforeChange)
 	produce(s, t, 0, newBatch(3).withProducer(p.id, 0, 2))
 	for _, epoch := range []int32{state.PreviousEpoch, state.Epoch, state.Epoch + 1} {
 		for _, to := range []route{routeToLeaderOf(t, 0), oldLeader} {
-			fetch, list := fetchRequest(latestVersion(s, kmsg.Fetch), t, 0, 0), listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, earliestOffset)
-			fetch.Topics[0].Partitions[0].CurrentLeaderEpoch, list.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch, epoch
+			fetch := fetchRequest(latestVersion(s, kmsg.Fetch), t, 0, 0)
+			list := listOffsetsRequest(latestVersion(s, kmsg.ListOffsets), t, 0, earliestOffset)
+			fetch.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
+			list.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
 			s.send(to, fetch)
 			s.send(to, list)
 			s.send(to, &kmsg.OffsetForLeaderEpochRequest{Version: latestVersion(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{

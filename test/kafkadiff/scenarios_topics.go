@@ -51,7 +51,9 @@ func topicLimitsScenario(s *script) {
 	existing := s.topics.create("x.y", 1)
 	validate := func(name string, partitionCount int32, assignment ...kmsg.CreateTopicsRequestTopicReplicaAssignment) {
 		req := createTopicRequest(s, name, partitionCount)
-		if req.ValidateOnly, req.Topics[0].ReplicaAssignment = true, assignment; assignment != nil {
+		req.ValidateOnly = true
+		req.Topics[0].ReplicaAssignment = assignment
+		if assignment != nil {
 			req.Topics[0].ReplicationFactor = -1
 		}
 		s.send(s.routeToAnyBroker(), req)
@@ -67,7 +69,8 @@ func topicLimitsScenario(s *script) {
 	validate(s.name("assigned"), -1, kmsg.CreateTopicsRequestTopicReplicaAssignment{Replicas: allBrokers})
 	for _, count := range []int32{2, 1000, 1001} {
 		req := createPartitionsRequest(s, existing.name, count)
-		if req.ValidateOnly = true; count == 2 {
+		req.ValidateOnly = true
+		if count == 2 {
 			req.Topics[0].Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: allBrokers}}
 		}
 		s.send(s.routeToAnyBroker(), req)
@@ -77,14 +80,16 @@ func topicLimitsScenario(s *script) {
 // recreatedTopicScenario uses the name and the ID of a topic after it was deleted, and again after
 // a topic of the same name was created.
 func recreatedTopicScenario(s *script) {
-	old, p := s.topics.create("a", 1), newProducer(s)
+	old := s.topics.create("a", 1)
+	p := newProducer(s)
 	produce(s, old, 0, newBatch(1, 2).withProducer(p.id, 0, 0))
 	open := fetchRequest(latestVersion(s, kmsg.Fetch), old, 2, 0)
 	open.SessionEpoch = 0
 	sendSessionFetch(s, open)
 	useOldTopic := func() {
 		incremental := newFetchRequest(latestVersion(s, kmsg.Fetch))
-		incremental.SessionID, incremental.SessionEpoch = s.session.id, s.session.epoch
+		incremental.SessionID = s.session.id
+		incremental.SessionEpoch = s.session.epoch
 		sendSessionFetch(s, incremental)
 		s.send(s.routeToAnyBroker(), &kmsg.MetadataRequest{Version: latestVersion(s, kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{TopicID: old.id}}})
 		s.send(s.routeToAnyBroker(), &kmsg.DeleteTopicsRequest{Version: deleteByTopicIDVersionMin, TimeoutMillis: adminTimeoutMillis, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: old.id}}})
@@ -109,7 +114,8 @@ func recreatedTopicScenario(s *script) {
 // recreatedTopicOffsetsScenario checks what happens to committed offsets when their topic is
 // deleted and then recreated with the same name.
 func recreatedTopicOffsetsScenario(s *script) {
-	old, id := s.topics.create("a", 1), memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
+	old := s.topics.create("a", 1)
+	id := memberIdentity{group: s.groups.name(memberlessGroupLabel), generation: -1}
 	useOldTopic := func() {
 		for _, version := range []int16{offsetsByTopicIDVersionMin - 1, latestVersion(s, kmsg.OffsetFetch)} {
 			req := fetchOffsetsRequest(version, id.group)
@@ -206,9 +212,14 @@ func replicationFactorScenario(s *script) {
 // only the responses, because a request that has timed out may or may not take effect.
 func zeroTimeoutScenario(s *script) {
 	t := s.topics.create("a", 1)
-	reassign, grow, remove := reassignRequest(s, t, 0, replicasLedBy(s.primaryBroker)), createPartitionsRequest(s, t.name, 2), deleteTopicRequest(s.name("missing"))
+	reassign := reassignRequest(s, t, 0, replicasLedBy(s.primaryBroker))
+	grow := createPartitionsRequest(s, t.name, 2)
+	remove := deleteTopicRequest(s.name("missing"))
 	create := createTopicRequest(s, s.name("new"), 1)
-	reassign.TimeoutMillis, grow.TimeoutMillis, remove.TimeoutMillis, create.TimeoutMillis = 0, 0, 0, 0
+	reassign.TimeoutMillis = 0
+	grow.TimeoutMillis = 0
+	remove.TimeoutMillis = 0
+	create.TimeoutMillis = 0
 	elect := &kmsg.ElectLeadersRequest{Version: latestVersion(s, kmsg.ElectLeaders), Topics: []kmsg.ElectLeadersRequestTopic{{Topic: t.name, Partitions: []int32{0}}}}
 	for _, req := range []kmsg.Request{elect, reassign, grow, remove, create} {
 		s.send(s.routeToAnyBroker(), req)
@@ -242,7 +253,8 @@ func settingValuesScenario(s *script) {
 			s.send(s.routeToAnyBroker(), &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
 				{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: setting.name, Value: &value}}}}})
 			create := createTopicRequest(s, s.name("new"), 1)
-			create.ValidateOnly, create.Topics[0].Configs = true, []kmsg.CreateTopicsRequestTopicConfig{{Name: setting.name, Value: &value}}
+			create.ValidateOnly = true
+			create.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: setting.name, Value: &value}}
 			s.send(s.routeToAnyBroker(), create)
 		}
 	}
@@ -254,7 +266,8 @@ func storedSettingsScenario(s *script) {
 	name := ensureSettingsTestTopic(s)
 	describeAll := func() {
 		req := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), name)
-		req.IncludeSynonyms, req.IncludeDocumentation = true, true
+		req.IncludeSynonyms = true
+		req.IncludeDocumentation = true
 		s.send(s.routeToAnyBroker(), req)
 	}
 	// Pipeline the requests, so that the test waits for metadata propagation only twice: after
@@ -265,7 +278,8 @@ func storedSettingsScenario(s *script) {
 			sets = append(sets, setConfigRequest(name, setting.name, setting.validValues[len(setting.validValues)-1]))
 		}
 		deletion := setConfigRequest(name, setting.name, "")
-		deletion.Resources[0].Configs[0].Op, deletion.Resources[0].Configs[0].Value = kmsg.IncrementalAlterConfigOpDelete, nil
+		deletion.Resources[0].Configs[0].Op = kmsg.IncrementalAlterConfigOpDelete
+		deletion.Resources[0].Configs[0].Value = nil
 		deletions = append(deletions, deletion)
 	}
 	describeAll()
@@ -282,9 +296,12 @@ func nonTopicSettingsScenario(s *script) {
 	for _, r := range []configResource{{kmsg.ConfigResourceTypeBroker, "1"}, {kmsg.ConfigResourceTypeBroker, ""},
 		{kmsg.ConfigResourceTypeGroupConfig, s.name("group")}, {kmsg.ConfigResourceTypeClientMetrics, s.name("metrics")}} {
 		setting := pickSettingsFor(s, r, true)[0]
-		describe, incremental := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), r.name), setConfigRequest(r.name, setting.name, *setting.value)
-		describe.IncludeSynonyms, describe.Resources[0].ResourceType = true, r.kind
-		incremental.ValidateOnly, incremental.Resources[0].ResourceType = true, r.kind
+		describe := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), r.name)
+		incremental := setConfigRequest(r.name, setting.name, *setting.value)
+		describe.IncludeSynonyms = true
+		describe.Resources[0].ResourceType = r.kind
+		incremental.ValidateOnly = true
+		incremental.Resources[0].ResourceType = r.kind
 		s.send(to, describe)
 		s.send(to, incremental)
 		s.send(to, &kmsg.AlterConfigsRequest{Version: latestVersion(s, kmsg.AlterConfigs), ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{
@@ -301,7 +318,10 @@ func unusualACLsScenario(s *script) {
 		func(a *acl) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
 		func(a *acl) { a.ResourceType = kmsg.ACLResourceTypeUser },
 		func(a *acl) { a.ResourceType = kmsg.ACLResourceTypeAny },
-		func(a *acl) { a.ResourceType, a.Operation = kmsg.ACLResourceTypeGroup, kmsg.ACLOperationWrite },
+		func(a *acl) {
+			a.ResourceType = kmsg.ACLResourceTypeGroup
+			a.Operation = kmsg.ACLOperationWrite
+		},
 		func(a *acl) { a.ResourceName = s.name("bad name") },
 		func(a *acl) { a.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch },
 		func(a *acl) { a.Principal = otherPrincipal },
@@ -323,7 +343,8 @@ func unusualACLsScenario(s *script) {
 // user's byte rates, such as client ID and IP quotas.
 func unusualQuotasScenario(s *script) {
 	type entity = kmsg.AlterClientQuotasRequestEntryEntity
-	user, clientID := entity{Type: userEntity, Name: new(s.name("alice"))}, entity{Type: "client-id", Name: new(s.name("client"))}
+	user := entity{Type: userEntity, Name: new(s.name("alice"))}
+	clientID := entity{Type: "client-id", Name: new(s.name("client"))}
 	validate := func(key string, entities ...entity) {
 		s.send(s.routeToAnyBroker(), &kmsg.AlterClientQuotasRequest{Version: latestVersion(s, kmsg.AlterClientQuotas), ValidateOnly: true,
 			Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: entities, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: 50}}}}})

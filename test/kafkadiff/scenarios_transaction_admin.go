@@ -10,14 +10,16 @@ var transactionAdminScenarios = []scriptSpec{{name: "scenario/transaction-admin"
 // It uses version 1 of the transaction protocol, in which the client adds the partition.
 func transactionAdminScenario(s *script) {
 	const addVersion, produceVersion, transactionalFlag = 3, 11, 0x10
-	t, id := s.topics.create("a", 1), s.name("txn1")
+	t := s.topics.create("a", 1)
+	id := s.name("txn1")
 	coordinator := findTransactionCoordinator(s, id)
 	describe := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
 	var p *kmsg.InitProducerIDResponse
 	// Initialize the producer twice, so that its epoch is 1 and the stale epoch 0 exists.
 	for range 2 {
 		s.await("the producer is registered", func() (err error) {
-			if p, err = call[*kmsg.InitProducerIDResponse](s.client, coordinator.broker, &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}); err != nil {
+			p, err = call[*kmsg.InitProducerIDResponse](s.client, coordinator.broker, &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1})
+			if err != nil {
 				return err
 			}
 			return firstError(p)

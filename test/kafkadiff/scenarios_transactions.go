@@ -94,7 +94,8 @@ func transactionReadsScenario(s *script, protocol string, v transactionVersions)
 			}
 		}
 	}
-	first, second := newTransactionalProducer(s, v, t), newTransactionalProducer(s, v, t)
+	first := newTransactionalProducer(s, v, t)
+	second := newTransactionalProducer(s, v, t)
 	first.write(0, secondaryBrokerPartition)
 	second.write(0)
 	produce(s, t, 0, newBatch(50))
@@ -231,7 +232,10 @@ func transactionArgumentsScenario(s *script) {
 		func(r *kmsg.TxnOffsetCommitRequest) {
 			r.Topics[0].Partitions[0].Metadata = new(strings.Repeat("m", offsetMetadataBytesMax+1))
 		},
-		func(r *kmsg.TxnOffsetCommitRequest) { r.MemberID, r.Generation = s.name("stranger"), 1 },
+		func(r *kmsg.TxnOffsetCommitRequest) {
+			r.MemberID = s.name("stranger")
+			r.Generation = 1
+		},
 		func(r *kmsg.TxnOffsetCommitRequest) { r.Group = s.groups.name(secondaryBrokerGroupLabel) },
 	} {
 		req := p.commitOffsetRequest(2)
@@ -240,8 +244,12 @@ func transactionArgumentsScenario(s *script) {
 	}
 	member := s.groups.classic.identityOf(s.groups.classic.ensureMember())
 	for _, id := range []memberIdentity{member, {generation: -1}, {memberID: member.memberID, generation: member.generation + 100}, {memberID: s.name("stranger"), generation: member.generation}} {
-		add, req := p.addOffsetsRequest(), p.commitOffsetRequest(3)
-		add.Group, req.Group, req.MemberID, req.Generation = member.group, member.group, id.memberID, id.generation
+		add := p.addOffsetsRequest()
+		req := p.commitOffsetRequest(3)
+		add.Group = member.group
+		req.Group = member.group
+		req.MemberID = id.memberID
+		req.Generation = id.generation
 		p.send(add)
 		p.send(req)
 	}

@@ -269,7 +269,8 @@ func (c *pendingCall) read() {
 		return
 	}
 	if c.awaitedRequest.Key() != e.Key.Int16() {
-		e.Response, e.Outcome = nil, outcomeNoResponse
+		e.Response = nil
+		e.Outcome = outcomeNoResponse
 		return
 	}
 	resp, err := decodeResponse(e.Key, c.awaitedRequest.GetVersion(), e.Response)
@@ -280,7 +281,8 @@ func (c *pendingCall) read() {
 	if c.awaitedRequest.GetVersion() != e.Version {
 		e.Response = encodeInOlderVersion(resp, e.Version)
 	}
-	c.response, e.Outcome = resp, outcomeResponse
+	c.response = resp
+	e.Outcome = outcomeResponse
 }
 
 func encodeInOlderVersion(resp kmsg.Response, version int16) []byte {

@@ -127,7 +127,8 @@ func startKafka(ctx context.Context, binDir, dir string) (*servers, error) {
 		return nil, fmt.Errorf("finding Kafka's JAR files: %w; run make test-kafka-diff", err)
 	}
 	for _, addrs := range []*[]string{&config.BrokerAddrs, &config.SASLBrokerAddrs, &config.ControllerAddrs} {
-		if *addrs, err = freeAddrs(); err != nil {
+		*addrs, err = freeAddrs()
+		if err != nil {
 			return nil, err
 		}
 	}

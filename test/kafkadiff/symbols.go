@@ -166,7 +166,8 @@ func normalizeConfigSources(resp kmsg.Response) {
 				}
 				for j, synonym := range config.ConfigSynonyms {
 					if isDefaultSource(synonym.Source) {
-						config.ConfigSynonyms[j].Source, config.ConfigSynonyms = kmsg.ConfigSourceDefaultConfig, config.ConfigSynonyms[:j+1]
+						config.ConfigSynonyms[j].Source = kmsg.ConfigSourceDefaultConfig
+						config.ConfigSynonyms = config.ConfigSynonyms[:j+1]
 						break
 					}
 				}

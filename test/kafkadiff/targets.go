@@ -63,7 +63,8 @@ func pickTopic(s *script, byID bool) topicRef {
 	formerID, hasFormer := s.topics.deletedIDByName[ref.name]
 	ref.topic = s.topics.liveByName[ref.name]
 	if hasFormer && (ref.topic == nil || byID && chance(s, 30)) {
-		ref.id, ref.topic = formerID, nil
+		ref.id = formerID
+		ref.topic = nil
 	} else if ref.topic != nil {
 		ref.id = ref.topic.id
 	} else if ref.name == "" {

@@ -126,7 +126,8 @@ func (ts *topicSet) exists(name string) bool {
 func (ts *topicSet) recordDeletedTopics() {
 	for _, name := range slices.Sorted(maps.Keys(ts.liveByName)) {
 		if !ts.exists(name) {
-			ts.deletedNames[name], ts.deletedIDByName[name] = true, ts.liveByName[name].id
+			ts.deletedNames[name] = true
+			ts.deletedIDByName[name] = ts.liveByName[name].id
 			delete(ts.liveByName, name)
 		}
 	}
@@ -187,9 +188,11 @@ func (ts *topicSet) awaitAndRecordLeaders(name, condition string, check partitio
 		}
 		p := t.partitions[i]
 		if p.Epoch != reported.LeaderEpoch {
-			p.PreviousEpoch, p.Epoch = p.Epoch, reported.LeaderEpoch
+			p.PreviousEpoch = p.Epoch
+			p.Epoch = reported.LeaderEpoch
 		}
-		if p.Leader = reported.Leader; p.Leader > 0 {
+		p.Leader = reported.Leader
+		if p.Leader > 0 {
 			ts.s.await("the leader serves requests", func() error {
 				return callExpectingSuccess(ts.s.client, p.Leader, listOffsetsRequest(4, t, int32(i), latestOffset))
 			})
@@ -210,9 +213,11 @@ type assignment map[string]map[int32][]int32
 // that Kafka and multiraftd have the same leaders. Partition number secondaryBrokerPartition goes
 // to script.secondaryBroker, and all other partitions go to script.primaryBroker.
 func (ts *topicSet) moveLeadersToFixedBrokers(names ...string) {
-	detour, final := assignment{}, assignment{}
+	detour := assignment{}
+	final := assignment{}
 	for _, name := range names {
-		detour[name], final[name] = map[int32][]int32{}, map[int32][]int32{}
+		detour[name] = map[int32][]int32{}
+		final[name] = map[int32][]int32{}
 		for i, p := range ts.awaitTopic(name, "has a leader", func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader > 0 }).Partitions {
 			if known := ts.liveByName[name]; known != nil && i < len(known.partitions) {
 				continue
@@ -234,7 +239,8 @@ func (ts *topicSet) moveLeadersToFixedBrokers(names ...string) {
 	ts.s.awaitMetadata()
 	for _, name := range names {
 		for _, p := range ts.awaitAndRecordLeaders(name, "has its preferred leader", hasPreferredLeader).partitions {
-			p.LeaderPlaced, p.ReplicasPlaced = true, true
+			p.LeaderPlaced = true
+			p.ReplicasPlaced = true
 		}
 	}
 }

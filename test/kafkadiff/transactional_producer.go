@@ -64,10 +64,15 @@ func (p *transactionalProducer) updateIDAndEpoch(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
 		p.s.must(firstError(resp))
-		p.id, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
+		p.id = resp.ProducerID
+		p.epoch = resp.ProducerEpoch
+		p.nextSequence = map[int32]int32{}
 	case *kmsg.EndTxnResponse:
-		if p.s.must(firstError(resp)); p.usesTransactionV2() {
-			p.id, p.epoch, p.nextSequence = resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}
+		p.s.must(firstError(resp))
+		if p.usesTransactionV2() {
+			p.id = resp.ProducerID
+			p.epoch = resp.ProducerEpoch
+			p.nextSequence = map[int32]int32{}
 		}
 	}
 }
@@ -150,7 +155,8 @@ func (p *transactionalProducer) endTransaction(commit bool) {
 // requests are not recorded for the comparison.
 func (p *transactionalProducer) fence() {
 	req := p.initRequest()
-	req.ProducerID, req.ProducerEpoch = -1, -1
+	req.ProducerID = -1
+	req.ProducerEpoch = -1
 	p.s.await("another producer has started", func() error { return callExpectingSuccess(p.s.client, p.coordinator.broker, req) })
 }
 
@@ -207,7 +213,8 @@ func withoutAbortedBatches(data []byte, aborted []kmsg.FetchResponseTopicPartiti
 		if i < 0 || isMarker {
 			kept = append(kept, data[:size]...)
 		}
-		if data = data[size:]; i >= 0 && isMarker {
+		data = data[size:]
+		if i >= 0 && isMarker {
 			aborted = slices.Delete(aborted, i, i+1)
 		}
 	}

@@ -154,9 +154,11 @@ func (fs *violationList) checkSpecDocComment(fset *token.FileSet, d *ast.GenDecl
 	var comment bool
 	switch s := spec.(type) {
 	case *ast.TypeSpec:
-		names, comment = []*ast.Ident{s.Name}, s.Doc != nil || s.Comment != nil
+		names = []*ast.Ident{s.Name}
+		comment = s.Doc != nil || s.Comment != nil
 	case *ast.ValueSpec:
-		names, comment = s.Names, s.Doc != nil || s.Comment != nil
+		names = s.Names
+		comment = s.Doc != nil || s.Comment != nil
 	}
 	for _, name := range names {
 		if name.IsExported() && !comment && d.Doc == nil {

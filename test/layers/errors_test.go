@@ -84,7 +84,8 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 		}
 		for _, m := range backquotedConstantPattern.FindAllStringSubmatch(rest, -1) {
 			used[m[1]] = true
-			if peers := strings.HasPrefix(name, "RaftService."); peers && !isGRPCCode(m[1]) || !peers && rows[m[1]] == "" {
+			peers := strings.HasPrefix(name, "RaftService.")
+			if peers && !isGRPCCode(m[1]) || !peers && rows[m[1]] == "" {
 				t.Errorf("the row of %s in docs/errors.md names the undocumented reason %s", name, m[1])
 			}
 		}

@@ -83,7 +83,8 @@ func findUncommentedMapLoops(fset *token.FileSet, pkg string, files []sourceFile
 func hasIterationOrderComment(fset *token.FileSet, f sourceFile, at token.Pos) bool {
 	line := fset.Position(at).Line
 	return slices.ContainsFunc(f.syntaxTree.Comments, func(c *ast.CommentGroup) bool {
-		first, last := fset.Position(c.Pos()).Line, fset.Position(c.End()).Line
+		first := fset.Position(c.Pos()).Line
+		last := fset.Position(c.End()).Line
 		return first <= line && line-1 <= last && strings.Contains(c.Text(), "order")
 	})
 }
@@ -92,7 +93,8 @@ func hasIterationOrderComment(fset *token.FileSet, f sourceFile, at token.Pos) b
 // all of the directory's non-test files.
 func filesUnderDeterminismRules(t *sourceTree, dir string) (deterministic, all []sourceFile) {
 	for _, f := range t.files {
-		if built, err := build.Default.MatchFile("../../"+f.dir, path.Base(f.path)); f.dir != dir || f.isTest || err == nil && !built {
+		built, err := build.Default.MatchFile("../../"+f.dir, path.Base(f.path))
+		if f.dir != dir || f.isTest || err == nil && !built {
 			continue // skip other directories, tests, and files for other platforms
 		}
 		all = append(all, f)

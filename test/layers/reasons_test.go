@@ -115,7 +115,8 @@ func TestHealthFindingsAreDocumented(t *testing.T) {
 		found := false
 		for reason := range explained {
 			if regexp.MustCompile("^" + p + "$").MatchString(reason) {
-				explained[reason], found = true, true
+				explained[reason] = true
+				found = true
 			}
 		}
 		if !found {

@@ -95,7 +95,8 @@ func (t *sourceTree) packages() [][]sourceFile {
 		for n < len(files) && files[n].dir == files[0].dir {
 			n++
 		}
-		all, files = append(all, files[:n]), files[n:]
+		all = append(all, files[:n])
+		files = files[n:]
 	}
 	return all
 }

@@ -69,7 +69,8 @@ func New(c Config) (*Cluster, error) {
 	base := c.BasePort
 	if base == 0 {
 		var err error
-		if base, err = FreePorts(3*(c.Nodes+c.JoiningNodes) + 1); err != nil {
+		base, err = FreePorts(3*(c.Nodes+c.JoiningNodes) + 1)
+		if err != nil {
 			return nil, err
 		}
 	}

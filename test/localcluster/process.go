@@ -25,7 +25,8 @@ func StartProcess(cmd *exec.Cmd, log string) (*Process, error) {
 		return nil, fmt.Errorf("opening a log: %w", err)
 	}
 	defer out.Close() // The child process has its own file descriptor for the log.
-	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Stdout = out
+	cmd.Stderr = out
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("starting %s: %w", cmd.Path, err)
 	}

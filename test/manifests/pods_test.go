@@ -60,7 +60,8 @@ var containerPorts = []string{"7070", "7080", "7090", "9092", "9094", "19092"}
 var binDir string
 
 var buildBinaries = sync.OnceValue(func() (err error) {
-	if binDir, err = os.MkdirTemp("", "multiraftd-manifests-"); err != nil {
+	binDir, err = os.MkdirTemp("", "multiraftd-manifests-")
+	if err != nil {
 		return err
 	}
 	if out, err := exec.Command("go", "build", "-o", binDir+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
@@ -237,7 +238,8 @@ func (p *localPods) readLog(name string) string {
 // runWithStdin runs cmd and returns its standard output.
 func runWithStdin(cmd *exec.Cmd, stdin string) (string, error) {
 	var stderr bytes.Buffer
-	cmd.Stderr, cmd.Stdin = &stderr, strings.NewReader(stdin)
+	cmd.Stderr = &stderr
+	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%v: %w: %s%s", cmd.Args, err, out, stderr.String())

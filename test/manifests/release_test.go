@@ -119,11 +119,13 @@ func (r *helmRelease) resolveContainer(pod, zone string, template podTemplate, s
 		value := strings.NewReplacer(expansions...).Replace(e.Value)
 		if path := e.ValueFrom.FieldRef.FieldPath; path != "" {
 			var ok bool
-			if value, ok = fields[path]; !ok {
+			value, ok = fields[path]
+			if !ok {
 				r.t.Fatalf("pod %s uses fieldRef %s, which the test does not support", pod, path)
 			}
 		}
-		c.env[e.Name], expansions = value, append(expansions, "$("+e.Name+")", value)
+		c.env[e.Name] = value
+		expansions = append(expansions, "$("+e.Name+")", value)
 	}
 	for _, arg := range spec.Args {
 		c.args = append(c.args, strings.NewReplacer(expansions...).Replace(arg))
@@ -198,7 +200,8 @@ func (r *helmRelease) runJob(ctx context.Context, template podTemplate) (out str
 // execMrctlInPod runs mrctl in the first pod, as "kubectl exec" does.
 func (r *helmRelease) execMrctlInPod(ctx context.Context, args ...string) (string, error) {
 	c := r.nodeContainer(1)
-	c.program, c.args = "/mrctl", args
+	c.program = "/mrctl"
+	c.args = args
 	// Do not write the volumes' files again, because the running node may be reading them.
 	for i := range c.mounts {
 		c.mounts[i].files = nil

@@ -43,7 +43,8 @@ func TestComposeReachableFromHostAndContainers(t *testing.T) {
 	}
 	p.waitHealthy(ctx)
 	p.mustRunMrctl(ctx, "topic", "create", "hello", "--partitions", "3", "--replicas", "3")
-	host, neighbor := kafkaClient{pods: p, port: "19092"}, kafkaClient{pods: p, port: "9092"}
+	host := kafkaClient{pods: p, port: "19092"}
+	neighbor := kafkaClient{pods: p, port: "9092"}
 	host.waitForTopic(ctx)
 	neighbor.waitForTopic(ctx)
 	host.produce(ctx, "from the host\n")
@@ -156,7 +157,8 @@ func (r *helmRelease) forceSnapshotForThirdPod(ctx context.Context) (group uint6
 	_, err := kafkaClient{pods: r.localPods, port: "9092"}.run(ctx, podName(1), lines.String(), "-P", "-E", "-t", "bulk")
 	must(r.t, err)
 	r.waitUntil("retention has truncated the Raft log", func() error {
-		if first := min(r.fetchReplicaStatus(ctx, 1, group).FirstIndex, r.fetchReplicaStatus(ctx, 2, group).FirstIndex); first <= missedAfter+2 {
+		first := min(r.fetchReplicaStatus(ctx, 1, group).FirstIndex, r.fetchReplicaStatus(ctx, 2, group).FirstIndex)
+		if first <= missedAfter+2 {
 			return fmt.Errorf("the log of Raft group %d starts at index %d", group, first)
 		}
 		return nil

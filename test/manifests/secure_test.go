@@ -28,7 +28,8 @@ func newTLSSecret(t *testing.T) map[string]string {
 	must(t, err)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
-	from, until := time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
+	from := time.Now().Add(-time.Hour)
+	until := time.Now().AddDate(1, 0, 0)
 	ca := &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}, NotBefore: from, NotAfter: until, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 	leaf := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "multiraftd"}, NotBefore: from, NotAfter: until, DNSNames: []string{"multiraftd"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
@@ -97,7 +98,8 @@ func TestChartExternalAccess(t *testing.T) {
 		"-X", "security.protocol=SSL", "-X", "ssl.ca.location=" + r.tlsFile("ca.crt"),
 		"-X", "ssl.certificate.location=" + r.tlsFile("tls.crt"), "-X", "ssl.key.location=" + r.tlsFile("tls.key"),
 	}
-	outside, inside := kafkaClient{r.localPods, "9094", flags}, kafkaClient{r.localPods, "9092", flags}
+	outside := kafkaClient{r.localPods, "9094", flags}
+	inside := kafkaClient{r.localPods, "9092", flags}
 	outside.waitForTopic(ctx)
 	inside.waitForTopic(ctx)
 	outside.produce(ctx, "outside\n")

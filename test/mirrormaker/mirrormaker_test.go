@@ -149,7 +149,8 @@ func (m *migrationFixture) testRejectedSetting(t *testing.T) {
 		}
 		return nil
 	})
-	if _, err := m.target.DescribePartitions(testkit.Context(t), rejected.name); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+	_, err := m.target.DescribePartitions(testkit.Context(t), rejected.name)
+	if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Fatalf("describing the topic returned %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 	}
 	if blocked := m.topicsBlockedFromAutoCreate(t); !strings.Contains(blocked, rejected.name) {

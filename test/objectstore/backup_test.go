@@ -64,7 +64,8 @@ func (r *fixture) mrctlCommand(c *localcluster.Cluster, args ...string) *exec.Cm
 func (r *fixture) runMrctl(c *localcluster.Cluster, args ...string) (stdout, stderr string, err error) {
 	var out, says bytes.Buffer
 	cmd := r.mrctlCommand(c, args...)
-	cmd.Stdout, cmd.Stderr = &out, &says
+	cmd.Stdout = &out
+	cmd.Stderr = &says
 	err = cmd.Run()
 	return out.String(), says.String(), err
 }
@@ -166,7 +167,8 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 	var shown struct {
 		Points []struct{ Ended time.Time }
 	}
-	if err := json.Unmarshal([]byte(r.mustRunMrctl(r.cluster, "backup", "show", r.backupURL, "-o", "json")), &shown); err != nil || len(shown.Points) != 8 {
+	err := json.Unmarshal([]byte(r.mustRunMrctl(r.cluster, "backup", "show", r.backupURL, "-o", "json")), &shown)
+	if err != nil || len(shown.Points) != 8 {
 		t.Fatalf("mrctl backup show = %+v, %v, want 8 restore points", shown, err)
 	}
 	t.Log(r.mustRunMrctl(r.cluster, "backup", "rehearse", r.backupURL))
@@ -182,7 +184,8 @@ func TestContinuousBackupAndRestore(t *testing.T) {
 		if got := r.mustRunMrctl(other, append([]string{"read", "orders"}, args...)...); got != want || want == "" {
 			t.Errorf("partition %d: read %d bytes after the restore, want the same non-empty content as the source (%d bytes)", partition, len(got), len(want))
 		}
-		if got := r.mustRunMrctl(other, append([]string{"read", "before"}, args...)...); !strings.HasPrefix(want, got) || len(got) == 0 || len(got) >= len(want) {
+		got := r.mustRunMrctl(other, append([]string{"read", "before"}, args...)...)
+		if !strings.HasPrefix(want, got) || len(got) == 0 || len(got) >= len(want) {
 			t.Errorf("partition %d: read %d bytes after restore --until, want a non-empty proper prefix of the source's %d bytes", partition, len(got), len(want))
 		}
 	}

@@ -72,7 +72,8 @@ func (s *objectStore) start() {
 		port("s3.port.grpc", 7), "-s3.config="+filepath.Join(s.dir, "s3.json"))
 	cmd.Dir = s.dir
 	var err error
-	if s.process, err = localcluster.StartProcess(cmd, filepath.Join(s.dir, "log")); err != nil {
+	s.process, err = localcluster.StartProcess(cmd, filepath.Join(s.dir, "log"))
+	if err != nil {
 		s.Fatal(err)
 	}
 	s.waitUntil("the store answers", func() error {

@@ -121,7 +121,8 @@ func growCluster(t *testing.T, first *chrootMachine, deb string) (others []*chro
 func buildNewerPackage(t *testing.T, deb string) string {
 	t.Helper()
 	dir := t.TempDir()
-	content, later := filepath.Join(dir, "content"), filepath.Join(dir, "later.deb")
+	content := filepath.Join(dir, "content")
+	later := filepath.Join(dir, "later.deb")
 	mustRunCommand(t, "dpkg-deb", "-R", deb, content)
 	mustRunCommand(t, "sed", "-i", "s/^Version: .*/&.later/", filepath.Join(content, "DEBIAN/control"))
 	mustRunCommand(t, "dpkg-deb", "-Zgzip", "-z1", "-b", content, later)

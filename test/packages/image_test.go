@@ -32,7 +32,8 @@ func readOCIIndexOrManifest(t *testing.T, file string) (c ociIndexOrManifest) {
 }
 
 func TestImagePlatformsAndEntryPoint(t *testing.T) {
-	dir, root := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
+	root := t.TempDir()
 	mustRunCommand(t, "tar", "-C", dir, "-xf", distFile(t, "*_oci.tar"))
 	blob := func(d ociDescriptor) string {
 		return filepath.Join(dir, "blobs", strings.Replace(d.Digest, ":", "/", 1))

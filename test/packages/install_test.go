@@ -45,7 +45,8 @@ func (o *userGoModule) runGo(args ...string) string {
 func TestGoInstallFromGit(t *testing.T) {
 	o := newUserGoModule(t)
 	o.runGo("install", modulePath+"/cmd/mrctl@"+o.commit, modulePath+"/cmd/multiraftd@"+o.commit)
-	if said := mustRunCommand(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
+	said := mustRunCommand(t, filepath.Join(o.dir, "multiraftd"), "version")
+	if !strings.Contains(said, o.commit[:12]) {
 		t.Errorf("got version output %q, want commit %s", said, o.commit)
 	}
 }

@@ -104,7 +104,8 @@ func (m *chrootMachine) verifySystemdUnit() {
 	must(m.t, err)
 	shown := filepath.Join(m.t.TempDir(), "multiraftd.service")
 	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.hostPath("usr/bin")+"/")), 0o644))
-	if logged := mustRunCommand(m.t, "systemd-analyze", "verify", shown); strings.Contains(logged, "multiraftd.service") {
+	logged := mustRunCommand(m.t, "systemd-analyze", "verify", shown)
+	if strings.Contains(logged, "multiraftd.service") {
 		m.t.Errorf("systemd-analyze verify reported problems in the unit:\n%s", logged)
 	}
 }

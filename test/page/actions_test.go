@@ -87,7 +87,8 @@ func (r *fixture) runAction(a consoleAction, allowed, denied identityHeaders) {
 		for _, link := range a.linksToClick {
 			r.click(link)
 		}
-		if r.fillFormFields(a.formValues); isAllowed {
+		r.fillFormFields(a.formValues)
+		if isAllowed {
 			r.click(a.button)
 			r.checkHTTPStatus(http.StatusOK)
 			r.waitForText(a.resultText)
@@ -297,7 +298,8 @@ func (r *fixture) checkReadOnlyActions(allowed, denied identityHeaders) {
 		r.actAs(denied)
 		r.navigate(func() { r.eval(nil, "location.reload()") })
 		var text string
-		if r.eval(&text, "document.body.innerText"); strings.Contains(text, a.resultText) {
+		r.eval(&text, "document.body.innerText")
+		if strings.Contains(text, a.resultText) {
 			r.Errorf("action %s showed its result to an unauthorized user, want it denied:\n%s", a.name, text)
 		}
 		r.Log("allowed and denied:", a.name)

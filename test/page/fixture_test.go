@@ -55,7 +55,8 @@ func newFixture(t *testing.T, secure bool) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	r := &fixture{T: t, ctx: ctx, transferredBytesByURL: map[string]int{}, urlByRequestID: map[string]string{}}
-	clusterConfig, clientConfig := localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: []string{"--election-timeout", "5s"}}, client.Config{}
+	clusterConfig := localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: []string{"--election-timeout", "5s"}}
+	clientConfig := client.Config{}
 	if secure {
 		r.enableSecurity(&clusterConfig, &clientConfig)
 	}
@@ -83,7 +84,8 @@ const rootPassword = "root-password"
 func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config) {
 	file := func(name string) string { return filepath.Join(cluster.Dir, "certs", name) }
 	issue := func(args ...string) {
-		if out, err := exec.CommandContext(r.ctx, filepath.Join(cluster.Bin, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
+		out, err := exec.CommandContext(r.ctx, filepath.Join(cluster.Bin, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput()
+		if err != nil {
 			r.Fatalf("mrctl cert %v failed: %v: %s", args, err, out)
 		}
 	}
@@ -91,7 +93,8 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 	must(r, os.WriteFile(file("root.pw"), []byte(rootPassword), 0o600))
 	login := []string{"--user", "root", "--password-file", file("root.pw")}
 	cluster.Flags = slices.Concat(cluster.Flags, login, []string{"--authorization", "on", "--admins", "User:root"})
-	cluster.MrctlFlags, cluster.NodeFlags = append(login, "--tls-ca", file("ca.crt")), map[int][]string{}
+	cluster.MrctlFlags = append(login, "--tls-ca", file("ca.crt"))
+	cluster.NodeFlags = map[int][]string{}
 	for id := 1; id <= 3; id++ {
 		issue("node", file(""), fmt.Sprint(id), "127.0.0.1")
 		for _, side := range []string{"--client", "--peer"} {
@@ -101,7 +104,9 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 	}
 	ca, err := os.ReadFile(file("ca.crt"))
 	must(r, err)
-	cl.User, cl.Password, cl.TLS = "root", rootPassword, &tls.Config{RootCAs: x509.NewCertPool()}
+	cl.User = "root"
+	cl.Password = rootPassword
+	cl.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
 	if !cl.TLS.RootCAs.AppendCertsFromPEM(ca) {
 		r.Fatal("the CA file has no certificate")
 	}
@@ -198,7 +203,8 @@ func (r *fixture) medianLatency(url string) time.Duration {
 		must(r, err)
 		page, err := readAll(resp)
 		must(r, err)
-		if all = append(all, time.Since(began)); resp.StatusCode != http.StatusOK {
+		all = append(all, time.Since(began))
+		if resp.StatusCode != http.StatusOK {
 			r.Fatalf("request for %s returned %s, want 200 OK: %s", url, resp.Status, page)
 		}
 	}
@@ -210,7 +216,8 @@ func (r *fixture) medianLatency(url string) time.Duration {
 // inParallel calls f for each i in [0, n) from 100 goroutines.
 func inParallel(t testing.TB, n int, f func(i int) error) {
 	t.Helper()
-	next, errs := make(chan int), make(chan error, n)
+	next := make(chan int)
+	errs := make(chan error, n)
 	var workers sync.WaitGroup
 	for range 100 {
 		workers.Go(func() {

@@ -61,7 +61,8 @@ func TestLayoutOfEveryPage(t *testing.T) {
 		{"acls", "/acls", ""}, {"remove-acl", "/acls", "Remove"}, {"delete-group", "/delete-group?name=billing", ""},
 		{"reset", "/reset?group=billing&topic=orders&to=latest", ""}, {"error", "/topic?name=none", ""}, {"group", "/group?name=billing", ""},
 	} {
-		if r.openPage(r.url(1, p.path)); p.link != "" {
+		r.openPage(r.url(1, p.path))
+		if p.link != "" {
 			r.click(p.link)
 		}
 		r.checkLayout(p.name)

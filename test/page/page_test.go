@@ -53,7 +53,8 @@ func (r *fixture) checkHealthyClusterOverview() {
 	r.mu.Lock()
 	bytes := 0
 	for url, n := range r.transferredBytesByURL { // Map order does not affect the sum.
-		if bytes += max(n, 0); !strings.HasPrefix(url, r.url(1, "/")) && !strings.HasPrefix(url, "data:") && url != "about:blank" {
+		bytes += max(n, 0)
+		if !strings.HasPrefix(url, r.url(1, "/")) && !strings.HasPrefix(url, "data:") && url != "about:blank" {
 			r.Errorf("web console requested %s, want only URLs of its own node", url)
 		}
 	}
@@ -121,7 +122,8 @@ func (r *fixture) submitForms() {
 }
 
 func (r *fixture) checkPageWithManyTopics() {
-	before, topics := r.residentBytes(1), 10_000
+	before := r.residentBytes(1)
+	topics := 10_000
 	if testing.Short() {
 		topics = 300
 	}

@@ -107,7 +107,8 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 	if err != nil {
 		return err
 	}
-	begun, failed := time.Now(), false
+	begun := time.Now()
+	failed := false
 	for _, w := range o.workloads {
 		t := newTable(w, o.systems)
 		fmt.Fprintf(out, "## %s: %s; %d rounds of %v\n\n", w.name, w, o.rounds, o.duration)

@@ -18,7 +18,8 @@ func TestFlagsSelectWorkloadsAndSystems(t *testing.T) {
 	if err != nil || joinNames(o.workloads) != "one,16B" || joinNames(o.systems) != "etcd,multiraftd" || o.rounds != 2 || o.duration != time.Second {
 		t.Errorf("parseFlags = %+v, %v, want workloads one,16B, systems etcd,multiraftd and 2 rounds of 1s", o, err)
 	}
-	if o, err = parseFlags(nil); err != nil || len(o.workloads) != len(workloads) || len(o.systems) != len(systems) {
+	o, err = parseFlags(nil)
+	if err != nil || len(o.workloads) != len(workloads) || len(o.systems) != len(systems) {
 		t.Errorf("parseFlags(nil) = %+v, %v, want all workloads and systems", o, err)
 	}
 	for _, bad := range []string{"-workloads=all", "-systems=", "-rounds=0", "-duration=0s", "-duration=fast"} {
@@ -47,7 +48,8 @@ func TestWorkloadAdjustmentsAreDocumented(t *testing.T) {
 }
 
 func TestSendModeSetsBatchingFlags(t *testing.T) {
-	many, one := runParams{workload: workloads[0]}, runParams{workload: workloads[2]}
+	many := runParams{workload: workloads[0]}
+	one := runParams{workload: workloads[2]}
 	for _, c := range []struct {
 		mode sendMode
 		load runParams
@@ -64,7 +66,8 @@ func TestSendModeSetsBatchingFlags(t *testing.T) {
 
 func TestNATSConfigSyncInterval(t *testing.T) {
 	s := &serverSet{dir: "/d", clientAddrs: []string{"c1", "c2", "c3"}, peerAddrs: []string{"p1", "p2", "p3"}}
-	always, left := natsConfig(s, 1, "always"), natsConfig(s, 1, "")
+	always := natsConfig(s, 1, "always")
+	left := natsConfig(s, 1, "")
 	for _, line := range []string{"server_name: server2\n", `listen: "c2"`, `listen: "p2"`, `routes: ["nats-route://p1", "nats-route://p2", "nats-route://p3"]`, `store_dir: "/d/data2"`} {
 		if !strings.Contains(always, line) || !strings.Contains(left, line) {
 			t.Errorf("want %q in both NATS configs:\n%s\n%s", line, always, left)
@@ -89,7 +92,8 @@ func TestTableOmitsEmptyColumns(t *testing.T) {
 
 func newResult(rate, p50 float64) trial.Results {
 	f := trial.Results{RecordsPerS: rate, MBPerS: rate / 1e6}
-	f.Latency.P50, f.Latency.P99 = p50, 2*p50
+	f.Latency.P50 = p50
+	f.Latency.P99 = 2 * p50
 	return f
 }
 

@@ -69,7 +69,8 @@ func compareConsumerRestarts(ctx context.Context, o options, out, progress io.Wr
 			rows = append(rows, consumerRestartRow{protocolIndex: protocol, systemIndex: server})
 		}
 	}
-	begun, failed := time.Now(), false
+	begun := time.Now()
+	failed := false
 	err := trial.RunInRotatingOrder(o.rounds, len(rows), func(round, at int) error {
 		r := &rows[at]
 		f, err := measureConsumerRestart(ctx, o, *r)

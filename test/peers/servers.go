@@ -136,7 +136,8 @@ func etcdFlags(s *serverSet, i int) []string {
 	for j, addr := range s.peerAddrs {
 		members[j] = fmt.Sprintf("server%d=http://%s", j+1, addr)
 	}
-	client, peer := "http://"+s.clientAddrs[i], "http://"+s.peerAddrs[i]
+	client := "http://" + s.clientAddrs[i]
+	peer := "http://" + s.peerAddrs[i]
 	return []string{"--name", fmt.Sprintf("server%d", i+1), "--data-dir", s.dataDir(i),
 		"--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,

@@ -61,7 +61,8 @@ func (r *resultRow) formatThroughputRatio(base *resultRow) string {
 	var these, those []float64
 	for i, f := range r.results {
 		if b := base.results[i]; f != nil && b != nil {
-			these, those = append(these, b.RecordsPerS), append(those, f.RecordsPerS)
+			these = append(these, b.RecordsPerS)
+			those = append(those, f.RecordsPerS)
 		}
 	}
 	switch mid, low, high := trial.RatioWithConfidenceInterval(these, those); len(these) {
@@ -119,7 +120,8 @@ func (t *resultTable) columns() []resultColumn {
 // print writes a Markdown table with one row per system. A row shows the medians over all rounds,
 // and the first system's throughput relative to that row's system.
 func (t *resultTable) print(w io.Writer) {
-	base, shown := t.rows[0], t.columns()
+	base := t.rows[0]
+	shown := t.columns()
 	fmt.Fprint(w, "| System | fsync before ack |")
 	for _, c := range shown {
 		fmt.Fprintf(w, " %s |", c.name)

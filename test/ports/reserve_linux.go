@@ -13,7 +13,8 @@ func Reserve(port int) (reserved int, release func() error, err error) {
 	if err != nil {
 		return 0, nil, fmt.Errorf("reserving port %d: %w", port, err)
 	}
-	if reserved, err = bind(fd, port); err != nil {
+	reserved, err = bind(fd, port)
+	if err != nil {
 		return 0, nil, errors.Join(fmt.Errorf("reserving port %d: %w", port, err), syscall.Close(fd))
 	}
 	return reserved, func() error { return syscall.Close(fd) }, nil

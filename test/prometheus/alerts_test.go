@@ -102,7 +102,8 @@ type promtoolTestFile struct {
 }
 
 func TestAlertsHaveFiringAndNonFiringTests(t *testing.T) {
-	fires, quiet := map[string]bool{}, map[string]bool{}
+	fires := map[string]bool{}
+	quiet := map[string]bool{}
 	for _, file := range promtoolTestFiles {
 		var u promtoolTestFile
 		decodeStrict(t, file, &u)

@@ -55,7 +55,8 @@ func TestDashboardPanelsAreWellFormed(t *testing.T) {
 		uids[d.UID] = true
 	}
 	for name, d := range loadDashboards(t) {
-		vars, ids := map[string]bool{}, map[int]bool{}
+		vars := map[string]bool{}
+		ids := map[int]bool{}
 		for _, v := range d.Templating.List {
 			vars[v.Name] = true
 		}

@@ -39,7 +39,8 @@ func shortenDurations(t *testing.T, text string) string {
 // startMonitoredCluster starts a cluster and a Prometheus that scrapes it.
 func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Cluster, *promServer) {
 	t.Helper()
-	bin, dir := t.TempDir(), t.TempDir()
+	bin := t.TempDir()
+	dir := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl", "../../cmd/mrbench").CombinedOutput(); err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
@@ -139,7 +140,8 @@ func readPartitionFromLeader(ctx context.Context, t *testing.T, c *localcluster.
 // createLaggingConsumerGroup creates a consumer group that has read nothing and has no members.
 func createLaggingConsumerGroup(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
-	if out, err := c.MrctlCommand(ctx, "consumer", "reset", "audit", "--topic", "events", "--to", "start").CombinedOutput(); err != nil {
+	out, err := c.MrctlCommand(ctx, "consumer", "reset", "audit", "--topic", "events", "--to", "start").CombinedOutput()
+	if err != nil {
 		t.Fatalf("mrctl consumer reset failed: %v: %s", err, out)
 	}
 }

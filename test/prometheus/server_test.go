@@ -29,12 +29,14 @@ func startPrometheus(ctx context.Context, t *testing.T, config string) *promServ
 	t.Helper()
 	port, err := localcluster.FreePorts(1)
 	must(t, err)
-	dir, addr := t.TempDir(), fmt.Sprintf("127.0.0.1:%d", port)
+	dir := t.TempDir()
+	addr := fmt.Sprintf("127.0.0.1:%d", port)
 	s := &promServer{baseURL: "http://" + addr, logPath: filepath.Join(dir, "log")}
 	out, err := os.Create(s.logPath)
 	must(t, err)
 	cmd := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
-	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Stdout = out
+	cmd.Stderr = out
 	must(t, cmd.Start())
 	t.Cleanup(func() {
 		must(t, cmd.Process.Signal(syscall.SIGTERM))

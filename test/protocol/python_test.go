@@ -66,7 +66,8 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	bin, dir := t.TempDir(), installPythonClient(t)
+	bin := t.TempDir()
+	dir := installPythonClient(t)
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
@@ -78,13 +79,17 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 
 	var stderr bytes.Buffer
 	client := exec.CommandContext(ctx, pythonPath, "client.py", c.ClientAddrsFlagValue(), "numbers", fmt.Sprint(recordCount))
-	client.Dir, client.Stderr = dir, &stderr
+	client.Dir = dir
+	client.Stderr = &stderr
 	stdout, err := client.StdoutPipe()
 	must(t, err)
 	must(t, client.Start())
-	lines, killed, last := bufio.NewScanner(stdout), 0, ""
+	lines := bufio.NewScanner(stdout)
+	killed := 0
+	last := ""
 	for n := 1; lines.Scan(); n++ {
-		if last = lines.Text(); n == 20 {
+		last = lines.Text()
+		if n == 20 {
 			killed, _, err = c.Leader(ctx, "numbers", 0)
 			must(t, err)
 			_, err = c.Kill(killed)

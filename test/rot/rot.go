@@ -141,7 +141,8 @@ func (k *KV) View() (store.View, error) {
 // OnCorruption callback.
 func (k *KV) errorIfCorrupt(key []byte) error {
 	k.mu.Lock()
-	lost, found := k.corruptKeys[string(key)], k.onCorruption
+	lost := k.corruptKeys[string(key)]
+	found := k.onCorruption
 	k.mu.Unlock()
 	if !lost {
 		return nil

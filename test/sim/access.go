@@ -119,7 +119,8 @@ func (a *aclChecker) randomUserOrACLChange() *metav1.ChangeAccess {
 
 func (a *aclChecker) randomACL() *metav1.Rule {
 	on := acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: a.topics[a.rnd.IntN(len(a.topics))]}}
-	if on.Prefixed = a.rnd.IntN(3) == 0; on.Prefixed {
+	on.Prefixed = a.rnd.IntN(3) == 0
+	if on.Prefixed {
 		on.Name = on.Name[:1]
 	}
 	return metadata.RuleToProto(acl.Rule{
@@ -337,7 +338,9 @@ func (ac *authClient) checkLogoutDueToUserChange(n *node) {
 // checkAuthzDecision checks that an authorization decision follows the ACLs that the node has
 // applied, and that these ACLs were not superseded too long ago.
 func (ac *authClient) checkAuthzDecision(n *node, op acl.Operation, resource acl.Resource, err error) {
-	sim, l, session := ac.checker.sim, ac.checker.expectedACLsOnNode(n), ac.sessionByNode[n.id]
+	sim := ac.checker.sim
+	l := ac.checker.expectedACLsOnNode(n)
+	session := ac.sessionByNode[n.id]
 	if l == nil { // the node has not loaded its store yet
 		sim.failf("a node decides without rules", "node %d: %s, %s %v: %v", n.id, ac.userName, op, resource, err)
 		return
@@ -389,7 +392,8 @@ func (a *aclChecker) describeNodeWithStaleACLs() string {
 		if n == nil || !n.up {
 			return fmt.Sprintf("node %d is not there", m.GetNodeId())
 		}
-		if actual := n.routerCore.Table().Meta.Access().Revision(); actual != a.latest().revision || !n.routerCore.Informed() {
+		actual := n.routerCore.Table().Meta.Access().Revision()
+		if actual != a.latest().revision || !n.routerCore.Informed() {
 			return fmt.Sprintf("node %d shows revision %d of %d, informed: %v", n.id, actual, a.latest().revision, n.routerCore.Informed())
 		}
 	}

@@ -73,7 +73,10 @@ func (l *aclState) addUsersAndACLs(c *metav1.ChangeAccess) {
 // isValid reports whether every user that c deletes exists, and every user that c adds has a valid
 // name.
 func (l *aclState) isValid(c *metav1.ChangeAccess) bool {
-	return !slices.ContainsFunc(c.GetGone(), func(name string) bool { _, known := l.accounts[name]; return !known }) &&
+	return !slices.ContainsFunc(c.GetGone(), func(name string) bool {
+		_, known := l.accounts[name]
+		return !known
+	}) &&
 		!slices.ContainsFunc(c.GetUsers(), func(u *metav1.User) bool { return u.GetName() == invalidUserName })
 }
 

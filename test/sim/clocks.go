@@ -80,7 +80,8 @@ func (c *wrongClockFault) checkEntryTimestamps(n *node, env *raftv1.Envelope) {
 		}
 		l.retention.hasFutureTimestamps = c.clockOffset > 0
 		proposed := time.Duration(entry.Time-startUnixMillis)*time.Millisecond - c.clockOffset
-		if s := n.status(l.group); s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.storedIdentity.Start}) && n.clock.couldDetectWrongClock(s.Voters, proposed-2*electionTimeout) {
+		s := n.status(l.group)
+		if s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.storedIdentity.Start}) && n.clock.couldDetectWrongClock(s.Voters, proposed-2*electionTimeout) {
 			c.sim.failf("an entry is of another year", "node %d, group %d: entry %d, proposed at %v, though it knew the clocks of %v", n.id, l.group, e.GetIndex(), proposed, s.Voters)
 		}
 		return

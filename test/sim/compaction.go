@@ -59,7 +59,8 @@ func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
 	d := compactionDriver{sim: sim, rnd: rnd, generator: compacted.Generator{Rand: rnd}, modelByGroup: map[raftcore.GroupID]*compacted.Partition{}, writesOffsetGaps: rnd.IntN(4) == 0}
 	// A pack (a batch of compacted records) must fit in a Raft entry, as it does with the
 	// production limits.
-	if d.compactedEntryBytesMax = 100 + rnd.IntN(1500); sim.config.entryBytesMax > 0 {
+	d.compactedEntryBytesMax = 100 + rnd.IntN(1500)
+	if sim.config.entryBytesMax > 0 {
 		d.compactedEntryBytesMax = min(d.compactedEntryBytesMax, sim.config.entryBytesMax)
 	}
 	if rnd.IntN(2) == 0 {
@@ -184,7 +185,8 @@ func (d *compactionDriver) checkReplica(n *node, v store.View, g raftcore.GroupI
 		return true
 	}))
 	source := compacted.NewReplicaView(v, g, generation)
-	if d.failOnError(n, g, compacted.CheckRetainedRaftEntries(source, stored, lastTruncated)); readsRecords {
+	d.failOnError(n, g, compacted.CheckRetainedRaftEntries(source, stored, lastTruncated))
+	if readsRecords {
 		d.failOnError(n, g, model.CheckRecords(source))
 	}
 }
@@ -233,7 +235,8 @@ func withReplicaView(openView func() (store.View, error), g raftcore.GroupID, f 
 func (d *compactionDriver) uncompactedLog(l *observedPartition) (start raftcore.Offset, ids []uint64, isDense bool) {
 	s := l.compactionModel.Summary()
 	for offset, id := range l.compactionModel.RecordIDs() {
-		if d.sim.recordChecker.checkValuesUnchanged(l, "the final log", offset, []uint64{id}); offset >= s.LogStart {
+		d.sim.recordChecker.checkValuesUnchanged(l, "the final log", offset, []uint64{id})
+		if offset >= s.LogStart {
 			ids = append(ids, id)
 		}
 	}
@@ -263,7 +266,8 @@ func (d *compactionDriver) alterSettingsLoop() {
 // RPC, it acknowledges the change only after all partition leaders have stopped using the old
 // settings.
 func (d *compactionDriver) alterSettings(c compacted.SettingsChange) {
-	sim, command := d.sim, c.AlterCommand(d.topic.topicID)
+	sim := d.sim
+	command := c.AlterCommand(d.topic.topicID)
 	d.model.ExpectSettingsChange(marshalCommand(command), c)
 	sim.logf("topic %d is to have the settings %+v", d.topic.topicID, c)
 	sim.proposeMetadata(nil, command, func(res actors.ProposeResult) {
@@ -312,7 +316,8 @@ func (d *compactionDriver) maybeRaceWithCompaction(n *node) {
 		return
 	}
 	before := d.compactionBytesRead
-	if d.compactionBytesRead = d.sim.actorMetrics.Compaction.BytesRead.Load(); d.compactionBytesRead == before || !d.sim.faultInjector.enabled {
+	d.compactionBytesRead = d.sim.actorMetrics.Compaction.BytesRead.Load()
+	if d.compactionBytesRead == before || !d.sim.faultInjector.enabled {
 		return
 	}
 	switch perMille := d.rnd.IntN(1000); {
@@ -431,7 +436,8 @@ func (d *compactionDriver) hasFarFutureTimestamp() bool {
 // committed.
 func (d *compactionDriver) awaitSettingsAltered(c compacted.SettingsChange) {
 	for end := d.sim.eventLoop.now + convergeTimeout; d.sim.violation == nil; {
-		if d.alterSettings(c); d.sim.eventLoop.await(electionTimeout, func() bool {
+		d.alterSettings(c)
+		if d.sim.eventLoop.await(electionTimeout, func() bool {
 			s, isCompacting := d.model.LatestSettings()
 			return s == c.Settings && (c.Compacting == nil || isCompacting == *c.Compacting)
 		}) {

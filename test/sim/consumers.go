@@ -52,7 +52,8 @@ func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 		return nil
 	}
 	c := &consumerGroup{sim: sim, rnd: rnd, leaderByGeneration: map[int32]string{}, assignmentsByGeneration: map[int32]map[string]string{}}
-	if c.serverSideAssignment = kind == 1; c.serverSideAssignment {
+	c.serverSideAssignment = kind == 1
+	if c.serverSideAssignment {
 		c.partitionsAddedAt = time.Duration(rnd.Int64N(int64(40 * electionTimeout)))
 	}
 	return c
@@ -138,7 +139,8 @@ func (c *consumerGroup) checkSyncResponse(m *consumerMember, assignment string) 
 		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, but its leader assigned %q", m.generation, m.consumerNumber, assignment, want)
 	}
 	if m.generation > c.latestGeneration {
-		c.latestGeneration, c.latestGenerationStartedAt = m.generation, c.sim.eventLoop.now
+		c.latestGeneration = m.generation
+		c.latestGenerationStartedAt = c.sim.eventLoop.now
 		c.sim.recordFault(consumersRebalanced, "consumers agree on generation %d", m.generation)
 		c.maybeCrashCoordinator()
 	}

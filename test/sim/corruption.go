@@ -175,7 +175,8 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 		return
 	}
 	key := replicaKey{g, s.Replica}
-	if cr.everCorruptReplicas[key] = true; c.unrepairable {
+	cr.everCorruptReplicas[key] = true
+	if c.unrepairable {
 		cr.replicasAwaitingReplacement[key] = true
 	}
 	cr.sim.recordFault(entriesCorrupted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, c.firstIndex, g, s.Replica, c.unrepairable)

@@ -58,7 +58,10 @@ func runDisasterScenario(seed uint64, logLine func(string)) sweep.Result {
 		ds := &disasterScenario{sim}
 		ds.loseDisksAndRecover()
 	}
-	r.TraceHash, r.SimulatedTime, r.FaultCounts, r.AckedRecords = sim.traceHash, sim.eventLoop.now, sim.faultCounts[:], sim.workload.ackedRecords
+	r.TraceHash = sim.traceHash
+	r.SimulatedTime = sim.eventLoop.now
+	r.FaultCounts = sim.faultCounts[:]
+	r.AckedRecords = sim.workload.ackedRecords
 	if sim.violation != nil {
 		r.Violation = "on the worst day: " + sim.violation.String()
 	}
@@ -76,7 +79,8 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	}
 	survivors := ds.isolateSurvivors()
 	for _, n := range sim.nodes {
-		if n.restartDisabled = true; n.up {
+		n.restartDisabled = true
+		if n.up {
 			n.crash()
 		}
 	}
@@ -261,7 +265,8 @@ func (rc *recoveredCluster) leader(g raftcore.GroupID) *recoveredNode {
 func (rc *recoveredCluster) checkRecoveredRecords() {
 	safeBelow := map[raftcore.GroupID]raftcore.Offset{}
 	for _, d := range rc.recoveryPlan.GroupRecoveries {
-		if safeBelow[d.Group] = d.SurvivingEndOffset; d.MajoritySurvived {
+		safeBelow[d.Group] = d.SurvivingEndOffset
+		if d.MajoritySurvived {
 			safeBelow[d.Group] = 1 << 60
 		}
 	}

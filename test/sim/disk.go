@@ -172,7 +172,9 @@ func (d *disk) endStall() {
 		return
 	}
 	parked := d.stalledWrites
-	d.stalledWrites, d.leaderWritesStalledSince, d.healthySince = nil, nil, d.node.sim.eventLoop.now
+	d.stalledWrites = nil
+	d.leaderWritesStalledSince = nil
+	d.healthySince = d.node.sim.eventLoop.now
 	for _, f := range parked {
 		d.scheduleAfterLatency(f)
 	}
@@ -376,7 +378,8 @@ const mostDisksFullPerMille = 500
 // entries.
 func (ds *diskFullInjector) fillDisks(n *node) {
 	sim := ds.sim
-	level, length := actors.DiskSpaceLow, sim.randomDuration(100*time.Millisecond, 5*time.Second)
+	level := actors.DiskSpaceLow
+	length := sim.randomDuration(100*time.Millisecond, 5*time.Second)
 	if sim.randomBoolPerMille(400) {
 		level = actors.DiskSpaceCritical
 	}
@@ -455,7 +458,8 @@ func (ds *diskFullInjector) checkAppendAdmission(n *node, s *actors.Status) {
 	}
 	full := 0
 	for _, id := range s.Voters {
-		if m := sim.node(id); m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) && m.volume.injectedLevel != actors.DiskSpaceEnough && sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
+		m := sim.node(id)
+		if m != nil && m.hadTimeToReportDiskSpace() && m.metadataListsNode(n) && m.volume.injectedLevel != actors.DiskSpaceEnough && sim.eventLoop.now-m.diskFullSince >= diskFullReportDelayMax {
 			full++
 		}
 	}

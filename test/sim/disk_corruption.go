@@ -194,7 +194,8 @@ func (cv *corruptValueTracker) checkLastCopyNotDeleted(b *store.Batch) {
 			continue
 		}
 		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
-			if key := string(k); isEntryKey(key) && n.sim.corruptionInjector.isEntryCorruptOnAnyNode(key) && n.sim.corruptionInjector.isEntryRetained(key) && cv.hasIntactEntry(v, key) && !n.sim.corruptionInjector.isIntactOnOtherDisk(n, key) {
+			key := string(k)
+			if isEntryKey(key) && n.sim.corruptionInjector.isEntryCorruptOnAnyNode(key) && n.sim.corruptionInjector.isEntryRetained(key) && cv.hasIntactEntry(v, key) && !n.sim.corruptionInjector.isIntactOnOtherDisk(n, key) {
 				n.sim.failf("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOfKey(key), indexOfKey(key))
 			}
 			return true

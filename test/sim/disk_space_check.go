@@ -92,7 +92,9 @@ func (c *diskSpaceChecker) describeExcess(liveBytes func(*observedPartition) int
 	}
 
 	for _, n := range c.sim.nodes {
-		data, files, spare := uint64(n.memStore.Bytes()), n.volume.storeBytes(), n.volume.spareBytes()
+		data := uint64(n.memStore.Bytes())
+		files := n.volume.storeBytes()
+		spare := n.volume.spareBytes()
 		if n.volume.isLow() {
 			return fmt.Sprintf("the disk of %v is still low", n)
 		}

@@ -69,7 +69,8 @@ func (dc *durabilityChecker) checkFsyncedBeforeResponse(env *raftv1.Envelope) {
 	if env.GetReject() {
 		return
 	}
-	g, sim := raftcore.GroupID(env.GetGroupId()), n.sim
+	g := raftcore.GroupID(env.GetGroupId())
+	sim := n.sim
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
 		s, err := store.InspectReplica(n.memStore.SyncedView(), g)
@@ -200,7 +201,8 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 // snapshot. The stored vote must be one that the replica has sent, a vote for itself, or the vote
 // that was on disk when the node started.
 func (dc *durabilityChecker) checkVoteAfterSnapshot(s store.ReplicaSummary) {
-	vote, before := raftcore.ReplicaID(s.Vote), dc.replicasOnDiskAtStart[s.Group]
+	vote := raftcore.ReplicaID(s.Vote)
+	before := dc.replicasOnDiskAtStart[s.Group]
 	sent := dc.node.sim.raftChecker.voteByTermAndVoter[groupTermKey{s.Group, s.Term, s.Replica}]
 	if vote != 0 && vote != s.Replica && vote != sent && (before.Term != s.Term || before.Vote != s.Vote) {
 		dc.node.sim.failf("a vote that was not cast", "node %d, group %d, term %d: stored vote %d, sent vote %d", dc.node.id, s.Group, s.Term, vote, sent)

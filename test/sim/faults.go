@@ -159,7 +159,8 @@ func (fi *faultInjector) start() {
 // middle of a graceful shutdown. Nodes that are down stay down.
 func (fi *faultInjector) stop() {
 	sim := fi.sim
-	fi.enabled, sim.network.lossy = false, false
+	fi.enabled = false
+	sim.network.lossy = false
 	sim.network.healAllFaultsCount++
 	sim.network.inProcessTransport.SetFaults(transport.NetworkFaults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 	// RestoreLink sends no messages, so the order does not matter.
@@ -168,7 +169,8 @@ func (fi *faultInjector) stop() {
 			sim.network.inProcessTransport.RestoreLink(at[0], at[1])
 		}
 	}
-	sim.network.blockCountByLink, sim.network.lastReconnectAt = map[[2]uint64]int{}, sim.eventLoop.now
+	sim.network.blockCountByLink = map[[2]uint64]int{}
+	sim.network.lastReconnectAt = sim.eventLoop.now
 	for _, n := range sim.nodes {
 		if n.up && n.stopping {
 			n.crash()
@@ -176,8 +178,11 @@ func (fi *faultInjector) stop() {
 		}
 		n.endDiskFullFault()
 		if n.disk != nil {
-			n.disk.commitsUntilError, n.disk.readsUntilError, n.disk.commitsUntilCrash = min(n.disk.commitsUntilError, 0), 0, 0
-			n.disk.slowDiskLatencyMax, n.disk.stalledUntil = 0, sim.eventLoop.now
+			n.disk.commitsUntilError = min(n.disk.commitsUntilError, 0)
+			n.disk.readsUntilError = 0
+			n.disk.commitsUntilCrash = 0
+			n.disk.slowDiskLatencyMax = 0
+			n.disk.stalledUntil = sim.eventLoop.now
 			n.disk.endStall()
 		}
 		if n.paused {
@@ -345,7 +350,8 @@ func (fi *faultInjector) injectDiskFault(k faultKind, n *node) {
 	if !n.up || n.hadIOError {
 		return
 	}
-	d, length := n.disk, sim.randomDuration(100*time.Millisecond, 4*time.Second)
+	d := n.disk
+	length := sim.randomDuration(100*time.Millisecond, 4*time.Second)
 	switch k {
 	case writeError:
 		d.commitsUntilError = 1 + sim.rnd.IntN(40)
@@ -361,7 +367,10 @@ func (fi *faultInjector) injectDiskFault(k faultKind, n *node) {
 	case slowDisk:
 		d.slowDiskLatencyMax = sim.randomDuration(5*time.Millisecond, 80*time.Millisecond)
 		sim.recordFault(k, "node %d's disk takes up to %v for %v", n.id, d.slowDiskLatencyMax, length)
-		sim.eventLoop.scheduleAfter(length, func() { d.slowDiskLatencyMax, d.healthySince = 0, sim.eventLoop.now })
+		sim.eventLoop.scheduleAfter(length, func() {
+			d.slowDiskLatencyMax = 0
+			d.healthySince = sim.eventLoop.now
+		})
 	case stalledDisk:
 		sim.recordFault(k, "node %d's disk stalls for %v", n.id, length)
 		d.stall(length)
@@ -372,7 +381,8 @@ func (fi *faultInjector) pauseProcess(n *node) {
 	if !n.up || n.paused {
 		return
 	}
-	incarnation, d := n.incarnation, fi.sim.randomDuration(50*time.Millisecond, 3*time.Second)
+	incarnation := n.incarnation
+	d := fi.sim.randomDuration(50*time.Millisecond, 3*time.Second)
 	pauseNumber := n.pauseProcess()
 	fi.sim.recordFault(nodePaused, "node %d is paused for %v", n.id, d)
 	fi.sim.eventLoop.scheduleAfter(d, func() {

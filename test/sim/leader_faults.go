@@ -295,7 +295,9 @@ func (p *hiddenJointExitFault) onRaftMessageSent(n *node, to uint64, env *raftv1
 		if index == 0 || p.jointConfigExitIndex > 0 || p.rnd.IntN(2) == 0 || sim.corruptionInjector.hasCorruptReplica(g) {
 			return
 		}
-		p.group, p.leader, p.jointConfigExitIndex = g, n, index
+		p.group = g
+		p.leader = n
+		p.jointConfigExitIndex = index
 		sim.eventLoop.scheduleAfter(jointConfigExitTimeout, func() {
 			if p.jointConfigExitIndex == index {
 				p.jointConfigExitIndex = 0
@@ -373,7 +375,8 @@ func findJointConfigExitIndex(leader *actors.Status, env *raftv1.Envelope) raftc
 		return 0
 	}
 	for _, e := range env.GetEntries() {
-		if i := raftcore.Index(e.GetIndex()); e.GetType() == raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2 && i > leader.Applied {
+		i := raftcore.Index(e.GetIndex())
+		if e.GetType() == raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2 && i > leader.Applied {
 			return i
 		}
 	}

@@ -169,7 +169,8 @@ func (lc *livenessChecker) describePendingReassignment() string {
 			if g == raftcore.MetadataGroup {
 				continue
 			}
-			if p, ok := meta.Group(g); !ok || !slices.ContainsFunc(p.Current, func(m metadata.Member) bool { return m.Node == id }) {
+			p, ok := meta.Group(g)
+			if !ok || !slices.ContainsFunc(p.Current, func(m metadata.Member) bool { return m.Node == id }) {
 				return fmt.Sprintf("node %d has a replica of group %d still", n.id, g)
 			}
 		}
@@ -195,7 +196,8 @@ func (lc *livenessChecker) describePendingReassignment() string {
 // metadata, or are fewer than the requested replication factor. It returns "" if there is no such
 // problem.
 func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftcore.GroupID) string {
-	l, requested := lc.sim.leaderOf(g), 0
+	l := lc.sim.leaderOf(g)
+	requested := 0
 	if l == nil {
 		return lc.describeLeaderlessGroup(g)
 	}
@@ -237,7 +239,8 @@ func (n *node) describeLeftoverReplicaData() (description string) {
 		if !g.IsTombstone {
 			continue
 		}
-		lo, hi := store.StateMachineKeyPrefix(g.Group, 0), store.StateMachineKeyPrefix(g.Group+1, 0)
+		lo := store.StateMachineKeyPrefix(g.Group, 0)
+		hi := store.StateMachineKeyPrefix(g.Group+1, 0)
 		// Scan all keys of the Raft group. To get their common prefix, drop the last 9 bytes: the
 		// key generation (8 bytes) and the key type (1 byte).
 		prefix := len(lo) - 9
@@ -314,7 +317,9 @@ func (lc *livenessChecker) blockedOnSnapshot(g raftcore.GroupID) bool {
 	if l == nil {
 		return false
 	}
-	status, caughtUp, needSnapshot := l.status(g), 0, 0
+	status := l.status(g)
+	caughtUp := 0
+	needSnapshot := 0
 	for _, v := range status.Voters {
 		n := lc.sim.node(v)
 		if n == nil || n == lc.sim.unavailableNode || n.status(g) == nil {

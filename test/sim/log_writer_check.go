@@ -50,10 +50,15 @@ type raftGroupWrite struct {
 // after the disk's latency. It then checks that this run did not needlessly delay a pre-vote
 // response.
 func (d *disk) scheduleLogWriter(f func()) {
-	d.logWriter.waitingForDiskSince, d.logWriter.waitingForDisk = d.node.sim.eventLoop.now, true
+	d.logWriter.waitingForDiskSince = d.node.sim.eventLoop.now
+	d.logWriter.waitingForDisk = true
 	d.scheduleAfterLatency(func() {
 		wr := &d.logWriter
-		wr.waitingForDisk, wr.running, wr.writesInCurrentRun, wr.groupsWithPreVoteResponse, wr.commitCount = false, true, wr.writesInCurrentRun[:0], wr.groupsWithPreVoteResponse[:0], 0
+		wr.waitingForDisk = false
+		wr.running = true
+		wr.writesInCurrentRun = wr.writesInCurrentRun[:0]
+		wr.groupsWithPreVoteResponse = wr.groupsWithPreVoteResponse[:0]
+		wr.commitCount = 0
 		f()
 		wr.running = false
 		d.checkPreVotesNotDelayed()
@@ -73,11 +78,13 @@ func (d *disk) checkPreVotesNotDelayed() {
 // checkWritesWereBatched records each batch that the node's log writer commits to disk. It fails
 // the simulation if the batch should have been part of the previous commit of the same run.
 func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
-	wr, l := &d.logWriter, &d.node.sim.limits
+	wr := &d.logWriter
+	l := &d.node.sim.limits
 	if !wr.running {
 		return
 	}
-	if wr.commitCount++; wr.commitCount > 1 && l.messagesPerIterationMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() && !hasOnlyHardStates(b) {
+	wr.commitCount++
+	if wr.commitCount > 1 && l.messagesPerIterationMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() && !hasOnlyHardStates(b) {
 		d.node.sim.failf("the log leaves what waits", "node %d: %d bytes after a commit of %d, for which there was room", d.node.id, b.Bytes(), wr.lastCommitBytes)
 	}
 	wr.lastCommitBytes = b.Bytes()
@@ -86,7 +93,8 @@ func (d *disk) checkWritesWereBatched(b *store.Batch, sync bool) {
 		if !ok {
 			continue
 		}
-		if n := len(wr.writesInCurrentRun); n == 0 || wr.writesInCurrentRun[n-1] != (raftGroupWrite{g, wr.commitCount, hard}) {
+		n := len(wr.writesInCurrentRun)
+		if n == 0 || wr.writesInCurrentRun[n-1] != (raftGroupWrite{g, wr.commitCount, hard}) {
 			wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, hard})
 		}
 		if hard && !sync {
@@ -123,7 +131,9 @@ func (d *disk) commitBytesMax() int {
 //   - A vote response must not wait for the log writes of other Raft groups.
 func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 	n := d.node
-	sim, wr, g := n.sim, &d.logWriter, raftcore.GroupID(env.GetGroupId())
+	sim := n.sim
+	wr := &d.logWriter
+	g := raftcore.GroupID(env.GetGroupId())
 	pre := env.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
@@ -177,7 +187,8 @@ const stalledLeaderTimeMax = 3 * electionTimeout / 2
 // stalls, so that another can be elected.
 func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	n := d.node
-	if t := env.GetType(); t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND || d.stalledUntil <= n.sim.eventLoop.now {
+	t := env.GetType()
+	if t != raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT && t != raftv1.MessageType_MESSAGE_TYPE_APPEND || d.stalledUntil <= n.sim.eventLoop.now {
 		return
 	}
 	// A paused node misses its ticks, so it cannot notice that its disk has stalled. If the node
@@ -187,7 +198,8 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	}
 	g := raftcore.GroupID(env.GetGroupId())
 	s := n.status(g)
-	if synced, err := store.InspectReplica(n.memStore.SyncedView(), g); s == nil || s.Role != raftcore.Leader || err != nil || synced.LastIndex >= s.Last {
+	synced, err := store.InspectReplica(n.memStore.SyncedView(), g)
+	if s == nil || s.Role != raftcore.Leader || err != nil || synced.LastIndex >= s.Last {
 		delete(d.leaderWritesStalledSince, g) // no entry is waiting for the disk
 		return
 	}

@@ -54,7 +54,8 @@ var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if mutatedBuildDir, err = os.MkdirTemp("", "mrsim-test-"); err != nil {
+	mutatedBuildDir, err = os.MkdirTemp("", "mrsim-test-")
+	if err != nil {
 		return "", err
 	}
 	return sweep.BuildWithMutations(mutatedBuildDir, bugs)
@@ -162,7 +163,9 @@ func TestCompactionFinishesWithTransactions(t *testing.T) {
 func TestTransactionScenarioIsDeterministic(t *testing.T) {
 	testkit.Integration(t)
 	seed := testkit.Seed()
-	if first, second := runTransactionScenario(seed, nil), runTransactionScenario(seed, nil); first.TraceHash != second.TraceHash {
+	first := runTransactionScenario(seed, nil)
+	second := runTransactionScenario(seed, nil)
+	if first.TraceHash != second.TraceHash {
 		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
 	}
 }
@@ -271,7 +274,8 @@ func TestRegressionSeedsPass(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seeds, results := make(chan uint64, len(regressionSeeds)), make(chan sweep.Result, len(regressionSeeds))
+	seeds := make(chan uint64, len(regressionSeeds))
+	results := make(chan sweep.Result, len(regressionSeeds))
 	for seed := range regressionSeeds {
 		seeds <- seed
 	}
@@ -293,7 +297,8 @@ func TestRegressionSeedsPass(t *testing.T) {
 func TestSeedTraceIsDeterministic(t *testing.T) {
 	testkit.Integration(t)
 	for seed := uint64(1); seed <= determinismSeedCount; seed++ {
-		first, second := runSeed(seed, nil), runSeed(seed, nil)
+		first := runSeed(seed, nil)
+		second := runSeed(seed, nil)
 		before := runtime.GOMAXPROCS(1)
 		third := runSeed(seed, nil)
 		runtime.GOMAXPROCS(before)
@@ -312,7 +317,8 @@ func TestSeedTraceIsDeterministic(t *testing.T) {
 func TestVerboseLoggingKeepsTraceHash(t *testing.T) {
 	testkit.Integration(t)
 	lines := 0
-	verbose, quiet := runSeed(3, func(string) { lines++ }), runSeed(3, nil)
+	verbose := runSeed(3, func(string) { lines++ })
+	quiet := runSeed(3, nil)
 	if verbose.TraceHash != quiet.TraceHash || lines == 0 {
 		t.Fatalf("verbose run has trace hash %x and %d log lines, want the non-verbose hash %x and at least 1 line", verbose.TraceHash, lines, quiet.TraceHash)
 	}

@@ -141,7 +141,8 @@ func (sc *maintenanceScenario) createRaftGroups() {
 
 // growCluster adds nodes and spreads the coordinators, so that some nodes host only coordinators.
 func (sc *maintenanceScenario) growCluster() {
-	sim, joins := sc.sim, &sc.sim.joinAndDrainDriver
+	sim := sc.sim
+	joins := &sc.sim.joinAndDrainDriver
 	if joins.remainingJoinCount > 0 {
 		joins.joinNewNode()
 	}
@@ -201,7 +202,8 @@ func (sc *maintenanceScenario) impairOneNode() {
 // writeUntilLogIsTruncated makes a node that is down need a snapshot of the metadata or of the
 // partition, although the node misses only a few dozen entries.
 func (sc *maintenanceScenario) writeUntilLogIsTruncated() {
-	sim, g := sc.sim, sc.raftGroups[sc.rnd.IntN(2)]
+	sim := sc.sim
+	g := sc.raftGroups[sc.rnd.IntN(2)]
 	if !sc.mustAwait("a leader", func() bool { return sim.leaderOf(g) != nil }) {
 		return
 	}

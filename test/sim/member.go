@@ -65,7 +65,8 @@ func (m *consumerMember) callCoordinator(timeout time.Duration, request func(rep
 	incarnation := to.incarnation
 	var poll func()
 	poll = func() { // polls for a timeout or a broken connection
-		if timeout -= electionTimeout; timeout <= 0 || !to.stillRunning(incarnation) {
+		timeout -= electionTimeout
+		if timeout <= 0 || !to.stillRunning(incarnation) {
 			end(errNoResponse)
 		} else if !done {
 			sim.eventLoop.scheduleAfter(electionTimeout, poll)
@@ -79,7 +80,8 @@ func (m *consumerMember) callCoordinator(timeout time.Duration, request func(rep
 	delay := sim.randomDuration(time.Millisecond/10, clientDelayMax)
 	// Sometimes delay the request so long that the consumer group may reach a new generation.
 	if m.delayNextRequest || sim.faultInjector.enabled && sim.randomBoolPerMille(slowRequestPerMille) {
-		delay, m.delayNextRequest = sim.randomDuration(clientDelayMax, requestDelayMax), false
+		delay = sim.randomDuration(clientDelayMax, requestDelayMax)
+		m.delayNextRequest = false
 	}
 	sim.eventLoop.scheduleAfter(delay, func() {
 		if !to.stillRunning(incarnation) {
@@ -134,11 +136,15 @@ func (m *consumerMember) joinGroup() {
 		return &coordinator.JoinRequest{Group: "readers", MemberID: m.memberID, GeneratedMemberID: fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now), RequireKnownMemberID: m.consumerNumber%2 == 0,
 			SessionTimeoutMillis: sessionTimeout.Milliseconds(), RebalanceTimeoutMillis: rebalanceTimeout.Milliseconds(), ProtocolType: "consumer",
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: []byte(fmt.Sprint(m.consumerNumber))}},
-			Reply:     func(j coordinator.JoinResponse, err error) { got = j; reply(err) }}
+			Reply: func(j coordinator.JoinResponse, err error) {
+				got = j
+				reply(err)
+			}}
 	}, func(err error) {
 		switch {
 		case err == nil:
-			m.memberID, m.generation = got.MemberID, got.Generation
+			m.memberID = got.MemberID
+			m.generation = got.Generation
 			m.group.checkJoinResponse(m, got.Generation, got.LeaderID)
 			m.syncGroup(got)
 		case errors.Is(err, coordinator.ErrMemberIDRequired):
@@ -175,14 +181,18 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
 		return &coordinator.SyncRequest{Group: "readers", Generation: m.generation, MemberID: m.memberID, Assignments: assignments,
-			Reply: func(s coordinator.SyncResponse, err error) { got = s; reply(err) }}
+			Reply: func(s coordinator.SyncResponse, err error) {
+				got = s
+				reply(err)
+			}}
 	}, func(err error) {
 		if err != nil {
 			m.rejoinAfterError(err)
 			return
 		}
 		m.group.checkSyncResponse(m, string(got.Assignment))
-		m.assignment, m.lastSuccessAt = nil, m.group.sim.eventLoop.now
+		m.assignment = nil
+		m.lastSuccessAt = m.group.sim.eventLoop.now
 		for p := range consumedPartitionCount {
 			if strings.Contains(string(got.Assignment), fmt.Sprint(p)) {
 				m.assignment = append(m.assignment, p)
@@ -194,7 +204,8 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 
 // assignPartitions spreads the partitions over all members.
 func (m *consumerMember) assignPartitions(j coordinator.JoinResponse) map[string][]byte {
-	all, assignments := map[string][]byte{}, map[string]string{}
+	all := map[string][]byte{}
+	assignments := map[string]string{}
 	for p := range consumedPartitionCount {
 		id := j.Members[p%len(j.Members)].GetId()
 		all[id] = fmt.Append(all[id], p)
@@ -225,18 +236,23 @@ func (m *consumerMember) fetchOffsets(partitions []int, onDone func(error)) {
 	var got []*coordinatorv1.Committed
 	r := &coordinator.OffsetFetchRequest{Group: "readers"}
 	if m.group.serverSideAssignment {
-		r.MemberID, r.MemberEpoch = m.memberID, m.generation
+		r.MemberID = m.memberID
+		r.MemberEpoch = m.generation
 	}
 	for _, p := range partitions {
 		r.Partitions = append(r.Partitions, coordinator.Partition{TopicID: consumedTopicID, PartitionIndex: uint32(p)})
 	}
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
-		r.Reply = func(all []*coordinatorv1.Committed, err error) { got = all; reply(err) }
+		r.Reply = func(all []*coordinatorv1.Committed, err error) {
+			got = all
+			reply(err)
+		}
 		return r
 	}, func(err error) {
 		for _, p := range partitions {
 			tag := ""
-			if i := slices.IndexFunc(got, func(o *coordinatorv1.Committed) bool { return int(o.GetPartition()) == p }); i >= 0 {
+			i := slices.IndexFunc(got, func(o *coordinatorv1.Committed) bool { return int(o.GetPartition()) == p })
+			if i >= 0 {
 				tag = got[i].GetMetadata()
 			}
 			if problem := m.group.offsetCommits[p].checkFetchedCommit(tag, sentAt); err == nil && problem != "" {
@@ -278,7 +294,8 @@ func (m *consumerMember) handleHeartbeatOrCommitResponse(generation int32, err e
 		m.rejoinAfterError(err)
 	default:
 		var notLeader *actors.NotLeaderError
-		if m.coordinatorNode = nil; errors.As(err, &notLeader) {
+		m.coordinatorNode = nil
+		if errors.As(err, &notLeader) {
 			m.coordinatorNode = sim.node(notLeader.Leader)
 		}
 	}
@@ -307,7 +324,8 @@ func (m *consumerMember) sendCommit(generation int32, onDone func(error)) {
 	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: generation, MemberID: m.memberID}
 	for _, p := range m.assignment {
 		one := &offsetCommit{generation: generation, uniqueMetadata: fmt.Sprintf("%d/%d/%d", generation, m.consumerNumber, m.commitCount), sentAt: sim.eventLoop.now}
-		m.group.offsetCommits[p].commits, all = append(m.group.offsetCommits[p].commits, one), append(all, one)
+		m.group.offsetCommits[p].commits = append(m.group.offsetCommits[p].commits, one)
+		all = append(all, one)
 		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commitCount), Metadata: one.uniqueMetadata})
 	}
 	late := generation < m.group.latestGeneration
@@ -323,7 +341,9 @@ func (m *consumerMember) sendCommit(generation int32, onDone func(error)) {
 func (m *consumerMember) recordCommitResult(all []*offsetCommit, generation int32, late bool, err error) {
 	rejected := errors.Is(err, coordinator.ErrRebalancing) || errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrUnknownMember)
 	for _, c := range all {
-		c.endedAt, c.acked, c.rejected = m.group.sim.eventLoop.now, err == nil, rejected
+		c.endedAt = m.group.sim.eventLoop.now
+		c.acked = err == nil
+		c.rejected = rejected
 	}
 	if late && err == nil {
 		m.group.sim.failf("an earlier generation commits", "consumer %d of generation %d, after others received their assignments for generation %d", m.consumerNumber, generation, m.group.latestGeneration)

@@ -99,11 +99,15 @@ func (m *consumerMember) kip848HeartbeatLoop() {
 	sent := sim.eventLoop.now
 	var got coordinator.ConsumerHeartbeatResponse
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
-		r.Reply = func(a coordinator.ConsumerHeartbeatResponse, err error) { got = a; reply(err) }
+		r.Reply = func(a coordinator.ConsumerHeartbeatResponse, err error) {
+			got = a
+			reply(err)
+		}
 		return r
 	}, func(err error) {
 		pause := time.Duration(got.HeartbeatIntervalMillis) * time.Millisecond
-		if m.handleHeartbeatResponse(got, sent, err); err != nil {
+		m.handleHeartbeatResponse(got, sent, err)
+		if err != nil {
 			pause = sim.randomDuration(10*time.Millisecond, 200*time.Millisecond)
 		}
 		sim.eventLoop.scheduleAfter(pause, m.heartbeatIfAlive)
@@ -128,7 +132,11 @@ func (m *consumerMember) resetMembership() {
 	if m.memberID == "" {
 		m.memberID = fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now)
 	}
-	m.assignedPartitions, m.ownerEpochByPartition, m.generation, m.lastAckedRequestSentAt, m.assignmentReconciled = nil, map[int]int{}, coordinator.MemberEpochJoin, m.group.sim.eventLoop.now, false
+	m.assignedPartitions = nil
+	m.ownerEpochByPartition = map[int]int{}
+	m.generation = coordinator.MemberEpochJoin
+	m.lastAckedRequestSentAt = m.group.sim.eventLoop.now
+	m.assignmentReconciled = false
 }
 
 func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
@@ -150,7 +158,8 @@ func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeatRequest {
 func (m *consumerMember) ownedPartitions() []coordinator.Partition {
 	all := []coordinator.Partition{}
 	for p := range consumedPartitionCount {
-		if _, ok := m.ownerEpochByPartition[p]; ok || m.generation != coordinator.MemberEpochJoin && slices.Contains(m.assignedPartitions, p) {
+		_, ok := m.ownerEpochByPartition[p]
+		if ok || m.generation != coordinator.MemberEpochJoin && slices.Contains(m.assignedPartitions, p) {
 			all = append(all, coordinator.Partition{TopicID: consumedTopicID, PartitionIndex: uint32(p)})
 		}
 	}
@@ -164,12 +173,15 @@ func (m *consumerMember) handleHeartbeatResponse(a coordinator.ConsumerHeartbeat
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
 	// Skip the eviction check once the consumer group is stopped, because the member may then have
 	// left voluntarily.
-	if sinceAck := m.group.sim.eventLoop.now - m.lastAckedRequestSentAt; evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
+	sinceAck := m.group.sim.eventLoop.now - m.lastAckedRequestSentAt
+	if evicted && m.assignmentReconciled && sinceAck < sessionTimeout/2 && !m.group.stopped {
 		m.group.sim.failf("a live consumer is evicted", "consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v", m.consumerNumber, m.generation, sinceAck, err)
 	}
 	switch {
 	case err == nil:
-		m.lastAckedRequestSentAt, m.generation, m.assignmentReconciled = sent, a.MemberEpoch, a.HeartbeatIntervalMillis >= stableMemberHeartbeatMillis
+		m.lastAckedRequestSentAt = sent
+		m.generation = a.MemberEpoch
+		m.assignmentReconciled = a.HeartbeatIntervalMillis >= stableMemberHeartbeatMillis
 		if a.Assignment != nil {
 			m.applyAssignment(a.Assignment)
 		}
@@ -220,7 +232,8 @@ func (m *consumerMember) startReadingAssignedPartitions() {
 		return
 	}
 	m.fetchingOffsets = true
-	name, generation := m.memberID, m.generation
+	name := m.memberID
+	generation := m.generation
 	m.fetchOffsets(fresh, func(err error) {
 		m.fetchingOffsets = false
 		if err != nil || m.memberID != name || m.generation != generation {
@@ -263,7 +276,8 @@ func (r *partitionOwner) setOwner(m *consumerMember) int {
 	if !m.clientSideAssignment || r.memberID != m.memberID || r.generation != m.generation {
 		r.ownerEpoch++
 	}
-	r.memberID, r.generation = m.memberID, m.generation
+	r.memberID = m.memberID
+	r.generation = m.generation
 	return r.ownerEpoch
 }
 
@@ -285,7 +299,8 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 	for p := range consumedPartitionCount {
 		if reader, ok := m.ownerEpochByPartition[p]; ok && m.isReading(p) {
 			one := &offsetCommit{generation: int32(reader), uniqueMetadata: fmt.Sprintf("%d/%d/%d", reader, m.consumerNumber, m.commitCount), sentAt: m.group.sim.eventLoop.now}
-			m.group.offsetCommits[p].commits, all = append(m.group.offsetCommits[p].commits, one), append(all, one)
+			m.group.offsetCommits[p].commits = append(m.group.offsetCommits[p].commits, one)
+			all = append(all, one)
 			r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commitCount), Metadata: one.uniqueMetadata})
 		}
 	}
@@ -296,7 +311,9 @@ func (m *consumerMember) commitOwnedOffsets(onDone func(error)) {
 		rejected := errors.Is(err, coordinator.ErrStaleEpoch) || errors.Is(err, coordinator.ErrUnknownMember) ||
 			errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrRebalancing)
 		for _, c := range all {
-			c.endedAt, c.acked, c.rejected = m.group.sim.eventLoop.now, err == nil, rejected
+			c.endedAt = m.group.sim.eventLoop.now
+			c.acked = err == nil
+			c.rejected = rejected
 		}
 		onDone(err)
 	})
@@ -347,18 +364,25 @@ func (m *consumerMember) handleClassicProtocolError(err error) {
 		m.coordinatorNode = nil
 		return
 	}
-	m.assignedPartitions, m.ownerEpochByPartition, m.generation = nil, map[int]int{}, -1
+	m.assignedPartitions = nil
+	m.ownerEpochByPartition = map[int]int{}
+	m.generation = -1
 }
 
 func (m *consumerMember) sendClassicJoinGroup() {
-	m.assignedPartitions, m.ownerEpochByPartition, m.generation = nil, map[int]int{}, -1
+	m.assignedPartitions = nil
+	m.ownerEpochByPartition = map[int]int{}
+	m.generation = -1
 	subscription := consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"shared"}})
 	var got coordinator.JoinResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
 		return &coordinator.JoinRequest{Group: "readers", MemberID: m.memberID, GeneratedMemberID: fmt.Sprintf("c%d-%d", m.consumerNumber, m.group.sim.eventLoop.now), RequireKnownMemberID: true,
 			SessionTimeoutMillis: sessionTimeout.Milliseconds(), RebalanceTimeoutMillis: rebalanceTimeout.Milliseconds(), ProtocolType: consumerprotocol.Type,
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: subscription}},
-			Reply:     func(j coordinator.JoinResponse, err error) { got = j; reply(err) }}
+			Reply: func(j coordinator.JoinResponse, err error) {
+				got = j
+				reply(err)
+			}}
 	}, func(err error) {
 		if got.MemberID != "" {
 			m.memberID = got.MemberID
@@ -388,7 +412,10 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 	}
 	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		r.Reply = func(s coordinator.SyncResponse, err error) { got = s; reply(err) }
+		r.Reply = func(s coordinator.SyncResponse, err error) {
+			got = s
+			reply(err)
+		}
 		return r
 	}, func(err error) {
 		all, parseErr := consumerprotocol.ParseAssignment(got.Assignment)
@@ -397,7 +424,9 @@ func (m *consumerMember) sendClassicSyncGroup(j coordinator.JoinResponse) {
 			m.runAfterBackoff(m.kip848HeartbeatLoop)
 			return
 		}
-		m.generation, m.lastAckedRequestSentAt, m.clientSideAssignment = j.Generation, m.group.sim.eventLoop.now, j.LeaderID != ""
+		m.generation = j.Generation
+		m.lastAckedRequestSentAt = m.group.sim.eventLoop.now
+		m.clientSideAssignment = j.LeaderID != ""
 		for _, topic := range all {
 			for _, p := range topic.Partitions {
 				m.assignedPartitions = append(m.assignedPartitions, int(p))

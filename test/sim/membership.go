@@ -64,7 +64,8 @@ func (mc *membershipChecker) recordMembership(s *actors.Status) {
 // too early. The report causes the removed replicas to be deleted. By then, a majority of the
 // remaining voters must have fsynced a commit index that is past the joint configuration.
 func (mc *membershipChecker) checkMembershipChangeDurable(led *raftv1.LedGroup) {
-	g, voters := raftcore.GroupID(led.GetGroupId()), led.GetConfState().GetVoters()
+	g := raftcore.GroupID(led.GetGroupId())
+	voters := led.GetConfState().GetVoters()
 	jointIndex, pending := mc.lastJointIndex[g]
 	latest := mc.latestStatusByGroup[g]
 	if !pending || latest.Joint || len(led.GetConfState().GetVotersOutgoing()) > 0 || led.GetTargetId() == 0 || led.GetTargetId() != latest.FollowedTarget {
@@ -151,7 +152,8 @@ func (mc *membershipChecker) checkDeletedReplicas(n *node, deleted []metadata.Re
 		}
 		mc.deletedReplicas[key] = true
 		mc.sim.recordFault(replicaDeleted, "node %d has deleted replica %d of group %d", n.id, d.Replica, d.Group)
-		if groups, err := store.LoadReplicas(n.memStore.SyncedView()); err != nil || !slices.ContainsFunc(groups, func(g store.StoredReplica) bool {
+		groups, err := store.LoadReplicas(n.memStore.SyncedView())
+		if err != nil || !slices.ContainsFunc(groups, func(g store.StoredReplica) bool {
 			return g.Group == d.Group && (g.Replica > d.Replica || g.Replica == d.Replica && g.IsTombstone)
 		}) {
 			mc.sim.failf("reported deleted before it is", "node %d, group %d, replica %d (%v)", n.id, d.Group, d.Replica, err)

@@ -42,7 +42,8 @@ type referenceStateMachine struct {
 // writes the group's initial state, and may be nil.
 func newReferenceStateMachine(g raftcore.GroupID, writeInitial func(*store.Batch, []byte), l partition.Limits) (m *referenceStateMachine, err error) {
 	m = &referenceStateMachine{appliedIndex: initialAppliedIndex, nextProposalSeq: map[raftcore.Origin]uint64{}, keyValueHashes: map[string]uint64{}, hashSumByIndex: make([]uint64, initialAppliedIndex+1), entryHashes: make([]uint64, initialAppliedIndex+1)}
-	kv, b := store.NewMem(), new(store.Batch)
+	kv := store.NewMem()
+	b := new(store.Batch)
 	if writeInitial != nil {
 		writeInitial(b, nil)
 	}
@@ -89,7 +90,9 @@ func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applie
 			m.applyOp(op)
 		}
 	}
-	m.appliedIndex, m.hashSumByIndex, m.entryHashes = at.Index, append(m.hashSumByIndex, m.keyValueHashSum), append(m.entryHashes, entryHash(at, data))
+	m.appliedIndex = at.Index
+	m.hashSumByIndex = append(m.hashSumByIndex, m.keyValueHashSum)
+	m.entryHashes = append(m.entryHashes, entryHash(at, data))
 	return applied
 }
 
@@ -98,7 +101,8 @@ func (m *referenceStateMachine) applyOp(op store.Op) {
 	case store.Set:
 		m.deleteKey(string(op.Key))
 		h := keyValueHash(op.Key, append(bytes.Clone(op.Head), op.Value...))
-		m.keyValueHashes[string(op.Key)], m.keyValueHashSum = h, m.keyValueHashSum+h
+		m.keyValueHashes[string(op.Key)] = h
+		m.keyValueHashSum = m.keyValueHashSum + h
 	case store.Delete:
 		m.deleteKey(string(op.Key))
 	case store.DeleteRange:
@@ -185,7 +189,8 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 			return
 		}
 		var err error
-		if m, err = newReferenceStateMachine(s.Group, writeInitial, sim.singleBatchProducers.limits); err != nil {
+		m, err = newReferenceStateMachine(s.Group, writeInitial, sim.singleBatchProducers.limits)
+		if err != nil {
 			sim.failf("an empty state machine does not open", "group %d: %v", s.Group, err)
 			return
 		}
@@ -203,7 +208,8 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 	for err == nil && m.appliedIndex < s.Applied {
 		var at raftcore.Position
 		var data []byte
-		if at, data, err = store.ReadEntryData(v, s.Group, generation, m.appliedIndex+1); err == nil {
+		at, data, err = store.ReadEntryData(v, s.Group, generation, m.appliedIndex+1)
+		if err == nil {
 			applied := m.apply(at, data)
 			sim.compaction.onEntryApplied(n, s.Group, applied)
 			sim.outcomeChecker.onEntryApplied(s.Group, m.stateMachine, applied)
@@ -238,7 +244,8 @@ func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 		mc.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		return
 	}
-	if m := mc.referenceByGroup[g]; m != nil && state.AppliedIndex <= m.appliedIndex && sum != m.hashSumByIndex[state.AppliedIndex] {
+	m := mc.referenceByGroup[g]
+	if m != nil && state.AppliedIndex <= m.appliedIndex && sum != m.hashSumByIndex[state.AppliedIndex] {
 		mc.sim.failf("state machines differ", "node %d, group %d has stored something else at index %d than what the log makes of it%s", n.id, g, state.AppliedIndex, differs)
 	}
 	mc.checkAppliedLogEntries(n, v, g, generation, state)
@@ -282,7 +289,8 @@ func (mc *stateMachineChecker) checkVotersStoredState(g raftcore.GroupID) {
 // checkMetadataInMemory compares a node's in-memory cluster metadata with the reference state
 // machine, if both are at the same applied index.
 func (n *node) checkMetadataInMemory() {
-	s, m := n.status(raftcore.MetadataGroup), n.sim.stateMachineChecker.referenceByGroup[raftcore.MetadataGroup]
+	s := n.status(raftcore.MetadataGroup)
+	m := n.sim.stateMachineChecker.referenceByGroup[raftcore.MetadataGroup]
 	if !n.up || n.paused || s == nil || s.Applied != m.appliedIndex {
 		return
 	}

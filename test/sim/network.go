@@ -76,16 +76,19 @@ func (nw *network) injectNetworkPartition(k faultKind, n *node) {
 // restored when the last one ends.
 func (nw *network) blockLink(from, to uint64, d time.Duration) {
 	at := [2]uint64{from, to}
-	if nw.blockCountByLink[at]++; nw.blockCountByLink[at] == 1 {
+	nw.blockCountByLink[at]++
+	if nw.blockCountByLink[at] == 1 {
 		nw.inProcessTransport.CutLink(from, to)
 	}
-	epoch, linkEpoch := nw.healAllFaultsCount, nw.reconnectCountByLink[at]
+	epoch := nw.healAllFaultsCount
+	linkEpoch := nw.reconnectCountByLink[at]
 	nw.sim.eventLoop.scheduleAfter(d, func() {
 		// Do nothing if the link was restored early, by network.reconnect or faultInjector.stop.
 		if epoch != nw.healAllFaultsCount || linkEpoch != nw.reconnectCountByLink[at] {
 			return
 		}
-		if nw.blockCountByLink[at]--; nw.blockCountByLink[at] == 0 {
+		nw.blockCountByLink[at]--
+		if nw.blockCountByLink[at] == 0 {
 			nw.inProcessTransport.RestoreLink(from, to)
 		}
 		nw.lastReconnectAt = nw.sim.eventLoop.now

@@ -128,12 +128,15 @@ func (n *node) hasFailedReplica() bool {
 // rolling upgrade, it also selects that build's state machines.
 func (n *node) applySimulationConfig(c *dispatch.Config) {
 	sim := n.sim
-	l, s := &sim.limits, &sim.config.snapshots
+	l := &sim.limits
+	s := &sim.config.snapshots
 	if n.runsOldBuild {
 		c.OpenMachine = n.openOldBuildStateMachine
 	}
 	r := &c.Replica
-	r.CacheBytes, r.ChunkBytes, r.RetentionTicks = sim.config.entryCacheBytes, s.chunkBytes, retentionCheckIntervalTicks
+	r.CacheBytes = sim.config.entryCacheBytes
+	r.ChunkBytes = s.chunkBytes
+	r.RetentionTicks = retentionCheckIntervalTicks
 	if r.CacheBytes > 0 {
 		// The entry caches of all replicas on the node share this memory budget. It is about enough
 		// for the partitions of one topic.
@@ -142,10 +145,16 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	if sim.config.entryBytesMax > 0 {
 		r.EntryBytesMax = sim.config.entryBytesMax
 	}
-	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.messagesPerIterationMax, l.lowDiskAppendBytesMax, l.raftLimits
-	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.messagesPerIterationMax, l.storeCommitBytesMax
-	c.Controller.Plan, c.Limits = l.controllerLimits, l.nodeLimits
-	c.Cleaner.KeyMapBytes, c.Cleaner.PackBytes, c.Cleaner.BytesPerSecond = sim.compaction.keyMapBytes, sim.compaction.compactedEntryBytesMax, sim.compaction.compactionBytesPerSecond
+	r.TurnMessagesMax = l.messagesPerIterationMax
+	r.ShortEntriesBytesMax = l.lowDiskAppendBytesMax
+	r.Raft = l.raftLimits
+	c.Writer.TurnMessagesMax = l.messagesPerIterationMax
+	c.Writer.CommitBytesMax = l.storeCommitBytesMax
+	c.Controller.Plan = l.controllerLimits
+	c.Limits = l.nodeLimits
+	c.Cleaner.KeyMapBytes = sim.compaction.keyMapBytes
+	c.Cleaner.PackBytes = sim.compaction.compactedEntryBytesMax
+	c.Cleaner.BytesPerSecond = sim.compaction.compactionBytesPerSecond
 	r.Coordinator.SessionMillis, r.Topics = sessionTimeout.Milliseconds(), sim.consumerGroup.topicLookup(n)
 	if sim.transactions != nil {
 		r.Transactions = sim.transactions.limits
@@ -153,7 +162,8 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	if sim.aclChecker != nil {
 		c.InformedMax = sim.aclChecker.aclStalenessMax
 	}
-	c.Partitions, r.MinuteTicks = sim.singleBatchProducers.limits, int(time.Minute/tickInterval)
+	c.Partitions = sim.singleBatchProducers.limits
+	r.MinuteTicks = int(time.Minute / tickInterval)
 }
 
 // metadataVotersMax is the largest number of voters that the metadata Raft group starts with.
@@ -171,10 +181,17 @@ func (n *node) start() {
 		return
 	}
 	n.incarnation++
-	n.up, n.hadIOError, n.paused, n.stopping, n.pausedMailboxes = true, false, false, false, nil
-	n.lastStatus, n.pendingRequests, n.clock.peerClockCorrectSince = map[raftcore.GroupID]*actors.Status{}, map[any]bool{}, map[uint64]time.Duration{}
+	n.up = true
+	n.hadIOError = false
+	n.paused = false
+	n.stopping = false
+	n.pausedMailboxes = nil
+	n.lastStatus = map[raftcore.GroupID]*actors.Status{}
+	n.pendingRequests = map[any]bool{}
+	n.clock.peerClockCorrectSince = map[uint64]time.Duration{}
 	n.statusSourceByRaftGroup = map[raftcore.GroupID]*actors.Board{}
-	n.durabilityChecker.replicasOnDiskAtStart, n.healthySince = map[raftcore.GroupID]store.ReplicaSummary{}, n.sim.eventLoop.now
+	n.durabilityChecker.replicasOnDiskAtStart = map[raftcore.GroupID]store.ReplicaSummary{}
+	n.healthySince = n.sim.eventLoop.now
 	n.durabilityChecker.checkDiskAtStart()
 	n.openJournal()
 	n.volume.publish()
@@ -203,7 +220,8 @@ func (n *node) start() {
 		CoreCounters:   &raftcore.Counters{},
 		RouterCounters: &dispatch.Counters{},
 	})
-	n.authorizer, n.lastACLState = nodes.NewGate(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()}), nil
+	n.authorizer = nodes.NewGate(n.routerCore, gates.Config{Insists: n.sim.aclChecker.authRequired()})
+	n.lastACLState = nil
 	n.transportLink = n.sim.network.inProcessTransport.Attach(transport.Identity{ClusterID: "sim", DataDirID: storeID(n.id), NodeID: n.id, BootHistory: self.LatestStart()}, traceHashingReceiver{n, n.incarnation})
 	n.transportLink.SetSnapshotReceiver(traceHashingReceiver{n, n.incarnation})
 	n.tickLoop(n.incarnation)
@@ -275,7 +293,8 @@ func (n *node) crash() (kept, unsynced int) {
 	}
 	n.diskSpace = new(actors.Space)
 	n.memStore = n.memStore.Crash(func(count int) int {
-		kept, unsynced = n.sim.rnd.IntN(count+1), count
+		kept = n.sim.rnd.IntN(count + 1)
+		unsynced = count
 		if n.journaledDisk != nil {
 			kept = n.journaledDisk.crash(kept)
 		}
@@ -328,7 +347,8 @@ func (n *node) pauseProcess() int {
 
 // resumeProcess continues a paused process, and lets its actors process their queued messages.
 func (n *node) resumeProcess() {
-	n.paused, n.healthySince = false, n.sim.eventLoop.now
+	n.paused = false
+	n.healthySince = n.sim.eventLoop.now
 	n.sim.eventLoop.runnableMailboxes = append(n.sim.eventLoop.runnableMailboxes, n.pausedMailboxes...)
 	n.pausedMailboxes = nil
 }

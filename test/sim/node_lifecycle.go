@@ -101,12 +101,14 @@ func (lc *joinAndDrainDriver) onJoined(storeID string, id uint64) {
 		sim.failf("a node id is given out twice", "%s gets %d, there are %d nodes", storeID, id, len(sim.nodes))
 	default:
 		lc.nodeIDByStoreID[storeID] = id
-		sim.config.clockDrifts, sim.config.clockSkews = append(sim.config.clockDrifts, 1), append(sim.config.clockSkews, 0)
+		sim.config.clockDrifts = append(sim.config.clockDrifts, 1)
+		sim.config.clockSkews = append(sim.config.clockSkews, 0)
 		n := newJoinedNode(sim, id)
 		sim.nodes = append(sim.nodes, n)
 		sim.recordFault(nodeJoined, "node %d joins", id)
 		n.start()
-		if lc.remainingJoinCount--; lc.remainingJoinCount > 0 {
+		lc.remainingJoinCount--
+		if lc.remainingJoinCount > 0 {
 			sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration/4), lc.joinNewNode)
 		}
 	}
@@ -170,7 +172,8 @@ func (lc *joinAndDrainDriver) setDraining(on bool) {
 // and marked for deletion at the same time.
 func (lc *joinAndDrainDriver) checkReplicaPlacement(n *node) {
 	sim := lc.sim
-	meta, before := n.routerCore.Table().Meta, lc.lastMetadataByNode[n.id]
+	meta := n.routerCore.Table().Meta
+	before := lc.lastMetadataByNode[n.id]
 	if meta == before {
 		return
 	}
@@ -273,13 +276,16 @@ func (lc *joinAndDrainDriver) otherNodesCanHostReplicas() bool {
 	if l == nil {
 		return false
 	}
-	meta, replicasMax, eligible := l.routerCore.Table().Meta, 0, 0
+	meta := l.routerCore.Table().Meta
+	replicasMax := 0
+	eligible := 0
 	meta.Groups(func(g metadata.Group) bool {
 		replicasMax = max(replicasMax, len(g.Placed()))
 		return true
 	})
 	for _, n := range meta.Nodes() {
-		if m := lc.sim.node(raftcore.NodeID(n.GetNodeId())); m != nil && m != lc.sim.unavailableNode && m.up && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+		m := lc.sim.node(raftcore.NodeID(n.GetNodeId()))
+		if m != nil && m != lc.sim.unavailableNode && m.up && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			eligible++
 		}
 	}

@@ -45,7 +45,8 @@ func runOverloadScenario(seed uint64, partitions int, logLine func(string)) swee
 	*sim.processingCosts = idleNodeCosts
 	sim.config = simConfig{nodes: 3, partitions: partitions, replicationFactor: 3, clockDrifts: []float64{1, 1.01, 0.99}, clockSkews: make([]time.Duration, 3), diskLatencyMaxByNode: make([]time.Duration, 3)}
 	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.LatestSupportedVersion}
-	sim.joinAndDrainDriver, sim.wrongClockFault.rnd = newJoinAndDrainDriver(sim), sim.rnd
+	sim.joinAndDrainDriver = newJoinAndDrainDriver(sim)
+	sim.wrongClockFault.rnd = sim.rnd
 	sim.faultInjector.stop()
 	sim.startNodes()
 	cs := &overloadScenario{sim}
@@ -185,7 +186,8 @@ func (p *cpuQueue) runNext() {
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
 	f()
-	if p.busy = len(p.queue) > 0; p.busy {
+	p.busy = len(p.queue) > 0
+	if p.busy {
 		p.node.sim.eventLoop.scheduleAfter(p.node.sim.processingCosts.cpuTimePerActorRun, p.runNext)
 	}
 }

@@ -162,13 +162,15 @@ func (p *producer) sendNewBatches() {
 
 func (p *producer) send(b *recordBatch, pipelined bool) {
 	sim := p.sim
-	if b.latestAttempt++; b.latestAttempt > 1 {
+	b.latestAttempt++
+	if b.latestAttempt > 1 {
 		sim.recordFault(batchRetried, "")
 	} else {
 		b.firstSentAt = sim.eventLoop.now
 	}
 	ago := b.millisSinceFirstSent(sim.eventLoop.now)
-	b.inFlight, b.pipelined = true, pipelined
+	b.inFlight = true
+	b.pipelined = pipelined
 	b.historyRef = p.partition.operationHistory.RecordAppend(int64(sim.eventLoop.now), p.clientID, p.toHistoryProducer(b), b.recordValues)
 	call := &appendCall{producer: p, batch: b, attempt: b.latestAttempt, historyRef: b.historyRef}
 	sim.eventLoop.scheduleAfter(requestTimeout, func() { call.finish(nil) })
@@ -191,7 +193,9 @@ func (p *producer) send(b *recordBatch, pipelined bool) {
 			sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errDiskFull}) })
 			return
 		}
-		call.node, call.incarnation, call.arrivedAt = to, incarnation, sim.eventLoop.now
+		call.node = to
+		call.incarnation = incarnation
+		call.arrivedAt = sim.eventLoop.now
 		to.pendingRequests[call] = true
 		to.dispatchRequest(p.partition.group, &actors.Propose{Payload: b.payload, FirstSentAgoMillis: ago, Reply: call})
 	})
@@ -392,7 +396,11 @@ func (p *producer) retryAll() {
 // batches are either stored or fenced, and are never retried.
 func (p *producer) bumpEpoch() {
 	p.epoch++
-	p.seq, p.unackedBatches, p.pausedAfterFailure, p.sequenceResetPending, p.conn = 0, nil, false, false, clientConn{}
+	p.seq = 0
+	p.unackedBatches = nil
+	p.pausedAfterFailure = false
+	p.sequenceResetPending = false
+	p.conn = clientConn{}
 }
 
 // sequenceResetPerMille is the chance that an idle producer restarts its sequence before its next
@@ -406,7 +414,8 @@ const sequenceResetPerMille = 30
 func (p *producer) maybeResetSequence() {
 	if p.idempotent() && p.sim.faultInjector.enabled && len(p.unackedBatches) == 0 && p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.randomBoolPerMille(sequenceResetPerMille) {
 		p.sim.recordFault(producerSequenceReset, "producer %d restarts its sequence at %d", p.clientID, p.seq)
-		p.seq, p.sequenceResetPending = 0, true
+		p.seq = 0
+		p.sequenceResetPending = true
 	}
 }
 

@@ -2,4 +2,7 @@
 
 package main
 
-func init() { sweepSeedCount, determinismSeedCount = 10, 1 }
+func init() {
+	sweepSeedCount = 10
+	determinismSeedCount = 1
+}

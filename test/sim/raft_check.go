@@ -66,7 +66,8 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 			if n.statusSourceByRaftGroup[g] != h.Board {
 				last = nil
 			}
-			n.lastStatus[g], n.statusSourceByRaftGroup[g] = s, h.Board
+			n.lastStatus[g] = s
+			n.statusSourceByRaftGroup[g] = h.Board
 			rc.checkReplicaStatus(n, last, s)
 		}
 	}
@@ -211,7 +212,8 @@ func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 	if sim.network.hasBlockedLinks() {
 		return
 	}
-	if since := rc.leaderByTerm[groupTermKey{group: s.Group, term: s.Term}].electedAt; since >= n.healthySince && sim.eventLoop.now-n.healthySince < electionTimeout {
+	since := rc.leaderByTerm[groupTermKey{group: s.Group, term: s.Term}].electedAt
+	if since >= n.healthySince && sim.eventLoop.now-n.healthySince < electionTimeout {
 		// This step-down is allowed. The leader was elected right after its process resumed from a
 		// pause. It then processed all the ticks that it had missed, which can trigger CheckQuorum
 		// early.

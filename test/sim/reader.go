@@ -134,7 +134,9 @@ func (r *readerClient) waitAndReadNextRecord(l *observedPartition) {
 		return
 	}
 	r.waitRequestCount++
-	next, incarnation, reply := l.firstOffset+raftcore.Offset(len(l.valueByOffset)), n.incarnation, make(chan error, 1)
+	next := l.firstOffset + raftcore.Offset(len(l.valueByOffset))
+	incarnation := n.incarnation
+	reply := make(chan error, 1)
 	n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadableRequest{ID: uint64(r.id)<<32 | r.waitRequestCount, Offset: next, Reply: reply}})
 	h, _ := n.routerCore.Table().Hosted(l.group)
 	r.pollForNextRecord(n, incarnation, h.Replica, l, next, reply)
@@ -190,12 +192,14 @@ type keyedPartitionReader struct {
 
 // OnEndOffset implements actors.EndOffsetReply.
 func (r *keyedPartitionReader) OnEndOffset(start, high raftcore.Offset, _ uint64, err error) {
-	sim, g := r.driver.sim, r.partition.group
+	sim := r.driver.sim
+	g := r.partition.group
 	if !r.node.stillRunning(r.incarnation) {
 		return
 	}
 	h, ok := r.node.routerCore.Table().Hosted(g)
-	if delete(r.node.pendingRequests, r); err != nil || !ok {
+	delete(r.node.pendingRequests, r)
+	if err != nil || !ok {
 		return
 	}
 	// Defer the rest, because the leader publishes its CleanEnd (the offset up to which compaction
@@ -238,14 +242,17 @@ func (r *keyedPartitionReader) readLoop() {
 // readChunk reads the next records from r.node, or does nothing if that node cannot serve the read.
 // It ignores errors that an injected fault has caused.
 func (r *keyedPartitionReader) readChunk() error {
-	sim, n, g := r.driver.sim, r.node, r.partition.group
+	sim := r.driver.sim
+	n := r.node
+	g := r.partition.group
 	if !n.up || n.paused || sim.lacksReplica(n, g) {
 		return nil
 	}
 	err := withReplicaView(n.routerCore.View, g, func(s compacted.ReplicaView) error {
 		return r.table.ReadChunk(s, sim.readOptions(1+r.driver.rnd.IntN(2000)))
 	})
-	if _, isViolation := errors.AsType[*compacted.Violation](err); err != nil && !isViolation && (n.hadIOError || sim.corruptionInjector.handleReadError(n, g, err)) {
+	_, isViolation := errors.AsType[*compacted.Violation](err)
+	if err != nil && !isViolation && (n.hadIOError || sim.corruptionInjector.handleReadError(n, g, err)) {
 		return nil
 	}
 	return err
@@ -285,7 +292,8 @@ func (sc *standardScenario) checkFollowerReads() {
 	// Skip the replication fault below if this simulation has shortened the queue for control
 	// messages between nodes. A short queue drops messages, and the check of stale followers needs
 	// a cluster that loses none.
-	if c.awaitFollowersServing(); sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
+	c.awaitFollowersServing()
+	if sim.violation != nil || c.rnd.IntN(3) > 0 || sim.limits.transportLimits.ControlMessagesMax > 0 {
 		return
 	}
 	const length = followerStalenessMax + 4*electionTimeout
@@ -318,7 +326,8 @@ func (c *followerReadCheck) stopReplication(n *node, length time.Duration) {
 		return
 	}
 	// Block either the messages that n sends or those that it receives, for one peer or for all.
-	inbound, only := c.rnd.IntN(2) == 0, c.rnd.IntN(2*len(sim.nodes))
+	inbound := c.rnd.IntN(2) == 0
+	only := c.rnd.IntN(2 * len(sim.nodes))
 	for i, m := range sim.nodes {
 		from, to := n.id, m.id
 		if inbound {
@@ -355,7 +364,8 @@ func (c *followerReadCheck) checkStaleFollowersRefuse(g raftcore.GroupID) {
 		}
 		h, _ := n.routerCore.Table().Hosted(g)
 		stored := h.Board.StoredBounds().HighWatermark
-		if highest = max(highest, stored); stored < required && n.servesFollowerReads(g) {
+		highest = max(highest, stored)
+		if stored < required && n.servesFollowerReads(g) {
 			c.sim.failf("a stale follower serves consumers", "node %d, group %d: its high watermark is %d, but another replica had %d at least %v ago", n.id, g, stored, required, followerStalenessMax)
 		}
 	}
@@ -370,7 +380,8 @@ func (c *followerReadCheck) awaitFollowersServing() {
 		refusing = nil
 		for _, g := range c.partitionGroups() {
 			for _, n := range sim.nodes {
-				if s := n.status(g); s != nil && s.Role != raftcore.Leader && s.Damage == "" && slices.Contains(s.VoterIDs, s.Replica) &&
+				s := n.status(g)
+				if s != nil && s.Role != raftcore.Leader && s.Damage == "" && slices.Contains(s.VoterIDs, s.Replica) &&
 					n.routerCore.Version().Has(raftcore.FeatureFollowerFetch) && !n.servesFollowerReads(g) {
 					refusing = s
 				}

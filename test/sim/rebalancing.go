@@ -59,7 +59,8 @@ func (d *rebalanceDriver) maybeEnableAutomaticMoves() {
 // waitMax.
 func (d *rebalanceDriver) enableAutomaticMoves(waitMax time.Duration) {
 	d.operator = rebalancing.Operator{Cluster: d, Rand: rand.New(rand.NewPCG(d.sim.seed, 71))}
-	d.ticksStableBeforeMove, d.lastTickByNode = 1+d.operator.Rand.IntN(int(waitMax/tickInterval)), map[uint64]int{}
+	d.ticksStableBeforeMove = 1 + d.operator.Rand.IntN(int(waitMax/tickInterval))
+	d.lastTickByNode = map[uint64]int{}
 	d.checker = rebalancing.NewChecker(d, d.ticksStableBeforeMove)
 }
 
@@ -77,7 +78,8 @@ func (d *rebalanceDriver) rackOf(node uint64) string {
 // starts out on only in a cluster that has no topic when its cluster version is first recorded, and
 // the simulated cluster already has one by then.
 func (d *rebalanceDriver) addEmptyNode() {
-	sim, lc := d.sim, &d.sim.joinAndDrainDriver
+	sim := d.sim
+	lc := &d.sim.joinAndDrainDriver
 	if d.checker == nil || sim.upgrade.initialVersion != raftcore.LatestSupportedVersion || len(sim.nodes) >= 5 {
 		return
 	}
@@ -120,7 +122,8 @@ func (d *rebalanceDriver) newLogger(n *node) *slog.Logger {
 	}
 	incarnation := n.incarnation
 	return slog.New(rebalancing.ProposalLogHandler(func(c *metav1.Command) {
-		if t := c.GetSetTarget(); t != nil && n.stillRunning(incarnation) && d.checker.CheckProposal(raftcore.NodeID(n.id), t) {
+		t := c.GetSetTarget()
+		if t != nil && n.stillRunning(incarnation) && d.checker.CheckProposal(raftcore.NodeID(n.id), t) {
 			d.lastMoveAt = d.sim.eventLoop.now
 			d.operator.MaybeInterfereWithMove(t)
 		}
@@ -183,12 +186,15 @@ func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() 
 // describePendingRebalance returns the reason why rebalancing is not finished, such as a replica
 // move that is still needed or in progress. It returns "" if rebalancing is finished.
 func (d *rebalanceDriver) describePendingRebalance(disks rebalancing.DiskUsage) string {
-	lc, l := &d.sim.livenessChecker, d.sim.leaderOf(raftcore.MetadataGroup)
+	lc := &d.sim.livenessChecker
+	l := d.sim.leaderOf(raftcore.MetadataGroup)
 	if l == nil {
 		return lc.describeLeaderlessGroup(raftcore.MetadataGroup)
 	}
-	meta, s := l.routerCore.Table().Meta, l.status(raftcore.MetadataGroup)
-	if target, _ := meta.Target(raftcore.MetadataGroup); s.Joint || !slices.Equal(slices.Sorted(slices.Values(target.Nodes())), s.Voters) {
+	meta := l.routerCore.Table().Meta
+	s := l.status(raftcore.MetadataGroup)
+	target, _ := meta.Target(raftcore.MetadataGroup)
+	if s.Joint || !slices.Equal(slices.Sorted(slices.Values(target.Nodes())), s.Voters) {
 		return fmt.Sprintf("the metadata voters are changing from %v to %v", s.Voters, target.Nodes())
 	}
 	if imbalance := d.checker.DescribeImbalance(meta, disks); imbalance != "" {
@@ -263,17 +269,22 @@ func runRackScenario(seed uint64, logLine func(string)) sweep.Result {
 }
 
 func newRackScenario(seed uint64, logLine func(string)) *rackScenario {
-	sim, rnd := newSimulationWithoutNodes(seed, logLine), rand.New(rand.NewPCG(seed, 73))
+	sim := newSimulationWithoutNodes(seed, logLine)
+	rnd := rand.New(rand.NewPCG(seed, 73))
 	sc := &rackScenario{standardScenario: standardScenario{sim: sim}, driver: &sim.rebalanceDriver, rnd: rnd}
-	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.LatestSupportedVersion
-	sim.config.faultPhaseDuration, sim.config.faultIntervalMax = 2*sim.config.faultPhaseDuration, 3*sim.config.faultIntervalMax
+	sim.config = randomConfig(sim.rnd)
+	sim.limits = randomLimits(seed)
+	sim.upgrade.initialVersion = raftcore.LatestSupportedVersion
+	sim.config.faultPhaseDuration = 2 * sim.config.faultPhaseDuration
+	sim.config.faultIntervalMax = 3 * sim.config.faultIntervalMax
 	sim.wrongClockFault.rnd, sim.joinAndDrainDriver = rnd, newJoinAndDrainDriver(sim)
 	if rnd.IntN(2) == 0 {
 		sim.joinAndDrainDriver.replaceDeadNodeAfterTicks = 20 + rnd.IntN(30)
 	}
 	sc.hasSmallDisks = rnd.IntN(3) == 0
 	if sc.hasSmallDisks {
-		sim.config.entryBytesMax, sim.config.recordPaddingBytes = 0, rackRecordPaddingBytes
+		sim.config.entryBytesMax = 0
+		sim.config.recordPaddingBytes = rackRecordPaddingBytes
 	}
 	for _, rack := range rackLayouts[rnd.IntN(len(rackLayouts))] {
 		sc.driver.racks = append(sc.driver.racks, string(rack))
@@ -354,7 +365,8 @@ func (sc *rackScenario) produceLoop() {
 }
 
 func (sc *rackScenario) injectFaults() {
-	sim, length := sc.sim, sc.sim.config.faultPhaseDuration
+	sim := sc.sim
+	length := sc.sim.config.faultPhaseDuration
 	sc.maybeCrowdDisks()
 	sc.driver.startOperator()
 	sim.faultInjector.start()
@@ -363,7 +375,8 @@ func (sc *rackScenario) injectFaults() {
 	for range sc.rnd.IntN(3) {
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, length/2), sc.changeRackOfRandomNode)
 	}
-	end, outageStart := sim.eventLoop.now+length, sim.eventLoop.now+sim.randomDuration(0, length)
+	end := sim.eventLoop.now + length
+	outageStart := sim.eventLoop.now + sim.randomDuration(0, length)
 	sim.eventLoop.runUntil(outageStart)
 	if sc.rnd.IntN(3) > 0 {
 		outage := sim.randomDuration(0, end-outageStart+1)
@@ -397,14 +410,17 @@ func (sc *rackScenario) changeRackOfRandomNode() {
 // for the given time, or crashes the rack's nodes, which the caller must then restart.
 func (sc *rackScenario) takeDownRandomRack(length time.Duration) (lost []*node) {
 	sim := sc.sim
-	rack, losesPower := sc.driver.rackOf(1+sc.rnd.Uint64N(uint64(len(sim.nodes)))), sc.rnd.IntN(2) == 0
+	rack := sc.driver.rackOf(1 + sc.rnd.Uint64N(uint64(len(sim.nodes))))
+	losesPower := sc.rnd.IntN(2) == 0
 	sc.driver.CountEvent(rebalancing.RackLost, "rack %q is lost for %v; loses power: %v", rack, length, losesPower)
 	for _, n := range sim.nodes {
 		if sc.driver.rackOf(n.id) != rack {
 			continue
 		}
-		if lost = append(lost, n); losesPower {
-			if n.restartDisabled = true; n.up {
+		lost = append(lost, n)
+		if losesPower {
+			n.restartDisabled = true
+			if n.up {
 				n.crash()
 			}
 			continue
@@ -423,10 +439,13 @@ func (sc *rackScenario) takeDownRandomRack(length time.Duration) (lost []*node) 
 // partition that keeps a majority of its voters in the other racks must acknowledge a write.
 func (sc *rackScenario) checkRackLossSurvived() {
 	sim := sc.sim
-	if sc.driver.awaitBalanced(0, sc.measureDisks); sim.violation != nil {
+	sc.driver.awaitBalanced(0, sc.measureDisks)
+	if sim.violation != nil {
 		return
 	}
-	began, meta, lost := sim.eventLoop.now, sc.driver.Metadata(), sc.takeDownRandomRack(forever)
+	began := sim.eventLoop.now
+	meta := sc.driver.Metadata()
+	lost := sc.takeDownRandomRack(forever)
 	keepsMajority := func(voters []raftcore.NodeID) bool {
 		return len(slices.DeleteFunc(slices.Clone(voters), func(id raftcore.NodeID) bool { return slices.Contains(lost, sim.node(id)) })) > len(voters)/2
 	}
@@ -462,7 +481,8 @@ func (sc *rackScenario) checkRackLossSurvived() {
 func (sc *rackScenario) checkRebalancingFinishes() {
 	const replanInterval = 6 * electionTimeout
 	sc.maybeCrowdDisks()
-	if sc.driver.awaitBalanced(time.Duration(sc.driver.ticksStableBeforeMove)*tickInterval+replanInterval, sc.measureDisks); sc.sim.violation == nil {
+	sc.driver.awaitBalanced(time.Duration(sc.driver.ticksStableBeforeMove)*tickInterval+replanInterval, sc.measureDisks)
+	if sc.sim.violation == nil {
 		sc.sim.recordChecker.checkFinalLogs()
 	}
 }

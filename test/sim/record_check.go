@@ -109,7 +109,8 @@ func (rc *recordChecker) countFsyncedVoters(g raftcore.GroupID, at raftcore.Posi
 	}
 	// During a joint configuration, also accept a quorum of the old voters. The entry may have
 	// committed before the change, and not have reached the new voters yet.
-	if before := rc.sim.membershipChecker.lastNonJointStatus[g]; have < need && now != nil && now.Joint && before != nil {
+	before := rc.sim.membershipChecker.lastNonJointStatus[g]
+	if have < need && now != nil && now.Joint && before != nil {
 		have, need = rc.countFsyncedOnNodes(g, at, before.Voters)
 	}
 	return have, need
@@ -199,7 +200,9 @@ func readRecords(v store.View, g raftcore.GroupID, from raftcore.Offset, limit p
 	if err != nil {
 		return readResult{}, err
 	}
-	p.nextOffset, p.logStart, p.highWatermark = chunk.Next, chunk.LogStart, chunk.HighWatermark
+	p.nextOffset = chunk.Next
+	p.logStart = chunk.LogStart
+	p.highWatermark = chunk.HighWatermark
 	for _, b := range chunk.Batches {
 		records, err := recordbatch.Decode(b)
 		if err != nil {
@@ -244,7 +247,8 @@ func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint
 		if len(p.recordValues) == 0 {
 			return 0, nil, fmt.Errorf("nothing at offset %d, below the watermark %d", next, high)
 		}
-		values, next = append(values, p.recordValues...), p.nextOffset
+		values = append(values, p.recordValues...)
+		next = p.nextOffset
 	}
 	return start, values, nil
 }
@@ -265,7 +269,8 @@ type laggingReplicaReadCheck struct {
 // the leader, the check then requests that high watermark from n and runs again.
 func (rc *recordChecker) checkValidOffsetAccepted(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
 	c := &laggingReplicaReadCheck{n, n.incarnation, g, *stored}
-	if s := n.status(g); c.checkAgainstHighWatermark(partition.UnconfirmedHighWatermark) || s == nil || s.Role != raftcore.Leader {
+	s := n.status(g)
+	if c.checkAgainstHighWatermark(partition.UnconfirmedHighWatermark) || s == nil || s.Role != raftcore.Leader {
 		return
 	}
 	n.pendingRequests[c] = true
@@ -277,7 +282,8 @@ func (c *laggingReplicaReadCheck) OnEndOffset(_, high raftcore.Offset, _ uint64,
 	if !c.node.stillRunning(c.incarnation) {
 		return
 	}
-	if delete(c.node.pendingRequests, c); err == nil {
+	delete(c.node.pendingRequests, c)
+	if err == nil {
 		c.node.sim.recordFault(offsetConfirmedByQuorum, "")
 		c.checkAgainstHighWatermark(high)
 	}

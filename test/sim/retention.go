@@ -134,7 +134,8 @@ func (p *retentionSetting) allowsDeletion(age time.Duration, remainingBytes int6
 
 // alterRetention requests a new retention; nil means unlimited.
 func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
-	sim, p := r.sim, &retentionSetting{Retention: retentionOf(c)}
+	sim := r.sim
+	p := &retentionSetting{Retention: retentionOf(c)}
 	if sim.leaderOf(raftcore.MetadataGroup) == nil {
 		return
 	}
@@ -158,8 +159,10 @@ func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
 // partition's leader. The partition's leader then misses changes to the topic settings while it
 // keeps leading.
 func (r *trackedTopic) maybeBlockMetadataUpdates() {
-	sim, rnd := r.sim, r.sim.wrongClockFault.rnd
-	from, to := sim.leaderOf(raftcore.MetadataGroup), sim.leaderOf(r.partitions[rnd.IntN(len(r.partitions))].group)
+	sim := r.sim
+	rnd := r.sim.wrongClockFault.rnd
+	from := sim.leaderOf(raftcore.MetadataGroup)
+	to := sim.leaderOf(r.partitions[rnd.IntN(len(r.partitions))].group)
 	if to != nil && to != from && rnd.IntN(3) == 0 {
 		sim.network.blockLink(from.id, to.id, time.Duration(rnd.Int64N(int64(3*electionTimeout))))
 	}
@@ -171,7 +174,8 @@ func (r *trackedTopic) reloadConfigOnLeaders(onDone func()) {
 	left := len(r.partitions)
 	for _, l := range r.partitions {
 		call := &topicConfigReloadCall{topic: r, partition: l, onDone: func() {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				onDone()
 			}
 		}}
@@ -197,7 +201,8 @@ func (c *topicConfigReloadCall) send() {
 	}
 	if n := sim.randomLeaderOf(c.partition.group); n != nil {
 		attempt := *c
-		attempt.node, attempt.incarnation = n, n.incarnation
+		attempt.node = n
+		attempt.incarnation = n.incarnation
 		sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 			if n.stillRunning(attempt.incarnation) {
 				n.pendingRequests[&attempt] = true
@@ -262,7 +267,8 @@ func (l *retentionState) recordAppend(last raftcore.Offset, at time.Duration) {
 func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Duration, found bool) {
 	for ; l.logStart < start; l.logStart++ {
 		if at, ok := l.appendTimeByLastOffset[l.logStart]; ok {
-			newest, found = max(newest, at), true
+			newest = max(newest, at)
+			found = true
 			delete(l.appendTimeByLastOffset, l.logStart)
 		}
 	}
@@ -279,7 +285,8 @@ func (rc *recordChecker) checkRetention(s *actors.Status) {
 		return
 	}
 	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClockFault.nodeID {
-		l.retention.soleReplicaHadWrongClock, l.retention.hasFutureTimestamps = true, true
+		l.retention.soleReplicaHadWrongClock = true
+		l.retention.hasFutureTimestamps = true
 	}
 	newest, removed := l.retention.advanceLogStart(s.LogStart)
 	if !removed || l.retention.soleReplicaHadWrongClock || s.LogStart <= l.retention.requestedDeleteOffset {
@@ -333,7 +340,8 @@ func (rd *recordDeleter) proposeCommandsLoop() {
 	r := sim.topicAdmin.trackedTopics[rnd.IntN(len(sim.topicAdmin.trackedTopics))]
 	if r.topicID != 0 && !r.deletionRequested {
 		l := r.partitions[rnd.IntN(len(r.partitions))]
-		if n := sim.leaderOf(l.group); n != nil && !n.paused && n.routerCore.Version().Has(raftcore.FeatureDeleteRecords) {
+		n := sim.leaderOf(l.group)
+		if n != nil && !n.paused && n.routerCore.Version().Has(raftcore.FeatureDeleteRecords) {
 			rd.proposePartitionCommand(n, l)
 		}
 	}
@@ -376,7 +384,8 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	g, rnd := c.partition.group, c.sim.recordDeleter.rnd
+	g := c.partition.group
+	rnd := c.sim.recordDeleter.rnd
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil {
 		return nil, err
@@ -387,7 +396,10 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 			return store.ReadEntryData(v, g, generation, i)
 		}
 		rows := rnd.IntN(5)
-		sum, ok, err := partition.NextTimeIndexBackfill(v, prefix, source, func() bool { rows--; return rows < 0 })
+		sum, ok, err := partition.NextTimeIndexBackfill(v, prefix, source, func() bool {
+			rows--
+			return rows < 0
+		})
 		if err != nil || !ok {
 			return nil, err
 		}

@@ -44,7 +44,9 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 // mergeResult adds to r the result of another simulation of the same seed.
 func mergeResult(r *sweep.Result, o sweep.Result) {
 	r.TraceHash = (r.TraceHash ^ o.TraceHash) * fnvPrime
-	r.SimulatedTime, r.AckedRecords, r.Violation = r.SimulatedTime+o.SimulatedTime, r.AckedRecords+o.AckedRecords, o.Violation
+	r.SimulatedTime = r.SimulatedTime + o.SimulatedTime
+	r.AckedRecords = r.AckedRecords + o.AckedRecords
+	r.Violation = o.Violation
 	for k, n := range o.FaultCounts {
 		r.FaultCounts[k] += n
 	}
@@ -426,19 +428,22 @@ func (sc *standardScenario) checkLeaderBalancing() {
 	// shortestMinute is how much simulated time passes while the fastest node clock counts one
 	// minute.
 	shortestMinute := time.Duration(float64(minute) * 100 / (100 + clockDriftPercentMax))
-	leaders, movedAt := map[raftcore.GroupID]leaderInfo{}, map[raftcore.GroupID]time.Duration{}
+	leaders := map[raftcore.GroupID]leaderInfo{}
+	movedAt := map[raftcore.GroupID]time.Duration{}
 	for end := sim.eventLoop.now + 3*minute + 2*electionTimeout; sim.eventLoop.now < end && sim.violation == nil; {
 		for _, g := range sim.activeRaftGroups() {
 			n := sim.leaderOf(g)
 			if n == nil {
 				continue
 			}
-			now, before := (leaderInfo{node: n.id, incarnation: n.incarnation}), leaders[g]
+			now := (leaderInfo{node: n.id, incarnation: n.incarnation})
+			before := leaders[g]
 			leaders[g] = now
 			if before == now || before == (leaderInfo{}) {
 				continue
 			}
-			if last, movedBefore := movedAt[g]; movedBefore && sim.eventLoop.now-last < shortestMinute-leaderTransferDelayTolerance {
+			last, movedBefore := movedAt[g]
+			if movedBefore && sim.eventLoop.now-last < shortestMinute-leaderTransferDelayTolerance {
 				sim.failf("a leader moves twice in a minute", "group %d: after %v, a minute is %v", g, sim.eventLoop.now-last, minute)
 			}
 			movedAt[g] = sim.eventLoop.now

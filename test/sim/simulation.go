@@ -122,8 +122,10 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 	sim := newSimulationWithoutNodes(seed, logLine)
 	sim.config = randomConfig(sim.rnd)
 	sim.config.snapshots = randomSnapshotConfig(seed)
-	sim.joinAndDrainDriver, sim.workload.hasIdlePeriods = newJoinAndDrainDriver(sim), seedHasIdlePeriods(seed)
-	sim.partialLeaveJointFault, sim.leaderFaultInjector.deposeLeaderRand = newHiddenJointExitFault(sim, seed), newDeposeLeaderRand(seed)
+	sim.joinAndDrainDriver = newJoinAndDrainDriver(sim)
+	sim.workload.hasIdlePeriods = seedHasIdlePeriods(seed)
+	sim.partialLeaveJointFault = newHiddenJointExitFault(sim, seed)
+	sim.leaderFaultInjector.deposeLeaderRand = newDeposeLeaderRand(seed)
 	sim.limits, sim.upgrade = randomLimits(seed), newRollingUpgrade(sim, seed)
 	sim.singleBatchProducers, sim.reassigner = newSingleBatchProducers(sim, seed), newPartitionReassigner(sim, seed)
 	sim.wrongClockFault = newWrongClockFault(sim, seed, sim.config.nodes)
@@ -277,7 +279,8 @@ func (sim *simulation) randomLeaderOf(g raftcore.GroupID) (found *node) {
 	n := 0
 	for _, m := range sim.nodes {
 		if s := m.status(g); s != nil && s.Role == raftcore.Leader {
-			if n++; sim.rnd.IntN(n) == 0 {
+			n++
+			if sim.rnd.IntN(n) == 0 {
 				found = m
 			}
 		}
@@ -293,7 +296,8 @@ func (sim *simulation) proposeMetadata(from *node, c *metav1.Command, onResult f
 	if to == nil || from != nil && !sim.network.canReach(from, to) {
 		return
 	}
-	data, incarnation := marshalCommand(c), to.incarnation
+	data := marshalCommand(c)
+	incarnation := to.incarnation
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if to.stillRunning(incarnation) {
 			to.dispatchRequest(raftcore.MetadataGroup, &actors.Propose{Payload: data, Reply: metadataProposalCallback{to, incarnation, onResult}})

@@ -64,14 +64,17 @@ func runSmallDiskScenario(seed uint64, logLine func(string)) sweep.Result {
 }
 
 func newSmallDiskScenario(seed uint64, logLine func(string)) *smallDiskScenario {
-	sim, rnd := newSimulationWithoutNodes(seed, logLine), rand.New(rand.NewPCG(seed, 96))
+	sim := newSimulationWithoutNodes(seed, logLine)
+	rnd := rand.New(rand.NewPCG(seed, 96))
 	sim.upgrade.initialVersion = raftcore.LatestSupportedVersion
 	sim.wrongClockFault.rnd = rnd
-	sim.useJournal, sim.schedulesJournalGC = true, true
+	sim.useJournal = true
+	sim.schedulesJournalGC = true
 
 	sim.config = randomConfig(sim.rnd)
 	sim.config.replicationFactor = 3
-	sim.config.entryBytesMax, sim.config.recordPaddingBytes = 0, largeRecordBytes
+	sim.config.entryBytesMax = 0
+	sim.config.recordPaddingBytes = largeRecordBytes
 	sim.config.faultPhaseDuration *= 2
 	sim.config.faultIntervalMax *= 3
 	sim.config.snapshots = snapshotConfig{chunkBytes: 2 * largeRecordBytes, metadataCommandIntervalMax: time.Minute}
@@ -208,7 +211,8 @@ func (sc *smallDiskScenario) shrinkDisks() {
 // runBackgroundWork starts each kind of work at a random time. Half of the simulations inject the
 // standard faults too. All nodes run again at the end.
 func (sc *smallDiskScenario) runBackgroundWork() {
-	sim, length := sc.sim, sc.sim.config.faultPhaseDuration
+	sim := sc.sim
+	length := sc.sim.config.faultPhaseDuration
 	if sc.rnd.IntN(2) == 0 {
 		sim.faultInjector.start()
 	}
@@ -236,7 +240,8 @@ func (sc *smallDiskScenario) runBackgroundWork() {
 		if n.up && n.hadIOError {
 			n.crash()
 		}
-		n.restartDisabled, n.healthySince = false, sim.eventLoop.now
+		n.restartDisabled = false
+		n.healthySince = sim.eventLoop.now
 		n.start()
 	}
 	sim.compaction.awaitSettingsAltered(compactionOn)
@@ -244,8 +249,10 @@ func (sc *smallDiskScenario) runBackgroundWork() {
 
 // takeDownNodes crashes one node or its whole rack for the rest of the fault phase.
 func (sc *smallDiskScenario) takeDownNodes() {
-	sim, rackOf := sc.sim, sc.sim.rebalanceDriver.rackOf
-	chosen, losesRack := sim.nodes[sc.rnd.IntN(len(sim.nodes))], sc.rnd.IntN(2) == 0
+	sim := sc.sim
+	rackOf := sc.sim.rebalanceDriver.rackOf
+	chosen := sim.nodes[sc.rnd.IntN(len(sim.nodes))]
+	losesRack := sc.rnd.IntN(2) == 0
 
 	for _, n := range sim.nodes {
 		if n.up && (n == chosen || losesRack && rackOf(n.id) == rackOf(chosen.id)) {

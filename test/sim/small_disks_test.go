@@ -44,7 +44,8 @@ func TestSmallDiskScenarioIsDeterministic(t *testing.T) {
 	testkit.Integration(t)
 	seed := testkit.Seed()
 
-	first, second := runSmallDiskScenario(seed, nil), runSmallDiskScenario(seed, nil)
+	first := runSmallDiskScenario(seed, nil)
+	second := runSmallDiskScenario(seed, nil)
 	if first.TraceHash != second.TraceHash {
 		t.Errorf("two runs of seed %d have trace hashes %x and %x, want them equal", seed, first.TraceHash, second.TraceHash)
 	}

@@ -60,7 +60,8 @@ func (r *trackedTopic) delete() {
 	}
 	for _, p := range r.sim.workload.producers {
 		if p.partition.deletionRequested {
-			p.stopped, p.unackedBatches = true, nil
+			p.stopped = true
+			p.unackedBatches = nil
 		}
 	}
 	r.sim.logf("topic %d is to be deleted", r.topicID)
@@ -163,8 +164,10 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 		return
 	}
 	sim.eventLoop.scheduleAfter(u.randomDuration(0, 6*electionTimeout), u.deleteUndeleteLoop)
-	if r := sim.topicAdmin.trackedTopics[u.rnd.IntN(len(sim.topicAdmin.trackedTopics))]; r.topicID != 0 && !r.deletionRequested && !r.softDeleted && sim.eventLoop.now-r.undeletedAt > commandInFlightTimeMax {
-		r.softDeleted, r.everSoftDeleted = true, true
+	r := sim.topicAdmin.trackedTopics[u.rnd.IntN(len(sim.topicAdmin.trackedTopics))]
+	if r.topicID != 0 && !r.deletionRequested && !r.softDeleted && sim.eventLoop.now-r.undeletedAt > commandInFlightTimeMax {
+		r.softDeleted = true
+		r.everSoftDeleted = true
 		r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true}}}, func(once bool) {
 			sim.recordFault(topicSoftDeleted, "topic %d is deleted by mistake", r.topicID)
 			if once && u.rnd.IntN(2) == 0 {
@@ -187,12 +190,14 @@ func (u *topicUndeleter) deleteUndeleteLoop() {
 
 // undelete restores the topic, sometimes under a new name.
 func (r *trackedTopic) undelete() {
-	sim, c := r.sim, &metav1.UndeleteTopic{TopicId: r.topicID}
+	sim := r.sim
+	c := &metav1.UndeleteTopic{TopicId: r.topicID}
 	if sim.topicUndeleter.rnd.IntN(3) == 0 {
 		c.Name = fmt.Sprintf("again-%d-%d", r.topicID, sim.eventLoop.now)
 	}
 	r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}}, func(bool) {
-		r.softDeleted, r.undeletedAt = false, sim.eventLoop.now
+		r.softDeleted = false
+		r.undeletedAt = sim.eventLoop.now
 		sim.recordFault(topicUndeleted, "topic %d is undeleted", r.topicID)
 	})
 }

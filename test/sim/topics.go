@@ -90,7 +90,8 @@ func (r *trackedTopic) handleCreated(t *metav1.Topic) {
 			return
 		}
 		l := &observedPartition{group: g, topicID: r.topicID, partitionIndex: uint32(i), lowestReplicationFactor: int(r.createCommand.GetReplicas()), valueByOffset: map[raftcore.Offset]uint64{}, firstOffset: r.firstOffset(uint32(i))}
-		if l.retention.logStart = l.firstOffset; l.firstOffset > 0 {
+		l.retention.logStart = l.firstOffset
+		if l.firstOffset > 0 {
 			sim.recordFault(topicStartedAtNonzeroOffset, "group %d begins at offset %d", g, l.firstOffset)
 		}
 		sim.recordChecker.partitionByGroup[g] = l

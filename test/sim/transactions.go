@@ -67,22 +67,27 @@ func runTransactionScenario(seed uint64, logLine func(string)) sweep.Result {
 }
 
 func newTransactionScenario(seed uint64, logLine func(string)) *transactionScenario {
-	sim, rnd := newSimulationWithoutNodes(seed, logLine), rand.New(rand.NewPCG(seed, 44))
+	sim := newSimulationWithoutNodes(seed, logLine)
+	rnd := rand.New(rand.NewPCG(seed, 44))
 	sc := &transactionScenario{standardScenario: standardScenario{sim: sim}, rnd: rnd, messageDelayPerMille: 20 + rnd.IntN(300), modelByGroup: map[raftcore.GroupID]*transactional.Partition{}}
 	sc.limits = transaction.Limits{Epoch: 5, GraceMillis: 500 + rnd.Int64N(2000), BeginWaitMillis: 500 + rnd.Int64N(2000)}
 	sc.model, sim.transactions = transactional.NewModel(transactionalClusterAdapter{sc}), sc
 
-	sim.config, sim.limits, sim.upgrade.initialVersion = randomConfig(sim.rnd), randomLimits(seed), raftcore.LatestSupportedVersion
+	sim.config = randomConfig(sim.rnd)
+	sim.limits = randomLimits(seed)
+	sim.upgrade.initialVersion = raftcore.LatestSupportedVersion
 	// This fault affects only the non-transactional producers of standardScenario, so disable it.
 	sim.config.faultWeights[producerEpochBumped] = 0
 	// Usually make the network and the disks fast. A transaction takes many round trips, and on a
 	// slow cluster it would rarely overlap with the next transaction.
 	if rnd.IntN(4) > 0 {
-		sim.config.frameDelayMax, sim.config.frameLossPerMille = 2*time.Millisecond+sim.config.frameDelayMax/8, sim.config.frameLossPerMille/4
+		sim.config.frameDelayMax = 2*time.Millisecond + sim.config.frameDelayMax/8
+		sim.config.frameLossPerMille = sim.config.frameLossPerMille / 4
 		sim.config.diskLatencyMaxByNode = slices.Repeat([]time.Duration{2 * time.Millisecond}, sim.config.nodes)
 		sim.limits.peerSendDelayMillis = 0
 	}
-	sim.leaderFaultInjector.deposeLeaderRand, sim.wrongClockFault.rnd = newDeposeLeaderRand(seed), rnd
+	sim.leaderFaultInjector.deposeLeaderRand = newDeposeLeaderRand(seed)
+	sim.wrongClockFault.rnd = rnd
 	sim.reassigner, sim.recordDeleter = newPartitionReassigner(sim, seed), newRecordDeleter(sim, seed)
 	sim.joinAndDrainDriver.lastMetadataByNode = map[uint64]*metadata.State{}
 	if kind := rnd.IntN(4); kind < 2 {
@@ -102,7 +107,8 @@ func (sc *transactionScenario) await(limit time.Duration, describeObstacle func(
 }
 
 func (sc *transactionScenario) createCoordinators() {
-	sim, count := sc.sim, uint32(1+min(sc.rnd.IntN(3), 1))
+	sim := sc.sim
+	count := uint32(1 + min(sc.rnd.IntN(3), 1))
 	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
 		return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.livenessChecker.allNodesRegistered()
 	}) {
@@ -131,7 +137,8 @@ func (sc *transactionScenario) createTopics() {
 	if s := (compacted.Generator{Rand: sc.rnd}).FastCompactionSettings(); sc.rnd.IntN(2) == 0 {
 		_, config = compacted.NewTopic(&s, true)
 	}
-	first, second := sim.topicAdmin.createTopic(1+sc.rnd.IntN(2), sim.config.replicationFactor), sim.topicAdmin.createTopicWithConfig("second", 1, 3, config, nil)
+	first := sim.topicAdmin.createTopic(1+sc.rnd.IntN(2), sim.config.replicationFactor)
+	second := sim.topicAdmin.createTopicWithConfig("second", 1, 3, config, nil)
 	sc.await(bootstrapTimeout, sim.livenessChecker.describePendingWork)
 	sc.partitions = slices.Concat(first.partitions, second.partitions)
 	for _, l := range sc.partitions {
@@ -229,7 +236,8 @@ func (sc *transactionScenario) readLoop() {
 		return
 	}
 	sim.eventLoop.scheduleAfter(sim.randomDuration(0, 100*time.Millisecond), sc.readLoop)
-	l, n := sc.partitions[sc.rnd.IntN(len(sc.partitions))], sim.nodes[sc.rnd.IntN(len(sim.nodes))]
+	l := sc.partitions[sc.rnd.IntN(len(sc.partitions))]
+	n := sim.nodes[sc.rnd.IntN(len(sim.nodes))]
 	if s := n.status(l.group); s != nil && !n.paused {
 		sc.read(n, l, s.LogStart+raftcore.Offset(sc.rnd.Int64N(int64(s.HighWatermark-s.LogStart)+1)), sc.rnd.IntN(4) > 0)
 	}
@@ -242,7 +250,8 @@ func (sc *transactionScenario) read(n *node, l *observedPartition, from raftcore
 	opts.ReadCommitted, opts.WithTransactionMarkers = committedOnly, sc.rnd.IntN(2) == 0
 	chunk, err := n.readChunk(l.group, from, opts)
 	if model := sc.modelByGroup[l.group]; err == nil {
-		if model.CheckOffsets(chunk.LogStart, chunk.LastStable, chunk.HighWatermark, l.retention.requestedDeleteOffset); sc.sim.violation == nil {
+		model.CheckOffsets(chunk.LogStart, chunk.LastStable, chunk.HighWatermark, l.retention.requestedDeleteOffset)
+		if sc.sim.violation == nil {
 			err = model.CheckRead(from, opts, &chunk)
 		}
 	} else if n.hadIOError || errors.Is(err, partition.ErrOutOfRange) || errors.Is(err, store.ErrReplicaDeleted) {
@@ -303,7 +312,8 @@ func (sc *transactionScenario) checkReplicaOffsets(s *actors.Status) {
 // a transaction. It sometimes delays the message or a copy of it, so that later messages overtake
 // it.
 func (sc *transactionScenario) sendMessage(from *node, to uint64, env *raftv1.Envelope) {
-	sim, incarnation := sc.sim, from.incarnation
+	sim := sc.sim
+	incarnation := from.incarnation
 	if sim.faultInjector.enabled && sc.rnd.IntN(1000) < sc.messageDelayPerMille {
 		late := proto.CloneOf(env)
 		sim.recordFault(transactionMessageDelayed, "")

@@ -188,7 +188,8 @@ type oldBuildMetadataMachine struct {
 // Apply implements actors.Machine.
 func (m *oldBuildMetadataMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	m.node.checkEntryVersion(at, e)
-	now, before := m.StateMachine.Apply(at, e, new(store.Batch)), m.oldMachine.Apply(at, e, b)
+	now := m.StateMachine.Apply(at, e, new(store.Batch))
+	before := m.oldMachine.Apply(at, e, b)
 	for i := range before {
 		if before[i].Verdict != now[i].Verdict {
 			m.node.sim.failf("two builds decide otherwise", "node %d, entry %d, command %d: %v, now %v", m.node.id, at.Index, i, before[i], now[i])

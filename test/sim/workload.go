@@ -212,7 +212,8 @@ func (s *singleBatchProducers) randomDuration(lo, hi time.Duration) time.Duratio
 
 // retryBackoff returns how long the producer waits before it resends its batches.
 func (p *producer) retryBackoff() time.Duration {
-	if s := &p.sim.singleBatchProducers; p.clientID >= firstSingleBatchClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
+	s := &p.sim.singleBatchProducers
+	if p.clientID >= firstSingleBatchClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
 		p.sim.recordFault(retryDelayed, "")
 		return s.randomDuration(producerIdleTimeout, 2*producerIdleTimeout)
 	}
@@ -257,6 +258,10 @@ func (p *producer) resetIfStateExpired(v raftcore.Verdict) bool {
 		return false
 	}
 	p.sim.recordFault(producerExpired, "")
-	p.producerID, p.epoch, p.seq, p.unackedBatches, p.pausedAfterFailure = s.newProducerID(), 0, 0, nil, false
+	p.producerID = s.newProducerID()
+	p.epoch = 0
+	p.seq = 0
+	p.unackedBatches = nil
+	p.pausedAfterFailure = false
 	return true
 }

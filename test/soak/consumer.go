@@ -36,7 +36,8 @@ type consumer struct {
 // createConsumers creates a read_committed consumer and a member of a consumer group. It returns
 // once the member has been assigned its partitions.
 func (w *workload) createConsumers(ctx context.Context) (err error) {
-	if w.readCommittedConsumer, err = w.newConsumer(&w.ordersTopic, kgo.FetchIsolationLevel(kgo.ReadCommitted())); err != nil {
+	w.readCommittedConsumer, err = w.newConsumer(&w.ordersTopic, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if err != nil {
 		return err
 	}
 	assigned := make(chan struct{})
@@ -198,7 +199,8 @@ func (w *workload) listOffsets(ctx context.Context, t *topic, timestamp int64) (
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.name}}
 	for i := range t.partitionCount {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = int32(i), timestamp
+		p.Partition = int32(i)
+		p.Timestamp = timestamp
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	offsets := make([]int64, t.partitionCount)

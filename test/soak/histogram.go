@@ -34,7 +34,8 @@ func (h *histogram) count() (total int64) {
 func (h *histogram) quantileMillis(q float64) float64 {
 	remaining := max(1, int64(math.Ceil(q*float64(h.count()))))
 	for i, n := range h {
-		if remaining -= n; remaining <= 0 {
+		remaining -= n
+		if remaining <= 0 {
 			return math.Pow(bucketGrowthFactor, float64(i)) / 1000
 		}
 	}

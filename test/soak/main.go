@@ -135,7 +135,8 @@ func measurePeakRate(ctx context.Context, binDir string) (rate float64, err erro
 		if err := kafkabench.Sleep(ctx, peakRunWarmup); err != nil {
 			return err
 		}
-		start, before := time.Now(), w.acknowledgedRecordCount()
+		start := time.Now()
+		before := w.acknowledgedRecordCount()
 		if err := kafkabench.Sleep(ctx, peakRunDuration); err != nil {
 			return err
 		}

@@ -28,7 +28,8 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 	fmt.Println("minute  records/s  p50 ms  p99 ms  txn p99 ms  memory MiB  disk MiB  goroutines  open files  group lag  read_committed lag  server cores")
 	var previous, lastPrinted sample
 	var sincePrinted windowLatencies
-	warmupSamples, samples := int(o.warmup/samplePeriod), int(o.duration/samplePeriod)
+	warmupSamples := int(o.warmup / samplePeriod)
+	samples := int(o.duration / samplePeriod)
 	for n := 1; n <= samples; n++ {
 		if err := kafkabench.Sleep(ctx, time.Until(w.start.Add(time.Duration(n)*samplePeriod))); err != nil {
 			return nil, err
@@ -45,7 +46,8 @@ func monitor(ctx context.Context, o *options, w *workload, csv io.Writer) (stead
 		sincePrinted.transactional.add(&window.transactional)
 		if n%samplesPerProgressLine == 0 || n == samples {
 			printProgress(s, lastPrinted, &sincePrinted)
-			lastPrinted, sincePrinted = s, windowLatencies{}
+			lastPrinted = s
+			sincePrinted = windowLatencies{}
 		}
 		if n > warmupSamples {
 			steady = append(steady, s)

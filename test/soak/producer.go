@@ -121,7 +121,8 @@ func (p *producer) nextRecord(aborted bool) *kgo.Record {
 // fixed-rate schedule: the record is due dueAt/rate seconds after the start. The latency counts
 // from that due time, so it includes any time for which this producer was blocked.
 func (p *producer) send(ctx context.Context, record *kgo.Record, dueAt float64) {
-	w, latencies := p.workload, &p.workload.latencies
+	w := p.workload
+	latencies := &p.workload.latencies
 	if p.topic == &w.ordersTopic {
 		latencies = &w.transactionalLatencies
 	}

@@ -125,7 +125,8 @@ func (w *workload) takeSample(ctx context.Context, previous sample) (s sample, w
 	if totalDiskBytes > diskBytesMax {
 		return s, nil, fmt.Errorf("the nodes use %.1f GB of disk, more than the limit of %.0f GB", totalDiskBytes/1e9, diskBytesMax/1e9)
 	}
-	if s[eventsTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.eventsTopic); err != nil {
+	s[eventsTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.eventsTopic)
+	if err != nil {
 		return s, nil, err
 	}
 	s[ordersTopicDeletedRecords], err = w.sumLogStartOffsets(ctx, &w.ordersTopic)

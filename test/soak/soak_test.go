@@ -80,7 +80,8 @@ func TestHistogramQuantilesPerWindow(t *testing.T) {
 	var r latencyRecorder
 	var total histogram
 	for ms := 1; ms <= 100; ms++ {
-		if r.record(time.Duration(ms) * time.Millisecond); ms%50 == 0 {
+		r.record(time.Duration(ms) * time.Millisecond)
+		if ms%50 == 0 {
 			total.add(r.takeWindow())
 		}
 	}

@@ -81,7 +81,8 @@ func (s *summary) growthTable() string {
 	for _, rule := range growthLimits {
 		firstMedian, firstMaximum := medianAndMaximum(s.firstThird, rule.column)
 		lastMedian, lastMaximum := medianAndMaximum(s.lastThird, rule.column)
-		medianRatio, maximumRatio := lastMedian/firstMedian, lastMaximum/firstMaximum
+		medianRatio := lastMedian / firstMedian
+		maximumRatio := lastMaximum / firstMaximum
 		flat := medianRatio <= rule.medianRatioMax && !math.IsInf(firstMedian, 1)
 		maximumLimit := "none"
 		if rule.maximumRatioMax > 0 {
@@ -105,7 +106,8 @@ func (s *summary) activityTable(targetRate float64) string {
 	rateMin := achievedRateFractionMin * targetRate
 	addRow("Records/s", rate(s.firstThird), rate(s.lastThird), fmt.Sprintf("At least %.0f", rateMin), min(rate(s.firstThird), rate(s.lastThird)) >= rateMin)
 	for _, a := range countersThatMustIncrease {
-		first, last := counterIncrease(s.firstThird, a.column), counterIncrease(s.lastThird, a.column)
+		first := counterIncrease(s.firstThird, a.column)
+		last := counterIncrease(s.lastThird, a.column)
 		addRow(a.name, first, last, "More than 0", min(first, last) > 0)
 	}
 	addRow("Failed compaction passes", counterIncrease(s.firstThird, compactionFailures), counterIncrease(s.lastThird, compactionFailures),

@@ -80,7 +80,8 @@ func runWorkload(ctx context.Context, config workloadConfig, observe func(contex
 		eventsTopic: topic{name: "events", partitionCount: 48, producerCount: 1, recordFraction: 0.7},
 		stateTopic:  topic{name: "state", partitionCount: 6, producerCount: 1, recordFraction: 0.1},
 		ordersTopic: topic{name: "orders", partitionCount: 12, producerCount: 2, recordFraction: 0.2}}
-	if w.cluster, err = kafkabench.Start(ctx, kafkabench.Config{Name: config.name, BinDir: config.binDir}); err != nil {
+	w.cluster, err = kafkabench.Start(ctx, kafkabench.Config{Name: config.name, BinDir: config.binDir})
+	if err != nil {
 		return err
 	}
 	defer func() {
@@ -144,7 +145,8 @@ func (w *workload) connect(opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 func (w *workload) createTopics(ctx context.Context) (err error) {
-	if w.admin, err = w.connect(); err != nil {
+	w.admin, err = w.connect()
+	if err != nil {
 		return err
 	}
 	for _, t := range []*topic{&w.eventsTopic, &w.stateTopic, &w.ordersTopic} {

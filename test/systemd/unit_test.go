@@ -48,7 +48,8 @@ func must(t *testing.T, err error) {
 func buildDaemon(t *testing.T) (daemon string) {
 	t.Helper()
 	daemon = filepath.Join(t.TempDir(), "multiraftd")
-	if out, err := exec.Command("go", "build", "-o", filepath.Dir(daemon)+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
+	out, err := exec.Command("go", "build", "-o", filepath.Dir(daemon)+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput()
+	if err != nil {
 		t.Fatalf("go build failed: %v\n%s", err, out)
 	}
 	return daemon
@@ -148,8 +149,10 @@ func TestDaemonObeysSyscallFilter(t *testing.T) {
 	m := newLoopbackCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	daemon, dir := filepath.Join(m.binDir, "multiraftd"), t.TempDir()
-	trace, log := filepath.Join(dir, "trace"), filepath.Join(dir, "log")
+	daemon := filepath.Join(m.binDir, "multiraftd")
+	dir := t.TempDir()
+	trace := filepath.Join(dir, "trace")
+	log := filepath.Join(dir, "log")
 	stderr, err := os.Create(log)
 	must(t, err)
 	defer stderr.Close()
@@ -165,7 +168,8 @@ func TestDaemonObeysSyscallFilter(t *testing.T) {
 		output, _ := os.ReadFile(log)
 		t.Fatalf("multiraftd under strace exited with %v after SIGTERM, want a clean exit:\n%s", err, output)
 	}
-	made, allowed := tracedSyscalls(t, trace), allowedSyscalls(t)
+	made := tracedSyscalls(t, trace)
+	allowed := allowedSyscalls(t)
 	if len(made) < 20 {
 		t.Errorf("strace recorded the system calls %v, want at least 20", made)
 	}

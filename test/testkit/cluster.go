@@ -61,7 +61,8 @@ func (c *Cluster[ID, Config, N]) Start(ids ...ID) {
 func (c *Cluster[ID, Config, N]) StartWithoutWaiting(ids ...ID) {
 	c.t.Helper()
 	ctx := Context(c.t)
-	nodes, errs := make([]N, len(ids)), make([]error, len(ids))
+	nodes := make([]N, len(ids))
+	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() { nodes[i], errs[i] = c.start(ctx, c.Configs[id]) })

@@ -23,7 +23,8 @@ func (r *failureRecorder) Fatalf(format string, args ...any) {
 }
 
 func captureFailure(t *testing.T, f func(testing.TB)) string {
-	r, done := &failureRecorder{TB: t}, make(chan struct{})
+	r := &failureRecorder{TB: t}
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		f(r)

@@ -60,13 +60,15 @@ func (c *cluster) killCoordinatorAfterCommit(ctx context.Context, transactionalI
 	if err := awaitRecords(ctx, consumer, manyPartitionCount); err != nil {
 		return 0, 0, err
 	}
-	if victim, err = findCoordinator(ctx, producer, transactionalID); err != nil {
+	victim, err = findCoordinator(ctx, producer, transactionalID)
+	if err != nil {
 		return 0, 0, fmt.Errorf("finding the coordinator: %w", err)
 	}
 	if _, err := commitRecords(ctx, producer, newRecordForEachPartition()...); err != nil {
 		return 0, 0, err
 	}
-	start, killed := time.Now(), make(chan error, 1)
+	start := time.Now()
+	killed := make(chan error, 1)
 	// c.Kill blocks until the process exits, so call it in a goroutine and keep polling the
 	// consumer. The consumer sends its next fetch only after a poll, so a late poll would inflate
 	// the measured time.
@@ -86,7 +88,8 @@ func newRecordForEachPartition() (records []*kgo.Record) {
 // findCoordinator returns the broker ID of a transactional ID's coordinator.
 func findCoordinator(ctx context.Context, client *kgo.Client, transactionalID string) (int, error) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
-	req.CoordinatorType, req.CoordinatorKeys = 1, []string{transactionalID}
+	req.CoordinatorType = 1
+	req.CoordinatorKeys = []string{transactionalID}
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
 		return 0, err

@@ -126,7 +126,8 @@ func (c *cluster) runSequentialTransactions(ctx context.Context, protocol int, p
 		return s, err
 	}
 	after, err := c.Metrics(ctx)
-	s.requestsPerTransaction, s.raftEntriesPerTransaction = float64(requests.Load())/count, (after[raftEntriesMetric]-before[raftEntriesMetric])/count
+	s.requestsPerTransaction = float64(requests.Load()) / count
+	s.raftEntriesPerTransaction = (after[raftEntriesMetric] - before[raftEntriesMetric]) / count
 	if c.Nodes == nil {
 		s.raftEntriesPerTransaction = math.NaN()
 	}
@@ -148,7 +149,8 @@ func timeTransactions(ctx context.Context, producer, consumer *kgo.Client, parti
 				return
 			}
 			for r := range fetches.RecordsAll() {
-				visibleAt, isLast = append(visibleAt, time.Now()), r.Key != nil
+				visibleAt = append(visibleAt, time.Now())
+				isLast = r.Key != nil
 			}
 		}
 		consumed <- nil
@@ -156,18 +158,22 @@ func timeTransactions(ctx context.Context, producer, consumer *kgo.Client, parti
 	var millis []float64
 	start := time.Now()
 	for isLast := false; !isLast; {
-		began, r := time.Now(), &kgo.Record{Partition: partition, Value: make([]byte, latencyRecordBytes)}
-		if isLast = began.Sub(start) >= d; isLast {
+		began := time.Now()
+		r := &kgo.Record{Partition: partition, Value: make([]byte, latencyRecordBytes)}
+		isLast = began.Sub(start) >= d
+		if isLast {
 			r.Key = []byte("last")
 		}
 		endSent, err := commitRecords(ctx, producer, r)
 		if err != nil {
 			return s, 0, err
 		}
-		millis, endSentAt = append(millis, time.Since(began).Seconds()*1000), append(endSentAt, endSent)
+		millis = append(millis, time.Since(began).Seconds()*1000)
+		endSentAt = append(endSentAt, endSent)
 	}
 	count = float64(len(millis))
-	s.transactionsPerSecond, s.transactionP50Millis = count/time.Since(start).Seconds(), trial.Median(millis)
+	s.transactionsPerSecond = count / time.Since(start).Seconds()
+	s.transactionP50Millis = trial.Median(millis)
 	if err := <-consumed; err != nil {
 		return s, 0, err
 	}

@@ -57,7 +57,8 @@ func parseFlags(args []string) (*options, error) {
 	}
 	o.systems, o.benchmarks = strings.Split(*systems, ","), strings.Split(*parts, ",")
 	if *parts == "" {
-		if o.benchmarks = []string{latencyBenchmark, throughputBenchmark, failoverBenchmark}; o.baselineBinary != "" {
+		o.benchmarks = []string{latencyBenchmark, throughputBenchmark, failoverBenchmark}
+		if o.baselineBinary != "" {
 			o.benchmarks = append(o.benchmarks, overheadBenchmark)
 		}
 	}

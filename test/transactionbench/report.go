@@ -106,7 +106,8 @@ func (r *report) markdown() string {
 	})
 	addRow("Coordinator killed until visible, median, s", func(s *systemResults) string { return formatMedian(s.failoverSeconds) })
 	addRow("Coordinator killed until visible, longest, s", func(s *systemResults) string { return kafkabench.FormatNumber(s.longestFailoverSeconds()) })
-	current, baseline := extractValues(r.throughputByBuild[measuredResultIndex], recordsPerSecond), extractValues(r.throughputByBuild[baselineResultIndex], recordsPerSecond)
+	current := extractValues(r.throughputByBuild[measuredResultIndex], recordsPerSecond)
+	baseline := extractValues(r.throughputByBuild[baselineResultIndex], recordsPerSecond)
 	overhead.Add("Idempotent, records/s", formatMedian(current), formatMedian(baseline), kafkabench.FormatRatio(current, baseline))
 	goals := r.goalsTable()
 	return results.Markdown("Medians of all rounds:", "Measurement", "multiraftd", "Kafka, default", "Kafka, fsync") +
@@ -127,7 +128,8 @@ func (r *report) goalsTable() (t kafkabench.Table) {
 		}
 	}
 	for protocol, ours := range r.multiraftd.latencyByProtocol {
-		prefix, rates := fmt.Sprintf("Back to back, version %d: ", protocol+1), extractValues(ours, transactionsPerSecond)
+		prefix := fmt.Sprintf("Back to back, version %d: ", protocol+1)
+		rates := extractValues(ours, transactionsPerSecond)
 		atLeast(prefix+"rate / Kafka, fsync", rateVsKafkaFsyncMin, rates, extractValues(r.kafkaFsync.latencyByProtocol[protocol], transactionsPerSecond))
 		atLeast(prefix+"rate / Kafka, default", rateVsKafkaDefaultMin, rates, extractValues(r.kafkaDefault.latencyByProtocol[protocol], transactionsPerSecond))
 		atMost(prefix+"p50, ms", transactionP50MillisMax, trial.Median(extractValues(ours, transactionP50)))

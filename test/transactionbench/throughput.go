@@ -77,7 +77,9 @@ func (g *loadGenerator) run(ctx context.Context, d time.Duration) (s throughputS
 			n, commits, runErr := g.runProducer(ctx, producer, start.Add(d))
 			mu.Lock()
 			defer mu.Unlock()
-			records, transactions, err = records+n, transactions+commits, errors.Join(err, runErr)
+			records = records + n
+			transactions = transactions + commits
+			err = errors.Join(err, runErr)
 		})
 	}
 	wg.Wait()
@@ -147,7 +149,8 @@ func (c *cluster) measureThroughput(ctx context.Context, o *options, r *systemRe
 	c.Logf("comparing transactional with idempotent throughput")
 	return c.withLoadGenerator(ctx, o, false, o.warmup/6, func(idempotent *loadGenerator) error {
 		return c.withLoadGenerator(ctx, o, true, o.warmup/6, func(transactional *loadGenerator) error {
-			if err := runAlternatingRounds(ctx, o.rounds, o.duration, [2]*loadGenerator{measuredResultIndex: transactional, baselineResultIndex: idempotent}, &r.throughput); err != nil {
+			err := runAlternatingRounds(ctx, o.rounds, o.duration, [2]*loadGenerator{measuredResultIndex: transactional, baselineResultIndex: idempotent}, &r.throughput)
+			if err != nil {
 				return err
 			}
 			return errors.Join(c.profileLoad(ctx, o, "transactional", transactional), c.profileLoad(ctx, o, "idempotent", idempotent))

@@ -19,7 +19,8 @@ type resourceUsageSample struct {
 }
 
 func sampleResourceUsage(ctx context.Context, c *localcluster.Cluster, nodes []int) (s resourceUsageSample, err error) {
-	if s.ResourceUsage, err = usageOfNodes(c, nodes); err != nil {
+	s.ResourceUsage, err = usageOfNodes(c, nodes)
+	if err != nil {
 		return s, err
 	}
 	metrics, err := c.Metrics(ctx, nodes...)

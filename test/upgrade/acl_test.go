@@ -35,7 +35,8 @@ func (r *upgradeCluster) addIPRangeACLOnOldRelease() (verifyInactive func()) {
 	r.must(add.Run())
 	return func() {
 		out, err := r.MrctlCommand(r.ctx, "acl", "explain", "User:ada", "read", "topic:t", "--from", "10.0.0.1").CombinedOutput()
-		if health := r.runMrctl("", "cluster", "health"); err == nil || !strings.Contains(string(out), "no ACL allows") || !strings.Contains(health, "an ACL never matches") {
+		health := r.runMrctl("", "cluster", "health")
+		if err == nil || !strings.Contains(string(out), "no ACL allows") || !strings.Contains(health, "an ACL never matches") {
 			r.t.Errorf("mrctl acl explain for the old release's CIDR ACL = %v, want a failure with \"no ACL allows\", and \"an ACL never matches\" in cluster health:\n%s%s", err, out, health)
 		}
 		r.runMrctl("", append([]string{"acl", "remove"}, rule...)...)

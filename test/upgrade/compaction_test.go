@@ -73,7 +73,8 @@ func TestCompactionRequiresOptIn(t *testing.T) {
 	r.awaitTopicCompacted("old")
 	for _, args := range [][]string{{"read", "old"}, {"read", "old", "--group", "g"}, {"backup", filepath.Join(t.TempDir(), "backup"), "--topic", "old"}} {
 		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.ClientAddrsFlagValue()}, args...)...).CombinedOutput()
-		if t.Logf("the earlier mrctl %v: %v, %s", args, err, out); err == nil || !strings.Contains(string(out), "Upgrade the client") {
+		t.Logf("the earlier mrctl %v: %v, %s", args, err, out)
+		if err == nil || !strings.Contains(string(out), "Upgrade the client") {
 			t.Errorf("old mrctl %v on a compacted topic = %v, want a failure with \"Upgrade the client\"", args, err)
 		}
 	}

@@ -107,7 +107,8 @@ const firstKafkaClusterVersion = 4
 // Kafka listener if its build supports one.
 func (r *upgradeCluster) SetNodeBinary(id int, build string) {
 	r.Cluster.SetBinary(id, build)
-	if r.SetNodeFlags(id, nil); build == "" || r.oldRelease.clusterVersion >= firstKafkaClusterVersion {
+	r.SetNodeFlags(id, nil)
+	if build == "" || r.oldRelease.clusterVersion >= firstKafkaClusterVersion {
 		r.SetNodeFlags(id, []string{"--kafka-addr", r.kafkaAddrs[id]})
 	}
 }

@@ -116,7 +116,8 @@ func (n *dnsCache) startLookup(host string) (*pendingLookup, []string) {
 func (n *dnsCache) finishLookup(k *cacheEntry, q *pendingLookup) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if k.lookupInProgress = nil; q.err == nil {
+	k.lookupInProgress = nil
+	if q.err == nil {
 		k.addrs = q.addrs
 	}
 	close(q.done)

@@ -47,7 +47,8 @@ func TestLookupIgnoresHangingQueries(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), lookupTimeout/2)
 				defer cancel()
-				if got, err := newDNSCache(r).lookupAddrs(ctx, "node-1"); err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
+				got, err := newDNSCache(r).lookupAddrs(ctx, "node-1")
+				if err != nil || !slices.Equal(got, []string{"127.0.0.1"}) {
 					t.Errorf("lookupAddrs(node-1) = %v, %v, want [127.0.0.1]", got, err)
 				}
 				// Let the hanging queries time out, so that their goroutines exit before the test

@@ -136,7 +136,8 @@ func (n *fakeDNSServer) answerQueries(conn net.PacketConn) {
 		if m.Unpack(buf[:size]) != nil || len(m.Questions) != 1 {
 			continue
 		}
-		m.Response, m.Additionals = true, nil
+		m.Response = true
+		m.Additionals = nil
 		if q := m.Questions[0]; q.Type == dnsmessage.TypeA {
 			for _, ip := range *n.addrs.Load() {
 				m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class},
@@ -158,7 +159,8 @@ func TestDialSplitsTimeoutAcrossAddresses(t *testing.T) {
 	var timeouts []time.Duration
 	conn, err := dialFirstReachable(ctx, "node.test:7071", func(ctx context.Context, _, _ string) (net.Conn, error) {
 		deadline, _ := ctx.Deadline()
-		if timeouts = append(timeouts, time.Until(deadline).Round(time.Hour)); len(timeouts) == 3 {
+		timeouts = append(timeouts, time.Until(deadline).Round(time.Hour))
+		if len(timeouts) == 3 {
 			return reachable, nil
 		}
 		return nil, context.DeadlineExceeded

@@ -43,12 +43,14 @@ func (r resolver) lookupHost(host string) ([]string, error) {
 	defer cancel()
 	l := &hostLookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(addressFamilies)), pendingIPFamilyCount: len(addressFamilies)}
 	l.startQuery("ip", host, len(addressFamilies))
-	splitFamilies, skipSearchDomains := time.After(separateIPv4IPv6QueryDelay), time.After(separateIPv4IPv6QueryDelay+skipSearchDomainsDelay)
+	splitFamilies := time.After(separateIPv4IPv6QueryDelay)
+	skipSearchDomains := time.After(separateIPv4IPv6QueryDelay + skipSearchDomainsDelay)
 	var graceOver <-chan time.Time
 	for l.pendingIPFamilyCount > 0 {
 		select {
 		case a := <-l.results:
-			if l.addResult(a); graceOver == nil && len(l.foundAddrs) > 0 {
+			l.addResult(a)
+			if graceOver == nil && len(l.foundAddrs) > 0 {
 				graceOver = time.After(additionalAddrsWaitMax)
 			}
 		case <-splitFamilies:
@@ -107,7 +109,8 @@ func isNotFound(err error) bool {
 func uniqueAddrStrings(found []netip.Addr) (all []string) {
 	seen := map[netip.Addr]bool{}
 	for _, a := range found {
-		if a = a.Unmap(); !seen[a] {
+		a = a.Unmap()
+		if !seen[a] {
 			seen[a] = true
 			all = append(all, a.String())
 		}

@@ -132,7 +132,9 @@ func elementFieldTableOf(d protoreflect.MessageDescriptor) *elementFieldTable {
 // lengths.
 func (s *elementFieldTable) remainingElementBudget(b []byte, budget int) int {
 	for len(b) > 0 && budget >= 0 {
-		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
+		number := protowire.Number(b[0] >> 3)
+		kind := protowire.Type(b[0] & 7)
+		n := 1
 		if b[0] >= 0x80 {
 			number, kind, n = protowire.ConsumeTag(b)
 		}
@@ -141,7 +143,8 @@ func (s *elementFieldTable) remainingElementBudget(b []byte, budget int) int {
 		}
 		b = b[n:]
 		if kind != protowire.BytesType {
-			if n = encodedValueLen(number, kind, b); n < 0 {
+			n = encodedValueLen(number, kind, b)
+			if n < 0 {
 				return budget
 			}
 			b = b[n:]
@@ -149,7 +152,8 @@ func (s *elementFieldTable) remainingElementBudget(b []byte, budget int) int {
 		}
 		var content []byte
 		if len(b) > 0 && b[0] < 0x80 && int(b[0]) < len(b) {
-			content, n = b[1:1+int(b[0])], 1+int(b[0])
+			content = b[1 : 1+int(b[0])]
+			n = 1 + int(b[0])
 		} else if content, n = protowire.ConsumeBytes(b); n < 0 {
 			return budget
 		}

@@ -100,7 +100,8 @@ func (c *conn) enforceLimitsOnRead(b []byte, err error) (int, error) {
 	if !c.forceClosed {
 		c.inboundParser.feed(b)
 	}
-	resets, headersTooLarge := c.pendingStreamResetCount, c.headerBlockBytes > headerBlockBytesMax
+	resets := c.pendingStreamResetCount
+	headersTooLarge := c.headerBlockBytes > headerBlockBytesMax
 	c.pendingStreamResetCount = 0
 	c.mu.Unlock()
 	if resets > 0 {
@@ -172,7 +173,8 @@ func WriteBuffers(to net.Conn, b net.Buffers) error {
 // writeTrackingProgress writes b and updates lastWriteProgressAt meanwhile. It closes the
 // connection if the write fails or makes no progress for WriteTimeout.
 func (c *conn) writeTrackingProgress(b net.Buffers) (written int, err error) {
-	timeout, stalledSince := c.listener.limits.WriteTimeout, time.Now()
+	timeout := c.listener.limits.WriteTimeout
+	stalledSince := time.Now()
 	for {
 		var n int64
 		if err = c.SetWriteDeadline(time.Now().Add(min(timeout, writeRetryInterval))); err == nil {
@@ -324,7 +326,8 @@ func (r *inboundFrameSink) onData(stream uint32, piece []byte) {
 	if u == nil || u.halfClosed {
 		return
 	}
-	if c.addPartialMessageBytes(u.consume(piece)); u.partialMessageBytes == 0 {
+	c.addPartialMessageBytes(u.consume(piece))
+	if u.partialMessageBytes == 0 {
 		u.partialMessageSeq = 0
 	}
 }

@@ -19,7 +19,8 @@ func TestWriteTimeoutRestartsOnProgress(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			server, client := net.Pipe()
 			c := newConn(server, Listen(nil, Config{NonHTTP2: true, Limits: Limits{WriteTimeout: timeout}}), "host")
-			ctx, written := ContextWithConn(t.Context(), c), make(chan error, 1)
+			ctx := ContextWithConn(t.Context(), c)
+			written := make(chan error, 1)
 			go func() { written <- WriteBuffers(c, net.Buffers{make([]byte, reads*writeProgressBytesMin)}) }()
 			for range reads {
 				<-time.After(time.Second)

@@ -70,7 +70,8 @@ func startEchoServerOn(t *testing.T, l *Listener) *testServer {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	s := &testServer{Listener: l, t: t, ctx: ctx, addr: l.Addr().String()}
 	opts := append(s.ServerOptions(), grpc.UnknownServiceHandler(s.echoMessages), grpc.WaitForHandlers(true))
-	if s.configureTLS(); s.certs != nil {
+	s.configureTLS()
+	if s.certs != nil {
 		// Copy the server's config now, because some tests later replace s.certs to change only the
 		// client.
 		config := s.certs.server

@@ -54,14 +54,16 @@ func (f *frameParser) feed(b []byte) {
 		switch {
 		case f.prefaceBytesLeft > 0:
 			n := min(f.prefaceBytesLeft, len(b))
-			f.prefaceBytesLeft, b = f.prefaceBytesLeft-n, b[n:]
+			f.prefaceBytesLeft = f.prefaceBytesLeft - n
+			b = b[n:]
 		case f.payloadBytesLeft > 0:
 			n := min(f.payloadBytesLeft, len(b))
 			f.parsePayload(b[:n])
 			b = b[n:]
 		default:
 			n := copy(f.headerBuf[f.headerLen:], b)
-			f.headerLen, b = f.headerLen+n, b[n:]
+			f.headerLen = f.headerLen + n
+			b = b[n:]
 			if f.headerLen == frameHeaderBytes {
 				f.parseHeader()
 			}
@@ -86,7 +88,8 @@ func (f *frameParser) parsePayload(b []byte) {
 	f.payloadBytesLeft -= len(b)
 	if f.frameType == frameData {
 		if f.paddingBytes == unknownPadding {
-			f.paddingBytes, b = int(b[0]), b[1:]
+			f.paddingBytes = int(b[0])
+			b = b[1:]
 		}
 		if extra := f.paddingBytes - f.payloadBytesLeft; extra > 0 {
 			b = b[:max(0, len(b)-extra)]
@@ -108,7 +111,8 @@ func (f *frameParser) finishFrame() {
 		f.sink.onGoAway(binary.BigEndian.Uint32(f.headerBuf[4:]))
 	}
 	f.headerLen = 0
-	if reset := f.frameType == frameRST; reset || (f.frameType == frameData || f.frameType == frameHeaders) && f.flags&flagEndStream != 0 {
+	reset := f.frameType == frameRST
+	if reset || (f.frameType == frameData || f.frameType == frameHeaders) && f.flags&flagEndStream != 0 {
 		f.sink.onStreamEnd(f.streamID, reset)
 	}
 }
@@ -127,16 +131,21 @@ func (m *grpcMessageTracker) consume(b []byte) (change int64) {
 	for len(b) > 0 {
 		if m.prefixBytesRead < grpcPrefixBytes {
 			n := copy(m.lengthPrefix[m.prefixBytesRead:], b)
-			m.prefixBytesRead, m.partialMessageBytes, b = m.prefixBytesRead+n, m.partialMessageBytes+int64(n), b[n:]
+			m.prefixBytesRead = m.prefixBytesRead + n
+			m.partialMessageBytes = m.partialMessageBytes + int64(n)
+			b = b[n:]
 			if m.prefixBytesRead < grpcPrefixBytes {
 				break
 			}
 			m.messageBytesLeft = int64(binary.BigEndian.Uint32(m.lengthPrefix[1:]))
 		}
 		n := min(m.messageBytesLeft, int64(len(b)))
-		m.messageBytesLeft, m.partialMessageBytes, b = m.messageBytesLeft-n, m.partialMessageBytes+n, b[n:]
+		m.messageBytesLeft = m.messageBytesLeft - n
+		m.partialMessageBytes = m.partialMessageBytes + n
+		b = b[n:]
 		if m.messageBytesLeft == 0 {
-			m.prefixBytesRead, m.partialMessageBytes = 0, 0
+			m.prefixBytesRead = 0
+			m.partialMessageBytes = 0
 		}
 	}
 	return m.partialMessageBytes - before

@@ -43,7 +43,8 @@ func (r *recordingSink) equal(o *recordingSink) bool {
 
 // writeRandomFrame writes one random frame and records the expected events in want.
 func writeRandomFrame(t *rapid.T, fr *http2.Framer, want *recordingSink) {
-	stream, last := rapid.Uint32Range(1, 5).Draw(t, "stream"), rapid.Bool().Draw(t, "last")
+	stream := rapid.Uint32Range(1, 5).Draw(t, "stream")
+	last := rapid.Bool().Draw(t, "last")
 	var err error
 	switch rapid.IntRange(0, 6).Draw(t, "kind") {
 	case 0:
@@ -52,7 +53,8 @@ func writeRandomFrame(t *rapid.T, fr *http2.Framer, want *recordingSink) {
 		want.onData(stream, content)
 		err = fr.WriteData(stream, last, content)
 	case 1:
-		content, padding := rapid.SliceOfN(rapid.Byte(), 0, 40).Draw(t, "content"), rapid.IntRange(0, 255).Draw(t, "padding")
+		content := rapid.SliceOfN(rapid.Byte(), 0, 40).Draw(t, "content")
+		padding := rapid.IntRange(0, 255).Draw(t, "padding")
 		want.onFrameHeader(frameData, stream, 1+len(content)+padding)
 		want.onData(stream, content)
 		err = fr.WriteDataPadded(stream, last, content, make([]byte, padding))
@@ -62,19 +64,24 @@ func writeRandomFrame(t *rapid.T, fr *http2.Framer, want *recordingSink) {
 	case 3:
 		want.onFrameHeader(frameRST, stream, 4)
 		want.onStreamEnd(stream, true)
-		err, last = fr.WriteRSTStream(stream, http2.ErrCodeCancel), false
+		err = fr.WriteRSTStream(stream, http2.ErrCodeCancel)
+		last = false
 	case 4:
-		code, why := rapid.Uint32().Draw(t, "code"), rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(t, "why")
+		code := rapid.Uint32().Draw(t, "code")
+		why := rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(t, "why")
 		want.onFrameHeader(frameGoAway, 0, 8+len(why))
 		want.onGoAway(code)
-		err, last = fr.WriteGoAway(7, http2.ErrCode(code), why), false
+		err = fr.WriteGoAway(7, http2.ErrCode(code), why)
+		last = false
 	case 5:
 		want.onFrameHeader(byte(http2.FramePing), 0, 8)
 		// A PING's ACK flag has the same bit as END_STREAM, and must not be mistaken for it.
-		err, last = fr.WritePing(true, [8]byte{1}), false
+		err = fr.WritePing(true, [8]byte{1})
+		last = false
 	default:
 		want.onFrameHeader(byte(http2.FrameWindowUpdate), stream, 4)
-		err, last = fr.WriteWindowUpdate(stream, 1), false
+		err = fr.WriteWindowUpdate(stream, 1)
+		last = false
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -88,7 +95,8 @@ func TestFrameParserHandlesAnySplit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var wire bytes.Buffer
 		wire.WriteString(http2.ClientPreface)
-		fr, want := http2.NewFramer(&wire, nil), &recordingSink{dataByStream: map[uint32]string{}}
+		fr := http2.NewFramer(&wire, nil)
+		want := &recordingSink{dataByStream: map[uint32]string{}}
 		for range rapid.IntRange(0, 12).Draw(t, "frames") {
 			writeRandomFrame(t, fr, want)
 		}
@@ -142,7 +150,8 @@ func FuzzFrames(f *testing.F) {
 			rest = rest[n:]
 		}
 		costs := int64(len(b) / frameHeaderBytes * frameMemoryOverheadBytes)
-		if held := l.partialMessageBytes.Load(); held < 0 || held > int64(len(b))+costs || l.openStreamCount.Load() != int64(len(c.inboundStreams)) {
+		held := l.partialMessageBytes.Load()
+		if held < 0 || held > int64(len(b))+costs || l.openStreamCount.Load() != int64(len(c.inboundStreams)) {
 			t.Fatalf("after parsing %d bytes: %d partial message bytes and %d open streams, want 0 to %d bytes and %d streams", len(b), held, l.openStreamCount.Load(), int64(len(b))+costs, len(c.inboundStreams))
 		}
 		c.untrackAllStreams()

@@ -59,7 +59,9 @@ func TestPartialMessageLimitCountsOverhead(t *testing.T) {
 func TestPartialMessageIsReleasedOnStreamEnd(t *testing.T) {
 	s := startEchoServer(t, veryHighLimits())
 	c := s.dial()
-	reset, half, whole := s.sendPartialMessage(c, 1000, 600), s.sendPartialMessage(c, 1000, 600), s.sendPartialMessage(c, 1000, 600)
+	reset := s.sendPartialMessage(c, 1000, 600)
+	half := s.sendPartialMessage(c, 1000, 600)
+	whole := s.sendPartialMessage(c, 1000, 600)
 	s.must(c.Reset(reset))
 	s.must(c.Send(half, nil, true)) // half-close the stream in the middle of the message
 	s.must(c.Send(whole, make([]byte, 400), false))
@@ -80,7 +82,8 @@ func TestPartialMessageIsReleasedOnStreamEnd(t *testing.T) {
 
 func TestStreamLimitGuaranteesStreamsPerConn(t *testing.T) {
 	limits := veryHighLimits()
-	limits.StreamsMax, limits.GuaranteedStreamsPerConn = 20, 2
+	limits.StreamsMax = 20
+	limits.GuaranteedStreamsPerConn = 2
 	s := startEchoServer(t, limits)
 	greedy := s.dial()
 	open := func() uint32 {
@@ -124,7 +127,8 @@ func TestConnectionLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			limits := veryHighLimits()
-			limits.ConnectionsMax, limits.ConnectionsPerHostMax = tc.limits.ConnectionsMax, tc.limits.ConnectionsPerHostMax
+			limits.ConnectionsMax = tc.limits.ConnectionsMax
+			limits.ConnectionsPerHostMax = tc.limits.ConnectionsPerHostMax
 			s := startEchoServer(t, limits)
 			dial := func(from string) *guardtest.Client {
 				c, err := s.dialFrom(from)
@@ -160,7 +164,8 @@ func TestConnectionLimits(t *testing.T) {
 
 func TestConnectionRateLimitPerHost(t *testing.T) {
 	limits := veryHighLimits()
-	limits.ConnectionsPerHostMax, limits.ConnectsPerSecond = 3, 1e-9
+	limits.ConnectionsPerHostMax = 3
+	limits.ConnectsPerSecond = 1e-9
 	s := startEchoServer(t, limits)
 	for range limits.ConnectionsPerHostMax {
 		c := s.dial()
@@ -178,7 +183,8 @@ func TestConnectionRateLimitPerHost(t *testing.T) {
 
 func TestStreamResetLimitBlocksHost(t *testing.T) {
 	limits := veryHighLimits()
-	limits.StreamResetBurst, limits.StreamResetsPerSecond = 10, 1e-9
+	limits.StreamResetBurst = 10
+	limits.StreamResetsPerSecond = 1e-9
 	s := startEchoServer(t, limits)
 	reset := func(c *guardtest.Client, n int) {
 		for range n {
@@ -187,7 +193,8 @@ func TestStreamResetLimitBlocksHost(t *testing.T) {
 			s.must(c.Reset(id))
 		}
 	}
-	first, second := s.dial(), s.dial()
+	first := s.dial()
+	second := s.dial()
 	reset(first, 6)
 	s.must(first.Ping())
 	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAckCount == 1 }))
@@ -234,7 +241,8 @@ func TestTokenBucketRefillsAndGoesNegative(t *testing.T) {
 
 func TestListenerEvictsIdleHosts(t *testing.T) {
 	limits := veryHighLimits()
-	limits.ConnectionsPerHostMax, limits.ConnectsPerSecond = 2, 1e-9
+	limits.ConnectionsPerHostMax = 2
+	limits.ConnectsPerSecond = 1e-9
 	l := newTestListener(nil, limits)
 	stays := newConn(nil, l, "connected")
 	if !l.admitConn(stays) {
@@ -250,7 +258,8 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 		// The Listener discards a host's state only after the host's rate limit buckets have
 		// refilled. Simulate that refill for every host except host 7, which must therefore be
 		// kept.
-		if l.hosts[c.host].connectBucket.tokens = 2; i == 7 {
+		l.hosts[c.host].connectBucket.tokens = 2
+		if i == 7 {
 			l.hosts[c.host].connectBucket.tokens = 1
 		}
 		l.mu.Unlock()
@@ -331,9 +340,12 @@ func TestZeroLimitsRejectEverything(t *testing.T) {
 	for name, zero := range map[string]func(*Limits){
 		"Connections":        func(l *Limits) { l.ConnectionsMax = 0 },
 		"ConnectionsPerHost": func(l *Limits) { l.ConnectionsPerHostMax = 0 },
-		"Streams":            func(l *Limits) { l.StreamsMax, l.GuaranteedStreamsPerConn = 0, 0 },
-		"PartialBytes":       func(l *Limits) { l.PartialMessageBytesMax = 0 },
-		"WriteTimeout":       func(l *Limits) { l.WriteTimeout = 0 },
+		"Streams": func(l *Limits) {
+			l.StreamsMax = 0
+			l.GuaranteedStreamsPerConn = 0
+		},
+		"PartialBytes": func(l *Limits) { l.PartialMessageBytesMax = 0 },
+		"WriteTimeout": func(l *Limits) { l.WriteTimeout = 0 },
 	} {
 		limits := veryHighLimits()
 		zero(&limits)

@@ -128,9 +128,11 @@ func (a *messageReceiveState) decompress(b []byte) ([]byte, error) {
 	out, err := inflate(b, l.limits.MessageBytesMax, a.reserveMemory)
 	switch {
 	case errors.Is(err, errInflateNoMemory):
-		a.limitErr, err = l.errNoMemory, nil
+		a.limitErr = l.errNoMemory
+		err = nil
 	case errors.Is(err, errInflateTooLarge):
-		a.limitErr, err = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes", l.limits.MessageBytesMax), nil
+		a.limitErr = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes", l.limits.MessageBytesMax)
+		err = nil
 	}
 	if a.limitErr != nil {
 		l.counters.Inflated.Add(1)

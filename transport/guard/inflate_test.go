@@ -50,14 +50,16 @@ func (s *testServer) awaitCallStatus(c *guardtest.Client, id uint32) (outcome st
 
 func TestCompressedCallsSucceed(t *testing.T) {
 	limits := veryHighLimits()
-	limits.ProtocolViolationBurst, limits.ProtocolViolationsPerSecond = 3, 1e-9
+	limits.ProtocolViolationBurst = 3
+	limits.ProtocolViolationsPerSecond = 1e-9
 	s := startEchoServer(t, limits)
 	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()), grpc.WithDefaultCallOptions(grpc.UseCompressor(grpcgzip.Name)))
 	s.must(err)
 	defer func() { s.must(conn.Close()) }()
 	for _, size := range []int{0, 1, 100, 1 << 20} {
 		for range 5 {
-			if err := conn.Invoke(s.ctx, "/any.Known/Call", wrapperspb.Bytes(make([]byte, size)), new(wrapperspb.BytesValue)); err != nil {
+			err := conn.Invoke(s.ctx, "/any.Known/Call", wrapperspb.Bytes(make([]byte, size)), new(wrapperspb.BytesValue))
+			if err != nil {
 				t.Fatalf("gzip call with %d bytes failed: %v", size, err)
 			}
 		}
@@ -67,7 +69,8 @@ func TestCompressedCallsSucceed(t *testing.T) {
 
 func TestDecompressedSizeIsLimited(t *testing.T) {
 	limits := veryHighLimits()
-	limits.MessageBytesMax, limits.DecompressedBytesMax = 1<<20, 5<<19
+	limits.MessageBytesMax = 1 << 20
+	limits.DecompressedBytesMax = 5 << 19
 	s := startEchoServer(t, limits)
 	message := func(size int) []byte {
 		b, err := proto.Marshal(wrapperspb.Bytes(make([]byte, size)))
@@ -115,11 +118,13 @@ func TestInvalidGzipCountsAsViolation(t *testing.T) {
 	for what, message := range map[string][]byte{"no gzip": make([]byte, 20), "half of it": good[:len(good)/2]} {
 		t.Run(what, func(t *testing.T) {
 			limits := veryHighLimits()
-			limits.ProtocolViolationBurst, limits.ProtocolViolationsPerSecond = 1, 1e-9
+			limits.ProtocolViolationBurst = 1
+			limits.ProtocolViolationsPerSecond = 1e-9
 			s := startEchoServer(t, limits)
 			c := s.dial()
 			// gRPC status 13 is INTERNAL.
-			if outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message, true)); !strings.HasPrefix(outcome, "13 ") {
+			outcome := s.awaitCallStatus(c, s.sendGzipped(c, "/any.Known/Call", message, true))
+			if !strings.HasPrefix(outcome, "13 ") {
 				t.Errorf("call with invalid gzip data: status = %q, want 13 (Internal)", outcome)
 			}
 			s.sendGzipped(c, "/any.Known/Call", message, true)
@@ -139,7 +144,10 @@ func FuzzInflate(f *testing.F) {
 				packed[int(damage)%len(packed)] ^= byte(damage >> 8)
 			}
 			room := 0
-			out, err := inflate(packed, most, func(n int) bool { room += n; return room <= 2*most })
+			out, err := inflate(packed, most, func(n int) bool {
+				room += n
+				return room <= 2*most
+			})
 			if len(out) > room || room > 2*most && !errors.Is(err, errInflateNoMemory) || err == nil && len(out) > most {
 				t.Fatalf("inflate(%d bytes) = %d bytes, %v with %d reserved, want output within the reservation and the limit %d, and errInflateNoMemory if a reservation is denied", len(packed), len(out), err, room, most)
 			}

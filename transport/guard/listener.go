@@ -85,7 +85,8 @@ type tokenBucket struct {
 
 // refill adds the tokens accrued since the last refill, up to burst.
 func (a *tokenBucket) refill(rate float64, burst int, now time.Time) {
-	a.tokens, a.refilledAt = min(float64(burst), a.tokens+rate*now.Sub(a.refilledAt).Seconds()), now
+	a.tokens = min(float64(burst), a.tokens+rate*now.Sub(a.refilledAt).Seconds())
+	a.refilledAt = now
 }
 
 // spend takes n tokens and reports whether enough were available. The balance can go negative, down
@@ -163,7 +164,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) admitConn(c *conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h, now := l.hosts[c.host], time.Now()
+	h := l.hosts[c.host]
+	now := time.Now()
 	if h == nil {
 		l.evictIdleHosts(now)
 		full := func(burst int) tokenBucket { return tokenBucket{tokens: float64(burst), refilledAt: now} }

@@ -157,16 +157,21 @@ func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 func (l *Listener) logRefusedConnection(c *conn) {
 	l.mu.Lock()
 	l.refusedConnsSinceWarning++
-	refused, open, now := l.refusedConnsSinceWarning, len(l.conns), time.Now()
-	hostConns, why := 0, status.Convert(l.overflow.RejectErr).Message()
+	refused := l.refusedConnsSinceWarning
+	open := len(l.conns)
+	now := time.Now()
+	hostConns := 0
+	why := status.Convert(l.overflow.RejectErr).Message()
 	if h := l.hosts[c.host]; h != nil {
-		if hostConns = h.connCount; h.streamResetBucket.tokens < 0 || h.violationBucket.tokens < 0 {
+		hostConns = h.connCount
+		if h.streamResetBucket.tokens < 0 || h.violationBucket.tokens < 0 {
 			why = "the connecting host recently canceled too many gRPC calls or violated the protocol too often"
 		}
 	}
 	due := now.Sub(l.lastWarningAt) >= refusalWarningInterval
 	if due {
-		l.refusedConnsSinceWarning, l.lastWarningAt = 0, now
+		l.refusedConnsSinceWarning = 0
+		l.lastWarningAt = now
 	}
 	l.mu.Unlock()
 	if due {

@@ -57,7 +57,8 @@ func (s *testServer) callForStatus(c *guardtest.Client, path string) (outcome st
 	// reports.
 	_ = c.Send(id, nil, true)
 	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
-		if outcome = seen.StreamOutcomes[id]; outcome == "" && seen.Closed {
+		outcome = seen.StreamOutcomes[id]
+		if outcome == "" && seen.Closed {
 			outcome = "closed " + seen.GoAwayReason
 		}
 		return outcome != ""
@@ -77,7 +78,8 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 				t.Fatalf("call within the connection limit: status = %q, want 0 (OK)", outcome)
 			}
 		}
-		operator, node := s.mustDial("127.0.0.1"), s.mustDial("127.0.0.9")
+		operator := s.mustDial("127.0.0.1")
+		node := s.mustDial("127.0.0.9")
 		for _, try := range []struct {
 			who        *guardtest.Client
 			path, want string
@@ -141,7 +143,8 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 		// refusalWarningInterval, so it finished writing long before it counted the last connection.
 		s.Listener.mu.Lock()
 		defer s.Listener.mu.Unlock()
-		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
+		got := log.String()
+		if strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
 			t.Errorf("log after 100 refused connections:\n%s\nwant one \"refusing new connections\" line with host=127.0.0.3", got)
 		}
 	})

@@ -18,7 +18,8 @@ type guardedRegistrar struct{ grpc.ServiceRegistrar }
 // RegisterService implements grpc.ServiceRegistrar.
 func (r guardedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 	wrapped := *d
-	wrapped.Methods, wrapped.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
+	wrapped.Methods = slices.Clone(d.Methods)
+	wrapped.Streams = slices.Clone(d.Streams)
 	for i, m := range d.Methods {
 		wrapped.Methods[i].Handler = func(srv any, ctx context.Context, dec func(any) error, in grpc.UnaryServerInterceptor) (any, error) {
 			a := &messageReceiveState{conn: connOf(ctx)}

@@ -170,7 +170,8 @@ func (c *conn) enforceLimitsOnTLSRead(b []byte, err error) (int, error) {
 		}
 		return 0, errPlaintext
 	}
-	if c.tlsHandshakeBytesRead += len(b); c.tlsHandshakeBytesRead > tlsHandshakeBytesMax {
+	c.tlsHandshakeBytesRead += len(b)
+	if c.tlsHandshakeBytesRead > tlsHandshakeBytesMax {
 		return 0, errHandshakeTooLarge
 	}
 	return len(b), err

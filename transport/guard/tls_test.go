@@ -50,9 +50,12 @@ func newTestCerts() (*testCerts, error) {
 	roots := x509.NewCertPool()
 	roots.AddCert(cert)
 	common := &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}, MinVersion: tls.VersionTLS13}
-	server, client := common.Clone(), common.Clone()
-	server.ClientAuth, server.ClientCAs = tls.RequireAndVerifyClientCert, roots
-	client.RootCAs, client.ServerName = roots, "127.0.0.1"
+	server := common.Clone()
+	client := common.Clone()
+	server.ClientAuth = tls.RequireAndVerifyClientCert
+	server.ClientCAs = roots
+	client.RootCAs = roots
+	client.ServerName = "127.0.0.1"
 	return &testCerts{server, client}, nil
 }
 

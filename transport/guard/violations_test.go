@@ -47,7 +47,9 @@ func (s *testServer) callAndCheckStatus(c *guardtest.Client, path string, validM
 	s.t.Helper()
 	id, err := c.OpenStream(path)
 	s.must(err)
-	message, status := []byte{0xff}, "13 " // gRPC status 13 is INTERNAL
+	// gRPC status 13 is INTERNAL
+	message := []byte{0xff}
+	status := "13 "
 	if validMessage {
 		message, status = nil, "0 "
 	}
@@ -97,7 +99,8 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testkit.WithFakeClock(t, func(t *testing.T) {
 				limits := veryHighLimits()
-				limits.ProtocolViolationBurst, limits.ProtocolViolationsPerSecond = 3, 1e-9
+				limits.ProtocolViolationBurst = 3
+				limits.ProtocolViolationsPerSecond = 1e-9
 				s := startEchoServer(t, limits)
 				first := s.dial()
 				for range 3 {
@@ -136,9 +139,12 @@ func TestPartialMessageEvictionCountsAsViolation(t *testing.T) {
 	limits := veryHighLimits()
 	// Each partial message below counts as 1,061 bytes: 800 of data, the 5-byte prefix, and 128 of
 	// overhead for each of its 2 frames. Only one such message fits within the limit.
-	limits.PartialMessageBytesMax, limits.ProtocolViolationBurst, limits.ProtocolViolationsPerSecond = 2000, 1, 1e-9
+	limits.PartialMessageBytesMax = 2000
+	limits.ProtocolViolationBurst = 1
+	limits.ProtocolViolationsPerSecond = 1e-9
 	s := startEchoServer(t, limits)
-	first, second := s.dial(), s.dial()
+	first := s.dial()
+	second := s.dial()
 	s.sendPartialMessage(first, 4000, 800)
 	// This second message exceeds the memory limit, so the server must close the first connection.
 	s.sendPartialMessage(second, 4000, 800)

@@ -148,11 +148,13 @@ func (f *Files) currentCerts() *loadedCerts {
 	// Stat the files before reading them. If a file changes during the read, the next call then
 	// detects the change.
 	seen := f.cfg.statFiles()
-	changed, now := !slices.EqualFunc(seen[:], f.lastFileMetadata[:], fileMetadata.same), time.Now()
+	changed := !slices.EqualFunc(seen[:], f.lastFileMetadata[:], fileMetadata.same)
+	now := time.Now()
 	if !changed && (f.loadErr == "" || now.Sub(f.lastLoadAttempt) < reloadRetryInterval) {
 		return f.activeCerts
 	}
-	f.lastFileMetadata, f.lastLoadAttempt = seen, now
+	f.lastFileMetadata = seen
+	f.lastLoadAttempt = now
 	next, errs := f.cfg.loadCerts()
 	if len(errs) == 0 && f.localNodeID != 0 {
 		if err := f.cfg.checkNodeID(next, f.localNodeID); err != nil {
@@ -160,7 +162,8 @@ func (f *Files) currentCerts() *loadedCerts {
 		}
 	}
 	before := f.loadErr
-	if f.loadErr = strings.Join(errs, "; "); f.loadErr != "" {
+	f.loadErr = strings.Join(errs, "; ")
+	if f.loadErr != "" {
 		if changed || f.loadErr != before {
 			f.cfg.Counters.ReloadFailures.Add(1)
 			f.cfg.Logger.Warn("cannot reload changed TLS certificate files; the previous certificates stay in use", "why", errs)
@@ -189,10 +192,14 @@ func (c *Config) statFiles() (all [3]fileMetadata) {
 // Complain logs a warning about a failed TLS handshake with remoteAddr. To avoid flooding the log,
 // it uses debug level if the previous warning was identical or was logged less than a second ago.
 func (f *Files) Complain(remoteAddr string, err error) {
-	text, log, now := remoteAddr+err.Error(), f.cfg.Logger.Debug, time.Now()
+	text := remoteAddr + err.Error()
+	log := f.cfg.Logger.Debug
+	now := time.Now()
 	f.mu.Lock()
 	if text != f.lastHandshakeWarning && now.Sub(f.lastHandshakeWarningAt) >= handshakeWarningInterval {
-		f.lastHandshakeWarning, f.lastHandshakeWarningAt, log = text, now, f.cfg.Logger.Warn
+		f.lastHandshakeWarning = text
+		f.lastHandshakeWarningAt = now
+		log = f.cfg.Logger.Warn
 	}
 	f.mu.Unlock()
 	log("TLS handshake failed", "settings", "--"+f.cfg.Name+"-*", "with", remoteAddr, "err", err)
@@ -208,7 +215,8 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	if !p.Set() && serverName == "" {
 		return nil, nil
 	}
-	c, f := Config{Paths: p}, &configProblems{flagPrefix: "tls"}
+	c := Config{Paths: p}
+	f := &configProblems{flagPrefix: "tls"}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: serverName}
 	if p.CA != "" {
 		cfg.RootCAs = c.readRootCAs(f)

@@ -69,7 +69,8 @@ func (d *testCertAuthority) writeFile(name, content string) string {
 }
 
 func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
-	d, other := newTestCertAuthority(t), newTestCertAuthority(t)
+	d := newTestCertAuthority(t)
+	other := newTestCertAuthority(t)
 	d.issueNode("good", 1, d.Until())
 	d.issueNode("old", 1, time.Now().Add(-time.Hour))
 	other.issueNode("foreign", 1, other.Until())
@@ -86,18 +87,21 @@ func TestLoadErrorsMentionFlagAndFile(t *testing.T) {
 		paths tlsfiles.Paths
 		want  []string
 	}{
-		"no key":           {change(func(p *tlsfiles.Paths) { p.Key = "" }), []string{"--peer-tls-key is missing: "}},
-		"no certificate":   {change(func(p *tlsfiles.Paths) { p.Cert = "" }), []string{"--peer-tls-cert is missing: "}},
-		"a CA alone":       {tlsfiles.Paths{CA: d.filePath("ca.crt")}, []string{"--peer-tls-cert is missing: "}},
-		"no CA":            {change(func(p *tlsfiles.Paths) { p.CA = "" }), []string{"--peer-tls-ca is missing: "}},
-		"no such files":    {tlsfiles.Paths{Cert: "/no/c", Key: "/no/k", CA: "/no/ca"}, []string{"--peer-tls-ca /no/ca: no such file", "--peer-tls-cert /no/c: no such file", "--peer-tls-key /no/k: no such file"}},
-		"a directory":      {change(func(p *tlsfiles.Paths) { p.Key = d.dir }), []string{"--peer-tls-key " + d.dir + ": not a regular file"}},
-		"no PEM":           {change(func(p *tlsfiles.Paths) { p.Cert = p.Key }), []string{"good.key: the file contains no certificate"}},
-		"a broken one":     {change(func(p *tlsfiles.Paths) { p.CA = garbage }), []string{"--peer-tls-ca " + garbage + ": x509: "}},
-		"a large one":      {change(func(p *tlsfiles.Paths) { p.CA = large }), []string{"--peer-tls-ca " + large + ": the file is larger than"}},
-		"another's key":    {change(func(p *tlsfiles.Paths) { p.Key = d.filePath("old.key") }), []string{"--peer-tls-key " + d.filePath("old.key") + ": the private key does not match the certificate in " + d.filePath("good.crt")}},
-		"expired":          {d.paths("old"), []string{"--peer-tls-cert " + d.filePath("old.crt") + ": the certificate expired at "}},
-		"of another CA":    {change(func(p *tlsfiles.Paths) { *p = other.paths("foreign"); p.CA = d.filePath("ca.crt") }), []string{"foreign.crt: the certificate does not chain to a CA in --peer-tls-ca (file " + d.filePath("ca.crt")}},
+		"no key":         {change(func(p *tlsfiles.Paths) { p.Key = "" }), []string{"--peer-tls-key is missing: "}},
+		"no certificate": {change(func(p *tlsfiles.Paths) { p.Cert = "" }), []string{"--peer-tls-cert is missing: "}},
+		"a CA alone":     {tlsfiles.Paths{CA: d.filePath("ca.crt")}, []string{"--peer-tls-cert is missing: "}},
+		"no CA":          {change(func(p *tlsfiles.Paths) { p.CA = "" }), []string{"--peer-tls-ca is missing: "}},
+		"no such files":  {tlsfiles.Paths{Cert: "/no/c", Key: "/no/k", CA: "/no/ca"}, []string{"--peer-tls-ca /no/ca: no such file", "--peer-tls-cert /no/c: no such file", "--peer-tls-key /no/k: no such file"}},
+		"a directory":    {change(func(p *tlsfiles.Paths) { p.Key = d.dir }), []string{"--peer-tls-key " + d.dir + ": not a regular file"}},
+		"no PEM":         {change(func(p *tlsfiles.Paths) { p.Cert = p.Key }), []string{"good.key: the file contains no certificate"}},
+		"a broken one":   {change(func(p *tlsfiles.Paths) { p.CA = garbage }), []string{"--peer-tls-ca " + garbage + ": x509: "}},
+		"a large one":    {change(func(p *tlsfiles.Paths) { p.CA = large }), []string{"--peer-tls-ca " + large + ": the file is larger than"}},
+		"another's key":  {change(func(p *tlsfiles.Paths) { p.Key = d.filePath("old.key") }), []string{"--peer-tls-key " + d.filePath("old.key") + ": the private key does not match the certificate in " + d.filePath("good.crt")}},
+		"expired":        {d.paths("old"), []string{"--peer-tls-cert " + d.filePath("old.crt") + ": the certificate expired at "}},
+		"of another CA": {change(func(p *tlsfiles.Paths) {
+			*p = other.paths("foreign")
+			p.CA = d.filePath("ca.crt")
+		}), []string{"foreign.crt: the certificate does not chain to a CA in --peer-tls-ca (file " + d.filePath("ca.crt")}},
 		"a client's":       {d.paths("client"), []string{"client.crt: the certificate has no subject alternative name", "client.crt: the certificate is not valid for server authentication"}},
 		"all that is good": {d.paths("good"), nil},
 		"none":             {tlsfiles.Paths{}, nil},
@@ -132,7 +136,8 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	d.issueNode("n", 1, d.Until())
 	d.issueNode("next", 2, d.Until())
 	d.issueNode("third", 3, d.Until())
-	log, counters := new(bytes.Buffer), new(tlsfiles.Counters)
+	log := new(bytes.Buffer)
+	counters := new(tlsfiles.Counters)
 	f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if len(faults) > 0 {
 		t.Fatalf("Load failed: %q", faults)
@@ -176,7 +181,8 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	move("third.crt", "n.crt")
 	move("third.key", "n.key")
 	wants(3, 2, 3)
-	if n := strings.Count(log.String(), "level=WARN"); n != 3 || !strings.Contains(log.String(), "--peer-tls-cert "+d.filePath("n.crt")) {
+	n := strings.Count(log.String(), "level=WARN")
+	if n != 3 || !strings.Contains(log.String(), "--peer-tls-cert "+d.filePath("n.crt")) {
 		t.Errorf("failed reloads logged %d warnings, want 3 and a mention of --peer-tls-cert and its file:\n%s", n, log)
 	}
 	moved := map[string]uint64{}
@@ -193,17 +199,20 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 
 func TestReloadRetriesEverySecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest provides a fake clock
-		d, counters := newTestCertAuthority(t), new(tlsfiles.Counters)
+		d := newTestCertAuthority(t)
+		counters := new(tlsfiles.Counters)
 		d.issueNode("n", 1, d.Until())
 		d.issueNode("next", 2, d.Until())
 		f, faults := tlsfiles.Load(tlsfiles.Config{Paths: d.paths("n"), Name: "peer-tls", Mutual: true, Counters: counters})
 		next, err := os.ReadFile(d.filePath("next.crt"))
-		if err = errors.Join(err, os.Rename(d.filePath("next.key"), d.filePath("n.key"))); err != nil || len(faults) > 0 {
+		err = errors.Join(err, os.Rename(d.filePath("next.key"), d.filePath("n.key")))
+		if err != nil || len(faults) > 0 {
 			t.Fatalf("setup failed: file error %v, Load errors %q", err, faults)
 		}
 		wants := func(id uint64) {
 			t.Helper()
-			if err := tlsfiles.CheckNode(f.Server().Certificates[0].Leaf, id); err != nil || counters.ReloadFailures.Load() != 1 {
+			err := tlsfiles.CheckNode(f.Server().Certificates[0].Leaf, id)
+			if err != nil || counters.ReloadFailures.Load() != 1 {
 				t.Errorf("CheckNode(served certificate, %d) = %v with %d reload failures, want nil with 1", id, err, counters.ReloadFailures.Load())
 			}
 		}
@@ -273,7 +282,8 @@ func TestCheckNodeReadsIDFromCertURI(t *testing.T) {
 			t.Errorf("CheckNode(malformed URI %s, node 7) = %v, want ErrOtherNode", uri, err)
 		}
 	}
-	if err := tlsfiles.CheckNode(&x509.Certificate{URIs: []*url.URL{tlsfiles.NodeURI(1), tlsfiles.NodeURI(2)}}, 2); err != nil {
+	err := tlsfiles.CheckNode(&x509.Certificate{URIs: []*url.URL{tlsfiles.NodeURI(1), tlsfiles.NodeURI(2)}}, 2)
+	if err != nil {
 		t.Error(err)
 	}
 }

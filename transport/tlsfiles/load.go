@@ -102,7 +102,8 @@ func (c *Config) readKeyPair(m *loadedCerts, f *configProblems) []*x509.Certific
 	if err != nil || kerr != nil {
 		return nil
 	}
-	if m.keyPair, err = tls.X509KeyPair(cert, key); err != nil {
+	m.keyPair, err = tls.X509KeyPair(cert, key)
+	if err != nil {
 		f.add("key", c.Key, "the private key does not match the certificate in %s: %v", c.Cert, err)
 	}
 	return chain
@@ -131,7 +132,8 @@ func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *
 	if roots == nil {
 		return
 	}
-	if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: newCertPool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
+	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: newCertPool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	if err != nil {
 		bad("the certificate does not chain to a CA in --%s-ca (file %s): %v", c.Name, c.CA, err)
 	}
 }
@@ -158,7 +160,8 @@ func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 		SessionTicketsDisabled: true,
 	}
 	if roots != nil {
-		m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, roots
+		m.server.ClientAuth = tls.RequireAndVerifyClientCert
+		m.server.ClientCAs = roots
 	}
 	m.client = &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: roots, NextProtos: []string{alpnHTTP2},

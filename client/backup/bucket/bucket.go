@@ -142,7 +142,8 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 
 // parseURL splits s3://BUCKET/PATH into the bucket name and the key prefix.
 func parseURL(s string) (bucket, prefix string, err error) {
-	rest, ok := s, len(s) >= 5 && strings.EqualFold(s[:5], "s3://")
+	rest := s
+	ok := len(s) >= 5 && strings.EqualFold(s[:5], "s3://")
 	if ok {
 		rest = s[5:]
 	}
@@ -288,7 +289,8 @@ type resumableDownload struct {
 func (d *resumableDownload) Read(p []byte) (int, error) {
 	for {
 		n, err := d.body.Read(p)
-		if d.readOffset += int64(n); n > 0 {
+		d.readOffset += int64(n)
+		if n > 0 {
 			d.reconnectsWithoutData = 0
 			if d.readOffset < d.objectSizeBytes {
 				return n, nil

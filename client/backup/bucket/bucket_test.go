@@ -138,7 +138,8 @@ func TestGetResumesBrokenDownload(t *testing.T) {
 	b := openTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		from := 0
 		if requests.Add(1) > 1 {
-			if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); err != nil || r.Header.Get("If-Match") != `"tag"` {
+			_, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from)
+			if err != nil || r.Header.Get("If-Match") != `"tag"` {
 				t.Errorf("resumed GET has headers %v (parse error %v), want a Range and If-Match with the ETag", r.Header, err)
 			}
 		}
@@ -197,7 +198,8 @@ func TestSwapUsesConditionalWrite(t *testing.T) {
 				return
 			}
 			condition := r.Header.Get("If-Match") + "|" + r.Header.Get("If-None-Match")
-			if writes <- condition + ";"; condition != "|" {
+			writes <- condition + ";"
+			if condition != "|" {
 				w.WriteHeader(c.status)
 			}
 		})

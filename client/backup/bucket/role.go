@@ -94,7 +94,8 @@ func (p *roleCredentialsProvider) Retrieve() (credentials.Value, error) {
 	}
 	switch {
 	case err == nil:
-		p.currentCredentials, p.nextRenewalAttemptAt = renewed, time.Time{}
+		p.currentCredentials = renewed
+		p.nextRenewalAttemptAt = time.Time{}
 	case p.now().Before(p.currentCredentials.Expiration):
 		p.nextRenewalAttemptAt = p.now().Add(roleRenewalRetryInterval)
 	default:

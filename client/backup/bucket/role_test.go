@@ -72,7 +72,8 @@ func (m *mockAWS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const asJSON = `{"Code":"Success","AccessKeyId":"key%d","SecretAccessKey":"s","Token":"session","Expiration":%q}`
 	switch path, override := r.URL.Path, m.credentialHandlerOverride.Load(); {
 	case strings.HasPrefix(path, "/logs/"):
-		if m.log.add(accessKeyOf(r) + " " + r.Header.Get("X-Amz-Security-Token")); accessKeyOf(r) == m.expiredKey.Load() {
+		m.log.add(accessKeyOf(r) + " " + r.Header.Get("X-Amz-Security-Token"))
+		if accessKeyOf(r) == m.expiredKey.Load() {
 			http.Error(w, "<Error><Code>ExpiredToken</Code></Error>", http.StatusBadRequest)
 		}
 	case override != nil:
@@ -147,7 +148,8 @@ func TestIAMRoleIsNotUsedByDefault(t *testing.T) {
 func TestIAMRoleHonorsEC2MetadataDisabled(t *testing.T) {
 	m := newMockAWS(t, "metadata")
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "True")
-	if _, err := m.open(Config{UseRole: true}); err == nil || !strings.Contains(err.Error(), "AWS_EC2_METADATA_DISABLED") {
+	_, err := m.open(Config{UseRole: true})
+	if err == nil || !strings.Contains(err.Error(), "AWS_EC2_METADATA_DISABLED") {
 		t.Errorf("open(UseRole) = %v, want an error naming AWS_EC2_METADATA_DISABLED", err)
 	}
 }
@@ -157,7 +159,10 @@ func TestIAMRoleUsesProxyOnlyForSTS(t *testing.T) {
 		t.Run(source, func(t *testing.T) {
 			m := newMockAWS(t, source)
 			var usesProxy atomic.Bool
-			m.transport.Proxy = func(*http.Request) (*url.URL, error) { usesProxy.Store(true); return nil, nil }
+			m.transport.Proxy = func(*http.Request) (*url.URL, error) {
+				usesProxy.Store(true)
+				return nil, nil
+			}
 			p, err := newRoleCredentialsProvider("", m.transport, m.now)
 			must(t, err)
 			if _, err := p.Retrieve(); err != nil || usesProxy.Load() != want {

@@ -133,7 +133,8 @@ func TestCredentialsFileIsReadAgain(t *testing.T) {
 	}
 	var log requestLog
 	n := newMockNetwork(t, httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if log.add(accessKeyOf(r)); accessKeyOf(r) == "expired" {
+		log.add(accessKeyOf(r))
+		if accessKeyOf(r) == "expired" {
 			if err := writeKey("renewed"); err != nil {
 				t.Error(err)
 			}

@@ -49,7 +49,8 @@ func ParseDuration(s string) (time.Duration, error) {
 	if len(s) > sizeOrDurationCharsMax || strings.TrimSpace(s) == "" {
 		return 0, want
 	}
-	sum, rest := time.Duration(0), strings.ReplaceAll(s, " ", "")
+	sum := time.Duration(0)
+	rest := strings.ReplaceAll(s, " ", "")
 	for rest != "" {
 		number, more := cutLeadingNumber(rest)
 		end := strings.IndexAny(more, decimalChars)
@@ -91,7 +92,8 @@ func cutLeadingNumber(s string) (number, rest string) {
 // multiplyDecimal multiplies a decimal number, such as "1.5", by factor. The second result is false
 // if the product is not an integer or overflows int64.
 func multiplyDecimal(number string, factor int64) (product int64, exact bool) {
-	r, ok := new(big.Rat), len(number) <= sizeOrDurationCharsMax
+	r := new(big.Rat)
+	ok := len(number) <= sizeOrDurationCharsMax
 	if ok {
 		_, ok = r.SetString(number)
 	}

@@ -147,7 +147,8 @@ func (g *Generator) choosePartition(now time.Duration, bytes int) {
 	if g.batchRecordsLeft <= 0 || g.batchBytesLeft < bytes || g.linger > 0 && now >= g.lingerDeadline {
 		g.currentPartition = (g.currentPartition + 1) % g.partitionCount
 		g.batchRecordsLeft = max(1, len(g.inFlight.slots)/inFlightBatchesMin)
-		g.batchBytesLeft, g.lingerDeadline = max(g.batchBytes, bytes), now+g.linger
+		g.batchBytesLeft = max(g.batchBytes, bytes)
+		g.lingerDeadline = now + g.linger
 	}
 	g.batchRecordsLeft--
 	g.batchBytesLeft -= bytes

@@ -64,7 +64,8 @@ func (f *fakeProducer) runAckLoop() {
 			f.mu.Unlock()
 			return
 		}
-		n, limit := 0, 1+rng.IntN(20)
+		n := 0
+		limit := 1 + rng.IntN(20)
 		p := f.unackedRecordPartitions[0]
 		for n < len(f.unackedRecordPartitions) && n < limit && f.unackedRecordPartitions[n] == p {
 			n++
@@ -130,7 +131,8 @@ type neverAckProducer struct {
 }
 
 func (s *neverAckProducer) Append(context.Context, int, uint64, []byte) error {
-	if s.appendCount++; s.appendCount == s.appendsUntilWindowFull {
+	s.appendCount++
+	if s.appendCount == s.appendsUntilWindowFull {
 		close(s.windowFull)
 	}
 	return nil
@@ -156,7 +158,8 @@ func TestGeneratorFollowsTargetRate(t *testing.T) {
 	g := newTestGenerator(4, 0)
 	now := 10 * time.Second
 	g.timeSinceStart = func() time.Duration { return now }
-	g.recordIntervalNanos, g.startDelay = float64(time.Second), time.Second
+	g.recordIntervalNanos = float64(time.Second)
+	g.startDelay = time.Second
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	if !g.waitForScheduledTime(t.Context(), timer, 9) || g.maxScheduleLag != 0 {
@@ -174,7 +177,8 @@ func TestGeneratorFollowsTargetRate(t *testing.T) {
 
 func TestGeneratorRotatesPartitionPerBatch(t *testing.T) {
 	g := newTestGenerator(400, 0)
-	g.batchBytes, g.linger = 160, time.Second
+	g.batchBytes = 160
+	g.linger = time.Second
 	visit := func(n int, now time.Duration) (visited []int) {
 		for range n {
 			g.choosePartition(now, 16)
@@ -194,7 +198,8 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	w := newInFlightWindow(16, 3)
 	var model [3][]uint64
-	inFlight, seq := 0, uint64(0)
+	inFlight := 0
+	seq := uint64(0)
 	for range 10000 {
 		if p := rng.IntN(3); rng.IntN(2) == 0 && inFlight < 16 {
 			if only := w.add(p, seq, 0); only != (len(model[p]) == 0) {
@@ -275,7 +280,8 @@ type syncAckProducer struct {
 }
 
 func (n *syncAckProducer) Append(_ context.Context, partition int, _ uint64, _ []byte) error {
-	if n.unackedCountByPartition[partition]++; n.unackedCountByPartition[partition] == 500 {
+	n.unackedCountByPartition[partition]++
+	if n.unackedCountByPartition[partition] == 500 {
 		n.generator.CompleteOldestRecords(partition, 500, nil)
 		n.unackedCountByPartition[partition] = 0
 	}

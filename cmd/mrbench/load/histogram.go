@@ -51,7 +51,8 @@ func (h *histogram) quantile(q float64) time.Duration {
 	rank := uint64(q*float64(h.sampleCount) + 0.999999)
 	seen := uint64(0)
 	for i, n := range h.bucketCounts[:bucketCount-1] {
-		if seen += n; seen >= rank && seen > 0 {
+		seen += n
+		if seen >= rank && seen > 0 {
 			return min(time.Duration(bucketUpperEdge(i)), h.maxSample)
 		}
 	}

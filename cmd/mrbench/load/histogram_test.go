@@ -30,7 +30,8 @@ func TestHistogramBucketWidth(t *testing.T) {
 
 func TestHistogramQuantileAccuracy(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	a, b := newHistogram(), newHistogram()
+	a := newHistogram()
+	b := newHistogram()
 	var values []time.Duration
 	for i := range 20000 {
 		d := time.Duration(math.Exp(rng.Float64() * 22))

@@ -72,7 +72,8 @@ func TestLoadReportsFailureDuringClose(t *testing.T) {
 		<-p.windowFull
 		_ = w.Close() // closing a pipe never fails
 	}()
-	if res := l.Run(t.Context(), []Producer{p}, 0, r, io.Discard); res.FailedRecords != 1 || !errors.Is(res.Err, errFailedOnClose) {
+	res := l.Run(t.Context(), []Producer{p}, 0, r, io.Discard)
+	if res.FailedRecords != 1 || !errors.Is(res.Err, errFailedOnClose) {
 		t.Errorf("Run() = %d failed records, %v, want 1 and errFailedOnClose", res.FailedRecords, res.Err)
 	}
 }

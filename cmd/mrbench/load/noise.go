@@ -33,7 +33,8 @@ func fillWithMaskedRandomBytes(value, randomBytes []byte, mask uint64) {
 // randomBytes and mask.
 func matchesMaskedRandomBytes(value, randomBytes []byte, mask uint64) bool {
 	randomBytes = randomBytes[:len(value)]
-	whole, differ := len(value)&^7, uint64(0)
+	whole := len(value) &^ 7
+	differ := uint64(0)
 	for i := 0; i < whole; i += 8 {
 		differ |= binary.LittleEndian.Uint64(value[i:i+8]) ^ binary.LittleEndian.Uint64(randomBytes[i:i+8]) ^ mask
 	}

@@ -86,7 +86,8 @@ func (p *Payload) ParseValue(value []byte) (client int, sequence uint64, fromThi
 		return 0, 0, false, false
 	}
 	recordID := binary.BigEndian.Uint64(stamp[4:])
-	client, sequence = int(recordID>>sequenceBits), recordID&sequenceMask
+	client = int(recordID >> sequenceBits)
+	sequence = recordID & sequenceMask
 	if len(value) != p.valueBytes || binary.BigEndian.Uint32(stamp[12:]) != crc32.Checksum(stamp[:12], castagnoli) {
 		return client, sequence, true, false
 	}

@@ -70,13 +70,15 @@ func (l *stallHistory) startWaitingForAck(now time.Duration) {
 func (l *stallHistory) recordAck(now time.Duration, clientIdle bool) {
 	if d := now - l.ackWaitStart; l.receivedFirstAck {
 		if d > l.longestStall {
-			l.longestStall, l.longestStallStart = d, l.ackWaitStart
+			l.longestStall = d
+			l.longestStallStart = l.ackWaitStart
 		}
 		if d >= stallReportThreshold && len(l.stallsToReport) < reportedStallsMax {
 			l.stallsToReport = append(l.stallsToReport, stallInterval{l.ackWaitStart, d})
 		}
 	}
-	l.receivedFirstAck, l.ackWaitStart = true, now
+	l.receivedFirstAck = true
+	l.ackWaitStart = now
 	if clientIdle {
 		l.waitingClientCount--
 	}

@@ -8,7 +8,8 @@ import (
 )
 
 func TestStallsExcludeIdleTime(t *testing.T) {
-	s, at := newStallTracker(2), time.Unix(100, 0)
+	s := newStallTracker(2)
+	at := time.Unix(100, 0)
 	s.startWaitingForAck(0, 0) // waiting for the first acknowledgment is not a stall
 	s.recordAck(0, 50, false)
 	s.startWaitingForAck(1, 51)
@@ -30,7 +31,8 @@ func TestStallsExcludeIdleTime(t *testing.T) {
 }
 
 func TestStallReportSortedByStartTime(t *testing.T) {
-	s, at := newStallTracker(2), time.Unix(100, 0)
+	s := newStallTracker(2)
+	at := time.Unix(100, 0)
 	const ms = time.Millisecond
 	for p := range 2 {
 		s.startWaitingForAck(p, 0)

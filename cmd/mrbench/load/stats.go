@@ -30,7 +30,8 @@ type LatencyQuantiles struct {
 // Stats computes the throughput and latency statistics. valueBytes is the size of each record
 // value.
 func (r *Result) Stats(valueBytes int) *Stats {
-	n, seconds := float64(r.AckedRecords), r.Elapsed.Seconds()
+	n := float64(r.AckedRecords)
+	seconds := r.Elapsed.Seconds()
 	return &Stats{Records: r.AckedRecords, ElapsedSeconds: seconds, RecordsPerS: divideOrZero(n, seconds), MBPerS: divideOrZero(n*float64(valueBytes)/1e6, seconds),
 		Batches: r.AckedBatches, RecordsPerBatch: divideOrZero(n, float64(r.AckedBatches)), FailedRecords: r.FailedRecords,
 		LatencyMillis: LatencyQuantiles{toMillis(r.latencyHistogram.quantile(0.5)), toMillis(r.latencyHistogram.quantile(0.99)), toMillis(r.latencyHistogram.quantile(0.999)), toMillis(r.latencyHistogram.maxSample)}}

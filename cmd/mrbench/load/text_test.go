@@ -8,7 +8,8 @@ func TestTextPayloadRoundTrip(t *testing.T) {
 		value := p.NewValueBuffer()
 		for _, sequence := range []uint64{0, 1, fakeLogLinesMax, fakeLogLinesMax + 1, 1 << 40} {
 			p.FillValue(value, 5, sequence)
-			if client, seq, ours, intact := p.ParseValue(value); client != 5 || seq != sequence || !ours || !intact || len(value) != size {
+			client, seq, ours, intact := p.ParseValue(value)
+			if client != 5 || seq != sequence || !ours || !intact || len(value) != size {
 				t.Errorf("ParseValue(%d bytes) = client %d, sequence %d, ours %v, intact %v, want 5, %d, true, true and %d bytes", len(value), client, seq, ours, intact, sequence, size)
 			}
 		}

@@ -33,7 +33,8 @@ func newInFlightWindow(size, partitions int) *inFlightWindow {
 	}
 	w.slots[size-1].nextSlotIndex = noSlotIndex
 	for p := range w.headSlotByPartition {
-		w.headSlotByPartition[p], w.tailSlotByPartition[p] = noSlotIndex, noSlotIndex
+		w.headSlotByPartition[p] = noSlotIndex
+		w.tailSlotByPartition[p] = noSlotIndex
 	}
 	return w
 }
@@ -70,7 +71,8 @@ func (w *inFlightWindow) add(partition int, sequence uint64, appendedAt time.Dur
 // the lock held. It returns the number removed and whether the partition's queue is now empty.
 func (w *inFlightWindow) removeOldest(partition, n int, visit func(*inFlightSlot)) (removed int, queueEmpty bool) {
 	w.mu.Lock()
-	head, tail := w.headSlotByPartition[partition], int32(noSlotIndex)
+	head := w.headSlotByPartition[partition]
+	tail := int32(noSlotIndex)
 	for i := head; i != noSlotIndex && removed < n; i = w.slots[i].nextSlotIndex {
 		visit(&w.slots[i])
 		tail = i
@@ -81,7 +83,8 @@ func (w *inFlightWindow) removeOldest(partition, n int, visit func(*inFlightSlot
 		if w.headSlotByPartition[partition] == noSlotIndex {
 			w.tailSlotByPartition[partition] = noSlotIndex
 		}
-		w.slots[tail].nextSlotIndex, w.freeListHead = w.freeListHead, head
+		w.slots[tail].nextSlotIndex = w.freeListHead
+		w.freeListHead = head
 	}
 	queueEmpty = w.headSlotByPartition[partition] == noSlotIndex
 	w.mu.Unlock()
@@ -103,7 +106,8 @@ func (w *inFlightWindow) removeBySequence(partition int, sequence uint64, visit 
 		visit(&w.slots[i])
 		removed = 1
 		w.unlinkSlot(partition, prev, i)
-		w.slots[i].nextSlotIndex, w.freeListHead = w.freeListHead, i
+		w.slots[i].nextSlotIndex = w.freeListHead
+		w.freeListHead = i
 	}
 	queueEmpty = w.headSlotByPartition[partition] == noSlotIndex
 	w.mu.Unlock()

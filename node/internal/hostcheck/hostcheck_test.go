@@ -19,9 +19,11 @@ func TestWritableChecksMatchFileSystem(t *testing.T) {
 			}
 			var predicted, actual error
 			if isDir {
-				predicted, actual = CheckDirWritable(name), os.MkdirAll(filepath.Join(name, "sub"), 0o700)
+				predicted = CheckDirWritable(name)
+				actual = os.MkdirAll(filepath.Join(name, "sub"), 0o700)
 			} else {
-				predicted, actual = CheckFileWritable(name), os.WriteFile(name, nil, 0o600)
+				predicted = CheckFileWritable(name)
+				actual = os.WriteFile(name, nil, 0o600)
 			}
 			if (predicted == nil) != (actual == nil) {
 				t.Errorf("writability check of %s (directory: %v) = %v, but creating it = %v, want both to succeed or both to fail", name, isDir, predicted, actual)

@@ -47,7 +47,8 @@ func (u *CatchUpTracker) Check(ctx context.Context, buildView func() *ClusterVie
 	}
 	defer u.mu.Unlock()
 	if u.caughtUp == nil {
-		u.caughtUp, u.targetIndexes = map[raftcore.GroupID]bool{}, map[raftcore.GroupID]uint64{}
+		u.caughtUp = map[raftcore.GroupID]bool{}
+		u.targetIndexes = map[raftcore.GroupID]uint64{}
 	}
 
 	c := buildView()
@@ -64,14 +65,16 @@ func (u *CatchUpTracker) Check(ctx context.Context, buildView func() *ClusterVie
 		return fmt.Errorf("%d of this node's %d replicas have not caught up since it started, for example in Raft group %d", len(pending), len(c.LocalRaftGroups), pending[0])
 	}
 	u.allReplicasCaughtUp.Store(true)
-	u.caughtUp, u.targetIndexes = nil, nil
+	u.caughtUp = nil
+	u.targetIndexes = nil
 	return nil
 }
 
 // isStillCatchingUp reports whether the local replica of Raft group g still has to catch up. self
 // is the local node's ID.
 func (u *CatchUpTracker) isStillCatchingUp(s *statusResponses, g raftcore.GroupID, self raftcore.NodeID) bool {
-	leader, local := s.leaders[g], s.runningReplicas[replicaKey{g, self}]
+	leader := s.leaders[g]
+	local := s.runningReplicas[replicaKey{g, self}]
 	if leader == nil {
 		return slices.Contains(local.GetVoters(), uint64(self)) && s.canElectLeader(g, local.GetVoters())
 	}
@@ -99,7 +102,8 @@ func (u *CatchUpTracker) isStillCatchingUp(s *statusResponses, g raftcore.GroupI
 func (s *statusResponses) canElectLeader(g raftcore.GroupID, voters []uint64) bool {
 	count := 0
 	for _, v := range voters {
-		if n := raftcore.NodeID(v); s.runningReplicas[replicaKey{g, n}] != nil || !s.respondingNodes[n] && s.recentlySeenNodes[n] {
+		n := raftcore.NodeID(v)
+		if s.runningReplicas[replicaKey{g, n}] != nil || !s.respondingNodes[n] && s.recentlySeenNodes[n] {
 			count++
 		}
 	}

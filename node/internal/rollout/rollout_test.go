@@ -110,31 +110,46 @@ func TestCatchUpScenarios(t *testing.T) {
 		{"quorum has failed", func(f *fixture) { f.replicas[2].Failure, f.replicas[3].Failure = "corrupt", "corrupt" }, false},
 		{"only replica has failed", func(f *fixture) {
 			f.setVoters(1)
-			f.downNodes, f.replicas[1].Failure = []raftcore.NodeID{2, 3}, "corrupt"
+			f.downNodes = []raftcore.NodeID{2, 3}
+			f.replicas[1].Failure = "corrupt"
 		}, false},
 		{"only replica leads", func(f *fixture) {
 			f.setVoters(1)
-			f.downNodes, f.replicas[1].Role = []raftcore.NodeID{2, 3}, leader
+			f.downNodes = []raftcore.NodeID{2, 3}
+			f.replicas[1].Role = leader
 		}, false},
-		{"deposed leader", func(f *fixture) { f.replicas[1].Role, f.replicas[2].Term, f.replicas[2].LastIndex = leader, 6, 101 }, true},
+		{"deposed leader", func(f *fixture) {
+			f.replicas[1].Role = leader
+			f.replicas[2].Term = 6
+			f.replicas[2].LastIndex = 101
+		}, true},
 		{"learner", func(f *fixture) {
 			f.setVoters(2, 3)
-			f.replicas[1].Applied, f.replicas[2].Learners = 0, []uint64{1}
+			f.replicas[1].Applied = 0
+			f.replicas[2].Learners = []uint64{1}
 		}, false},
-		{"removed while down", func(f *fixture) { f.replicas[1].Applied, f.replicas[2].Voters = 0, []uint64{2, 3, 4} }, false},
-		{"outgoing voter", func(f *fixture) { f.replicas[2].Joint, f.replicas[2].Voters = true, []uint64{2, 3, 4} }, true},
+		{"removed while down", func(f *fixture) {
+			f.replicas[1].Applied = 0
+			f.replicas[2].Voters = []uint64{2, 3, 4}
+		}, false},
+		{"outgoing voter", func(f *fixture) {
+			f.replicas[2].Joint = true
+			f.replicas[2].Voters = []uint64{2, 3, 4}
+		}, true},
 	})
 }
 
 // Under load, a follower is always a few entries behind the leader. The catch-up check must pass
 // anyway, once the follower has reached the index that the leader had at the first check.
 func TestCatchUpCompletesUnderLoad(t *testing.T) {
-	f, u := newFixture(), new(CatchUpTracker)
+	f := newFixture()
+	u := new(CatchUpTracker)
 	f.replicas[1].Applied = 90
 	if u.Check(t.Context(), f.clusterView) == nil {
 		t.Fatal("Check() succeeded at index 90 of 100, want an error")
 	}
-	f.replicas[1].Applied, f.replicas[2].LastIndex = 190, 200
+	f.replicas[1].Applied = 190
+	f.replicas[2].LastIndex = 200
 	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Fatal(err)
 	}
@@ -145,19 +160,22 @@ func TestCatchUpCompletesUnderLoad(t *testing.T) {
 }
 
 func TestCatchUpAfterLeaderDiscardsEntries(t *testing.T) {
-	f, u := newFixture(), new(CatchUpTracker)
+	f := newFixture()
+	u := new(CatchUpTracker)
 	f.replicas[2].LastIndex = 150
 	if u.Check(t.Context(), f.clusterView) == nil {
 		t.Fatal("Check() succeeded at index 100 of 150, want an error")
 	}
-	f.replicas[3].Role, f.replicas[3].Term = leader, 6
+	f.replicas[3].Role = leader
+	f.replicas[3].Term = 6
 	if err := u.Check(t.Context(), f.clusterView); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestCatchUpRunsOneCheckAtATime(t *testing.T) {
-	f, u := newFixture(), new(CatchUpTracker)
+	f := newFixture()
+	u := new(CatchUpTracker)
 	var concurrent error
 	f.onQuery = func() { concurrent = u.Check(t.Context(), f.clusterView) }
 	if err := u.Check(t.Context(), f.clusterView); err != nil || !errors.Is(concurrent, errCheckInProgress) {
@@ -175,12 +193,24 @@ func TestSafeToStopScenarios(t *testing.T) {
 		{"voter lags too little for the leader to report it", func(f *fixture) { f.replicas[3].LastIndex = 75 }, true},
 		{"voter has failed", func(f *fixture) { f.replicas[3].Failure = "corrupt" }, true},
 		{"unrelated node is down", func(f *fixture) { f.downNodes = []raftcore.NodeID{4} }, false},
-		{"whole cluster stops", func(f *fixture) { f.downNodes, f.stoppingNodes = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, false},
-		{"last other voter stalls", func(f *fixture) { f.downNodes, f.unresponsiveNodes = []raftcore.NodeID{3}, []raftcore.NodeID{2} }, true},
+		{"whole cluster stops", func(f *fixture) {
+			f.downNodes = []raftcore.NodeID{3}
+			f.stoppingNodes = []raftcore.NodeID{2}
+		}, false},
+		{"last other voter stalls", func(f *fixture) {
+			f.downNodes = []raftcore.NodeID{3}
+			f.unresponsiveNodes = []raftcore.NodeID{2}
+		}, true},
 		{"one replica", func(f *fixture) { f.setVoters(1) }, false},
 		{"two replicas", func(f *fixture) { f.setVoters(1, 2) }, false},
-		{"local replica has failed", func(f *fixture) { f.downNodes, f.replicas[1].Failure = []raftcore.NodeID{3}, "corrupt" }, false},
-		{"removed replica", func(f *fixture) { f.downNodes, f.replicas[2].Voters = []raftcore.NodeID{3}, []uint64{2, 3, 4} }, false},
+		{"local replica has failed", func(f *fixture) {
+			f.downNodes = []raftcore.NodeID{3}
+			f.replicas[1].Failure = "corrupt"
+		}, false},
+		{"removed replica", func(f *fixture) {
+			f.downNodes = []raftcore.NodeID{3}
+			f.replicas[2].Voters = []uint64{2, 3, 4}
+		}, false},
 	})
 }
 
@@ -188,7 +218,8 @@ func TestSafeToStopScenarios(t *testing.T) {
 // StopChecker therefore counts a follower as in sync once its log has reached the commit index that
 // the previous Check call saw.
 func TestStopCheckPassesUnderLoad(t *testing.T) {
-	f, p := newFixture(), new(StopChecker)
+	f := newFixture()
+	p := new(StopChecker)
 	for _, step := range []struct {
 		commit, followerIndex uint64
 		wantWait              bool
@@ -213,7 +244,8 @@ func TestStatusQueryBatchesRaftGroups(t *testing.T) {
 }
 
 func TestCatchUpBuildsNoViewOnceDone(t *testing.T) {
-	f, u := newFixture(), new(CatchUpTracker)
+	f := newFixture()
+	u := new(CatchUpTracker)
 	for range 2 {
 		if err := u.Check(t.Context(), f.clusterView); err != nil || f.viewsBuilt != 1 {
 			t.Fatalf("Check() = %v after building %d views, want nil and 1", err, f.viewsBuilt)
@@ -225,11 +257,16 @@ func TestSafeToStopDuringMove(t *testing.T) {
 	leaving := func(isJoint bool, down ...raftcore.NodeID) func(*fixture) {
 		return func(f *fixture) {
 			f.setVoters(2, 3, 4)
-			f.replicas[2].Joint, f.outgoing, f.downNodes = isJoint, []raftcore.NodeID{1, 2, 3}, down
+			f.replicas[2].Joint = isJoint
+			f.outgoing = []raftcore.NodeID{1, 2, 3}
+			f.downNodes = down
 		}
 	}
 	staying := func(down ...raftcore.NodeID) func(*fixture) {
-		return func(f *fixture) { f.desired, f.downNodes = []raftcore.NodeID{1, 2, 4}, down }
+		return func(f *fixture) {
+			f.desired = []raftcore.NodeID{1, 2, 4}
+			f.downNodes = down
+		}
 	}
 
 	runScenarios(t, func(c *ClusterView) error { return new(StopChecker).Check(t.Context(), c) }, []scenario{
@@ -246,7 +283,8 @@ func TestSafeToStopWithFullDisks(t *testing.T) {
 	lagging := func(own, other multiraftv1.DiskSpace, stopping ...raftcore.NodeID) func(*fixture) {
 		return func(f *fixture) {
 			f.disks[1], f.disks[3] = own, other
-			f.replicas[3].LastIndex, f.stoppingNodes = 50, stopping
+			f.replicas[3].LastIndex = 50
+			f.stoppingNodes = stopping
 		}
 	}
 

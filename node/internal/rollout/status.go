@@ -87,13 +87,15 @@ func (c *ClusterView) queryNode(ctx context.Context, n raftcore.NodeID, groups [
 			return nil
 		}
 		all.DiskSpace = resp.GetDiskSpace()
-		all.Hears, all.Replicas = resp.GetHears(), append(all.Replicas, resp.GetReplicas()...)
+		all.Hears = resp.GetHears()
+		all.Replicas = append(all.Replicas, resp.GetReplicas()...)
 	}
 	return all
 }
 
 func (s *statusResponses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusResponse) {
-	s.respondingNodes[n], s.diskSpace[n] = true, resp.GetDiskSpace()
+	s.respondingNodes[n] = true
+	s.diskSpace[n] = resp.GetDiskSpace()
 	for _, peer := range resp.GetHears() {
 		s.recentlySeenNodes[raftcore.NodeID(peer)] = true
 	}

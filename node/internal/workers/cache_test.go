@@ -42,10 +42,15 @@ func TestCacheReusesGoroutines(t *testing.T) {
 
 func TestCacheCloseEndsGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest fails if a goroutine is leaked
-		h, go1, ran := new(GoroutineCache), make(chan struct{}), 0
+		h := new(GoroutineCache)
+		go1 := make(chan struct{})
+		ran := 0
 		h.Schedule(func() {})
 		synctest.Wait()
-		h.Schedule(func() { <-go1; ran++ })
+		h.Schedule(func() {
+			<-go1
+			ran++
+		})
 		h.Schedule(func() {})
 		synctest.Wait()
 		h.Close()

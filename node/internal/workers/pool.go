@@ -144,7 +144,8 @@ func (c *Pool) addWorkerIfStalled() {
 			}
 		}
 		last = c.dequeuedCount
-		if c.watchingForStall = c.nextOlderTaskIndex < len(c.olderTasks) || len(c.newerTasks) > 0; !c.watchingForStall {
+		c.watchingForStall = c.nextOlderTaskIndex < len(c.olderTasks) || len(c.newerTasks) > 0
+		if !c.watchingForStall {
 			c.mu.Unlock()
 			return
 		}

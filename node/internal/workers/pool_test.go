@@ -48,7 +48,10 @@ func TestPoolRunsQueueInOrder(t *testing.T) {
 				c.Schedule(func() {
 					order = append(order, i)
 					if i == 2 {
-						c.Schedule(func() { order = append(order, 5); close(ended) })
+						c.Schedule(func() {
+							order = append(order, 5)
+							close(ended)
+						})
 					}
 				})
 			}
@@ -63,11 +66,15 @@ func TestPoolRunsQueueInOrder(t *testing.T) {
 func TestPoolGrowsWhenAllWorkersBlock(t *testing.T) {
 	t.Parallel()
 	c := NewPool(newTestCache(t))
-	disk, ran := make(chan struct{}), make(chan struct{})
+	disk := make(chan struct{})
+	ran := make(chan struct{})
 	var back sync.WaitGroup
 	back.Add(2 * c.workerLimit)
 	for range 2 * c.workerLimit {
-		c.Schedule(func() { <-disk; back.Done() })
+		c.Schedule(func() {
+			<-disk
+			back.Done()
+		})
 	}
 	c.Schedule(func() { close(ran) })
 	<-ran // the job runs although all initial workers are blocked
@@ -86,11 +93,15 @@ func TestPoolShrinksAfterStallWhileBusy(t *testing.T) {
 			defer c.mu.Unlock()
 			return c.activeWorkers
 		}
-		disk, laterJobs := make(chan struct{}), make(chan struct{})
+		disk := make(chan struct{})
+		laterJobs := make(chan struct{})
 		var blocked sync.WaitGroup
 		for range 6 {
 			blocked.Add(1)
-			c.Schedule(func() { blocked.Done(); <-disk })
+			c.Schedule(func() {
+				blocked.Done()
+				<-disk
+			})
 		}
 		for range 10 {
 			c.Schedule(func() { <-laterJobs })

@@ -47,7 +47,8 @@ func newUncachedValue(n int) Value {
 
 func TestOnlyLargeTrailingValuesBypassCache(t *testing.T) {
 	_, write := openBypassRecordingJournal(t)
-	half, warm := newUncachedValue(cacheBypassBytesMin/2), Value{Data: []byte("warm")}
+	half := newUncachedValue(cacheBypassBytesMin / 2)
+	warm := Value{Data: []byte("warm")}
 	for name, c := range map[string]struct {
 		values []Value
 		want   int

@@ -60,7 +60,8 @@ func frameHeaderSize(b []byte, at Position) int {
 	if len(b) < frameHeaderBytes || binary.LittleEndian.Uint32(b) != frameMagic || Position(binary.LittleEndian.Uint64(b[16:])) != at {
 		return 0
 	}
-	ops, values := uint64(binary.LittleEndian.Uint32(b[8:])), uint64(binary.LittleEndian.Uint32(b[12:]))
+	ops := uint64(binary.LittleEndian.Uint32(b[8:]))
+	values := uint64(binary.LittleEndian.Uint32(b[12:]))
 	if values == segmentEndValueCount {
 		values = 0
 	}
@@ -74,15 +75,18 @@ func decodeFrame(b []byte, at Position, spans []ValueSpan) (Frame, bool) {
 	}
 	f := Frame{headerBytes: len(b), syncedPosition: Position(binary.LittleEndian.Uint64(b[24:]))}
 	count := int(binary.LittleEndian.Uint32(b[12:]))
-	if f.endsSegment = count == segmentEndValueCount; f.endsSegment {
+	f.endsSegment = count == segmentEndValueCount
+	if f.endsSegment {
 		count = 0
 	}
 	f.EndPosition = at + Position(len(b))
-	f.ValueSpans, f.EncodedOps = spans[:0], b[frameHeaderBytes+count*valueHeaderBytes:]
+	f.ValueSpans = spans[:0]
+	f.EncodedOps = b[frameHeaderBytes+count*valueHeaderBytes:]
 	for i := range count {
 		v := b[frameHeaderBytes+i*valueHeaderBytes:]
 		s := ValueSpan{f.EndPosition, binary.LittleEndian.Uint32(v), binary.LittleEndian.Uint32(v[4:])}
-		f.ValueSpans, f.EndPosition = append(f.ValueSpans, s), f.EndPosition+Position(s.Length)
+		f.ValueSpans = append(f.ValueSpans, s)
+		f.EndPosition = f.EndPosition + Position(s.Length)
 	}
 	return f, true
 }

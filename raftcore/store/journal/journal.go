@@ -80,7 +80,8 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 			return nil, err
 		}
 	}
-	at, synced := j.EndPosition(), j.SyncedPosition()
+	at := j.EndPosition()
+	synced := j.SyncedPosition()
 	head := appendFrameHeader(j.headerBuf[:0], ops, values, at, synced)
 	j.frameBuffers = append(j.frameBuffers[:0], head, ops)
 	j.valueSpans = j.valueSpans[:0]
@@ -90,7 +91,8 @@ func (j *Journal) Append(ops []byte, values []Value) ([]ValueSpan, error) {
 		j.frameBuffers = append(j.frameBuffers, v.Header, v.Data)
 		end += Position(v.size())
 	}
-	if j.headerBuf = head; cap(head) > reusedHeaderBufferBytesMax {
+	j.headerBuf = head
+	if cap(head) > reusedHeaderBufferBytesMax {
 		j.headerBuf = nil
 	}
 	j.preallocateZeros(end.Offset())
@@ -148,7 +150,8 @@ func (j *Journal) WriteSyncMarker() error {
 	if err != nil {
 		return j.markFailed(fmt.Errorf("write journal segment %s: %w", SegmentFileName(j.currentSegment.id), err))
 	}
-	j.positionAtLastSyncMarker, j.preallocatedEnd = end, max(j.preallocatedEnd, at+frameHeaderBytes)
+	j.positionAtLastSyncMarker = end
+	j.preallocatedEnd = max(j.preallocatedEnd, at+frameHeaderBytes)
 	return nil
 }
 
@@ -217,7 +220,10 @@ func (j *Journal) startSegment(id uint32) error {
 	}
 	j.syncMu.Lock()
 	defer j.syncMu.Unlock()
-	j.currentSegment, j.currentFile, j.writeOffset, j.preallocatedEnd = s, s.file, 0, 0
+	j.currentSegment = s
+	j.currentFile = s.file
+	j.writeOffset = 0
+	j.preallocatedEnd = 0
 	j.endPosition.Store(uint64(PositionAt(id, 0)))
 	j.syncedPosition.Store(uint64(PositionAt(id, 0)))
 	// No sync marker is needed yet, because the previous segment was sealed and fsynced.
@@ -236,7 +242,8 @@ func (j *Journal) ReadValueInto(dst []byte, s ValueSpan) ([]byte, error) {
 // ReadValueForMaintenance is like ReadValueInto, but for background reads such as checksum
 // scrubbing. These reads do not influence whether later writes bypass the page cache.
 func (j *Journal) ReadValueForMaintenance(dst []byte, s ValueSpan) ([]byte, error) {
-	at, end := len(dst), len(dst)+int(s.Length)
+	at := len(dst)
+	end := len(dst) + int(s.Length)
 	if cap(dst) < end {
 		dst = append(make([]byte, 0, end), dst...)
 	}

@@ -118,7 +118,9 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 			if synced > 0 && rnd.IntN(2) == 0 {
 				// Sometimes skip the fsynced frames in the next replay. The journal's real user,
 				// package store, skips the frames that its on-disk index already covers.
-				from, want, synced = want[synced-1].end, want[synced:], 0
+				from = want[synced-1].end
+				want = want[synced:]
+				synced = 0
 			}
 			if rnd.IntN(5) == 0 {
 				must(t, j.Close())
@@ -211,7 +213,8 @@ func TestPinnedSegmentStaysReadable(t *testing.T) {
 	for n := range 10 {
 		old = append(old, appendTestFrame(t, j, "x", fmt.Sprintf("value %d of a segment of its own, which has to be longer than the limit of a hundred bytes", n)))
 	}
-	early, count := j.Pin(), len(m.files)
+	early := j.Pin()
+	count := len(m.files)
 	j.Drop(1, 2)
 	late := j.Pin()
 	j.Drop(3)
@@ -315,7 +318,8 @@ func TestPreallocateOnlyForSmallFrames(t *testing.T) {
 	c := &writeCountingFS{FS: NewMemFS()}
 	j, _, err := openAndReplay(Options{FS: c}, 0)
 	must(t, err)
-	small, large := make([]byte, 256), make([]byte, 40<<10)
+	small := make([]byte, 256)
+	large := make([]byte, 40<<10)
 	for range 200 {
 		appendTestFrame(t, j, "set", string(small))
 		appendTestFrame(t, j, "set", string(large))
@@ -357,19 +361,22 @@ func (s *removeHookFS) Remove(name string) error {
 }
 
 func TestSegmentDeletionHoldsNoLock(t *testing.T) {
-	fs, removed := &removeHookFS{FS: NewMemFS()}, 0
+	fs := &removeHookFS{FS: NewMemFS()}
+	removed := 0
 	j, _, err := openAndReplay(Options{FS: fs, SegmentBytes: 1}, 0)
 	must(t, err)
 	appendTestFrame(t, j, "first")
 	appendTestFrame(t, j, "second")
 	fs.onRemove = func() {
-		if removed++; !j.mu.TryLock() {
+		removed++
+		if !j.mu.TryLock() {
 			t.Fatal("DeleteDropped() holds the journal's mutex while removing a file, want it unlocked")
 		}
 		j.mu.Unlock()
 	}
 	j.Drop(1)
-	if must(t, j.DeleteDropped()); removed != 1 {
+	must(t, j.DeleteDropped())
+	if removed != 1 {
 		t.Fatalf("DeleteDropped() removed %d files, want 1", removed)
 	}
 }

@@ -78,7 +78,8 @@ func (m *MemFS) Crash(keep func(write uint64, bytes int) int) *MemFS {
 			kept.syncedData = overwriteAt(kept.syncedData, w.data[:keep(w.sequenceNumber, len(w.data))], w.offset)
 		}
 		kept.data = bytes.Clone(kept.syncedData)
-		after.files[SegmentFileName(id)], after.syncedFiles[SegmentFileName(id)] = kept, kept
+		after.files[SegmentFileName(id)] = kept
+		after.syncedFiles[SegmentFileName(id)] = kept
 	}
 	return after
 }

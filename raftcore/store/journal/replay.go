@@ -69,7 +69,8 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 	r := &segmentReader{file: s.file, segmentID: s.id, fileSize: s.sizeBytes.Load()}
 	synced := start // the journal was fsynced at least up to the start of the replay
 	if isLast {
-		if synced, err = r.findSyncedPosition(start); err != nil {
+		synced, err = r.findSyncedPosition(start)
+		if err != nil {
 			return err
 		}
 	}
@@ -109,7 +110,8 @@ func (j *Journal) valueChecksumsMatch(f *Frame) (bool, error) {
 	var buf []byte
 	for _, s := range f.ValueSpans {
 		var err error
-		if buf, err = j.ReadValueInto(buf[:0], s); errors.Is(err, ErrDamaged) {
+		buf, err = j.ReadValueInto(buf[:0], s)
+		if errors.Is(err, ErrDamaged) {
 			return false, nil
 		} else if err != nil {
 			return false, err
@@ -140,7 +142,8 @@ func (r *segmentReader) readBytes(at int64, n int) ([]byte, error) {
 		if err != nil && err != io.EOF {
 			return nil, err
 		}
-		r.bufOffset, r.buf = at, buf[:got]
+		r.bufOffset = at
+		r.buf = buf[:got]
 	}
 	from := at - r.bufOffset
 	return r.buf[min(from, int64(len(r.buf))):min(from+int64(n), int64(len(r.buf)))], nil
@@ -156,7 +159,8 @@ func (r *segmentReader) readFrame(at Position) (*Frame, error) {
 	if n == 0 || int64(n) > r.fileSize-at.Offset() {
 		return nil, nil
 	}
-	if b, err = r.readBytes(at.Offset(), n); err != nil || len(b) < n {
+	b, err = r.readBytes(at.Offset(), n)
+	if err != nil || len(b) < n {
 		return nil, err
 	}
 	f, ok := decodeFrame(b, at, r.valueSpanBuf)
@@ -198,7 +202,10 @@ func (r *segmentReader) findSyncedPosition(start Position) (synced Position, err
 		}
 	}
 	synced = start
-	end, isSealed, err := r.walkFrames(PositionAt(r.segmentID, 0), func(f *Frame) (bool, error) { synced = max(synced, f.syncedPosition); return true, nil })
+	end, isSealed, err := r.walkFrames(PositionAt(r.segmentID, 0), func(f *Frame) (bool, error) {
+		synced = max(synced, f.syncedPosition)
+		return true, nil
+	})
 	switch {
 	case err != nil:
 		return 0, err
@@ -224,7 +231,8 @@ func (r *segmentReader) scanForSyncedPosition(offset int64) (synced Position, er
 		}
 		for i := 0; ; i++ {
 			next := bytes.Index(buf[i:n], magic)
-			if i += next; next < 0 || n-i < frameHeaderBytes {
+			i += next
+			if next < 0 || n-i < frameHeaderBytes {
 				break
 			}
 			if frameHeaderSize(buf[i:n], PositionAt(r.segmentID, offset+int64(i))) == 0 {

@@ -48,7 +48,8 @@ func TestActionWithManyCallsLogsOneLine(t *testing.T) {
 
 func TestAppliedChangeLoggedDespiteError(t *testing.T) {
 	var lines []string
-	o, req := newOrigin(&lines), &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}}
+	o := newOrigin(&lines)
+	req := &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}}
 	err := MarkChangeApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
 	ctx, request := StartRequest(t.Context(), o.Gate)
 	_, call := StartCall(ctx, o, req)
@@ -93,7 +94,8 @@ func TestAuditDetailsQuoteAmbiguousText(t *testing.T) {
 }
 
 func TestMemberOffsetCommitNotAudited(t *testing.T) {
-	o, req := newOrigin(new([]string)), &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
+	o := newOrigin(new([]string))
+	req := &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
 	if allocations := testing.AllocsPerRun(10, func() { StartCall(t.Context(), o, req) }); allocations != 0 {
 		t.Errorf("StartCall(member's offset commit) made %v allocations, want 0", allocations)
 	}

@@ -91,7 +91,8 @@ func SetChangedNothing(ctx context.Context, unchanged bool) {
 // related settings. The before argument is the state before the change.
 func SetAccessChange(ctx context.Context, before *metadata.Access, change *metav1.ChangeAccess) {
 	if c, ok := ctx.Value(callContextKey{}).(*Call); ok {
-		c.accessBefore, c.accessChange = before, change
+		c.accessBefore = before
+		c.accessChange = change
 	}
 }
 
@@ -169,7 +170,8 @@ func (c *Call) logAccessChange() {
 	for requested = range c.actions {
 		break
 	}
-	before, change := c.accessBefore, c.accessChange
+	before := c.accessBefore
+	change := c.accessChange
 	for _, name := range change.GetGone() {
 		c.log(requested, true, "delete user "+name, nil)
 	}
@@ -236,7 +238,8 @@ func (c *Call) logUnchangedACLs(operation string, loggedCount int, loggedTargets
 		if a.Operation != operation {
 			continue
 		}
-		if missing++; !loggedTargets[a.Target] {
+		missing++
+		if !loggedTargets[a.Target] {
 			omitted = append(omitted, a)
 		}
 	}

@@ -130,7 +130,8 @@ func (r *Request) LogResult(actions iter.Seq[Action], err error) {
 		} else {
 			r.log(a.toAuditEvent(r.caller, auditOutcomeForError(err), err))
 		}
-		if count++; count == linesPerRequestMax {
+		count++
+		if count == linesPerRequestMax {
 			return
 		}
 	}
@@ -201,13 +202,15 @@ func (r *Request) findACLDenial(item ActionResult) *aclDenial {
 // denial, the line names the missing permission.
 func (r *Request) logDenial(a Action, d *aclDenial) {
 	e := a.toAuditEvent(r.caller, access.Refused, d.event.Why)
-	e.Act, d.logged = d.event.Act, true
+	e.Act = d.event.Act
+	d.logged = true
 	r.log(e)
 }
 
 func (r *Request) log(e access.Event) {
 	if e.Decision != access.Done && e.Decision != access.Unknown {
-		if r.lineCount++; r.lineCount > linesPerRequestMax {
+		r.lineCount++
+		if r.lineCount > linesPerRequestMax {
 			return
 		}
 	}

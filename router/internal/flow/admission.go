@@ -121,7 +121,8 @@ func ReplicaIsIdle(h *dispatch.Hosted) bool {
 func (l *replicaProposalList) add(p *Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p.next = l.listHead; p.next != nil {
+	p.next = l.listHead
+	if p.next != nil {
 		p.next.prev = p
 	}
 	l.listHead = p
@@ -138,7 +139,8 @@ func (l *replicaProposalList) remove(p *Proposal) {
 	} else {
 		l.listHead = p.next
 	}
-	p.prev, p.next = nil, nil
+	p.prev = nil
+	p.next = nil
 }
 
 // admittedBefore returns the proposals that were admitted before t, newest first.
@@ -229,7 +231,8 @@ var _ actors.CoordinatorWaitObserver = (*Proposal)(nil)
 // on bytes sent to replicas, so that it does not delay the appends to other partitions.
 func (p *Proposal) BeginCoordinatorWait() error {
 	a := p.NodeAdmission
-	if waiting := a.bytesAwaitingCoordinator.Add(p.Bytes); waiting > max(p.Bytes, a.nodeInFlightBytesMax/coordinatorWaitBytesDivisor) {
+	waiting := a.bytesAwaitingCoordinator.Add(p.Bytes)
+	if waiting > max(p.Bytes, a.nodeInFlightBytesMax/coordinatorWaitBytesDivisor) {
 		a.bytesAwaitingCoordinator.Add(-p.Bytes)
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: appends totaling %d bytes are waiting for their transaction coordinators; retry later", waiting-p.Bytes)
 	}

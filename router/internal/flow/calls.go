@@ -58,7 +58,8 @@ func (c *CallTracker) BeginCall() error {
 func (c *CallTracker) EndCall() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.activeCallCount--; c.activeCallCount == 0 && c.DrainStartedCtx.Err() != nil {
+	c.activeCallCount--
+	if c.activeCallCount == 0 && c.DrainStartedCtx.Err() != nil {
 		close(c.allCallsExited)
 	}
 }

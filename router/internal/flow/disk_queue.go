@@ -143,7 +143,8 @@ func (q *diskBackpressureQueue) dispatchQueued() {
 func (q *diskBackpressureQueue) dequeueProposalsThatFit() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	free, alone := q.freeDispatchWindowBytes(), q.dispatchedBytes.Load() <= 0
+	free := q.freeDispatchWindowBytes()
+	alone := q.dispatchedBytes.Load() <= 0
 	n := 0
 	for ; n < len(q.queuedProposals); n++ {
 		p := q.queuedProposals[n]
@@ -156,7 +157,8 @@ func (q *diskBackpressureQueue) dequeueProposalsThatFit() []*Proposal {
 		free, alone = free-p.Bytes, false
 	}
 	ps := q.queuedProposals[:n:n]
-	if q.queuedProposals = q.queuedProposals[n:]; len(q.queuedProposals) == 0 {
+	q.queuedProposals = q.queuedProposals[n:]
+	if len(q.queuedProposals) == 0 {
 		q.queuedProposals = nil // drop the backing array so that its proposals can be collected
 	}
 	return ps
@@ -182,7 +184,8 @@ func (q *diskBackpressureQueue) findExpiredProposals(admittedBefore time.Time) (
 	}
 	expired := map[*dispatch.Hosted]bool{}
 	for _, p := range q.queuedProposals {
-		if expired[p.Replica] = expired[p.Replica] || p.admittedAt.Before(admittedBefore); expired[p.Replica] {
+		expired[p.Replica] = expired[p.Replica] || p.admittedAt.Before(admittedBefore)
+		if expired[p.Replica] {
 			ps = append(ps, p)
 		}
 	}

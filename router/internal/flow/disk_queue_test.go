@@ -106,7 +106,8 @@ func (q *queueFixture) checkQueueEmpty() {
 }
 
 func TestDiskQueuePreservesOrder(t *testing.T) {
-	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	q := newQueueFixture(t)
+	h := &dispatch.Hosted{}
 	const third = dispatchWindowBytesMin / 3
 	q.admitAndSend(h, third, "a", "b")
 	q.admitAndSend(h, third, "c", "d")
@@ -127,7 +128,8 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 }
 
 func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
-	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	q := newQueueFixture(t)
+	h := &dispatch.Hosted{}
 	q.fakeDispatcher.logBytesPerSecond = 4 * 3 * dispatchWindowBytesMin
 	q.admitAndSend(h, dispatchWindowBytesMin, "a", "b")
 	q.admitAndSend(h, dispatchWindowBytesMin, "c")
@@ -138,7 +140,8 @@ func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
 }
 
 func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
-	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	q := newQueueFixture(t)
+	h := &dispatch.Hosted{}
 	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	given := q.admitAndSend(h, 1, "b", "c", "d")
 	// Fail append b as a timeout does: the client gets an error, but the append still counts
@@ -152,7 +155,9 @@ func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 }
 
 func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
-	q, one, other := newQueueFixture(t), &dispatch.Hosted{}, &dispatch.Hosted{}
+	q := newQueueFixture(t)
+	one := &dispatch.Hosted{}
+	other := &dispatch.Hosted{}
 	q.admitAndSend(one, dispatchWindowBytesMin, "a")
 	q.admitAndSend(one, 1, "b")
 	q.now = q.now.Add(time.Second)
@@ -172,7 +177,8 @@ func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 }
 
 func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
-	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	q := newQueueFixture(t)
+	h := &dispatch.Hosted{}
 	q.admitAndSend(h, dispatchWindowBytesMin, "a")
 	var names []string
 	for i := range 1000 {
@@ -182,7 +188,8 @@ func TestDiskQueueEmptiesWhenReplicaStops(t *testing.T) {
 	q.admitAndSend(h, 1, names[4:]...)
 	q.fakeDispatcher.replicaStopped = true
 	q.fakeDispatcher.completeOldest(1)
-	if i := slices.IndexFunc(names, func(n string) bool { return !errors.Is(q.errorsByAppendName[n], actors.ErrStopped) }); i >= 0 {
+	i := slices.IndexFunc(names, func(n string) bool { return !errors.Is(q.errorsByAppendName[n], actors.ErrStopped) })
+	if i >= 0 {
 		t.Fatalf("queued append %d after the replica stopped = %v, want ErrStopped", i, q.errorsByAppendName[names[i]])
 	}
 	q.checkQueueEmpty()
@@ -218,7 +225,8 @@ func TestBytesAwaitingCoordinatorAreLimited(t *testing.T) {
 	last.Release() // release the proposal while it still waits for the coordinator
 	last.EndCoordinatorWait()
 	q.fakeDispatcher.completeOldest(fitting + 1)
-	if q.checkQueueEmpty(); q.bytesAwaitingCoordinator.Load() != 0 {
+	q.checkQueueEmpty()
+	if q.bytesAwaitingCoordinator.Load() != 0 {
 		t.Errorf("bytesAwaitingCoordinator after all proposals completed = %d, want 0", q.bytesAwaitingCoordinator.Load())
 	}
 }

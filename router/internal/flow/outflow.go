@@ -199,7 +199,8 @@ func (s *BufferReservation) TrackSend(send func() error) error {
 func (s *BufferReservation) setLastSendProgress(since time.Time) {
 	s.limiter.mu.Lock()
 	defer s.limiter.mu.Unlock()
-	if s.lastSendProgressAt = since; since.IsZero() {
+	s.lastSendProgressAt = since
+	if since.IsZero() {
 		delete(s.limiter.sendingReservations, s)
 		return
 	}
@@ -214,7 +215,8 @@ func (s *BufferReservation) adjustReservedBytes(n int64) {
 	}
 	s.reservedBytes += n
 	s.limiter.usedBytes += n
-	if s.limiter.bytesByHost[s.clientHost] += n; s.limiter.bytesByHost[s.clientHost] == 0 {
+	s.limiter.bytesByHost[s.clientHost] += n
+	if s.limiter.bytesByHost[s.clientHost] == 0 {
 		delete(s.limiter.bytesByHost, s.clientHost)
 	}
 	if s.reservedBytes < 0 || s.limiter.usedBytes < 0 {

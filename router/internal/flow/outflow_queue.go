@@ -163,7 +163,8 @@ func (o *BufferLimiter) selectClientsToEvict(now time.Time) (victims []*BufferRe
 	for _, host := range o.waitingHosts {
 		w := o.waitersByHost[host].first()
 		some, again := o.selectStalledClients(w.reservation, w.requestedBytes, now)
-		victims, next = append(victims, some...), min(next, again)
+		victims = append(victims, some...)
+		next = min(next, again)
 		if o.usedBytes+w.requestedBytes > o.bytesMax {
 			// The buffer has no space for this host's call yet. Later hosts must wait behind it, so
 			// evicting clients for them would not help.

@@ -23,10 +23,14 @@ func newClientReservation(ctx context.Context, o *BufferLimiter, host string) *B
 }
 
 func TestBufferEvictsLongestStalledClient(t *testing.T) {
-	o, began := NewBufferLimiter(0), time.Now()
+	o := NewBufferLimiter(0)
+	began := time.Now()
 	at := func(d time.Duration) time.Time { return began.Add(d) }
-	first, second, node := newClientReservation(t.Context(), o, "a"), newClientReservation(t.Context(), o, "b"), o.NewReservation(t.Context(), "c", true)
-	idle, elsewhere := newClientReservation(t.Context(), o, "d"), newClientReservation(t.Context(), o, "e")
+	first := newClientReservation(t.Context(), o, "a")
+	second := newClientReservation(t.Context(), o, "b")
+	node := o.NewReservation(t.Context(), "c", true)
+	idle := newClientReservation(t.Context(), o, "d")
+	elsewhere := newClientReservation(t.Context(), o, "e")
 	for s, has := range map[*BufferReservation]struct {
 		bytes int64
 		since time.Duration
@@ -76,11 +80,14 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, errors.Join(client.Close(), server.Close(), listener.Close())) }()
 
-	o, began := NewBufferLimiter(0), time.Now()
-	slow, waiting := newClientReservation(guard.ContextWithConn(t.Context(), server), o, "host"), newClientReservation(t.Context(), o, "host")
+	o := NewBufferLimiter(0)
+	began := time.Now()
+	slow := newClientReservation(guard.ContextWithConn(t.Context(), server), o, "host")
+	waiting := newClientReservation(t.Context(), o, "host")
 	must(t, slow.Take(t.Context(), hostBufferBytesMax))
 	slow.setLastSendProgress(began.Add(-time.Hour))
-	part, written := make([]byte, 1<<20), make(chan error, 1)
+	part := make([]byte, 1<<20)
+	written := make(chan error, 1)
 	go func() { written <- guard.WriteBuffers(server, net.Buffers{part}) }()
 	_, err = io.CopyN(io.Discard, client, int64(len(part)))
 	must(t, errors.Join(err, <-written))
@@ -93,8 +100,10 @@ func TestBufferKeepsClientThatMakesProgress(t *testing.T) {
 }
 
 func TestBufferEvictsOnlyFromHostAtLimit(t *testing.T) {
-	o, long := NewBufferLimiter(0), time.Now().Add(time.Hour)
-	other, own := newClientReservation(t.Context(), o, "other"), newClientReservation(t.Context(), o, "host")
+	o := NewBufferLimiter(0)
+	long := time.Now().Add(time.Hour)
+	other := newClientReservation(t.Context(), o, "other")
+	own := newClientReservation(t.Context(), o, "host")
 	for _, s := range []*BufferReservation{other, own} {
 		if !s.TryTake(hostBufferBytesMax - 10) {
 			t.Fatal("setup: TryTake() below the per-host limit = false, want true")
@@ -125,15 +134,20 @@ func (s *BufferReservation) startWaitingForSpace(t *testing.T, n int64, reserve 
 		}
 		return n
 	}
-	before, ctx, done := waiting(), testkit.Context(t), make(chan error, 1)
+	before := waiting()
+	ctx := testkit.Context(t)
+	done := make(chan error, 1)
 	go func() { done <- s.enqueueAndWait(ctx, n, reserve) }()
 	testkit.Eventually(t, "the waiter is queued", func() bool { return waiting() == before+1 })
 	return done
 }
 
 func TestBufferServesHostsRoundRobin(t *testing.T) {
-	o, ctx := NewBufferLimiter(0), testkit.Context(t)
-	a, b, other := newClientReservation(ctx, o, "a"), newClientReservation(ctx, o, "b"), newClientReservation(ctx, o, "c")
+	o := NewBufferLimiter(0)
+	ctx := testkit.Context(t)
+	a := newClientReservation(ctx, o, "a")
+	b := newClientReservation(ctx, o, "b")
+	other := newClientReservation(ctx, o, "c")
 	for _, s := range []*BufferReservation{a, b} {
 		must(t, s.Take(ctx, hostBufferBytesMax)) // hosts a and b together fill the buffer
 	}
@@ -176,14 +190,19 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 }
 
 func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
-	o, ctx := NewBufferLimiter(0), testkit.Context(t)
+	o := NewBufferLimiter(0)
+	ctx := testkit.Context(t)
 	full := newClientReservation(ctx, o, "a")
 	must(t, full.Take(ctx, hostBufferBytesMax-5))
 	gone, cancel := context.WithCancel(ctx)
 	wanted := newClientReservation(gone, o, "a")
 	left := make(chan error, 1)
 	go func() { left <- wanted.enqueueAndWait(gone, 6, true) }()
-	testkit.Eventually(t, "one waits", func() bool { o.mu.Lock(); defer o.mu.Unlock(); return len(o.waitingHosts) == 1 })
+	testkit.Eventually(t, "one waits", func() bool {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		return len(o.waitingHosts) == 1
+	})
 	behind := newClientReservation(ctx, o, "a").startWaitingForSpace(t, 5, true)
 	cancel()
 	if err := <-left; !errors.Is(err, context.Canceled) {
@@ -193,8 +212,10 @@ func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 }
 
 func TestBufferTakeWaitsForRelease(t *testing.T) {
-	o, ctx := NewBufferLimiter(0), testkit.Context(t)
-	full, waiting := newClientReservation(ctx, o, "host"), newClientReservation(ctx, o, "host")
+	o := NewBufferLimiter(0)
+	ctx := testkit.Context(t)
+	full := newClientReservation(ctx, o, "host")
+	waiting := newClientReservation(ctx, o, "host")
 	must(t, full.Take(ctx, hostBufferBytesMax))
 	short, cancel := context.WithCancel(ctx)
 	cancel()
@@ -218,11 +239,14 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 }
 
 func TestFullBufferRejectsExcessCalls(t *testing.T) {
-	o, ctx := NewBufferLimiter(0), testkit.Context(t)
-	full, s := newClientReservation(ctx, o, "host"), newClientReservation(ctx, o, "host")
+	o := NewBufferLimiter(0)
+	ctx := testkit.Context(t)
+	full := newClientReservation(ctx, o, "host")
+	s := newClientReservation(ctx, o, "host")
 	must(t, full.Take(ctx, hostBufferBytesMax-10))
 	must(t, s.AwaitSpace(ctx, 10))
-	if must(t, s.TakeOrReject(10)); s.reservedBytes != 10 {
+	must(t, s.TakeOrReject(10))
+	if s.reservedBytes != 10 {
 		t.Errorf("TakeOrReject(10) reserved %d bytes, want 10", s.reservedBytes)
 	}
 	checkErrorReason(t, s.TakeOrReject(1), reason.Overloaded)

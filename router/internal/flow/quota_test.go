@@ -24,7 +24,8 @@ func (q *queueFixture) admitWithQuotaDelays(names string, seconds ...int) (ps []
 
 func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, held := newQueueFixture(t), new(atomic.Int64)
+		q := newQueueFixture(t)
+		held := new(atomic.Int64)
 		l := &QuotaQueue{backpressureQueue: &q.backpressureQueue, nodeThrottledBytes: held, nowNanos: func() int64 { return 7 }}
 		after := func(d time.Duration, want string) {
 			t.Helper()
@@ -52,7 +53,8 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 			t.Errorf("AdmittedAtNanos of a flushed append = %d, want the flush time 7", since)
 		}
 		q.fakeDispatcher.completeOldest(7)
-		if q.checkQueueEmpty(); held.Load() != 0 || l.queuedCount.Load() != 0 {
+		q.checkQueueEmpty()
+		if held.Load() != 0 || l.queuedCount.Load() != 0 {
 			t.Errorf("drained quota queue holds %d bytes in %d appends, want none", held.Load(), l.queuedCount.Load())
 		}
 	})

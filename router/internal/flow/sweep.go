@@ -58,7 +58,8 @@ func (a *Admission) AbandonAllProposals() {
 // proposalListsByReplica returns the local replicas that have proposals in flight, with those
 // proposals.
 func (a *Admission) proposalListsByReplica() map[*dispatch.Hosted]*replicaProposalList {
-	busy, t := map[*dispatch.Hosted]*replicaProposalList{}, a.dispatcher.Table()
+	busy := map[*dispatch.Hosted]*replicaProposalList{}
+	t := a.dispatcher.Table()
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
 		if l, ok := h.Admission.Load().(*replicaProposalList); ok && l.proposals.Load() > 0 {

@@ -15,7 +15,8 @@ import (
 // after an upgrade from a release without compaction, and their owners may want to keep all
 // records.
 func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Version) []*multiraftv1.HealthReason {
-	why, try := "compaction was turned off, or the topic got its policy before the cluster supported compaction", "if the topic needs only the latest record of each key, run "
+	why := "compaction was turned off, or the topic got its policy before the cluster supported compaction"
+	try := "if the topic needs only the latest record of each key, run "
 	if !clusterVersion.Has(raftcore.FeatureCompaction) {
 		why = fmt.Sprintf("compaction requires cluster version %d, and the cluster is at version %d", raftcore.FeatureCompaction.Version(), clusterVersion)
 		try = "upgrade all nodes and run mrctl cluster finalize. Then, " + try

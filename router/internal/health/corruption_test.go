@@ -28,7 +28,9 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 		{raftGroupState{corruptReplicas: damaged, assignedNodes: members}, raftcore.Version4, "start the nodes that are not alive"},
 		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[2:]}, raftcore.Version4, "no other replica"},
 	} {
-		row.group.id, row.group.displayName, row.group.topic = 5, "group 5 (topic t, partition 0)", "t"
+		row.group.id = 5
+		row.group.displayName = "group 5 (topic t, partition 0)"
+		row.group.topic = "t"
 		c := &ClusterView{meta: metadata.EmptyState(), localClusterVersion: row.raised, nodes: []*metav1.Node{{NodeId: 1}}, raftGroups: []raftGroupState{row.group}}
 		reasons := c.corruptionProblems()
 		if len(reasons) != 1 || reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is corrupt: 000007.seg" || !strings.Contains(reasons[0].GetTry(), row.try) {

@@ -13,7 +13,8 @@ func (c *ClusterView) diskProblems() []*multiraftv1.HealthReason {
 	var full, stalled FindingList
 	for _, n := range c.nodes {
 		resp := c.statusByNode[raftcore.NodeID(n.GetNodeId())]
-		if level := resp.GetDiskSpace(); level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
+		level := resp.GetDiskSpace()
+		if level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
 			why := fmt.Sprintf("only %d MiB of %d MiB are free. Partition leadership moves to other nodes. Appends to a partition fail with DISK_FULL unless a majority of its replicas has free space", resp.GetDiskFreeBytes()>>20, resp.GetDiskBytes()>>20)
 			if level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
 				why += ". Free space is so low that the node has deleted its reserve file (disk space set aside for emergencies). The node's replicas are falling behind their leaders"

@@ -35,7 +35,8 @@ func TestRecheckFindsLeaderAfterTransfer(t *testing.T) {
 	}
 	in.UpdateReplicaStatuses(groups, responses(2, 1, 2)) // node 3 does not respond to the second query
 	view := NewClusterView(in)
-	if g := view.raftGroups[0]; g.leader != 2 || len(g.nodesWithoutRunningReplica) > 0 || view.LeaderlessGroupsToRecheck() != nil {
+	g := view.raftGroups[0]
+	if g.leader != 2 || len(g.nodesWithoutRunningReplica) > 0 || view.LeaderlessGroupsToRecheck() != nil {
 		t.Errorf("after the recheck, leader = %d and missing replicas = %v, want 2 and none", g.leader, g.nodesWithoutRunningReplica)
 	}
 }

@@ -25,9 +25,11 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 		if example == "" || len(n.GetKafkaAddrs()) > 0 {
 			continue
 		}
-		list, why := &idle, "Kafka clients will be unable to reach any partition that this node leads. The node leads no partitions at the moment"
+		list := &idle
+		why := "Kafka clients will be unable to reach any partition that this node leads. The node leads no partitions at the moment"
 		if led := c.leaderReplicaCount(n); led > 0 {
-			list, why = &leading, fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
+			list = &leading
+			why = fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
 		}
 		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
 			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))

@@ -38,7 +38,8 @@ func TestHealthReportsMissingKafkaAddress(t *testing.T) {
 
 func TestHealthReportsClosedKafkaListener(t *testing.T) {
 	c := ClusterView{nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {KafkaClosed: true}}}
-	if reasons := c.closedKafkaListenerProblems(); len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") {
+	reasons := c.closedKafkaListenerProblems()
+	if len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") {
 		t.Errorf("closedKafkaListenerProblems() = %v, want one problem for node 2", reasons)
 	}
 }

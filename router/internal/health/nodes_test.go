@@ -19,12 +19,14 @@ func TestHealthAdvisesRecoveryIfMajorityIsDown(t *testing.T) {
 		c := ClusterView{localNode: 1, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
 			raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all}, {id: 7, assignedNodes: all[2:]}}}
 		for i, id := range all {
-			if c.nodes = append(c.nodes, &metav1.Node{NodeId: uint64(id)}); i < runningNodes {
+			c.nodes = append(c.nodes, &metav1.Node{NodeId: uint64(id)})
+			if i < runningNodes {
 				c.statusByNode[id] = &multiraftv1.NodeStatusResponse{}
 			}
 		}
 		problems := c.availabilityProblems()
-		if got := slices.IndexFunc(problems, func(r *multiraftv1.HealthReason) bool { return strings.Contains(r.GetTry(), "multiraftd recover") }); got != want {
+		got := slices.IndexFunc(problems, func(r *multiraftv1.HealthReason) bool { return strings.Contains(r.GetTry(), "multiraftd recover") })
+		if got != want {
 			t.Errorf("%d running nodes: finding %d suggests a recovery, want %d: %v", runningNodes, got, want, problems)
 		}
 	}

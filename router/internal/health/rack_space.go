@@ -19,7 +19,8 @@ func (c *ClusterView) rackSpaceNotes() []*multiraftv1.HealthReason {
 // RackSpaceNotes returns a note for each of the racks whose replicas the other racks lack the disk
 // space to rebuild. It skips a rack that is already down, because the controller reports that case.
 func (c *ClusterView) RackSpaceNotes(racks ...string) []*multiraftv1.HealthReason {
-	layout, running := metadata.NewRackLayout(c.nodes), c.eligibleNodesForReplica(nil)
+	layout := metadata.NewRackLayout(c.nodes)
+	running := c.eligibleNodesForReplica(nil)
 	sizes := c.replicaBytesByGroup()
 
 	var notes FindingList

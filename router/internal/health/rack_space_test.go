@@ -11,7 +11,8 @@ import (
 func TestRackSpaceNotes(t *testing.T) {
 	spread := nodeIDs{1, 2, 3}
 	c := newViewWithRacks("abca", spread, spread, spread, spread)
-	c.statusByNode[4].DiskBytes, c.statusByNode[4].DiskFreeBytes = 100<<30, 25<<30
+	c.statusByNode[4].DiskBytes = 100 << 30
+	c.statusByNode[4].DiskFreeBytes = 25 << 30
 	for g := range uint64(3) {
 		replica := &multiraftv1.ReplicaStatus{GroupId: g + 2, RecordBytes: 6 << 30, DeadBytes: 4 << 30, FirstIndex: 1}
 		c.statusByNode[1].Replicas = append(c.statusByNode[1].Replicas, replica)

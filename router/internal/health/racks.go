@@ -68,10 +68,12 @@ func (r rackFailureCheck) supportsRebalancing() bool {
 // the rack failed. It omits Raft groups for which no safer placement exists. Pinned partitions,
 // whose nodes an operator chose, are returned separately.
 func (r rackFailureCheck) dependentGroupsByRack() (movable, pinned map[string]rackDependentGroups) {
-	movable, pinned = map[string]rackDependentGroups{}, map[string]rackDependentGroups{}
+	movable = map[string]rackDependentGroups{}
+	pinned = map[string]rackDependentGroups{}
 	for i := range r.view.raftGroups {
 		g := &r.view.raftGroups[i]
-		voters, hasTooManyVoters := g.votersInMetadata(), false
+		voters := g.votersInMetadata()
+		hasTooManyVoters := false
 		if g.id == raftcore.MetadataGroup {
 			voters = r.view.metadataVoters()
 			hasTooManyVoters = len(voters) > r.layout.MetadataVotersMax()
@@ -170,7 +172,8 @@ func (d *rackDependentGroups) add(g *raftGroupState, voters []raftcore.NodeID) {
 		d.partitionCount++
 	}
 	if d.exampleGroup == nil {
-		d.exampleGroup, d.exampleVoters = g, voters
+		d.exampleGroup = g
+		d.exampleVoters = voters
 	}
 }
 

@@ -17,7 +17,8 @@ type nodeIDs = []raftcore.NodeID
 // rack. Topic t has one partition for each of the given placements.
 func newViewWithRacks(racks string, metadataVoters nodeIDs, placements ...nodeIDs) *ClusterView {
 	c := newTestClusterView(uint64(len(racks)), metadataVoters)
-	c.localClusterVersion, c.raftGroups = raftcore.FeatureRebalancing.Version(), c.raftGroups[:1]
+	c.localClusterVersion = raftcore.FeatureRebalancing.Version()
+	c.raftGroups = c.raftGroups[:1]
 	for i, n := range c.nodes {
 		n.Rack = strings.Trim(racks[i:i+1], "-")
 	}
@@ -36,7 +37,8 @@ func membersOn(nodes nodeIDs) (members []metadata.Member) {
 }
 
 func (g *raftGroupState) startAutomaticMove(to ...raftcore.NodeID) {
-	g.placement.Moving, g.placement.Open = true, metadata.Target{Voters: membersOn(to), Reason: metav1.MoveReason_MOVE_REASON_RACK}
+	g.placement.Moving = true
+	g.placement.Open = metadata.Target{Voters: membersOn(to), Reason: metav1.MoveReason_MOVE_REASON_RACK}
 }
 
 func joinFindingSummaries(findings []*multiraftv1.HealthReason) string {
@@ -48,7 +50,9 @@ func joinFindingSummaries(findings []*multiraftv1.HealthReason) string {
 }
 
 func TestRackFindings(t *testing.T) {
-	spread, twoInA, twoInB := nodeIDs{1, 2, 3}, nodeIDs{1, 4, 2}, nodeIDs{2, 5, 1}
+	spread := nodeIDs{1, 2, 3}
+	twoInA := nodeIDs{1, 4, 2}
+	twoInB := nodeIDs{2, 5, 1}
 	mixed := newViewWithRacks("abcabc", twoInA, twoInA, twoInA, twoInA, twoInB, spread)
 	mixed.raftGroups[1].startAutomaticMove(spread...)
 	mixed.raftGroups[3].topic = metadata.CoordinatorTopicName
@@ -90,7 +94,8 @@ func TestRackRepairAdvice(t *testing.T) {
 		{func() { delete(r.view.statusByNode, 3) }, "start the nodes of rack c"},
 		{func() { r.view.localClusterVersion-- }, "automatic repair requires cluster version 8"},
 	} {
-		if step.change(); !strings.HasPrefix(r.rebalancingAdvice(), step.want) {
+		step.change()
+		if !strings.HasPrefix(r.rebalancingAdvice(), step.want) {
 			t.Errorf("rebalancingAdvice() = %q, want prefix %q", r.rebalancingAdvice(), step.want)
 		}
 	}
@@ -125,7 +130,10 @@ func TestSafeToStopDuringMembershipChange(t *testing.T) {
 	} {
 		c := newViewWithRacks("-----", nodeIDs{1, 2, 3}, nodeIDs{1, 2, 3})
 		g := &c.raftGroups[1]
-		g.voters, g.assignedNodes, g.inJointConsensus, g.laggingNodes = nodeIDs{1, 2, 4}, nodeIDs{1, 2, 4}, true, tt.lagging
+		g.voters = nodeIDs{1, 2, 4}
+		g.assignedNodes = nodeIDs{1, 2, 4}
+		g.inJointConsensus = true
+		g.laggingNodes = tt.lagging
 		if tt.automatic {
 			g.startAutomaticMove(g.voters...)
 		}
@@ -142,7 +150,8 @@ func TestHealthIgnoresLearnerOfAutomaticMove(t *testing.T) {
 	for reason, want := range map[metav1.MoveReason]nodeIDs{metav1.MoveReason_MOVE_REASON_DISK: {3}, metav1.MoveReason_MOVE_REASON_UNSPECIFIED: {3, 4}} { // order does not matter
 		g := mergeReplicaStatuses(raftGroupState{placement: metadata.Group{Moving: true, Open: metadata.Target{Reason: reason}}}, []*multiraftv1.ReplicaStatus{
 			{NodeId: 1, Role: multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER, Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, {NodeId: 2}})
-		if g.ignoreLearnersOfAutomaticMove(); !slices.Equal(g.nodesWithoutRunningReplica, want) {
+		g.ignoreLearnersOfAutomaticMove()
+		if !slices.Equal(g.nodesWithoutRunningReplica, want) {
 			t.Errorf("%v: nodes without a running replica = %v, want %v", reason, g.nodesWithoutRunningReplica, want)
 		}
 	}

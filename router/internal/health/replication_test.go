@@ -35,7 +35,8 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 			g := metadata.Group{Topic: topic, Partition: uint32(i), Current: make([]metadata.Member, len(voters))}
 			s.raftGroups = append(s.raftGroups, raftGroupState{leader: 1, topic: "t", partition: i, placement: g, voters: voters, assignedNodes: voters})
 		}
-		if got := s.underReplicationFindings()[0].GetTry(); got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
+		got := s.underReplicationFindings()[0].GetTry()
+		if got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
 			t.Errorf("%s: advice for an under-replicated partition = %q, want %q", c.name, got, c.want)
 		}
 	}

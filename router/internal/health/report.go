@@ -14,7 +14,8 @@ import (
 // HealthReport returns the cluster's health report. authorizationEnabled is true if ACLs are
 // enforced.
 func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.ClusterHealthResponse {
-	reasons, notes := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...), append(c.upgradeProgressNotes(), c.kafkaUpgradeRequiredNotes()...)
+	reasons := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...)
+	notes := append(c.upgradeProgressNotes(), c.kafkaUpgradeRequiredNotes()...)
 	if few := c.underReplicationFindings(); c.canChangeReplicationFactor() {
 		reasons = append(reasons, few...)
 	} else {
@@ -22,7 +23,8 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	}
 	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){c.metadataVoterFindings, c.kafkaAddressFindings, newRackFailureCheck(c).findings} {
 		moreReasons, moreNotes := check()
-		reasons, notes = append(reasons, moreReasons...), append(notes, moreNotes...)
+		reasons = append(reasons, moreReasons...)
+		notes = append(notes, moreNotes...)
 	}
 	if authorizationEnabled {
 		reasons = append(reasons, c.missingNodeCertProblems()...)

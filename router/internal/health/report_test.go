@@ -21,7 +21,8 @@ func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 	for _, r := range c.availabilityProblems() {
 		all = append(all, r.GetWhat())
 	}
-	if text := strings.Join(all, "; "); !strings.Contains(text, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
+	text := strings.Join(all, "; ")
+	if !strings.Contains(text, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
 		t.Errorf("availabilityProblems() with only node 1 registered = %q, want nodes 2 and 3 unregistered and no metadata leader", text)
 	}
 }

@@ -30,7 +30,8 @@ func newTestClusterView(nodes uint64, metadataVoters []raftcore.NodeID, down ...
 }
 
 func TestDrainAdvisedOnlyWithSpareNode(t *testing.T) {
-	three, behind := []raftcore.NodeID{1, 2, 3}, newTestClusterView(4, []raftcore.NodeID{1, 2, 3})
+	three := []raftcore.NodeID{1, 2, 3}
+	behind := newTestClusterView(4, []raftcore.NodeID{1, 2, 3})
 	behind.raftGroups[1].laggingNodes = []raftcore.NodeID{3}
 	withSpare := newTestClusterView(4, three)
 	// Give the partition only two voters, so that stopping either one would lose the quorum.
@@ -71,13 +72,15 @@ func TestHealthReportsTooFewMetadataVoters(t *testing.T) {
 		{3, []raftcore.NodeID{1, 2}, 0, 1},
 		{3, []raftcore.NodeID{1, 2, 3}, 0, 0},
 	} {
-		if reasons, notes := newTestClusterView(c.nodes, c.votes).metadataVoterFindings(); len(reasons) != c.reasons || len(notes) != c.notes {
+		reasons, notes := newTestClusterView(c.nodes, c.votes).metadataVoterFindings()
+		if len(reasons) != c.reasons || len(notes) != c.notes {
 			t.Errorf("metadataVoterFindings(%d nodes, voters %v) = %v, %v, want %d problems and %d notes", c.nodes, c.votes, reasons, notes, c.reasons, c.notes)
 		}
 	}
 	drained := newTestClusterView(3, []raftcore.NodeID{1})
 	drained.nodes[2].State = metav1.NodeState_NODE_STATE_DRAINING
-	if reasons, _ := drained.metadataVoterFindings(); !strings.HasPrefix(reasons[0].GetTry(), "cancel the drain: mrctl node drain 3 --cancel") {
+	reasons, _ := drained.metadataVoterFindings()
+	if !strings.HasPrefix(reasons[0].GetTry(), "cancel the drain: mrctl node drain 3 --cancel") {
 		t.Errorf("metadataVoterFindings() with node 3 draining = %v, want advice to cancel the drain", reasons)
 	}
 }

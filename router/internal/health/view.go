@@ -144,9 +144,12 @@ func mergeReplicaStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatu
 	}
 	if leader != nil {
 		g.leader = raftcore.NodeID(leader.GetNodeId())
-		g.voters, g.laggingNodes, g.inJointConsensus = toNodeIDs(leader.GetVoters()), toNodeIDs(leader.GetLagging()), leader.GetJoint()
+		g.voters = toNodeIDs(leader.GetVoters())
+		g.laggingNodes = toNodeIDs(leader.GetLagging())
+		g.inJointConsensus = leader.GetJoint()
 		g.assignedNodes = append(slices.Clone(g.voters), toNodeIDs(leader.GetLearners())...)
-		g.divergedNodes, g.oldestTransaction = divergedNodes(leader, replicas), leader.GetOldestTransaction()
+		g.divergedNodes = divergedNodes(leader, replicas)
+		g.oldestTransaction = leader.GetOldestTransaction()
 	}
 	for _, n := range g.assignedNodes {
 		if !runs[n] {

@@ -78,7 +78,9 @@ func (f *fetchTracker) recordFetch(fetcher Fetcher, session *SessionActivity, fr
 		if from < pos.latestFetchOffset { // the consumer has seeked backward
 			pos.initialFetchOffset = from
 		}
-		pos.latestFetchOffset, pos.fetchedAt, pos.session = from, now, session
+		pos.latestFetchOffset = from
+		pos.fetchedAt = now
+		pos.session = session
 		return *pos
 	}
 	pos := fetchPosition{fetcher, from, from, now, session}
@@ -97,7 +99,8 @@ func (f *fetchTracker) leastRecentPosition() *fetchPosition {
 	oldest := &f.positions[0]
 	for i := range f.positions {
 		pos := &f.positions[i]
-		if pos.refreshTimeFromSession(); pos.fetchedAt.Before(oldest.fetchedAt) {
+		pos.refreshTimeFromSession()
+		if pos.fetchedAt.Before(oldest.fetchedAt) {
 			oldest = pos
 		}
 	}
@@ -145,7 +148,8 @@ func (f *fetchTracker) lookup(fetcher Fetcher, now time.Time) (found fetchPositi
 		}
 		found.initialFetchOffset = min(found.initialFetchOffset, pos.initialFetchOffset)
 		if pos.fetchedAt.After(found.fetchedAt) {
-			found.latestFetchOffset, found.fetchedAt = pos.latestFetchOffset, pos.fetchedAt
+			found.latestFetchOffset = pos.latestFetchOffset
+			found.fetchedAt = pos.fetchedAt
 		}
 	}
 	return found, ok

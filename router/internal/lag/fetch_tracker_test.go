@@ -46,7 +46,8 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 func TestFetchTrackerCountsSessionRequests(t *testing.T) {
 	var f fetchTracker
 	var session SessionActivity
-	began, consumer := time.Now(), Fetcher{Client: "program", Host: "here"}
+	began := time.Now()
+	consumer := Fetcher{Client: "program", Host: "here"}
 	f.recordFetch(consumer, &session, 5, began)
 	later := began.Add(2 * fetcherTTL)
 	session.RecordRequest(later)

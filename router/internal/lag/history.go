@@ -115,11 +115,13 @@ func (h *lagHistory) diagnose(now lagSample, sinceLastFetch, interval time.Durat
 // commitIntervals returns the time since the committed offset last changed, and the longest time
 // between two such changes in the history.
 func (h *lagHistory) commitIntervals(now lagSample) (sinceCommit, longestGap time.Duration) {
-	moved, committed := h.samples[0].sinceTrackerStart, h.samples[0].committedOffset
+	moved := h.samples[0].sinceTrackerStart
+	committed := h.samples[0].committedOffset
 	step := func(p lagSample) {
 		if p.committedOffset != committed {
 			longestGap = max(longestGap, p.sinceTrackerStart-moved)
-			moved, committed = p.sinceTrackerStart, p.committedOffset
+			moved = p.sinceTrackerStart
+			committed = p.committedOffset
 		}
 	}
 	for _, p := range h.samples {

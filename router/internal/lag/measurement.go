@@ -32,14 +32,16 @@ type Measurement struct {
 // mergeResponse adds one node's response to a lag query to the measurement.
 func (st *Measurement) mergeResponse(a *multiraftv1.LagAnswer, nowMillis int64) {
 	if a.Fetched != nil {
-		if ago := time.Duration(a.GetFetchedMsAgo()) * time.Millisecond; st.SinceLastFetch < 0 || ago < st.SinceLastFetch {
+		ago := time.Duration(a.GetFetchedMsAgo()) * time.Millisecond
+		if st.SinceLastFetch < 0 || ago < st.SinceLastFetch {
 			st.SinceLastFetch = ago
 		}
 	}
 	if a.End == nil {
 		return
 	}
-	st.LeaderResponse, st.leaderRespondedAtMillis = a, nowMillis
+	st.LeaderResponse = a
+	st.leaderRespondedAtMillis = nowMillis
 	if known := st.query.Timed != nil && st.query.GetTimed() == a.GetNext(); !known {
 		st.cachedAppendTimeMillis = a.GetTimeMs()
 	}
@@ -51,8 +53,10 @@ func (st *Measurement) computeLag() {
 	if st.LeaderResponse == nil {
 		return
 	}
-	lag, millis := st.LeaderResponse.GetEnd()-st.LeaderResponse.GetNext(), int64(0)
-	st.Position.End, st.Position.Lag = st.LeaderResponse.End, &lag
+	lag := st.LeaderResponse.GetEnd() - st.LeaderResponse.GetNext()
+	millis := int64(0)
+	st.Position.End = st.LeaderResponse.End
+	st.Position.Lag = &lag
 	if lag > 0 && (st.cachedAppendTimeMillis == 0 || st.leaderRespondedAtMillis == 0) {
 		// Leave LagMs unset. Computing it needs the append time of the next record and the time of
 		// the leader's response, and one of them is unknown.

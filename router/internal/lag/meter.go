@@ -25,7 +25,8 @@ func (mon *Monitor) MeasureLocalReplicas(req *multiraftv1.MeasureLagRequest) (*m
 	}
 	var err error
 	for i, q := range req.GetQuestions() {
-		if resp.Answers[i], err = m.measure(q); err != nil {
+		resp.Answers[i], err = m.measure(q)
+		if err != nil {
 			break
 		}
 	}
@@ -58,7 +59,8 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	if q.GetConsumerGroup() != "" && m.tracer != nil {
 		consumerActivityOf(h).tracedAppends.recordCommit(m.tracer, q)
 	}
-	last, seen := fetchPosition{}, false
+	last := fetchPosition{}
+	seen := false
 	if q.GetMemberId() != "" {
 		last, seen = consumerActivityOf(h).fetches.lookup(Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
 	}
@@ -96,12 +98,16 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.Status, from raftcore.Offset, q *multiraftv1.LagQuestion, a *multiraftv1.LagAnswer) error {
 	// Assume that the consumer group uses read_committed. The exception is a position past the last
 	// stable offset, which only read_uncommitted can reach.
-	committedOnly, invisible := from <= st.LastStable, &consumerActivityOf(h).skippableOffsets
+	committedOnly := from <= st.LastStable
+	invisible := &consumerActivityOf(h).skippableOffsets
 	next, end := from, st.HighWatermark
 	if committedOnly {
-		next, end = min(invisible.advancePastRange(from), st.LastStable), st.LastStable
+		next = min(invisible.advancePastRange(from), st.LastStable)
+		end = st.LastStable
 	}
-	if a.End, a.Next = new(int64(end)), int64(next); next == end {
+	a.End = new(int64(end))
+	a.Next = int64(next)
+	if next == end {
 		return nil
 	}
 	p, err := m.openPartition(h.Group)
@@ -109,7 +115,8 @@ func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.
 		return err
 	}
 	next, err = p.firstConsumableOffset(next, end, committedOnly, &m.searchBytesLeft)
-	if a.Next = int64(next); committedOnly {
+	a.Next = int64(next)
+	if committedOnly {
 		invisible.add(from, next)
 	}
 	if err == nil && next < end && (q.Timed == nil || q.GetTimed() != int64(next)) {
@@ -127,7 +134,8 @@ func (m *lagQueryEvaluator) measureLagFromOffset(h *dispatch.Hosted, st *actors.
 // deleted.
 func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartition, err error) {
 	if m.storeView == nil {
-		if m.storeView, err = m.localNode.View(); err != nil {
+		m.storeView, err = m.localNode.View()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -27,7 +27,8 @@ func (v corruptView) Get(key []byte) ([]byte, error) {
 
 func TestAppendTimeOfCorruptDataIsUnknown(t *testing.T) {
 	const group = 5
-	kv, b := store.NewMem(), new(store.Batch)
+	kv := store.NewMem()
+	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: group, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
 	testkit.Must(t, kv.Commit(b, true))
 	v, err := kv.View()

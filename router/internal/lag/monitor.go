@@ -105,7 +105,8 @@ func (mon *Monitor) MeasureConsumerGroups(ctx context.Context, groups []*multira
 // repeated if its partition is lagging and the leader has seen no recent fetch from the assigned
 // member. That member may have been redirected to a follower.
 func (mon *Monitor) queriesForFollowers(all []*Measurement) map[raftcore.NodeID][]*Measurement {
-	table, others := mon.localNode.Table(), map[raftcore.NodeID][]*Measurement{}
+	table := mon.localNode.Table()
+	others := map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {
 		if st.LeaderResponse == nil || st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd() || st.query.GetMemberId() == "" || st.SinceLastFetch >= 0 && st.SinceLastFetch < mon.tracker.measurementInterval {
 			continue
@@ -135,10 +136,13 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 			}
 			q := &multiraftv1.LagQuestion{GroupId: uint64(id), Committed: p.Committed}
 			if m := members[p.GetMemberId()]; m != nil {
-				q.MemberId, q.ClientId, q.Host = m.GetMemberId(), m.GetClientId(), hostOf(m)
+				q.MemberId = m.GetMemberId()
+				q.ClientId = m.GetClientId()
+				q.Host = hostOf(m)
 			}
 			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < tracedAppendTTL {
-				q.ConsumerGroup, q.CommittedTimeMs = g.GetGroup(), p.GetCommittedTimeMs()
+				q.ConsumerGroup = g.GetGroup()
+				q.CommittedTimeMs = p.GetCommittedTimeMs()
 			}
 			st := &Measurement{key: groupPartitionKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, RaftGroup: id, groupState: g.GetState(), Position: p, query: q, SinceLastFetch: -1}
 			mon.tracker.useCachedAppendTime(st)

@@ -105,16 +105,21 @@ func (b *lagFinding) addPartition(p *multiraftv1.ConsumerPosition) {
 // addHealthNote adds the finding's health note to a list.
 func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	g := b.group
-	group, age, topic, member := quote.Printable(g.GetGroup()), formatDuration(b.oldestRecordAge), b.topic, quote.Printable(b.member.GetMemberId())
+	group := quote.Printable(g.GetGroup())
+	age := formatDuration(b.oldestRecordAge)
+	topic := b.topic
+	member := quote.Printable(b.member.GetMemberId())
 	consumer := fmt.Sprintf("%s on %s", cmp.Or(quote.Printable(b.member.GetClientId()), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
 	withLag := func(cause string) string {
 		return fmt.Sprintf("the lag is %d records on %s, and %s", b.lagRecords, b.formatPartitionList(), cause)
 	}
 	switch b.cause {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
-		why, try := "the consumer group has no members", "restart the consumers, or delete the consumer group if it is no longer needed: "+quote.Command("mrctl consumer delete %s", g.GetGroup())
+		why := "the consumer group has no members"
+		try := "restart the consumers, or delete the consumer group if it is no longer needed: " + quote.Command("mrctl consumer delete %s", g.GetGroup())
 		if n := len(g.GetMembers()); n > 0 {
-			why, try = fmt.Sprintf("none of the consumer group's %d members is assigned the lagging partitions", n), fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
+			why = fmt.Sprintf("none of the consumer group's %d members is assigned the lagging partitions", n)
+			try = fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}
 		to.Add(fmt.Sprintf("consumer group %s is %s behind on topic %s: no consumer is reading", group, age, topic), withLag(why), try)
 	case multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:
@@ -206,7 +211,8 @@ func needsAttention(p *multiraftv1.ConsumerPosition) bool {
 // shouldReportLag reports whether a consumer group's lag on a partition is serious enough for the
 // health report.
 func shouldReportLag(p *multiraftv1.ConsumerPosition) bool {
-	age, catchesUp := totalLagAge(p), time.Duration(p.GetCatchesUpMs())*time.Millisecond
+	age := totalLagAge(p)
+	catchesUp := time.Duration(p.GetCatchesUpMs()) * time.Millisecond
 	switch {
 	case age < reportedLagMin:
 		return false

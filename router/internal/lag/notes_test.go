@@ -23,7 +23,8 @@ const (
 
 // laggingPosition returns a consumer group's position on a partition that has a lag of 7 records.
 func laggingPosition(partition uint32, cause multiraftv1.LagCause, age, catchUpTime, sinceLastCommit time.Duration) *multiraftv1.ConsumerPosition {
-	lag, millis := int64(7), age.Milliseconds()
+	lag := int64(7)
+	millis := age.Milliseconds()
 	p := &multiraftv1.ConsumerPosition{Topic: "orders", Partition: partition, Cause: cause, Lag: &lag, LagMs: &millis, CommittedTimeMs: time.Now().Add(-sinceLastCommit).UnixMilli()}
 	if cause != causeNoMember {
 		p.MemberId = "m1"
@@ -54,7 +55,8 @@ func TestHealthNotesExplainLagOncePerMember(t *testing.T) {
 		t.Errorf("lag notes = %q, want one for slow member m1 (2m, 14 records on partitions 0, 2), then one for no consumer (2d2h)", notes)
 	}
 	for cause, want := range map[multiraftv1.LagCause]string{causeNotFetching: "restart that consumer", causeNotCommitting: "enable.auto.commit"} {
-		if notes := of(laggingPosition(0, cause, time.Minute, 0, 0)); len(notes) != 1 || !strings.Contains(notes[0].Try, want) || !strings.Contains(notes[0].What, "member m1") {
+		notes := of(laggingPosition(0, cause, time.Minute, 0, 0))
+		if len(notes) != 1 || !strings.Contains(notes[0].Try, want) || !strings.Contains(notes[0].What, "member m1") {
 			t.Errorf("lag notes for %v = %q, want one for member m1 with advice containing %q", cause, notes, want)
 		}
 	}
@@ -87,7 +89,8 @@ func TestHealthNotesReportOnlyActionableLag(t *testing.T) {
 		if (len(notes) == 1) != test.worth || more != 0 {
 			t.Errorf("%s: HealthNotes() = %q, %d omitted, want none omitted and one note: %v", name, notes, more, test.worth)
 		}
-		nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {ConsumerNotes: notes}}
+		nodes := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}
+		answers := map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {ConsumerNotes: notes}}
 		if notes := health.MergeConsumerLagNotes(nodes, answers); (len(notes) == 1) != test.worth {
 			t.Errorf("%s: MergeConsumerLagNotes() = %q, want one note: %v", name, notes, test.worth)
 		}
@@ -106,8 +109,10 @@ func TestOmittedLagNotesAreCounted(t *testing.T) {
 		t.Errorf("HealthNotes() = %d notes and %d omitted, first %v, want %d of 51 notes, \"is not fetching\" first", len(notes), more, notes[0], health.FindingsPerKindMax)
 	}
 	answer := &multiraftv1.NodeStatusResponse{ConsumerNotes: notes, ConsumerNotesMore: uint32(more)}
-	nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: answer, 2: answer}
-	if all := health.MergeConsumerLagNotes(nodes, answers); len(all) != health.FindingsPerKindMax+1 || all[health.FindingsPerKindMax].What != "82 more like this" {
+	nodes := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}
+	answers := map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: answer, 2: answer}
+	all := health.MergeConsumerLagNotes(nodes, answers)
+	if len(all) != health.FindingsPerKindMax+1 || all[health.FindingsPerKindMax].What != "82 more like this" {
 		t.Errorf("MergeConsumerLagNotes() = %d notes ending in %v, want %d ending in \"82 more like this\"", len(all), all[len(all)-1], health.FindingsPerKindMax+1)
 	}
 }
@@ -147,11 +152,13 @@ func TestRecentCommitImpliesActiveConsumer(t *testing.T) {
 }
 
 func TestTopicLagIsWorstPartitionLag(t *testing.T) {
-	old, other := laggingPosition(0, causeNotFetching, time.Hour, 0, 0), laggingPosition(0, causeNoMember, 48*time.Hour, 0, 48*time.Hour)
+	old := laggingPosition(0, causeNotFetching, time.Hour, 0, 0)
+	other := laggingPosition(0, causeNoMember, 48*time.Hour, 0, 48*time.Hour)
 	more := int64(100)
 	// The position in topic "another" has had no consumer and no commit for 48 hours, so lagByTopic
 	// must omit it.
-	old.Lag, other.Topic = &more, "another"
+	old.Lag = &more
+	other.Topic = "another"
 	old.TotalLag = new(int64(150))
 	got := lagByTopic(newTestConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
 	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, 150, 2 * time.Hour, causeSlow}) {

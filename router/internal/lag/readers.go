@@ -30,7 +30,8 @@ func consumerActivityOf(h *dispatch.Hosted) *replicaConsumerActivity {
 // and session may be nil. Later requests in the fetch session count as fetches at the same offset,
 // until LeaveFetchSession is called.
 func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, fetcher Fetcher, session *SessionActivity, from raftcore.Offset) {
-	r, now := consumerActivityOf(h), time.Now()
+	r := consumerActivityOf(h)
+	now := time.Now()
 	if f := r.fetches.recordFetch(fetcher, session, from, now); tracer != nil {
 		r.tracedAppends.recordFetch(tracer, f, now)
 	}

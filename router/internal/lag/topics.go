@@ -89,7 +89,8 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 		}
 		t := &all[len(all)-1]
 		if age := totalLagAge(p); age >= t.TotalAge {
-			t.TotalAge, t.cause = age, p.GetCause()
+			t.TotalAge = age
+			t.cause = p.GetCause()
 		}
 		t.TotalRecords = max(t.TotalRecords, p.GetTotalLag())
 		t.Age = max(t.Age, time.Duration(p.GetLagMs())*time.Millisecond)

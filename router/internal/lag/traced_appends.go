@@ -51,7 +51,8 @@ func (ts *tracedAppends) add(span *trace.Span, r *multiraftv1.Receipt, now time.
 	}
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	if ts.expire(now); len(ts.appends) == tracedAppendsMax {
+	ts.expire(now)
+	if len(ts.appends) == tracedAppendsMax {
 		ts.appends = ts.appends[1:]
 	}
 	first := raftcore.Offset(r.GetFirstOffset())

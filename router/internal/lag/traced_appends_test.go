@@ -28,11 +28,13 @@ func (e *spanRecorder) spanNames() (all []string) {
 func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	var ts tracedAppends
 	var f fetchTracker
-	tracer, stored := new(spanRecorder), time.Now()
+	tracer := new(spanRecorder)
+	stored := time.Now()
 	appended := trace.New(trace.SpanAppend, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{1}}, [8]byte{}, stored, nil)
 	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2}, stored)
 	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2, Duplicate: true}, stored)
-	anna, late := Fetcher{Client: "anna", Host: "h"}, Fetcher{Client: "late", Host: "h"}
+	anna := Fetcher{Client: "anna", Host: "h"}
+	late := Fetcher{Client: "late", Host: "h"}
 	ts.recordFetch(tracer, f.recordFetch(anna, nil, 5, stored), stored)
 	// At offset 11, the consumer has received only one of the append's two records.
 	ts.recordFetch(tracer, f.recordFetch(anna, nil, 11, stored), stored)
@@ -42,7 +44,8 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	if len(tracer.spans) > 0 {
 		t.Fatalf("spans before any complete fetch = %q, want none", tracer.spanNames())
 	}
-	got, done := stored.Add(time.Second), stored.Add(3*time.Second).Truncate(time.Millisecond)
+	got := stored.Add(time.Second)
+	done := stored.Add(3 * time.Second).Truncate(time.Millisecond)
 	// A commit before any fetch, as in a manual offset reset, must emit no span.
 	ts.recordCommit(tracer, lagQueryWithCommit("billing", 12, done))
 	ts.recordFetch(tracer, f.recordFetch(anna, nil, 12, got), got)
@@ -50,10 +53,12 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	for _, q := range []*multiraftv1.LagQuestion{lagQueryWithCommit("billing", 11, done), lagQueryWithCommit("billing", 12, done), lagQueryWithCommit("billing", 30, done), lagQueryWithCommit("audit", 12, done), lagQueryWithCommit("old", 12, stored.Add(-time.Hour))} {
 		ts.recordCommit(tracer, q)
 	}
-	if want := []string{trace.SpanFetch, trace.SpanConsume, trace.SpanConsume}; !slices.Equal(tracer.spanNames(), want) {
+	want := []string{trace.SpanFetch, trace.SpanConsume, trace.SpanConsume}
+	if !slices.Equal(tracer.spanNames(), want) {
 		t.Fatalf("spans after a fetch and commits by two groups = %q, want %q", tracer.spanNames(), want)
 	}
-	fetch, consume := tracer.spans[0], tracer.spans[1]
+	fetch := tracer.spans[0]
+	consume := tracer.spans[1]
 	if fetch.Parent != appended.Context.SpanID || !fetch.Began.Equal(stored) || !fetch.Over.Equal(got) {
 		t.Errorf("fetch span = %+v, want a child of the append span from %v to %v", fetch, stored, got)
 	}

@@ -50,9 +50,11 @@ func (r *skippableOffsetRange) add(from, to raftcore.Offset) {
 	switch {
 	case from >= to || to < r.from:
 	case from > r.to:
-		r.from, r.to = from, to
+		r.from = from
+		r.to = to
 	default:
-		r.from, r.to = min(r.from, from), max(r.to, to)
+		r.from = min(r.from, from)
+		r.to = max(r.to, to)
 	}
 }
 

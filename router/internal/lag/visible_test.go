@@ -17,7 +17,8 @@ func TestSkippableRangeKeepsHighestOffsets(t *testing.T) {
 		{31, 35, 30, 30}, // a later range replaces the cached one; offset 30 is between them
 		{31, 32, 31, 35},
 	} {
-		if r.add(step.from, step.to); r.advancePastRange(step.skipFrom) != step.want {
+		r.add(step.from, step.to)
+		if r.advancePastRange(step.skipFrom) != step.want {
 			t.Errorf("after add(%d, %d), advancePastRange(%d) = %d, want %d", step.from, step.to, step.skipFrom, r.advancePastRange(step.skipFrom), step.want)
 		}
 	}

@@ -53,13 +53,15 @@ func (w *Tracker) useCachedAppendTime(st *Measurement) {
 	defer w.mu.Unlock()
 	if h := w.histories[st.key]; h != nil {
 		timed := h.nextRecordOffset
-		st.query.Timed, st.cachedAppendTimeMillis = &timed, h.nextRecordAppendedAtMillis
+		st.query.Timed = &timed
+		st.cachedAppendTimeMillis = h.nextRecordAppendedAtMillis
 	}
 }
 
 // diagnoseLagCause sets the likely cause of the lag in st.Position.
 func (w *Tracker) diagnoseLagCause(st *Measurement) {
-	p, now := st.Position, time.Since(w.createdAt)
+	p := st.Position
+	now := time.Since(w.createdAt)
 	if totalLagAge(p) < acceptableLagIntervalsMax*w.measurementInterval {
 		return
 	}
@@ -75,7 +77,8 @@ func (w *Tracker) diagnoseLagCause(st *Measurement) {
 		p.Cause = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
 	case p.GetMemberId() != "" && h != nil && h.memberID == p.GetMemberId():
 		v := h.diagnose(st.toSample(now), st.SinceLastFetch, w.measurementInterval)
-		if p.Cause = v.cause; v.catchUpTime > 0 {
+		p.Cause = v.cause
+		if v.catchUpTime > 0 {
 			millis := v.catchUpTime.Milliseconds()
 			p.CatchesUpMs = &millis
 		}
@@ -102,12 +105,16 @@ func (w *Tracker) storeMeasurements(groups []*multiraftv1.DescribeConsumerGroupR
 		if member := st.Position.GetMemberId(); h == nil || h.memberID != member {
 			h = h.resetForMember(member, time.Since(w.createdAt))
 		}
-		if h.nextRecordOffset, h.nextRecordAppendedAtMillis = st.LeaderResponse.GetNext(), st.cachedAppendTimeMillis; h.memberID != "" && st.Position.LagMs != nil {
+		h.nextRecordOffset = st.LeaderResponse.GetNext()
+		h.nextRecordAppendedAtMillis = st.cachedAppendTimeMillis
+		if h.memberID != "" && st.Position.LagMs != nil {
 			h.add(st.toSample(time.Since(w.createdAt)))
 		}
 		histories[st.key] = h
 	}
-	w.latestGroupDescriptions, w.skippedGroupCount, w.histories = groups, skippedGroups, histories
+	w.latestGroupDescriptions = groups
+	w.skippedGroupCount = skippedGroups
+	w.histories = histories
 }
 
 // propagateSlowConsumerCause marks all lagging partitions of a member as "slow consumer" if any of
@@ -126,8 +133,10 @@ func (w *Tracker) propagateSlowConsumerCause(all []*Measurement) {
 		if busy == nil || st.Position.GetLagMs() < (acceptableLagIntervalsMax*w.measurementInterval).Milliseconds() {
 			continue
 		}
-		if c := st.Position.GetCause(); c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
-			st.Position.Cause, st.Position.CatchesUpMs = busy.GetCause(), busy.CatchesUpMs
+		c := st.Position.GetCause()
+		if c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
+			st.Position.Cause = busy.GetCause()
+			st.Position.CatchesUpMs = busy.CatchesUpMs
 		}
 	}
 }

@@ -48,14 +48,16 @@ type cachedRead struct {
 func (c *Cache) Get(key Key, from raftcore.Offset, bytesMax int) (partition.Chunk, bool) {
 	s := &c.slots[key.RaftGroup%slotCount]
 	s.mu.Lock()
-	read, matches := s.cachedResult, s.key == key
+	read := s.cachedResult
+	matches := s.key == key
 	s.mu.Unlock()
 	if !matches || read == nil || from < read.firstOffset {
 		return partition.Chunk{}, false
 	}
 	first, _ := slices.BinarySearch(read.endOffsets, from+1)
 	chunk := read.chunk
-	if chunk.Batches = chunk.Batches[first:]; len(chunk.Batches) == 0 || totalBytes(chunk.Batches) > bytesMax {
+	chunk.Batches = chunk.Batches[first:]
+	if len(chunk.Batches) == 0 || totalBytes(chunk.Batches) > bytesMax {
 		return partition.Chunk{}, false
 	}
 	chunk.Batches = cloneBatches(chunk.Batches)
@@ -77,7 +79,8 @@ func (c *Cache) Put(key Key, from raftcore.Offset, chunk partition.Chunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.key != key {
-		s.key, s.cachedResult = key, nil
+		s.key = key
+		s.cachedResult = nil
 	} else if s.cachedResult == nil || from < s.cachedResult.firstOffset {
 		s.cachedResult = newCachedRead(from, chunk)
 	}
@@ -100,9 +103,11 @@ func newCachedRead(from raftcore.Offset, chunk partition.Chunk) *cachedRead {
 
 // cloneBatches copies batches into one new buffer.
 func cloneBatches(batches [][]byte) [][]byte {
-	clones, buffer := make([][]byte, len(batches)), slices.Concat(batches...)
+	clones := make([][]byte, len(batches))
+	buffer := slices.Concat(batches...)
 	for i, b := range batches {
-		clones[i], buffer = buffer[:len(b):len(b)], buffer[len(b):]
+		clones[i] = buffer[:len(b):len(b)]
+		buffer = buffer[len(b):]
 	}
 	return clones
 }

@@ -34,7 +34,8 @@ func putTwice(c *Cache, key Key, from raftcore.Offset, chunk partition.Chunk) {
 }
 
 func TestCacheHitEqualsReadFromStore(t *testing.T) {
-	c, key := new(Cache), Key{RaftGroup: 7}
+	c := new(Cache)
+	key := Key{RaftGroup: 7}
 	c.Put(key, 12, readToEnd(t, 12, 1))
 	if _, ok := c.Get(key, 12, slotBytesMax); ok {
 		t.Error("Get() after a single Put() hit, want a miss")
@@ -59,7 +60,9 @@ func TestCacheHitEqualsReadFromStore(t *testing.T) {
 }
 
 func TestCacheMissesOnOtherKeyOrLowerLimit(t *testing.T) {
-	c, key, chunk := new(Cache), Key{RaftGroup: 7}, readToEnd(t, 10, 1)
+	c := new(Cache)
+	key := Key{RaftGroup: 7}
+	chunk := readToEnd(t, 10, 1)
 	putTwice(c, key, 10, chunk)
 	for _, other := range []Key{{RaftGroup: 7 + slotCount}, {RaftGroup: 7, CommittedOnly: true}, {RaftGroup: 7, WithMarkers: true}, {RaftGroup: 7, WithAppendTimes: true}} {
 		if _, ok := c.Get(other, 10, slotBytesMax); ok {

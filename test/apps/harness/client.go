@@ -78,7 +78,8 @@ func (c *Client) DescribeSettings(ctx context.Context, topic string) (explicit, 
 	if err != nil {
 		return nil, nil, err
 	}
-	explicit, effective = Settings{}, Settings{}
+	explicit = Settings{}
+	effective = Settings{}
 	for _, config := range resp.Resources[0].Configs {
 		if config.Value == nil {
 			continue

@@ -107,7 +107,8 @@ func (c *Client) listOffsets(ctx context.Context, topic string, timestamp int64,
 		item.Partitions = append(item.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: timestamp})
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Topics, req.IsolationLevel = append(req.Topics, item), isolationLevel
+	req.Topics = append(req.Topics, item)
+	req.IsolationLevel = isolationLevel
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("listing the offsets of topic %s: %w", topic, err)

@@ -49,7 +49,8 @@ func Start(onEvent func(method string, params json.RawMessage)) (*Browser, error
 		return nil, err
 	}
 	b := &Browser{pendingCalls: map[int]chan devToolsMessage{}, onEvent: onEvent, outputPipeClosed: make(chan struct{})}
-	if b.profileDir, err = os.MkdirTemp("", "browser-"); err != nil {
+	b.profileDir, err = os.MkdirTemp("", "browser-")
+	if err != nil {
 		return nil, err
 	}
 	args := append([]string{"--user-data-dir=" + b.profileDir}, chromiumFlags...)
@@ -80,8 +81,10 @@ func (b *Browser) launch(cmd *exec.Cmd) error {
 	// Setting Stderr makes exec create a pipe, which Chromium's child processes inherit. cmd.Wait
 	// waits until that pipe is closed, and so until the children have exited. They then no longer
 	// write to the profile directory.
-	cmd.Stderr, cmd.WaitDelay = io.Discard, callTimeout
-	b.cmd, b.requestPipe = cmd, to
+	cmd.Stderr = io.Discard
+	cmd.WaitDelay = callTimeout
+	b.cmd = cmd
+	b.requestPipe = to
 	err = errors.Join(cmd.Start(), asked.Close(), answers.Close())
 	go b.readMessages(from)
 	return err

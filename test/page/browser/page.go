@@ -19,7 +19,8 @@ func (b *Browser) EmulateDisplay(display Display) error {
 	if display.DarkMode {
 		scheme = "dark"
 	}
-	if err := b.CallDevTools("Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil); err != nil {
+	err := b.CallDevTools("Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
+	if err != nil {
 		return err
 	}
 	return b.CallDevTools("Emulation.setDeviceMetricsOverride", map[string]any{"width": display.Width, "height": display.Height, "deviceScaleFactor": 1, "mobile": display.Mobile}, nil)
@@ -52,7 +53,8 @@ func (b *Browser) Eval(expression string, value any) error {
 			} `json:"exception"`
 		} `json:"exceptionDetails"`
 	}
-	if err := b.CallDevTools("Runtime.evaluate", map[string]any{"expression": expression, "returnByValue": true, "awaitPromise": true}, &resp); err != nil {
+	err := b.CallDevTools("Runtime.evaluate", map[string]any{"expression": expression, "returnByValue": true, "awaitPromise": true}, &resp)
+	if err != nil {
 		return err
 	}
 	if resp.Exception != nil {
@@ -104,7 +106,8 @@ func (b *Browser) SaveScreenshot(file string) error {
 	var shot struct {
 		Data []byte `json:"data"`
 	}
-	if err := b.CallDevTools("Page.captureScreenshot", map[string]any{"format": "png", "captureBeyondViewport": true}, &shot); err != nil {
+	err := b.CallDevTools("Page.captureScreenshot", map[string]any{"format": "png", "captureBeyondViewport": true}, &shot)
+	if err != nil {
 		return err
 	}
 	return os.WriteFile(file, shot.Data, 0o644)

@@ -43,7 +43,8 @@ func (g Generator) Settings() Settings {
 	s.RetentionMillis, s.RetentionBytes = g.oneOf(0, 0, 500+g.Rand.Int64N(8000), hourMillis), g.oneOf(0, 0, 500+g.Rand.Int64N(8000))
 	switch g.Rand.IntN(8) {
 	case 0:
-		s.MinCompactionLagMillis, s.MaxCompactionLagMillis = hourMillis, hourMillis
+		s.MinCompactionLagMillis = hourMillis
+		s.MaxCompactionLagMillis = hourMillis
 	case 1:
 		s.DeleteRetentionMillis = hourMillis
 	case 2, 3:

@@ -92,7 +92,8 @@ type CompactionCounts struct {
 
 // Apply adds the next entry of the partition's log to the model, and checks the entry's effect.
 func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects CompactionCounts, err error) {
-	p.latestEntryTimeMillis, p.entries[a.Position.Index] = max(p.latestEntryTimeMillis, a.Entry.Time), raftEntry{a.Position, a.Data}
+	p.latestEntryTimeMillis = max(p.latestEntryTimeMillis, a.Entry.Time)
+	p.entries[a.Position.Index] = raftEntry{a.Position, a.Data}
 	if err := p.kv.Commit(a.Writes, true); err != nil {
 		return effects, err
 	}
@@ -114,7 +115,8 @@ func (p *Partition) Apply(a *AppliedEntry, b RecordRemovalLimits) (effects Compa
 		}
 	}
 	high := p.state.HighWatermark
-	if p.state, err = partition.LoadSummary(v, nil); err != nil {
+	p.state, err = partition.LoadSummary(v, nil)
+	if err != nil {
 		return effects, err
 	}
 	if p.state.HighWatermark != high {

@@ -57,7 +57,8 @@ func (s ReplicaView) readWithAppendTimes(cache batchCache, from raftcore.Offset)
 // must serve exactly the records that remain after the compaction commands that it has applied so
 // far.
 func (p *Partition) read(s ReplicaView, from raftcore.Offset, opts partition.ReadOptions) (c partition.Chunk, served []record, err error) {
-	if c, err = partition.Read(s.View, s.keyPrefix, s.entries, from, opts); err != nil {
+	c, err = partition.Read(s.View, s.keyPrefix, s.entries, from, opts)
+	if err != nil {
 		return c, nil, err
 	}
 	if from < c.HighWatermark && len(c.Batches) == 0 {
@@ -180,14 +181,17 @@ func (p *Partition) CheckRecoveredReplica(s ReplicaView, end raftcore.Offset) er
 	if err != nil {
 		return err
 	}
-	byOffset, lastOffsetByKey := map[int64]record{}, map[string]int64{}
+	byOffset := map[int64]record{}
+	lastOffsetByKey := map[string]int64{}
 	for next := state.LogStart; next < state.HighWatermark; {
 		var served []modelRecord
-		if served, next, err = s.readWithAppendTimes(p.decodedBatches, next); err != nil {
+		served, next, err = s.readWithAppendTimes(p.decodedBatches, next)
+		if err != nil {
 			return err
 		}
 		for _, r := range served {
-			if byOffset[r.Offset] = r.record; r.Key != nil {
+			byOffset[r.Offset] = r.record
+			if r.Key != nil {
 				lastOffsetByKey[string(r.Key)] = r.Offset
 			}
 		}

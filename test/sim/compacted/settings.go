@@ -137,7 +137,8 @@ func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes 
 // AcknowledgeSettingsChange records that the change in the metadata entry at index was
 // acknowledged. Leaders must no longer use the settings of earlier entries.
 func (t *Topic) AcknowledgeSettingsChange(index raftcore.Index) {
-	if i := slices.IndexFunc(t.settingsVersions, func(v settingsVersion) bool { return v.metadataIndex >= index }); i > 0 {
+	i := slices.IndexFunc(t.settingsVersions, func(v settingsVersion) bool { return v.metadataIndex >= index })
+	if i > 0 {
 		t.settingsVersions = t.settingsVersions[i:]
 	}
 }

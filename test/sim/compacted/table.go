@@ -28,7 +28,10 @@ func (p *Partition) NewKeyValueTable() *KeyValueTable {
 // cleanEnd is the offset up to which the leader's log is compacted. Call SetLeaderOffsets before
 // ReadChunk.
 func (t *KeyValueTable) SetLeaderOffsets(logStart, highWatermark, cleanEnd raftcore.Offset) {
-	t.startOffset, t.nextOffset, t.endOffset, t.leaderCompactedUpTo = logStart, logStart, highWatermark, cleanEnd
+	t.startOffset = logStart
+	t.nextOffset = logStart
+	t.endOffset = highWatermark
+	t.leaderCompactedUpTo = cleanEnd
 }
 
 // IsComplete reports whether the client has read to the end.

@@ -27,7 +27,8 @@ func BenchmarkPorcupine(b *testing.B) {
 			var stats PorcupineStats
 			for b.Loop() {
 				var err error
-				if stats, err = CheckWithPorcupine(h, PorcupineLimits{}); err != nil {
+				stats, err = CheckWithPorcupine(h, PorcupineLimits{})
+				if err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -43,7 +44,9 @@ func BenchmarkPorcupine(b *testing.B) {
 // BenchmarkRecord measures recording one append of two records and its acknowledgement.
 func BenchmarkRecord(b *testing.B) {
 	b.ReportAllocs()
-	h, at, values := new(History), int64(0), []uint64{1, 2}
+	h := new(History)
+	at := int64(0)
+	values := []uint64{1, 2}
 	for b.Loop() {
 		at++
 		h.RecordAck(h.RecordAppend(at, 1, Producer{ID: 1}, values), at, at)

@@ -163,7 +163,8 @@ func (lm *appendLogMatcher) checkProducerSequences() *Violation {
 		}
 		last, seen := latest[p.ID]
 		latest[p.ID] = int32(i)
-		want, before := Producer{ID: p.ID, Epoch: p.Epoch}, OpRef(noIndex)
+		want := Producer{ID: p.ID, Epoch: p.Epoch}
+		before := OpRef(noIndex)
 		end := int64(0) // end of the producer's previous batch
 		if seen {
 			var q Producer

@@ -26,7 +26,8 @@ func (lm *appendLogMatcher) checkRealTimeOrder() *Violation {
 	// has proven the highest end offset so far. logStartProof is the operation that has returned
 	// the highest log start offset so far.
 	var endProof, logStartProof OpRef = noIndex, noIndex
-	provenEnd, logStart := int64(0), int64(0)
+	provenEnd := int64(0)
+	logStart := int64(0)
 	for _, e := range lm.history.callsAndResponses()[1:] {
 		if e >= 0 {
 			if v := lm.checkResponseNotStale(e, provenEnd, endProof, logStart, logStartProof); v != nil {

@@ -78,7 +78,8 @@ func dropResponse(h *History, rng *rand.Rand) {
 		return
 	}
 	droppedSeq := op.ReturnTime.Seq
-	op.Outcome, op.ReturnTime = Unknown, NoResponseTime
+	op.Outcome = Unknown
+	op.ReturnTime = NoResponseTime
 	for i := range h.ops {
 		for _, m := range []*EventTime{&h.ops[i].CallTime, &h.ops[i].ReturnTime} {
 			if *m != NoResponseTime && m.Seq > droppedSeq {
@@ -146,7 +147,8 @@ func checkWithNaiveModel(h *History, stepsMax int) (ok, decided bool) {
 	ok = porcupine.CheckOperations(porcupine.Model{
 		Init: func() any { return []uint64(nil) },
 		Step: func(state, input, _ any) (bool, any) {
-			if taken++; taken > stepsMax {
+			taken++
+			if taken > stepsMax {
 				return false, state
 			}
 			return applyNaiveModelStep(h, state.([]uint64), input.(OpRef))
@@ -167,7 +169,8 @@ func applyNaiveModelStep(h *History, log []uint64, r OpRef) (bool, any) {
 	if r == noIndex {
 		return slices.Equal(log, h.finalLog), log
 	}
-	op, values := &h.ops[r], h.ValuesOfOp(r)
+	op := &h.ops[r]
+	values := h.ValuesOfOp(r)
 	high := int64(len(log))
 	switch op.Kind {
 	case Append:

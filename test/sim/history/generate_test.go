@@ -167,7 +167,8 @@ func (g *historyGenerator) sendRequest(c *generatedClient) {
 	switch {
 	case len(c.batchesToRetry) > 0:
 		g.eventCounts["retry"]++
-		r.batch, c.batchesToRetry = c.batchesToRetry[0], c.batchesToRetry[1:]
+		r.batch = c.batchesToRetry[0]
+		c.batchesToRetry = c.batchesToRetry[1:]
 	case g.randomBoolPercent(60) || len(c.inFlight) > 0:
 		r.batch = g.newBatch(c)
 	default:
@@ -213,8 +214,10 @@ func (g *historyGenerator) executeOrAnswerRandomRequest(c *generatedClient) {
 }
 
 func (g *historyGenerator) executeRequest(r *generatedRequest) {
-	r.applied, r.outcome = true, Done
-	r.logStart, r.highWatermark = g.logStart, int64(len(g.logRecordValues))
+	r.applied = true
+	r.outcome = Done
+	r.logStart = g.logStart
+	r.highWatermark = int64(len(g.logRecordValues))
 	switch r.kind {
 	case Append:
 		g.executeAppend(r)

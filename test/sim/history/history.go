@@ -77,7 +77,9 @@ func (h *History) RecordDuplicate(r OpRef, at int64) { h.recordResponse(r, at, D
 // operation.
 func (h *History) RecordOffsetsResponse(r OpRef, at, logStart, highWatermark int64) {
 	op := h.recordResponse(r, at, Done, 1<<GetOffsets|1<<ReadToEnd)
-	op.Kind, op.LogStart, op.HighWatermark = GetOffsets, logStart, highWatermark
+	op.Kind = GetOffsets
+	op.LogStart = logStart
+	op.HighWatermark = highWatermark
 }
 
 // RecordReadResponse records the response to a Read or ReadToEnd. It copies values.
@@ -94,7 +96,9 @@ func (h *History) SetFinalLog(logStart int64, values []uint64) {
 		h.setRecordingError("the final log starts at %d", logStart)
 		logStart = 0
 	}
-	h.finalLog, h.logStart, h.hasFinalLog = values, logStart, true
+	h.finalLog = values
+	h.logStart = logStart
+	h.hasFinalLog = true
 }
 
 // Len returns the number of recorded operations. OpRefs count from 0.
@@ -113,7 +117,8 @@ func (h *History) ValuesOfOp(r OpRef) []uint64 {
 func (h *History) Describe(r OpRef) string { return h.ops[r].describe(h.ValuesOfOp(r)) }
 
 func (h *History) recordCall(at int64, op Op) OpRef {
-	op.CallTime, op.ReturnTime = h.nextEventTime(at), NoResponseTime
+	op.CallTime = h.nextEventTime(at)
+	op.ReturnTime = NoResponseTime
 	if op.Offset < 0 && op.Kind != Append {
 		h.setRecordingError("operation %d reads from offset %d", len(h.ops), op.Offset)
 	}

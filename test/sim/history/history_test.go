@@ -230,7 +230,10 @@ func TestCheckersRejectMisrecordedHistory(t *testing.T) {
 		"negative start": func(h *History) { h.SetFinalLog(-1, nil) },
 		"empty append":   func(h *History) { h.RecordAppend(0, 1, Producer{}, nil) },
 		"negative read":  func(h *History) { h.RecordRead(0, 1, -1) },
-		"time runs back": func(h *History) { h.RecordOffsetsRequest(5, 1); h.RecordOffsetsRequest(4, 1) },
+		"time runs back": func(h *History) {
+			h.RecordOffsetsRequest(5, 1)
+			h.RecordOffsetsRequest(4, 1)
+		},
 		"answered twice": func(h *History) {
 			r := h.RecordOffsetsRequest(0, 1)
 			h.RecordOffsetsResponse(r, 1, 0, 0)

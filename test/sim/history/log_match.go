@@ -155,7 +155,8 @@ func (lm *appendLogMatcher) recoverTruncatedRecordValues(r OpRef) {
 			continue
 		}
 		if lm.recordValueByOffset[o] == 0 {
-			lm.recordValueByOffset[o], lm.observingOpByOffset[o] = v, r
+			lm.recordValueByOffset[o] = v
+			lm.observingOpByOffset[o] = r
 		}
 	}
 }
@@ -289,7 +290,8 @@ func (lm *appendLogMatcher) linkAckedAppend(c *distinctBatch, s int32) {
 }
 
 func (lm *appendLogMatcher) linkToStoredBatch(s, o int32) {
-	lm.appendsWithRetries[s].storedBatchIndex, lm.storedBatches[o].appendIndex = o, s
+	lm.appendsWithRetries[s].storedBatchIndex = o
+	lm.storedBatches[o].appendIndex = s
 }
 
 // candidateAppendsForBatch returns at most n unacknowledged appends that may have stored batch c,

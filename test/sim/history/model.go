@@ -189,7 +189,8 @@ func (lm *appendLogMatcher) checkAndTrimRecordsBelow(s *modelStep, from int64) {
 			s.endOffset = unreachableEndOffset
 		}
 	}
-	s.offset, s.recordValues = s.offset+int64(len(below)), s.recordValues[len(below):]
+	s.offset = s.offset + int64(len(below))
+	s.recordValues = s.recordValues[len(below):]
 }
 
 // logState is the partition's log as the Porcupine linearizability search sees it: the batches
@@ -210,7 +211,8 @@ func newPorcupineModel(win *historyWindow, stepsMax int) (*int, porcupine.Model)
 	return taken, porcupine.Model{
 		Init: func() any { return &logState{endOffset: win.startOffset} },
 		Step: func(state, input, _ any) (bool, any) {
-			if *taken++; *taken > stepsMax {
+			*taken++
+			if *taken > stepsMax {
 				return false, state
 			}
 			return state.(*logState).apply(input.(*modelStep))

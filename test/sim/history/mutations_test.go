@@ -137,7 +137,8 @@ var historyMutations = []struct {
 		if o == nil {
 			return false
 		}
-		a, b := m.firstAttempt(o).Producer, m.firstAttempt(m.nextBatchOfProducer(o)).Producer
+		a := m.firstAttempt(o).Producer
+		b := m.firstAttempt(m.nextBatchOfProducer(o)).Producer
 		m.setProducer(o, b)
 		m.setProducer(m.nextBatchOfProducer(o), a)
 		return true
@@ -328,7 +329,8 @@ func (m *historyMutator) findAckedDuplicateAppend(r OpRef) OpRef {
 func (m *historyMutator) nextBatchOfProducer(o *storedBatchRange) *storedBatchRange {
 	id := m.firstAttempt(o).Producer.ID
 	for i := range m.lm.storedBatches {
-		if next := &m.lm.storedBatches[i]; id != 0 && next.baseOffset > o.baseOffset && m.firstAttempt(next).Producer.ID == id {
+		next := &m.lm.storedBatches[i]
+		if id != 0 && next.baseOffset > o.baseOffset && m.firstAttempt(next).Producer.ID == id {
 			return next
 		}
 	}

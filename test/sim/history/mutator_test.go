@@ -120,7 +120,8 @@ func TestCheckersDetectEachMutation(t *testing.T) {
 				if err := Check(m.History); !errors.As(err, &v) || !slices.Contains(p.rules, v.Rule) {
 					t.Fatalf("seed %d: Check = %v, want a violation of one of %q", seed, err, p.rules)
 				}
-				if err := checkLinearizable(t, m.History); p.checkOnly == "" && (!errors.As(err, &v) || v.Rule != RuleLinearizability) {
+				err := checkLinearizable(t, m.History)
+				if p.checkOnly == "" && (!errors.As(err, &v) || v.Rule != RuleLinearizability) {
 					t.Fatalf("seed %d: CheckWithPorcupine = %v, want a linearizability violation (Check = %v)", seed, err, Check(m.History))
 				}
 			}

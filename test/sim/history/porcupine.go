@@ -114,7 +114,9 @@ type porcupineWindowChecker struct{ lm *appendLogMatcher }
 func (ws *porcupineWindowChecker) findWindowBoundaries(responses int) []windowBoundary {
 	lm := ws.lm
 	var cuts []windowBoundary
-	storedEnd, seen, inFlight := int64(0), 0, 0
+	storedEnd := int64(0)
+	seen := 0
+	inFlight := 0
 	for seq, e := range lm.history.callsAndResponses() {
 		switch {
 		case seq == 0:
@@ -231,7 +233,8 @@ func maxConcurrency(steps []modelStep) int {
 		}
 	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.at, b.at) })
-	most, n := int64(0), int64(0)
+	most := int64(0)
+	n := int64(0)
 	for _, c := range changes {
 		n += c.by
 		most = max(most, n)
@@ -268,7 +271,8 @@ func (ws *porcupineWindowChecker) describeFailure(win *historyWindow, partial []
 		if ordered[i] || s.callTime > first {
 			continue
 		}
-		if n++; n <= printedFailingStepsMax {
+		n++
+		if n <= printedFailingStepsMax {
 			text += "\n\t" + ws.stepText(&s)
 		}
 	}

@@ -78,7 +78,8 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v ControllerView) {
 	h := c.controllers[leader]
 	if h == nil || h.Term != v.Term {
 		h = &observedController{ControllerView: ControllerView{Tick: v.Tick - 1}}
-		if c.controllers[leader] = h; v.ResumedFromPause {
+		c.controllers[leader] = h
+		if v.ResumedFromPause {
 			// After a process pause, the node handles several queued ticks together. Its leadership
 			// may have begun at any of them, so assume the earliest time.
 			h.Tick = 0
@@ -86,11 +87,13 @@ func (c *Checker) ObserveTick(leader raftcore.NodeID, v ControllerView) {
 	}
 	var nodes []nodeState
 	for _, n := range v.Metadata.Nodes() {
-		isDraining, down := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING, v.TicksSinceLastMessage(raftcore.NodeID(n.GetNodeId())) >= downAfterTicks
+		isDraining := n.GetState() == metav1.NodeState_NODE_STATE_DRAINING
+		down := v.TicksSinceLastMessage(raftcore.NodeID(n.GetNodeId())) >= downAfterTicks
 		nodes = append(nodes, nodeState{n.GetNodeId(), n.GetStartNumber(), n.GetRack(), isDraining, down})
 	}
 	if !slices.Equal(nodes, h.nodes) {
-		h.nodes, h.nodesChangedAtTick = nodes, h.Tick+1
+		h.nodes = nodes
+		h.nodesChangedAtTick = h.Tick + 1
 	}
 	h.ControllerView = v
 }
@@ -128,7 +131,8 @@ func (c *Checker) CheckProposal(leader raftcore.NodeID, t *metav1.SetTarget) (au
 // voters needs no repair. A change that removes one of them must therefore come from rebalancing.
 func (c *Checker) checkMetadataVoters(h *observedController, next []raftcore.NodeID) (automatic bool) {
 	target, recorded := h.Metadata.Target(raftcore.MetadataGroup)
-	l, current := newRackLayout(h.Metadata), target.Nodes()
+	l := newRackLayout(h.Metadata)
+	current := target.Nodes()
 	if !recorded || len(current)%2 == 0 || !l.allActive(current) || slices.ContainsFunc(current, h.isUnreachable) {
 		return false
 	}

@@ -29,7 +29,8 @@ func (c *Checker) Apply(e *raftcore.Entry, outcomes []raftcore.Outcome, meta *me
 		}
 		var inProgress *metadata.MoveInProgressError
 		err, _ := outcomes[i].Value.(error)
-		if t := command.GetSetTarget(); t.GetOrdered() && errors.As(err, &inProgress) && c.groupsInAutomaticMove[raftcore.GroupID(t.GetGroupId())] {
+		t := command.GetSetTarget()
+		if t.GetOrdered() && errors.As(err, &inProgress) && c.groupsInAutomaticMove[raftcore.GroupID(t.GetGroupId())] {
 			c.cluster.Failf("an automatic move blocks an operator's move", "%v", err)
 		}
 	}
@@ -52,7 +53,8 @@ func (c *Checker) applyAcceptedCommand(command *metav1.Command, version raftcore
 	case *metav1.Command_ReplaceReplica:
 		delete(c.groupsInAutomaticMove, raftcore.GroupID(command.ReplaceReplica.GetGroupId()))
 	case *metav1.Command_SetRebalancing:
-		if c.rebalancingEnabled = command.SetRebalancing.GetEnabled(); !c.rebalancingEnabled {
+		c.rebalancingEnabled = command.SetRebalancing.GetEnabled()
+		if !c.rebalancingEnabled {
 			c.cluster.CountEvent(RebalancingPaused, "rebalancing is paused")
 		}
 	case *metav1.Command_UnpinPartitions:
@@ -80,14 +82,16 @@ func (c *Checker) applyMove(t *metav1.SetTarget) {
 	case automatic && !c.rebalancingEnabled:
 		c.cluster.Failf("an automatic move starts while rebalancing is off", "group %d, to %v", g, t.GetVoters())
 	case automatic:
-		if c.cluster.CountEvent(event, "group %d moves to nodes %v: %v", g, t.GetVoters(), t.GetReason()); c.cluster.InjectsFaults() {
+		c.cluster.CountEvent(event, "group %d moves to nodes %v: %v", g, t.GetVoters(), t.GetReason())
+		if c.cluster.InjectsFaults() {
 			c.cluster.CountEvent(MoveDuringFaults, "")
 		}
 	case t.GetOrdered() && c.groupsInAutomaticMove[g]:
 		c.cluster.CountEvent(MoveOverridden, "an operator redirects the automatic move of group %d to nodes %v", g, t.GetVoters())
 	}
 	c.pinnedGroups[g] = t.GetOrdered()
-	if delete(c.groupsInAutomaticMove, g); automatic {
+	delete(c.groupsInAutomaticMove, g)
+	if automatic {
 		c.groupsInAutomaticMove[g] = true
 	}
 }

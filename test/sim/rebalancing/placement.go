@@ -22,7 +22,8 @@ func newRackLayout(meta *metadata.State) rackLayout {
 		id := raftcore.NodeID(n.GetNodeId())
 		l.rackByNode[id] = n.GetRack()
 		if n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
-			l.activeNodes, l.allNodesHaveRack = append(l.activeNodes, id), l.allNodesHaveRack && n.GetRack() != ""
+			l.activeNodes = append(l.activeNodes, id)
+			l.allNodesHaveRack = l.allNodesHaveRack && n.GetRack() != ""
 		}
 	}
 	return l
@@ -39,7 +40,8 @@ func (l rackLayout) measureRackSpread(nodes []raftcore.NodeID) (fullest, pairs i
 				count++
 			}
 		}
-		fullest, pairs = max(fullest, count), pairs+count-1
+		fullest = max(fullest, count)
+		pairs = pairs + count - 1
 	}
 	return fullest, pairs
 }
@@ -121,7 +123,8 @@ const (
 // node, the space used on its destination node, and the size of the moved replica on the smaller
 // of the two disks.
 func (d DiskUsage) usageFractions(g raftcore.GroupID, m candidateMove) (from, to, replica float64) {
-	fromSize, toSize := float64(max(1, d.SizeBytes[m.from])), float64(max(1, d.SizeBytes[m.to]))
+	fromSize := float64(max(1, d.SizeBytes[m.from]))
+	toSize := float64(max(1, d.SizeBytes[m.to]))
 	replica = float64(d.ReplicaBytes[g]) / min(fromSize, toSize)
 
 	return float64(d.UsedBytes[m.from]) / fromSize, float64(d.UsedBytes[m.to]) / toSize, replica
@@ -130,7 +133,8 @@ func (d DiskUsage) usageFractions(g raftcore.GroupID, m candidateMove) (from, to
 // DescribeImbalance describes one replica move that would balance the cluster better, or returns ""
 // if there is none. It assumes that all nodes are running.
 func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (description string) {
-	l, replicaCounts := newRackLayout(meta), map[raftcore.NodeID]int{}
+	l := newRackLayout(meta)
+	replicaCounts := map[raftcore.NodeID]int{}
 	var movable []metadata.Group
 	meta.Groups(func(g metadata.Group) bool {
 		for _, n := range g.DesiredNodes() {
@@ -158,7 +162,8 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (desc
 		}
 	}
 	target, _ := meta.Target(raftcore.MetadataGroup)
-	if voters := target.Nodes(); l.allNodesHaveRack && l.dependsOnOneRack(voters) && (l.canPickRackSafeVoters(3, nil, l.activeNodes) ||
+	voters := target.Nodes()
+	if l.allNodesHaveRack && l.dependsOnOneRack(voters) && (l.canPickRackSafeVoters(3, nil, l.activeNodes) ||
 		slices.ContainsFunc(l.candidateMoves(voters), func(m candidateMove) bool { return m.reducesRackDependence })) {
 		return fmt.Sprintf("the metadata voters %v depend on one rack; the racks are %v", voters, l.rackByNode)
 	}

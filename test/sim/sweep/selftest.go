@@ -30,7 +30,8 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if bugs, err = selectMutations(bugs, o.MutationName); err != nil {
+	bugs, err = selectMutations(bugs, o.MutationName)
+	if err != nil {
 		return err
 	}
 	var needed []uint64
@@ -38,7 +39,8 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 	for _, b := range bugs {
 		began := time.Now()
 		mutated := o
-		mutated.WorkerBinary, mutated.MutationName = binary, b.Name
+		mutated.WorkerBinary = binary
+		mutated.MutationName = b.Name
 		found, seeds, err := FindFailingSeed(mutated)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
@@ -47,7 +49,8 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 			fmt.Fprintf(out, "%-28s NOT FOUND in %d seeds, %v: %s\n", b.Name, seeds, time.Since(began).Round(time.Second), b.Description)
 			continue
 		}
-		last, needed = max(last, found.Seed), append(needed, seeds)
+		last = max(last, found.Seed)
+		needed = append(needed, seeds)
 		fmt.Fprintf(out, "%-28s %5d seeds %5.1f s  %s\n", b.Name, seeds, time.Since(began).Seconds(), found.Violation)
 	}
 	return verifyUnmutatedSeedsPass(o, out, binary, len(bugs), needed, last)
@@ -73,9 +76,14 @@ func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, e
 // no mutation is active, and then prints how many mutations were detected.
 func verifyUnmutatedSeedsPass(o Options, out io.Writer, binary string, bugCount int, seedsToDetect []uint64, lastSeed uint64) error {
 	clean := o
-	clean.WorkerBinary, clean.MutationName, clean.SeedCount = binary, "", lastSeed-o.FirstSeed+1
+	clean.WorkerBinary = binary
+	clean.MutationName = ""
+	clean.SeedCount = lastSeed - o.FirstSeed + 1
 	t := NewResultTotals(o)
-	if err := runWorkers(clean, func(r Result) bool { t.Add(r); return true }); err != nil {
+	if err := runWorkers(clean, func(r Result) bool {
+		t.Add(r)
+		return true
+	}); err != nil {
 		return err
 	}
 	if err := t.Err(); err != nil {
@@ -124,7 +132,8 @@ func BuildWithMutations(dir string, bugs []planted.Bug) (string, error) {
 	}
 	binary := filepath.Join(dir, "mrsim-planted")
 	cmd := exec.Command("go", "build", "-overlay", overlay, "-o", binary, "./test/sim")
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir = root
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("the planted bugs do not compile: %w\n%s", err, text)
 	}

@@ -55,7 +55,8 @@ const failedSeedsMax = 20
 // runWorkers distributes the seeds to workers and passes each result to onResult, one at a time,
 // until it returns false.
 func runWorkers(o Options, onResult func(Result) bool) error {
-	seeds, results := make(chan uint64), make(chan Result)
+	seeds := make(chan uint64)
+	results := make(chan Result)
 	stop := make(chan struct{})
 	var feeding, working sync.WaitGroup
 	feeding.Go(func() {

@@ -69,7 +69,8 @@ const WorkerModeEnvVar = "MRSIM_WORKER"
 // RunSeedRequestLoop is the worker's main loop. It reads one seed per line and writes one JSON
 // Result per line.
 func RunSeedRequestLoop(in io.Reader, out io.Writer, run func(seed uint64) Result) error {
-	lines, enc := bufio.NewScanner(in), json.NewEncoder(out)
+	lines := bufio.NewScanner(in)
+	enc := json.NewEncoder(out)
 	for lines.Scan() {
 		var seed uint64
 		if _, err := fmt.Sscan(lines.Text(), &seed); err != nil {

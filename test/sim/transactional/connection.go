@@ -52,7 +52,8 @@ func (n *network) afterBackoff(f func()) { n.After(n.randomDuration(backoffMax),
 
 // oldestPendingRequest returns a request that a running node still has to answer, or nil.
 func (n *network) oldestPendingRequest() *request {
-	if n.pendingRequests = slices.DeleteFunc(n.pendingRequests, func(r *request) bool { return !r.node.IsRunning() }); len(n.pendingRequests) == 0 {
+	n.pendingRequests = slices.DeleteFunc(n.pendingRequests, func(r *request) bool { return !r.node.IsRunning() })
+	if len(n.pendingRequests) == 0 {
 		return nil
 	}
 	return n.pendingRequests[0]
@@ -103,13 +104,15 @@ type messageBuilder[T any] func(conn transaction.Connection, reply func(T, error
 // callGroupLeader sends one request to the leader of Raft group g. It calls done once, unless the
 // client has exited.
 func callGroupLeader[T any](c *client, g raftcore.GroupID, build messageBuilder[T], done func(T, error)) {
-	conn, isDone := c.connect(g), false
+	conn := c.connect(g)
+	isDone := false
 	finish := func(value T, err error) {
 		if isDone || c.hasExited {
 			return
 		}
 		isDone = true
-		if _, isFromCoordinator := errors.AsType[transaction.Error](err); err != nil && !isFromCoordinator && c.connections[g] == conn {
+		_, isFromCoordinator := errors.AsType[transaction.Error](err)
+		if err != nil && !isFromCoordinator && c.connections[g] == conn {
 			delete(c.connections, g)
 		}
 		done(value, err)
@@ -159,7 +162,8 @@ func deliverRequest[T any](c *client, g raftcore.GroupID, conn *connection, dela
 				c.Failf("a request is answered twice", "group %d: %v", g, err)
 				return
 			}
-			if c.pendingRequests = slices.Delete(c.pendingRequests, i, i+1); errors.Is(err, transaction.ErrPossiblyDelayedRequest) {
+			c.pendingRequests = slices.Delete(c.pendingRequests, i, i+1)
+			if errors.Is(err, transaction.ErrPossiblyDelayedRequest) {
 				c.CountEvent(OldConnectionRejected)
 			}
 			reply(value, err)

@@ -50,7 +50,8 @@ func (w *Workload) startInstance(p *transactionalPipeline) {
 		client: w.newClient(w.randomBoolPerMille(500)), workload: w, model: w.model, pipeline: p, instanceNumber: len(p.instances), transactionalID: p.name,
 		transactionTimeout: time.Second + w.randomDuration(2*time.Second), member: &consumerGroupMember{generation: -1}, producer: transaction.NoProducer,
 	}
-	if p.instances = append(p.instances, in); !p.usesConsumerGroupFencing {
+	p.instances = append(p.instances, in)
+	if !p.usesConsumerGroupFencing {
 		in.initProducer()
 		return
 	}
@@ -124,7 +125,8 @@ func (in *appInstance) joinGroup() {
 		return
 	}
 	in.setCurrentStepName("join the group")
-	p, earlier := in.pipeline, slices.Clone(in.pipeline.consumerGroupMembers)
+	p := in.pipeline
+	earlier := slices.Clone(in.pipeline.consumerGroupMembers)
 	callGroupLeader(in.client, in.CoordinatorOf(p.name), func(_ transaction.Connection, reply func(coordinator.JoinResponse, error)) any {
 		in.workload.lastMemberID++
 		return &actors.ConsumerGroupRequest{Request: &coordinator.JoinRequest{
@@ -156,7 +158,8 @@ func (in *appInstance) syncGroup(m *consumerGroupMember, earlier []*consumerGrou
 		for _, replaced := range earlier {
 			replaced.isReplaced = true
 		}
-		in.member, p.consumerGroupMembers = m, append(p.consumerGroupMembers, m)
+		in.member = m
+		p.consumerGroupMembers = append(p.consumerGroupMembers, m)
 		in.initProducer()
 	})
 }
@@ -169,7 +172,9 @@ func (in *appInstance) initProducer() {
 	in.model.coordinatorView(in.transactionalID).operatorMayAbort = in.pipeline.operatorMayAbort
 	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
 		attempt := r
-		attempt.SpareProducerID, attempt.Connection, attempt.Reply = in.workload.newProducerID(), conn, reply
+		attempt.SpareProducerID = in.workload.newProducerID()
+		attempt.Connection = conn
+		attempt.Reply = reply
 		return &actors.TransactionRequest{Request: &attempt}
 	}, func(next transaction.Producer, err error) {
 		if err != nil {
@@ -189,7 +194,8 @@ func (in *appInstance) setProducer(next transaction.Producer) {
 	if in.producer != transaction.NoProducer && next.ID != in.producer.ID {
 		in.CountEvent(ProducerIDReplaced)
 	}
-	in.producer, in.nextSequence = next, map[raftcore.GroupID]int32{}
+	in.producer = next
+	in.nextSequence = map[raftcore.GroupID]int32{}
 }
 
 // resumeFromCommittedOffset fetches the pipeline's committed offset, and resumes processing the

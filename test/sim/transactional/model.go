@@ -68,7 +68,8 @@ func (m *Model) newTransaction(in *appInstance, inputs int64) *clientTransaction
 		name: fmt.Sprint("t", len(m.transactionByName)), member: in.member, firstInputOffset: in.nextInputOffset, endInputOffset: in.nextInputOffset + inputs,
 		producerInitsBeforeBegin: m.coordinatorView(in.transactionalID).initProducerCount, beganAfterFaults: !m.cluster.InjectsFaults(), isWriting: true,
 	}
-	m.transactionByName[t.name], in.pipeline.transactions = t, append(in.pipeline.transactions, t)
+	m.transactionByName[t.name] = t
+	in.pipeline.transactions = append(in.pipeline.transactions, t)
 	return t
 }
 
@@ -79,7 +80,8 @@ func (m *Model) recordResult(t *clientTransaction, r transactionResult, evidence
 	case r == committed && !t.isCommitRequested:
 		m.cluster.Failf("a transaction commits without its producer's request", "%s is committed according to %s", t.name, evidence)
 	case t.result == "":
-		t.result, t.resultEvidence = r, evidence
+		t.result = r
+		t.resultEvidence = evidence
 	case t.result != r:
 		m.cluster.Failf("a transaction is not atomic", "%s is %s according to %s, but %s according to %s", t.name, t.result, t.resultEvidence, r, evidence)
 	}
@@ -96,7 +98,8 @@ type record struct {
 
 func (m *Model) newRecord(t *clientTransaction, p *Partition, key byte) *record {
 	r := &record{id: len(m.records), key: key, transaction: t, partition: p, offset: -1}
-	if m.records = append(m.records, r); t != nil {
+	m.records = append(m.records, r)
+	if t != nil {
 		t.outputs = append(t.outputs, r)
 	}
 	return r
@@ -212,14 +215,17 @@ func (m *Model) ApplyCoordinatorEntry(term uint64, e *raftcore.Entry, outcomes [
 }
 
 func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.TransactionCommand, r transaction.CommandResult) {
-	v, now := m.coordinatorView(c.GetId()), m.cluster.Now()
+	v := m.coordinatorView(c.GetId())
+	now := m.cluster.Now()
 	switch {
 	case c.GetInit() != nil:
-		if v.initProducerCount++; r.Producer != v.producer {
+		v.initProducerCount++
+		if r.Producer != v.producer {
 			v.timeout = time.Duration(c.GetInit().GetTimeoutMs()) * time.Millisecond
 		}
 	case c.GetAdd() != nil && v.openedInTerm == 0:
-		v.openedInTerm, v.openedAt = term, now
+		v.openedInTerm = term
+		v.openedAt = now
 	case c.GetForceAbort() != nil:
 		m.cluster.CountEvent(ForciblyAborted)
 		// Fail if the coordinator aborts the transaction well before its timeout. The margin of one
@@ -227,15 +233,19 @@ func (m *Model) applyTransactionCommand(term uint64, c *coordinatorv1.Transactio
 		//   - The leader has changed. A new leader only estimates the elapsed time.
 		//   - An operator may have requested the abort.
 		//   - A node's process was paused, which delays its ticks.
-		if age := now - v.openedAt; age < v.timeout*2/3 && term == v.openedInTerm && !v.operatorMayAbort && !m.cluster.AnyNodeWasPaused() {
+		age := now - v.openedAt
+		if age < v.timeout*2/3 && term == v.openedInTerm && !v.operatorMayAbort && !m.cluster.AnyNodeWasPaused() {
 			m.cluster.Failf("a transaction times out early", "%s: after %v of %v", c.GetId(), age, v.timeout)
 		}
 	}
-	if v.producer = r.Producer; r.EndedTxnResult == transaction.NotEnded {
+	v.producer = r.Producer
+	if r.EndedTxnResult == transaction.NotEnded {
 		return
 	}
 	m.cluster.Logf("the coordinator ends transaction %d of %s: %v", len(v.decisions)+1, c.GetId(), r.EndedTxnResult)
-	if v.decisions, v.openedInTerm = append(v.decisions, resultOf(r.EndedTxnResult)), 0; r.EndedTxnResult == transaction.Committed {
+	v.decisions = append(v.decisions, resultOf(r.EndedTxnResult))
+	v.openedInTerm = 0
+	if r.EndedTxnResult == transaction.Committed {
 		m.cluster.CountEvent(Committed)
 	} else {
 		m.cluster.CountEvent(Aborted)
@@ -249,7 +259,8 @@ func (m *Model) checkEndMatchesCoordinatorDecision(c *coordinatorv1.ParticipantC
 	if c.GetResult() == transaction.NotEnded {
 		return
 	}
-	decisions, n := m.coordinatorView(c.GetId()).decisions, int(c.GetNumber().GetSequence())
+	decisions := m.coordinatorView(c.GetId()).decisions
+	n := int(c.GetNumber().GetSequence())
 	if n > len(decisions) || decisions[n-1] != resultOf(c.GetResult()) {
 		m.cluster.Failf("a participant ends an undecided transaction", "%v; the coordinator has decided %v", c, decisions)
 	}

@@ -105,7 +105,8 @@ func (p *Partition) appendBatch(batch []byte) error {
 			p.failf("a record is stored twice or was never written", "offset %d: %+v", len(p.log), records[i])
 			return nil
 		}
-		if r.offset = raftcore.Offset(len(p.log)); r.transaction != nil {
+		r.offset = raftcore.Offset(len(p.log))
+		if r.transaction != nil {
 			p.openRecords = append(p.openRecords, openRecord{r, info.ProducerID})
 		}
 		p.append(r)
@@ -159,7 +160,8 @@ func (p *Partition) CheckRead(from raftcore.Offset, opts partition.ReadOptions, 
 			p.failf("a read returns a marker", "offset %d", info.BaseOffset)
 		}
 		for i := range records {
-			offset, r := raftcore.Offset(records[i].Offset), p.model.decodeRecord(&records[i])
+			offset := raftcore.Offset(records[i].Offset)
+			r := p.model.decodeRecord(&records[i])
 			switch {
 			case offset < from:
 				continue

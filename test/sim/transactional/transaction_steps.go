@@ -65,7 +65,8 @@ func (in *appInstance) addParticipants(groups []raftcore.GroupID, next func()) {
 // that the producer is rejected only if its ID or epoch has been replaced.
 func callWithLimitedRetries(in *appInstance, g raftcore.GroupID, attempts int, build messageBuilder[struct{}], done func(error)) {
 	callGroupLeader(in.client, g, build, func(_ struct{}, err error) {
-		if in.model.checkRejectionJustified(in, err); err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
+		in.model.checkRejectionJustified(in, err)
+		if err == nil || attempts == 1 || isProducerRejected(err) || isMemberRejected(err) {
 			done(err)
 			return
 		}
@@ -88,7 +89,8 @@ func (in *appInstance) writeOutputs(t *clientTransaction, groups []raftcore.Grou
 			in.nextSequence[g] += int32(len(records))
 		}
 		in.writeBatches(t, g, payloads, writeAttemptsMax, func() {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				t.isWriting = false
 				in.runStepWithFaults(func() { in.commitOffset(t) })
 			}
@@ -122,7 +124,10 @@ func (in *appInstance) writeBatches(t *clientTransaction, g raftcore.GroupID, pa
 	if !t.isWriting {
 		return
 	}
-	verdicts, errs, left, writer := make([]raftcore.Verdict, len(payloads)), make([]error, len(payloads)), len(payloads), in.writerIdentity()
+	verdicts := make([]raftcore.Verdict, len(payloads))
+	errs := make([]error, len(payloads))
+	left := len(payloads)
+	writer := in.writerIdentity()
 	onAllResponses := func() {
 		stored := 0
 		for stored < len(payloads) && errs[stored] == nil && (verdicts[stored] == raftcore.Accepted || verdicts[stored] == raftcore.Duplicate) {
@@ -144,8 +149,10 @@ func (in *appInstance) writeBatches(t *clientTransaction, g raftcore.GroupID, pa
 		callGroupLeader(in.client, g, func(_ transaction.Connection, reply func(raftcore.Verdict, error)) any {
 			return &actors.Propose{Payload: payload, Transaction: new(writer), Reply: proposeReply(reply)}
 		}, func(v raftcore.Verdict, err error) {
-			verdicts[i], errs[i] = v, err
-			if left--; left == 0 && t.isWriting {
+			verdicts[i] = v
+			errs[i] = err
+			left--
+			if left == 0 && t.isWriting {
 				onAllResponses()
 			}
 		})
@@ -154,7 +161,9 @@ func (in *appInstance) writeBatches(t *clientTransaction, g raftcore.GroupID, pa
 
 func (in *appInstance) commitOffset(t *clientTransaction) {
 	in.setCurrentStepName("commit the offset of " + t.name)
-	g, writer, m := in.CoordinatorOf(in.pipeline.name), in.writerIdentity(), in.member
+	g := in.CoordinatorOf(in.pipeline.name)
+	writer := in.writerIdentity()
+	m := in.member
 	in.addParticipants([]raftcore.GroupID{g}, func() {
 		if in.pipeline.usesConsumerGroupFencing {
 			// Sometimes start a replacement instance now, so that its JoinGroup request races with
@@ -193,7 +202,9 @@ func (in *appInstance) endTransaction(t *clientTransaction, wanted transactionRe
 	callWithRetries(in.client, in.CoordinatorOf(in.transactionalID), func(conn transaction.Connection, reply func(transaction.Producer, error)) any {
 		deliveries++
 		attempt := r
-		attempt.SpareProducerID, attempt.Connection, attempt.Reply = in.workload.newProducerID(), conn, reply
+		attempt.SpareProducerID = in.workload.newProducerID()
+		attempt.Connection = conn
+		attempt.Reply = reply
 		return &actors.TransactionRequest{Request: &attempt}
 	}, func(next transaction.Producer, err error) {
 		if err != nil {
@@ -203,7 +214,8 @@ func (in *appInstance) endTransaction(t *clientTransaction, wanted transactionRe
 			// InitProducerId. In transaction protocol version 1, it also forgets when a delayed
 			// request opens a new transaction.
 			mayBeForgotten := in.model.coordinatorView(in.transactionalID).initProducerCount > t.producerInitsBeforeBegin || !in.usesTransactionsV2 && errors.Is(err, transaction.ErrFenced)
-			if in.model.checkRejectionJustified(in, err); deliveries == 1 || !mayBeForgotten {
+			in.model.checkRejectionJustified(in, err)
+			if deliveries == 1 || !mayBeForgotten {
 				in.model.recordResult(t, aborted, "the response "+err.Error())
 			}
 			in.initProducer()
@@ -213,8 +225,10 @@ func (in *appInstance) endTransaction(t *clientTransaction, wanted transactionRe
 		if in.usesTransactionsV2 {
 			in.setProducer(next)
 		}
-		if in.nextInputOffset = t.firstInputOffset; wanted == committed {
-			in.nextInputOffset, in.pipeline.isFinished = t.endInputOffset, in.pipeline.isFinished || t.beganAfterFaults
+		in.nextInputOffset = t.firstInputOffset
+		if wanted == committed {
+			in.nextInputOffset = t.endInputOffset
+			in.pipeline.isFinished = in.pipeline.isFinished || t.beganAfterFaults
 		}
 		if in.randomBoolPerMille(700) {
 			in.beginTransaction()

@@ -59,7 +59,8 @@ func StartWorkload(m *Model, rnd *rand.Rand) *Workload {
 	for i := range 2 + rnd.IntN(3) {
 		p := &transactionalPipeline{name: fmt.Sprint("pipeline-", i), usesConsumerGroupFencing: rnd.IntN(3) == 0, operatorMayAbort: rnd.IntN(5) == 0}
 		w.pipelines = append(w.pipelines, p)
-		if w.startInstance(p); p.operatorMayAbort {
+		w.startInstance(p)
+		if p.operatorMayAbort {
 			w.operatorAbortLoop(w.newClient(true), p)
 		}
 	}

@@ -56,7 +56,9 @@ func buildNodeConfig(t testing.TB, cfg node.Config, options []Option) node.Confi
 	cfg.KV = store.NewMem()
 	cfg.Listen = testkit.NetworkOf(t).Listen
 	cfg.Dial = testkit.NetworkOf(t).Dial
-	cfg.ClientAddr, cfg.HTTPAddr, cfg.KafkaAddrs = testkit.ReserveAddr(t), testkit.ReserveAddr(t), []string{testkit.ReserveAddr(t)}
+	cfg.ClientAddr = testkit.ReserveAddr(t)
+	cfg.HTTPAddr = testkit.ReserveAddr(t)
+	cfg.KafkaAddrs = []string{testkit.ReserveAddr(t)}
 	for _, option := range options {
 		option(&cfg)
 	}

@@ -96,7 +96,8 @@ func TestChartRendersOptionalObjects(t *testing.T) {
 	if len(c.jobs) != 1 || len(c.cronJobs) != 1 || len(c.serviceMonitors) != 1 {
 		t.Fatalf("secure.yaml rendered %d Jobs, %d CronJobs and %d ServiceMonitors, want 1 each", len(c.jobs), len(c.cronJobs), len(c.serviceMonitors))
 	}
-	if spread := c.statefulSets[0].Spec.Template.Spec.TopologySpreadConstraints[0]; spread.WhenUnsatisfiable != corev1.DoNotSchedule {
+	spread := c.statefulSets[0].Spec.Template.Spec.TopologySpreadConstraints[0]
+	if spread.WhenUnsatisfiable != corev1.DoNotSchedule {
 		t.Errorf("topology spread constraint with zones.required = %+v, want DoNotSchedule", spread)
 	}
 	same := renderChart(t, "log", chartDir, "--values", valuesDir+"/secure.yaml")
@@ -170,7 +171,8 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		oneAddress + ",kafka.enabled=false":     "requires kafka.enabled",
 		oneAddress + ",nodes=2,external.addresses[1].host=a,external.addresses[1].port=9094": "twice",
 	} {
-		if _, err := runHelm(t, "template", "log", chartDir, "--set", values); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := runHelm(t, "template", "log", chartDir, "--set", values)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("helm template --set %s = %v, want an error containing %q", values, err, want)
 		}
 	}

@@ -48,7 +48,8 @@ func TestComposeFileIsValid(t *testing.T) {
 			}
 		}
 	}
-	if want := []string{"grafana", "jaeger", "mrctl", "node1", "node2", "node3", "prometheus"}; !slices.Equal(slices.Sorted(slices.Values(project.ServiceNames())), want) {
+	want := []string{"grafana", "jaeger", "mrctl", "node1", "node2", "node3", "prometheus"}
+	if !slices.Equal(slices.Sorted(slices.Values(project.ServiceNames())), want) {
 		t.Errorf("Compose services = %v, want %v", project.ServiceNames(), want)
 	}
 	if _, err := loadComposeProject(t, []byte(strings.Replace(string(text), "stop_grace_period", "stop_grace", 1))); err == nil {

@@ -100,7 +100,8 @@ func (o *stageRunner) execute(cmd instructions.Command) {
 	case *instructions.RunCommand:
 		line := strings.ReplaceAll(strings.Join(c.CmdLine, " "), "/out/", o.root+"/out/")
 		run := exec.CommandContext(o.t.Context(), "/bin/sh", "-c", line)
-		run.Dir, run.Env = o.hostPath("."), append(os.Environ(), o.env...)
+		run.Dir = o.hostPath(".")
+		run.Env = append(os.Environ(), o.env...)
 		if out, err := run.CombinedOutput(); err != nil {
 			o.t.Fatalf("RUN %s failed: %v\n%s", line, err, out)
 		}
@@ -214,7 +215,8 @@ const nonRootID = 65532
 // user and with an empty environment.
 func commandInImage(ctx context.Context, root string, line ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	cmd.Dir, cmd.Env = "/", []string{}
+	cmd.Dir = "/"
+	cmd.Env = []string{}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root, Credential: &syscall.Credential{Uid: nonRootID, Gid: nonRootID}}
 	return cmd
 }
@@ -248,7 +250,8 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 	if err := node.Wait(); err != nil || ready != nil {
 		t.Fatalf("multiraftd start: readiness error %v, exit error %v, want both nil:\n%s", ready, err, stderr.String())
 	}
-	if entries, err := os.ReadDir(filepath.Join(root, "data")); err != nil || !slices.ContainsFunc(entries, fs.DirEntry.IsDir) {
+	entries, err := os.ReadDir(filepath.Join(root, "data"))
+	if err != nil || !slices.ContainsFunc(entries, fs.DirEntry.IsDir) {
 		t.Errorf("ReadDir(/data) after the node ran = %v, %v, want at least one subdirectory", entries, err)
 	}
 	checkDevCommandStarts(ctx, t, root, env)
@@ -261,7 +264,8 @@ func checkDevCommandStarts(ctx context.Context, t *testing.T, root string, env [
 	var stderr bytes.Buffer
 	base := freeDevBasePort(t)
 	dev := commandInImage(ctx, root, "/multiraftd", "dev", "--nodes=1", fmt.Sprintf("--base-port=%d", base))
-	dev.Env, dev.Stderr = env, &stderr
+	dev.Env = env
+	dev.Stderr = &stderr
 	must(t, dev.Start())
 	ready := waitUntilReady(ctx, fmt.Sprintf("http://127.0.0.1:%d/readyz", base+21))
 	must(t, dev.Process.Signal(syscall.SIGTERM))
@@ -274,10 +278,12 @@ func checkDevCommandStarts(ctx context.Context, t *testing.T, root string, env [
 func freeDevBasePort(t *testing.T) int {
 	t.Helper()
 	for range 100 {
-		base, free := 10000+rand.IntN(22000), true
+		base := 10000 + rand.IntN(22000)
+		free := true
 		for _, port := range []int{base + 1, base + 11, base + 21} {
 			l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-			if free = free && err == nil; err == nil {
+			free = free && err == nil
+			if err == nil {
 				must(t, l.Close())
 			}
 		}
@@ -313,7 +319,8 @@ func waitUntilReady(ctx context.Context, url string) error {
 	for {
 		last := fmt.Errorf("%s does not answer", url)
 		if resp, err := http.Get(url); err == nil {
-			if resp.Body.Close(); resp.StatusCode == http.StatusOK {
+			resp.Body.Close()
+			if resp.StatusCode == http.StatusOK {
 				return nil
 			}
 			last = fmt.Errorf("%s: %s", url, resp.Status)

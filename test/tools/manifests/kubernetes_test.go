@@ -139,7 +139,8 @@ func loadManifests(t *testing.T) *manifestObjects {
 func TestManifestsMatchKubernetesSchema(t *testing.T) {
 	loadManifests(t).check(t)
 	for _, spec := range []string{"{selektor: {a: b}}", "{Selector: {a: b}}", "{selector: {a: 1}}"} {
-		if err := new(manifestObjects).decodeObject([]byte("apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: " + spec)); err == nil {
+		err := new(manifestObjects).decodeObject([]byte("apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: " + spec))
+		if err == nil {
 			t.Errorf("the invalid spec %s was accepted", spec)
 		}
 	}
@@ -289,10 +290,12 @@ func (c *manifestObjects) checkShutdown(t *testing.T, set *appsv1.StatefulSet) {
 	must(t, err)
 	// The pod's grace period must cover the preStop sleep, --shutdown-wait, and the 30 further
 	// seconds that docs/configuration.md asks for.
-	if grace := *pod.TerminationGracePeriodSeconds; grace < pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds+int64(wait.Seconds())+30 {
+	grace := *pod.TerminationGracePeriodSeconds
+	if grace < pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds+int64(wait.Seconds())+30 {
 		t.Errorf("terminationGracePeriodSeconds = %d, want at least the preStop sleep + --shutdown-wait (%v) + 30 s", grace, wait)
 	}
-	if r := set.Spec.PersistentVolumeClaimRetentionPolicy; r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType || r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
+	r := set.Spec.PersistentVolumeClaimRetentionPolicy
+	if r.WhenDeleted != appsv1.RetainPersistentVolumeClaimRetentionPolicyType || r.WhenScaled != appsv1.RetainPersistentVolumeClaimRetentionPolicyType {
 		t.Errorf("PVC retention policy = %+v, want Retain when deleted and when scaled", r)
 	}
 	if u := c.disruptionBudgets[0].Spec.MaxUnavailable; u.IntValue() != 1 {

@@ -57,9 +57,12 @@ func connect(addrs []string, more ...kgo.Opt) (*kgo.Client, error) {
 
 func createTopic(ctx context.Context, cl *kgo.Client) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, partitions, replicationFactor
+	t.Topic = topic
+	t.NumPartitions = partitions
+	t.ReplicationFactor = replicationFactor
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.Topics = 10_000, append(req.Topics, t)
+	req.TimeoutMillis = 10_000
+	req.Topics = append(req.Topics, t)
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
 		return err

@@ -121,7 +121,9 @@ func printTotals(out io.Writer, systems []systemUnderTest, done *resultsFile) {
 
 func (s *systemTotals) add(o recordCounts) {
 	s.rounds++
-	s.acknowledged, s.lost, s.duplicated = s.acknowledged+o.acknowledged, s.lost+o.lost, s.duplicated+o.duplicated
+	s.acknowledged = s.acknowledged + o.acknowledged
+	s.lost = s.lost + o.lost
+	s.duplicated = s.duplicated + o.duplicated
 	if o.lost > 0 {
 		s.roundsWithLoss++
 	}

@@ -99,7 +99,10 @@ func (c *Client) readFramesLoop() {
 			if !f.IsAck() {
 				c.updateReceived(func(s *ReceivedFrames) {
 					// The callback never returns an error.
-					_ = f.ForeachSetting(func(one http2.Setting) error { s.Settings[one.ID] = one.Val; return nil })
+					_ = f.ForeachSetting(func(one http2.Setting) error {
+						s.Settings[one.ID] = one.Val
+						return nil
+					})
 				})
 				// A write error is ignored, because the next ReadFrame fails too.
 				_ = c.withWriteLock(c.framer.WriteSettingsAck)
@@ -163,7 +166,9 @@ func (c *Client) withWriteLock(f func() error) error {
 func (c *Client) Await(ctx context.Context, cond func(*ReceivedFrames) bool) error {
 	for {
 		c.mu.Lock()
-		ok, changed, seen := cond(&c.received), c.receivedChanged, fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v", len(c.received.StreamOutcomes), c.received.GoAwayReason, c.received.Closed)
+		ok := cond(&c.received)
+		changed := c.receivedChanged
+		seen := fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v", len(c.received.StreamOutcomes), c.received.GoAwayReason, c.received.Closed)
 		c.mu.Unlock()
 		if ok {
 			return nil

@@ -38,7 +38,9 @@ type Authority struct {
 // NewAuthority creates a CA that is valid until the given time.
 func NewAuthority(until time.Time) (*Authority, Pair, error) {
 	t := newCertTemplate("multiraftd CA", until)
-	t.IsCA, t.BasicConstraintsValid, t.MaxPathLenZero = true, true, true
+	t.IsCA = true
+	t.BasicConstraintsValid = true
+	t.MaxPathLenZero = true
 	t.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	p, cert, key, err := generateSignedCert(t, nil)
 	return &Authority{cert, key}, p, err
@@ -117,13 +119,16 @@ func newCertTemplate(name string, until time.Time) *x509.Certificate {
 // generateSignedCert generates a key and a certificate from template t, signed by a. If a is nil,
 // the certificate is self-signed.
 func generateSignedCert(t *x509.Certificate, a *Authority) (p Pair, cert *x509.Certificate, key *ecdsa.PrivateKey, err error) {
-	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
+	key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
 		return p, nil, nil, err
 	}
-	if t.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialNumberBits)); err != nil {
+	t.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialNumberBits))
+	if err != nil {
 		return p, nil, nil, err
 	}
-	parent, signer := t, any(key)
+	parent := t
+	signer := any(key)
 	if a != nil {
 		parent, signer = a.cert, a.key
 	}

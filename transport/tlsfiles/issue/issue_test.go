@@ -12,7 +12,8 @@ import (
 
 func TestWriteNeverOverwrites(t *testing.T) {
 	dir := t.TempDir()
-	cert, key := filepath.Join(dir, "a.crt"), filepath.Join(dir, "a.key")
+	cert := filepath.Join(dir, "a.crt")
+	key := filepath.Join(dir, "a.key")
 	_, p, err := issue.NewAuthority(time.Now().Add(time.Hour))
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +42,8 @@ func TestWriteNeverOverwrites(t *testing.T) {
 		if err := next.Write(cert, key); err == nil || !strings.Contains(err.Error(), "already exists") {
 			t.Errorf("Write over an existing file = %v, want an \"already exists\" error", err)
 		}
-		if after, err := os.ReadFile(key); gone == "" && string(after) != string(before) || gone != "" && !os.IsNotExist(err) {
+		after, err := os.ReadFile(key)
+		if gone == "" && string(after) != string(before) || gone != "" && !os.IsNotExist(err) {
 			t.Errorf("rejected Write changed or created the key file (read error: %v)", err)
 		}
 	}

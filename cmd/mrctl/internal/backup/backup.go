@@ -73,7 +73,8 @@ func NewCommand(o *cli.Options) *cobra.Command {
 
 func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	var err error
-	if b.clientBackupOptions.Keep, err = parseRestorePointsToKeep(b.restorePointsToKeepFlag); err != nil {
+	b.clientBackupOptions.Keep, err = parseRestorePointsToKeep(b.restorePointsToKeepFlag)
+	if err != nil {
 		return cli.UsageError(fmt.Errorf("invalid --keep %q: %w", b.restorePointsToKeepFlag, err))
 	}
 	place, err := b.s3.openLocation(location)
@@ -267,7 +268,8 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 			var age time.Duration
 			var err error
 			if cmd.Flags().Changed("max-age") {
-				if age, err = flagvalue.ParseInterval(maxAge); err != nil {
+				age, err = flagvalue.ParseInterval(maxAge)
+				if err != nil {
 					return cli.UsageError(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
 				}
 			}
@@ -356,7 +358,8 @@ func showProgress(out io.Writer, p *backup.Progress) (stop func()) {
 	var last backup.State
 	at := time.Now()
 	return cli.RunPeriodically(cli.ProgressInterval, func() {
-		s, now := p.State(), time.Now()
+		s := p.State()
+		now := time.Now()
 		if s.Phase != last.Phase {
 			last = backup.State{Phase: s.Phase}
 		}

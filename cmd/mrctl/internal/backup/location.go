@@ -54,12 +54,15 @@ func (f *s3Flags) bucketConfig(location string) (c bucket.Config, err error) {
 	c = bucket.Config{URL: location, UseRole: f.useRole, CredentialsFile: f.credentialsFile,
 		Endpoint: cmp.Or(f.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")),
 		Region:   cmp.Or(f.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")), Profile: os.Getenv("AWS_PROFILE")}
-	if c.Addressing, err = parseAddressing(f.addressing); err != nil || f.useRole {
+	c.Addressing, err = parseAddressing(f.addressing)
+	if err != nil || f.useRole {
 		return c, err
 	}
 	if f.credentialsFile == "" {
 		c.CredentialsFile = os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
-		c.AccessKey, c.SecretKey, c.SessionToken = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
+		c.AccessKey = os.Getenv("AWS_ACCESS_KEY_ID")
+		c.SecretKey = os.Getenv("AWS_SECRET_ACCESS_KEY")
+		c.SessionToken = os.Getenv("AWS_SESSION_TOKEN")
 	}
 	if err := cliutil.ExpandHomeInPaths(&c.CredentialsFile); err != nil {
 		return c, err

@@ -104,10 +104,12 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 	// Restore with compaction off, so that no record is removed before the restored topics are
 	// compared with the backup.
 	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, NoCompaction: true, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
-	if o.Until, err = parseUntilFlag(cmd, r.restoreTimeFlag); err != nil {
+	o.Until, err = parseUntilFlag(cmd, r.restoreTimeFlag)
+	if err != nil {
 		return err
 	}
-	if o.Place, err = r.s3.openLocation(location); err != nil {
+	o.Place, err = r.s3.openLocation(location)
+	if err != nil {
 		return err
 	}
 	// Fail on an unreadable backup before starting a cluster.
@@ -115,7 +117,8 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 		return err
 	}
 	if r.multiraftdPath == "" {
-		if r.multiraftdPath, err = findMultiraftd(); err != nil {
+		r.multiraftdPath, err = findMultiraftd()
+		if err != nil {
 			return err
 		}
 	}
@@ -178,7 +181,8 @@ func (r *trialRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.
 		// Restore a second time to verify the first restore: Restore compares the records that a
 		// topic already holds with the backup. This time, print no warnings and do not restore the
 		// users.
-		o.Note, o.Users = nil, backup.UsersLeft
+		o.Note = nil
+		o.Users = backup.UsersLeft
 		restored, res.CompareSeconds, err = once()
 	}
 	if err == nil {
@@ -198,19 +202,22 @@ func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restore
 		}
 		r.Topics = append(r.Topics, restoredTopicSummary{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
 		for _, g := range t.Groups {
-			if groups[g.Name] = true; g.Left != "" {
+			groups[g.Name] = true
+			if g.Left != "" {
 				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", quote.Printable(g.Name), g.Left)
 			}
 		}
 	}
-	r.MatchesBackup, r.ConsumerGroupCount = true, len(groups)
+	r.MatchesBackup = true
+	r.ConsumerGroupCount = len(groups)
 	return nil
 }
 
 func (r *trialRestoreOptions) printResult(cmd *cobra.Command, res *trialRestoreResult) error {
 	var records, size int64
 	for _, t := range res.Topics {
-		records, size = records+t.Records, size+t.Bytes
+		records = records + t.Records
+		size = size + t.Bytes
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "the restored data matches the backup: %d records, %.1f MB, %d consumer groups. The restore took %.1f s and the comparison took %.1f s\n",
 		records, float64(size)/1e6, res.ConsumerGroupCount, res.RestoreSeconds, res.CompareSeconds)

@@ -67,13 +67,16 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
 			var err error
-			if r.Users, err = parseUserRestorePolicy(users); err != nil {
+			r.Users, err = parseUserRestorePolicy(users)
+			if err != nil {
 				return err
 			}
-			if r.Until, err = parseUntilFlag(cmd, until); err != nil {
+			r.Until, err = parseUntilFlag(cmd, until)
+			if err != nil {
 				return err
 			}
-			if r.Place, err = s3.openLocation(args[0]); err != nil {
+			r.Place, err = s3.openLocation(args[0])
+			if err != nil {
 				return err
 			}
 			c, err := o.OpenClient(cmd.Context())
@@ -83,7 +86,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			var progress backup.Progress
 			began := time.Now()
 			done := showProgress(cmd.ErrOrStderr(), &progress)
-			r.Timeout, r.Progress = o.Timeout, &progress
+			r.Timeout = o.Timeout
+			r.Progress = &progress
 			r.Note = func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }
 			restored, err := backup.Restore(cmd.Context(), c, r)
 			done()

@@ -35,12 +35,14 @@ func (k *backupScheduler) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	next, backoff := last.Add(k.interval), min(retryBackoffMin, k.interval)
+	next := last.Add(k.interval)
+	backoff := min(retryBackoffMin, k.interval)
 	if now := k.now(); next.After(now) {
 		k.logf("the latest backup started at %s; the next backup is due at %s", formatUTC(last), formatUTC(next))
 	}
 	for {
-		if k.waitUntil(ctx, next); ctx.Err() != nil {
+		k.waitUntil(ctx, next)
+		if ctx.Err() != nil {
 			k.logf("stopped running scheduled backups; the completed backups remain in %s", k.location)
 			return nil
 		}
@@ -57,10 +59,12 @@ func (k *backupScheduler) run(ctx context.Context) error {
 			k.logf("backup failed: %v; the latest successful backup started at %s; retrying at %s", err, formatUTC(last), formatUTC(next))
 			continue
 		}
-		last, backoff = began, min(retryBackoffMin, k.interval)
+		last = began
+		backoff = min(retryBackoffMin, k.interval)
 		// If the next backup is already overdue, schedule it one interval after the start of the
 		// backup that just finished.
-		if next = next.Add(k.interval); !next.After(k.now()) {
+		next = next.Add(k.interval)
+		if !next.After(k.now()) {
 			next = began.Add(k.interval)
 		}
 	}
@@ -97,7 +101,8 @@ func (k *backupScheduler) runOnce(ctx context.Context) error {
 	}
 	var records, bytes int64
 	for _, t := range v.Topics {
-		records, bytes = records+t.NewRecords, bytes+t.NewBytes
+		records = records + t.NewRecords
+		bytes = bytes + t.NewBytes
 	}
 	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n", formatUTC(v.FinishedAt), records, float64(bytes)/1e6,
 		v.ElapsedSeconds, v.RestorePointCount, formatUTC(res.Manifest.Points[0].Ended))
@@ -144,7 +149,9 @@ func (b *backupOptions) runBackup(ctx context.Context, cmd *cobra.Command, desti
 	}
 	done := showProgress(shown, &progress)
 	o := b.clientBackupOptions
-	o.Place, o.Timeout, o.Progress = destination, b.Timeout, &progress
+	o.Place = destination
+	o.Timeout = b.Timeout
+	o.Progress = &progress
 	res, err := backup.Backup(ctx, c, o)
 	done()
 	if err = errors.Join(err, c.Close()); err != nil {

@@ -91,7 +91,8 @@ func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waitsMax 
 
 func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
+		c := startCluster(t)
+		dir := filepath.Join(t.TempDir(), "backup")
 		c.CreateTopic("a", 1)
 		appendRecords(t, c, "a", 10)
 		n := newTestScheduler(t, c, dir, 6)
@@ -116,7 +117,8 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 
 func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
+		c := startCluster(t)
+		dir := filepath.Join(t.TempDir(), "backup")
 		c.CreateTopic("a", 1)
 		leaderless := true
 		c.SetFault(func(clienttest.Call) clienttest.Fault {
@@ -136,14 +138,17 @@ func TestSchedulerRetriesAllButFirstBackup(t *testing.T) {
 		n.waitUntil = func(ctx context.Context, until time.Time) {
 			wait(ctx, until)
 			leaderless = len(n.waitDurations) == 2 || len(n.waitDurations) == 3
-			if n.Timeout = 10 * time.Second; leaderless {
+			n.Timeout = 10 * time.Second
+			if leaderless {
 				n.Timeout = 50 * time.Millisecond
 			}
 		}
-		if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
+		err := n.backupScheduler.run(n.cmd.Context())
+		if err != nil || fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
 			t.Errorf("run() with two failing backups = %v with waits %v, want nil and waits 0s, 1h, 1m, 2m, then 57m or 1h:\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
 		}
-		if stderr := n.stderr.String(); strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
+		stderr := n.stderr.String()
+		if strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
 			t.Errorf("the scheduler logged %q, want 2 failed backups and a retry time", stderr)
 		}
 	})

@@ -25,7 +25,8 @@ func FuzzAddrFlag(f *testing.F) {
 			return
 		}
 		for part := range strings.SplitSeq(s, ",") {
-			if part = strings.TrimSpace(part); part == "" || !strings.Contains(part, ":") {
+			part = strings.TrimSpace(part)
+			if part == "" || !strings.Contains(part, ":") {
 				t.Errorf("OpenClient(--addr %q) accepted %q, want an error because it is not host:port", s, part)
 			}
 		}
@@ -40,7 +41,8 @@ func TestLoggerFormatsClientMessages(t *testing.T) {
 	o := Options{Stderr: &lockedWriter{Writer: &stderr}}
 	o.newClientLogger().Warn("multiraftd: no node is reachable; retrying", "call", "read t/0", "for", 3*time.Second)
 	o.newClientLogger().Info("multiraftd: the cluster is reachable again")
-	if want := "mrctl: no node is reachable; retrying: call read t/0, for 3s\nmrctl: the cluster is reachable again\n"; stderr.String() != want {
+	want := "mrctl: no node is reachable; retrying: call read t/0, for 3s\nmrctl: the cluster is reachable again\n"
+	if stderr.String() != want {
 		t.Errorf("the client logger wrote %q, want %q", stderr.String(), want)
 	}
 }

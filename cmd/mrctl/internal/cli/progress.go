@@ -17,7 +17,8 @@ const ProgressInterval = time.Second
 // RunPeriodically calls f once per interval on a new goroutine. The returned function stops the
 // goroutine and waits for it to exit.
 func RunPeriodically(interval time.Duration, f func()) (stop func()) {
-	done, ended := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		tick := time.NewTicker(interval)
@@ -31,7 +32,10 @@ func RunPeriodically(interval time.Duration, f func()) (stop func()) {
 			}
 		}
 	}()
-	return func() { close(done); <-ended }
+	return func() {
+		close(done)
+		<-ended
+	}
 }
 
 // progressPollInterval is how long PollUntilDone sleeps between two progress queries.
@@ -49,7 +53,8 @@ func (o *Options) PollUntilDone(cmd *cobra.Command, label string, poll func(cont
 }
 
 func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label string, poll func(context.Context, *client.Client) (string, bool, error)) error {
-	last, changed := "", time.Now()
+	last := ""
+	changed := time.Now()
 	for {
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
 		state, done, err := poll(ctx, c)
@@ -61,7 +66,8 @@ func (o *Options) pollProgress(cmd *cobra.Command, c *client.Client, label strin
 			return err
 		}
 		if state != last {
-			last, changed = state, time.Now()
+			last = state
+			changed = time.Now()
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", label, state)
 		}
 		if done {

@@ -91,7 +91,8 @@ have already moved.`,
 			var resp *multiraftv1.DrainNodeResponse
 			err = o.PollUntilDone(cmd, fmt.Sprintf("node %d", id), func(ctx context.Context, c *client.Client) (string, bool, error) {
 				var err error
-				if resp, err = c.DrainNode(ctx, id, cancel); err != nil {
+				resp, err = c.DrainNode(ctx, id, cancel)
+				if err != nil {
 					return "", false, err
 				}
 				return formatDrainProgress(resp, cancel), resp.GetDone() || cancel, nil
@@ -191,7 +192,8 @@ with code 10.`,
 			v := nodeCanStopResult{Rack: rack}
 			switch {
 			case len(args) == 1 && !cmd.Flags().Changed("rack"):
-				if v.Node, err = parseNodeID(args[0]); err != nil {
+				v.Node, err = parseNodeID(args[0])
+				if err != nil {
 					return err
 				}
 			case len(args) > 0 || rack == "":
@@ -224,7 +226,8 @@ func (v *nodeCanStopResult) queryCluster(ctx context.Context, c *client.Client) 
 	} else {
 		resp, err = c.CanStop(ctx, v.Node)
 	}
-	v.CanStop, v.BlockingReasons = resp.GetCanStop(), output.ConvertHealthReasons(resp.GetReasons())
+	v.CanStop = resp.GetCanStop()
+	v.BlockingReasons = output.ConvertHealthReasons(resp.GetReasons())
 	v.Notes = output.ConvertHealthReasons(resp.GetNotes())
 	return err
 }

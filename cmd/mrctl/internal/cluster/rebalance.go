@@ -198,7 +198,8 @@ pinned after "mrctl partition move" or a Kafka partition reassignment.`,
 			}
 			var partition uint32
 			if len(args) == 2 {
-				if partition, err = parsePartition(args[1]); err != nil {
+				partition, err = parsePartition(args[1])
+				if err != nil {
 					return err
 				}
 			}

@@ -36,7 +36,8 @@ func TestRebalanceDescribesEachState(t *testing.T) {
 		{func() { s.MillisUntilMovesStart = 89_100 }, "moves start in 1m30s"},
 		{func() { s.WaitingForNodes = []uint64{2} }, "waiting for nodes [2]"},
 	} {
-		if step.change(); !strings.HasPrefix(s.describeState(), step.want) {
+		step.change()
+		if !strings.HasPrefix(s.describeState(), step.want) {
 			t.Errorf("describeState() = %q, want prefix %q", s.describeState(), step.want)
 		}
 	}

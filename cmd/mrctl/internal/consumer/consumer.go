@@ -215,7 +215,9 @@ func (d *consumerGroupDescription) writeText(w io.Writer) {
 	for _, p := range d.Partitions {
 		if p.TotalLagRecords != nil && p.LagRecords != nil {
 			heldBack += *p.TotalLagRecords - *p.LagRecords
-			p.LogEndOffset, p.LagRecords, p.LagSeconds = p.HighWatermark, p.TotalLagRecords, p.TotalLagSeconds
+			p.LogEndOffset = p.HighWatermark
+			p.LagRecords = p.TotalLagRecords
+			p.LagSeconds = p.TotalLagSeconds
 		}
 
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatOrDash(p.CommittedOffset), formatOrDash(p.LogEndOffset), formatOrDash(p.LagRecords), formatOrDash(p.LagSeconds), output.DashIfEmpty(p.LagCause), output.DashIfEmpty(p.MemberID))

@@ -57,7 +57,8 @@ includes all of those.`,
 				return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 			}
 			var err error
-			if r.target, err = flagvalue.ParseResetTarget(r.targetPositionFlag); err != nil {
+			r.target, err = flagvalue.ParseResetTarget(r.targetPositionFlag)
+			if err != nil {
 				return cli.UsageError(err)
 			}
 			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.resetOffsets(ctx, cmd, c) })
@@ -161,7 +162,8 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64) (int64, error) {
 	// Use the last stable offset as the end, not the high watermark. Resetting to an offset inside
 	// an open transaction would make the consumer group skip part of that transaction.
-	start, end := p.GetLogStart(), p.CommittedEnd()
+	start := p.GetLogStart()
+	end := p.CommittedEnd()
 	switch to := r.target; {
 	case to.IsRelative && committed == nil:
 		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n", r.topic, p.GetPartition(), start)
@@ -189,7 +191,8 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 // clampToReadableRange limits offset to the range from the log start to the last stable offset of
 // p, and prints a warning if that changes the offset.
 func (r *resetOptions) clampToReadableRange(p *multiraftv1.PartitionInfo, offset int64) int64 {
-	start, end := p.GetLogStart(), p.CommittedEnd()
+	start := p.GetLogStart()
+	end := p.CommittedEnd()
 	within := min(max(offset, start), end)
 	if within != offset {
 		fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)

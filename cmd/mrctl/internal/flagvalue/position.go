@@ -14,7 +14,8 @@ import (
 // NormalizeReadPosition normalizes the value of --from or --to. It trims and lowercases the value,
 // and maps Kafka's "earliest" and "latest" to "start" and "end".
 func NormalizeReadPosition(s string) string {
-	switch s = strings.ToLower(strings.TrimSpace(s)); s {
+	s = strings.ToLower(strings.TrimSpace(s))
+	switch s {
 	case "earliest":
 		return "start"
 	case "latest":

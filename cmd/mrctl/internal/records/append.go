@@ -129,7 +129,8 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--rate and --batch-bytes must not be negative"))
 	}
 	var err error
-	if a.compression, err = recordbatch.ParseCodec(a.compressionName); err != nil {
+	a.compression, err = recordbatch.ParseCodec(a.compressionName)
+	if err != nil {
 		return cli.UsageError(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.compressionName))
 	}
 	if cmd.Flags().Changed("key-separator") {
@@ -312,7 +313,8 @@ func (a *appendOptions) recordFromLine(line []byte) client.Record {
 		r.Key = []byte(a.key)
 	} else if a.keySeparator != "" {
 		if key, value, ok := bytes.Cut(line, []byte(a.keySeparator)); ok {
-			r.Key, r.Value = key, value
+			r.Key = key
+			r.Value = value
 		}
 	}
 	if a.emptyValueIsTombstone && r.Key != nil && len(r.Value) == 0 {

@@ -88,7 +88,8 @@ func FuzzPrintRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, format string, value, key []byte, header string, headerValue []byte, number int64) {
 		r := client.Record{Key: key, Value: value, Headers: []client.Header{{Key: header, Value: headerValue}}, Offset: number, TimestampMillis: -number}
 		if number%3 == 0 {
-			r.Key, r.Value = nil, nil
+			r.Key = nil
+			r.Value = nil
 		}
 		if write, err := parsePrintFormat(format); err == nil && format != "json" {
 			tabs := bytes.Count(r.Key, []byte("\t"))*strings.Count(format, "key") + bytes.Count(r.Value, []byte("\t"))*strings.Count(format, "value")

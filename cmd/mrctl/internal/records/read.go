@@ -121,7 +121,8 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.maxRecords < 0 {
 		return cli.UsageError(errors.New("--max must not be negative"))
 	}
-	r.fromPosition, r.toPosition = flagvalue.NormalizeReadPosition(r.fromPosition), flagvalue.NormalizeReadPosition(r.toPosition)
+	r.fromPosition = flagvalue.NormalizeReadPosition(r.fromPosition)
+	r.toPosition = flagvalue.NormalizeReadPosition(r.toPosition)
 	from, err := flagvalue.ParsePosition("--from", r.fromPosition)
 	if err != nil {
 		return cli.UsageError(err)
@@ -134,7 +135,8 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 		r.printFormat = "json"
 	}
 	r.readConfig = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout, Uncommitted: r.readUncommitted}
-	if r.writeRecord, err = parsePrintFormat(r.printFormat); err != nil {
+	r.writeRecord, err = parsePrintFormat(r.printFormat)
+	if err != nil {
 		return cli.UsageError(err)
 	}
 	return r.validateConsumerGroupFlags(cmd)
@@ -175,7 +177,8 @@ func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Wri
 		return r.followPartitions(ctx, readers, out, left)
 	}
 	for _, pr := range readers {
-		if left, err = r.printPartition(ctx, pr, out, left); err != nil || left == 0 {
+		left, err = r.printPartition(ctx, pr, out, left)
+		if err != nil || left == 0 {
 			return err
 		}
 	}
@@ -238,7 +241,8 @@ func (r *readOptions) explicitStartOffset() int64 {
 }
 
 func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([]client.ReadConfig, error) {
-	cfg, from := r.readConfig, r.explicitStartOffset()
+	cfg := r.readConfig
+	from := r.explicitStartOffset()
 	var partitions []uint32 // empty means all partitions
 	if r.partition >= 0 {
 		cfg.Partition = uint32(r.partition)
@@ -257,7 +261,9 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 		cfg.Partition = p.GetPartition()
 		end := p.GetHighWatermark() // -1 if unknown
 		if toEnd && end >= 0 && r.fromPosition != "end" {
-			if cfg.To, cfg.EndMayMove = client.Offset(p.CommittedEnd()), true; r.readUncommitted {
+			cfg.To = client.Offset(p.CommittedEnd())
+			cfg.EndMayMove = true
+			if r.readUncommitted {
 				cfg.To = client.Offset(end)
 			}
 		}
@@ -291,7 +297,8 @@ func (r *readOptions) skipRetentionGaps(reader *client.Reader, cfg client.ReadCo
 		return
 	}
 	reader.SkipTruncated(func(first, next int64) {
-		if first = max(first, from); first < next {
+		first = max(first, from)
+		if first < next {
 			fmt.Fprintf(r.Stderr, "%s/%d: retention deleted offsets %d to %d before they were read; continuing at offset %d\n", r.topic, cfg.Partition, first, next-1, next)
 		}
 	})

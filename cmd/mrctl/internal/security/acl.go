@@ -206,7 +206,8 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 // not act as a wildcard, or a control character such as a CR from a Windows line ending.
 func warnIfResourceNameSuspicious(o *cli.Options, rule *multiraftv1.AccessRule) {
 	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
-	if name := rule.GetName(); resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
+	name := rule.GetName()
+	if resources != "" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
 		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to %s with exactly the characters %q; a * is a wildcard only at the end of a name\n", resources, name)
 	}
 }
@@ -254,7 +255,9 @@ func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRu
 		if f.allow && args[0] == "deny" || f.deny && args[0] == "allow" {
 			return nil, cli.UsageError(fmt.Errorf("the argument %s contradicts the flag; use only --allow or only --deny", args[0]))
 		}
-		f.allow, f.deny, args = args[0] == "allow", args[0] == "deny", args[1:]
+		f.allow = args[0] == "allow"
+		f.deny = args[0] == "deny"
+		args = args[1:]
 	}
 	for _, deny := range []bool{false, true} {
 		if f.allow != f.deny && deny != f.deny {
@@ -264,8 +267,10 @@ func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRu
 		if err != nil {
 			return nil, err
 		}
-		if rule.Deny = deny; f.matchNameLiterally && rule.GetPrefixed() {
-			rule.Name, rule.Prefixed = rule.GetName()+"*", false
+		rule.Deny = deny
+		if f.matchNameLiterally && rule.GetPrefixed() {
+			rule.Name = rule.GetName() + "*"
+			rule.Prefixed = false
 		}
 		rules = append(rules, rule)
 	}
@@ -301,9 +306,11 @@ deny before PRINCIPAL as "mrctl acl list" does.
 				if err != nil {
 					return err
 				}
-				result, texts := aclChangeResult{ChangedCount: resp.GetRemoved()}, []string(nil)
+				result := aclChangeResult{ChangedCount: resp.GetRemoved()}
+				texts := []string(nil)
 				for _, r := range resp.GetRemovedRules() {
-					result.Removed, texts = append(result.Removed, newACLJSON(r)), append(texts, formatACL(r))
+					result.Removed = append(result.Removed, newACLJSON(r))
+					texts = append(texts, formatACL(r))
 				}
 				if len(texts) == 0 { // older nodes return only a count, not the removed ACLs
 					texts = []string{quote.Printable(strings.Join(args, " "))}

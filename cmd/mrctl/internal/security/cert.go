@@ -96,7 +96,8 @@ pass "any" to make the certificate valid for every node ID.`,
 			var id uint64
 			if args[1] != anyNodeIDKeyword {
 				var err error
-				if id, err = strconv.ParseUint(args[1], 10, 32); err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
+				id, err = strconv.ParseUint(args[1], 10, 32)
+				if err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
 					return cli.UsageError(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNodeIDKeyword))
 				}
 			}
@@ -167,7 +168,8 @@ func issueCert(o *cli.Options, cmd *cobra.Command, dir, name string, days int, s
 // writeCert writes a certificate and its key to dir and prints their paths. err is the result of
 // creating the certificate. If err is not nil, writeCert returns it and writes nothing.
 func writeCert(o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, expiry time.Time, err error) error {
-	cert, key := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
+	cert := filepath.Join(dir, name+".crt")
+	key := filepath.Join(dir, name+".key")
 	if err == nil {
 		err = pair.Write(cert, key)
 	}

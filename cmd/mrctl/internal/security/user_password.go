@@ -51,7 +51,8 @@ func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password 
 	if err != nil || p.usesCertificate {
 		return "", false, cli.UsageError(err)
 	}
-	if password, generated, err = p.obtainPassword(cmd.Context(), user); err != nil {
+	password, generated, err = p.obtainPassword(cmd.Context(), user)
+	if err != nil {
 		return "", false, err
 	}
 	login, err := p.options.LoginPassword(cmd.Context())

@@ -89,11 +89,13 @@ func parseRateFlag(flag, value string, bytesPerSecond *uint64, inheritDefault *b
 	if value == "" {
 		return nil
 	}
-	if *inheritDefault = value == defaultQuotaKeyword; *inheritDefault {
+	*inheritDefault = value == defaultQuotaKeyword
+	if *inheritDefault {
 		*bytesPerSecond = 0
 		return nil
 	}
-	if *bytesPerSecond, err = parseRate(value); err != nil {
+	*bytesPerSecond, err = parseRate(value)
+	if err != nil {
 		return fmt.Errorf("invalid %s %q: %w", flag, value, err)
 	}
 	return nil
@@ -174,7 +176,8 @@ func storedUserQuota(users *multiraftv1.ListUsersResponse, name string) (*multir
 		if i < 0 {
 			return nil, fmt.Errorf("no user named %q", name)
 		}
-		if own = users.GetUsers()[i].GetQuota(); own == nil {
+		own = users.GetUsers()[i].GetQuota()
+		if own == nil {
 			return &multiraftv1.UserQuota{AppendsAsAll: true, ReadsAsAll: true}, nil
 		}
 	}

@@ -19,7 +19,8 @@ func TestNewPasswordPromptNeedsConfirmation(t *testing.T) {
 		t.Error("obtainPassword() accepted mismatched passwords, want an error")
 	}
 	answers["New password for ada (leave empty to generate one): "] = ""
-	if password, generated, err := source.obtainPassword(t.Context(), "ada"); len(password) < 20 || !generated || err != nil {
+	password, generated, err := source.obtainPassword(t.Context(), "ada")
+	if len(password) < 20 || !generated || err != nil {
 		t.Errorf("obtainPassword() with empty input = %q, generated %v, %v, want a generated password of at least 20 bytes", password, generated, err)
 	}
 }

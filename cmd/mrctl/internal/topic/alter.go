@@ -30,12 +30,15 @@ type alterResult struct {
 }
 
 func (t *alterResult) writeText(w io.Writer) {
-	head, line := "TOPIC\tRETENTION\tRETENTION-BYTES", fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
+	head := "TOPIC\tRETENTION\tRETENTION-BYTES"
+	line := fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	if t.ReplicationFactor > 0 {
-		head, line = head+"\tREPLICAS", fmt.Sprintf("%s\t%d", line, t.ReplicationFactor)
+		head = head + "\tREPLICAS"
+		line = fmt.Sprintf("%s\t%d", line, t.ReplicationFactor)
 	}
 	if t.PartitionCount > 0 {
-		head, line = head+"\tPARTITIONS", fmt.Sprintf("%s\t%d", line, t.PartitionCount)
+		head = head + "\tPARTITIONS"
+		line = fmt.Sprintf("%s\t%d", line, t.PartitionCount)
 	}
 	fmt.Fprintf(w, "%s\n%s\n", head, line)
 	if t.CompactionEnabled != nil && len(t.Settings) > 0 {
@@ -95,7 +98,8 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if a.change, err = flags.parse(cmd); err != nil {
+			a.change, err = flags.parse(cmd)
+			if err != nil {
 				return err
 			}
 			switch resize, extend := cmd.Flags().Changed("replicas"), cmd.Flags().Changed("partitions"); {
@@ -206,9 +210,12 @@ func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.
 	if err != nil {
 		return err
 	}
-	v.ID, v.RetentionMs, v.RetentionBytes = resp.GetTopicId(), resp.GetRetention().GetRetentionMs(), resp.GetRetention().GetRetentionBytes()
+	v.ID = resp.GetTopicId()
+	v.RetentionMs = resp.GetRetention().GetRetentionMs()
+	v.RetentionBytes = resp.GetRetention().GetRetentionBytes()
 	if a.changesSettings() {
-		v.Settings, v.CompactionEnabled = settingsFromProto(resp.GetSettings()), new(resp.GetCompacting())
+		v.Settings = settingsFromProto(resp.GetSettings())
+		v.CompactionEnabled = new(resp.GetCompacting())
 	}
 	if topicSettings(a.change.Settings).hasCompactPolicy() && a.change.Compacting == nil && !resp.GetCompacting() {
 		fmt.Fprintf(stderr, "mrctl: the topic is not being compacted. To turn compaction on, run: %s\n", quote.Command("mrctl topic alter %s --compaction on", a.topic))
@@ -220,17 +227,20 @@ func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.
 // topic's ID and current retention in v.
 func (a *alterOptions) alterPartitionsAndReplicas(ctx context.Context, c *client.Client, v *alterResult) (err error) {
 	if a.partitionCount > 0 {
-		if v.ID, _, err = c.AddPartitions(ctx, a.topic, a.partitionCount); err != nil {
+		v.ID, _, err = c.AddPartitions(ctx, a.topic, a.partitionCount)
+		if err != nil {
 			return err
 		}
 	}
 	if a.replicationFactor > 0 {
-		if v.ID, err = c.AlterReplicas(ctx, a.topic, a.replicationFactor); err != nil {
+		v.ID, err = c.AlterReplicas(ctx, a.topic, a.replicationFactor)
+		if err != nil {
 			return err
 		}
 	}
 	desc, err := c.Describe(ctx, a.topic, false)
-	v.RetentionMs, v.RetentionBytes = desc.GetRetentionMs(), desc.GetRetentionBytes()
+	v.RetentionMs = desc.GetRetentionMs()
+	v.RetentionBytes = desc.GetRetentionBytes()
 	return err
 }
 

@@ -88,7 +88,8 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 	if topicSettings(t.Settings).hasCompactPolicy() {
 		t.Compacting = new(true)
 	}
-	if id, ready, err = c.CreateTopicOf(ctx, requestID, t); err != nil || len(t.Settings) == 0 || t.Compacting != nil {
+	id, ready, err = c.CreateTopicOf(ctx, requestID, t)
+	if err != nil || len(t.Settings) == 0 || t.Compacting != nil {
 		return id, ready, err
 	}
 	// Read the topic back to check that it has its settings, because nodes of the first multiraftd

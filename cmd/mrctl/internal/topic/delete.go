@@ -87,7 +87,8 @@ func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, per
 		if err != nil {
 			return err
 		}
-		if v.UndeletePeriodMs = kept.Milliseconds(); kept > 0 {
+		v.UndeletePeriodMs = kept.Milliseconds()
+		if kept > 0 {
 			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: %s\n", flagvalue.FormatRetentionTime(v.UndeletePeriodMs), quote.Command("mrctl topic undelete %s", name))
 		}
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, v.writeText)

@@ -31,13 +31,15 @@ func (f *topicSettingsFlags) defineFlags(cmd *cobra.Command) {
 // parse returns the topic settings that the --config flags assign. The cluster, not mrctl,
 // validates the settings' names and values.
 func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
-	settings, names := topicSettings{}, slices.Clone(f.settingsToReset)
+	settings := topicSettings{}
+	names := slices.Clone(f.settingsToReset)
 	for _, assignment := range f.assignments {
 		name, value, ok := strings.Cut(assignment, "=")
 		if !ok || name == "" {
 			return nil, cli.UsageError(fmt.Errorf("invalid --config %q: the value must have the form NAME=VALUE", assignment))
 		}
-		settings[name], names = value, append(names, name)
+		settings[name] = value
+		names = append(names, name)
 	}
 	slices.Sort(names)
 	for i, name := range names {

@@ -16,7 +16,8 @@ func TestTxnDescriptionAsJSONAndText(t *testing.T) {
 		t.Errorf("Marshal(transaction description) = %s, %v, want %s", got, err, want)
 	}
 	var text strings.Builder
-	if d.writeText(&text); !strings.Contains(text.String(), `a\nb`) || !strings.HasSuffix(text.String(), "t\t[0 4]\n") {
+	d.writeText(&text)
+	if !strings.Contains(text.String(), `a\nb`) || !strings.HasSuffix(text.String(), "t\t[0 4]\n") {
 		t.Errorf("writeText() wrote %q, want the ID's newline escaped and a last row with topic t, partitions [0 4]", &text)
 	}
 }

@@ -101,7 +101,8 @@ func (c *Cache) replaceSession(r Request, s *Session, now time.Time) {
 	for s.id == 0 || c.sessions[s.id] != nil {
 		s.id = rand.Int32()
 	}
-	c.sessions[s.id], s.nextEpoch = s, 1
+	c.sessions[s.id] = s
+	s.nextEpoch = 1
 }
 
 // resumeSession validates an incremental Fetch request, and reserves the existing session for that
@@ -119,7 +120,8 @@ func (c *Cache) resumeSession(r Request) (*Session, error) {
 		return nil, ErrTopicIDMismatch
 	}
 	c.idleSessions.Remove(s.idleListElement)
-	s.idleListElement, s.nextEpoch = nil, s.nextEpoch%math.MaxInt32+1
+	s.idleListElement = nil
+	s.nextEpoch = s.nextEpoch%math.MaxInt32 + 1
 	return s, nil
 }
 
@@ -131,7 +133,8 @@ func (c *Cache) Release(s *Session, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sessions[s.id] == s {
-		s.idleListElement, s.releasedAt = c.idleSessions.PushBack(s), now
+		s.idleListElement = c.idleSessions.PushBack(s)
+		s.releasedAt = now
 	} else if s.id != 0 {
 		c.close(s)
 	}
@@ -142,7 +145,8 @@ func (c *Cache) Release(s *Session, now time.Time) {
 // reserveMemory reserves cache memory for the bytes by which session s has grown, and reports
 // whether it succeeded. It evicts idle sessions if necessary. The caller must hold c.mu.
 func (c *Cache) reserveMemory(s *Session, now time.Time) bool {
-	growth, host := max(0, s.estimatedBytes-s.reservedBytes), s.owner.Host
+	growth := max(0, s.estimatedBytes-s.reservedBytes)
+	host := s.owner.Host
 	for c.usedBytes+growth > c.bytesMax || c.bytesByHost[host]+growth > c.bytesMax/hostMemoryLimitDivisor {
 		if !c.evictOldestIdleSession(idleTimeBeforeEviction, now) {
 			return false
@@ -155,7 +159,8 @@ func (c *Cache) reserveMemory(s *Session, now time.Time) bool {
 func (c *Cache) addReservedBytes(s *Session, bytes int) {
 	s.reservedBytes += bytes
 	c.usedBytes += bytes
-	if c.bytesByHost[s.owner.Host] += bytes; c.bytesByHost[s.owner.Host] == 0 {
+	c.bytesByHost[s.owner.Host] += bytes
+	if c.bytesByHost[s.owner.Host] == 0 {
 		delete(c.bytesByHost, s.owner.Host)
 	}
 }

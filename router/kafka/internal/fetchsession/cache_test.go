@@ -112,7 +112,8 @@ func TestCacheRejectsConcurrentSessionUse(t *testing.T) {
 
 func TestCacheLimitsMemory(t *testing.T) {
 	c := NewCache(2 * sessionBytes(10))
-	second, third := Owner{Host: "second"}, Owner{Host: "third"}
+	second := Owner{Host: "second"}
+	third := Owner{Host: "third"}
 	first := createSession(t, c, testOwner, 10, startTime)
 	if first == 0 || createSession(t, c, testOwner, 1, startTime) != 0 {
 		t.Fatalf("one host got less or more than half of the cache (first session ID %d), want exactly half", first)
@@ -125,7 +126,8 @@ func TestCacheLimitsMemory(t *testing.T) {
 	if createSession(t, c, third, 1, later) == 0 || c.sessions[first] != nil || c.sessions[kept] == nil {
 		t.Fatal("creating a session in a full cache failed or evicted the wrong one, want only the least recently used evicted")
 	}
-	if err := sendRequest(c, Request{Owner: second, ID: kept, Epoch: 1}, later, putPartitions(11)); !errors.Is(err, ErrNotFound) || c.sessions[kept] != nil {
+	err := sendRequest(c, Request{Owner: second, ID: kept, Epoch: 1}, later, putPartitions(11))
+	if !errors.Is(err, ErrNotFound) || c.sessions[kept] != nil {
 		t.Fatalf("growing a session beyond the limit = %v, want ErrNotFound and the session removed", err)
 	}
 	must(t, sendRequest(c, Request{Epoch: epochNoSession}, later.Add(idleTimeMax), putPartitions(1)))
@@ -154,7 +156,8 @@ func TestSessionSkipsIdlePartitions(t *testing.T) {
 		must(t, err)
 		all := s.TakePartitionsToRead()
 		c.Release(s, startTime)
-		r, want := Request{ID: s.ID()}, []*Partition{all[3], all[7]}
+		r := Request{ID: s.ID()}
+		want := []*Partition{all[3], all[7]}
 		allocations = append(allocations, testing.AllocsPerRun(10, func() {
 			all[7].ReplicaChanged(true)
 			all[3].ReplicaChanged(false)

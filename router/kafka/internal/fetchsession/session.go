@@ -249,7 +249,9 @@ type ReadResult struct {
 // for all available records, the partitions are therefore served round-robin.
 func (s *Session) RecordReadResult(p *Partition, o ReadResult) (include bool) {
 	include = !s.incremental || o.HasRecords || o.Failed || o.LogStart != p.sentLogStart || o.LastStable != p.sentLastStable || o.HighWatermark != p.sentHighWatermark
-	p.sentLogStart, p.sentLastStable, p.sentHighWatermark = o.LogStart, o.LastStable, o.HighWatermark
+	p.sentLogStart = o.LogStart
+	p.sentLastStable = o.LastStable
+	p.sentHighWatermark = o.HighWatermark
 	if o.Failed || p.Offset < o.HighWatermark {
 		p.markNeedsRead()
 	}

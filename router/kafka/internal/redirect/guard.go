@@ -115,7 +115,8 @@ func (g *Guard) lookUp(group uint64, now time.Time) (redirectEntry, bool) {
 			return expired
 		})
 		maps.Copy(kept, g.entries)
-		g.entries, g.lastCleanupAt = kept, now
+		g.entries = kept
+		g.lastCleanupAt = now
 	}
 	e, ok := g.entries[group]
 	return e, ok

@@ -8,7 +8,8 @@ import (
 var startTime = time.Unix(1_700_000_000, 0)
 
 func TestGuardPausesLongerAfterEachFailure(t *testing.T) {
-	g, now := &Guard{Budget: new(Budget)}, startTime
+	g := &Guard{Budget: new(Budget)}
+	now := startTime
 	for _, pause := range []time.Duration{15 * time.Second, time.Minute, 4 * time.Minute, 5 * time.Minute, 5 * time.Minute} {
 		if !g.AllowRedirectToFollower(1, 7, now) {
 			t.Fatalf("AllowRedirectToFollower() before the %v pause = false, want true", pause)
@@ -44,11 +45,13 @@ func TestGuardLimitsRedirectsToLeader(t *testing.T) {
 func TestGuardsShareRedirectMemoryLimit(t *testing.T) {
 	b := new(Budget)
 	b.entries.Store(trackedRedirectsMax - 1)
-	first, second := &Guard{Budget: b}, &Guard{Budget: b}
+	first := &Guard{Budget: b}
+	second := &Guard{Budget: b}
 	if !first.AllowRedirectToFollower(1, 0, startTime) || second.AllowRedirectToFollower(1, 0, startTime) || !second.AllowRedirectToLeader(1, startTime) {
 		t.Error("a budget with one free entry allowed the wrong redirects, want one to a follower, then only to the leader")
 	}
-	if first.Close(); !second.AllowRedirectToFollower(1, 0, startTime) {
+	first.Close()
+	if !second.AllowRedirectToFollower(1, 0, startTime) {
 		t.Error("AllowRedirectToFollower() after another guard's Close() freed the budget = false, want true")
 	}
 }

@@ -75,7 +75,8 @@ func (c *Conn) ObserveRequest(req kmsg.Request, clientID string) {
 	case *kmsg.MetadataRequest:
 		// Metadata versions below 4 have no AllowAutoTopicCreation field, and always allow
 		// auto-creation.
-		c.allowsAutoCreation, c.requestedAllTopics = r.AllowAutoTopicCreation || r.Version < 4, len(r.Topics) == 0
+		c.allowsAutoCreation = r.AllowAutoTopicCreation || r.Version < 4
+		c.requestedAllTopics = len(r.Topics) == 0
 	default:
 		// Clients send nearly all other requests only to advertised addresses, so this client has
 		// reached one.
@@ -100,14 +101,16 @@ func (c *Conn) ObserveResponse(resp kmsg.Response) {
 		if c.requestedAllTopics || !c.allowsAutoCreation && !c.requestedProducerID {
 			return
 		}
-		if c.nodeLeadsAllPartitions = all; some && c.leaderLookups.add(c.watcher.now()) {
+		c.nodeLeadsAllPartitions = all
+		if some && c.leaderLookups.add(c.watcher.now()) {
 			c.warnClientStuck()
 		}
 	case *kmsg.FindCoordinatorResponse:
 		some, all := coordinatesGroups(c.watcher.nodeID, r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.nodeCoordinatesAllGroups = all; some && c.watcher.recordCoordinatorLookup(c.host, c.watcher.now()) {
+		c.nodeCoordinatesAllGroups = all
+		if some && c.watcher.recordCoordinatorLookup(c.host, c.watcher.now()) {
 			c.warnClientStuck()
 		}
 	}
@@ -137,7 +140,8 @@ func leadsPartitions(nodeID int32, resp *kmsg.MetadataResponse) (some, all bool)
 			if p.ErrorCode != 0 {
 				return false, false
 			}
-			some, all = some || p.Leader == nodeID, all && p.Leader == nodeID
+			some = some || p.Leader == nodeID
+			all = all && p.Leader == nodeID
 		}
 	}
 	return some, some && all
@@ -151,7 +155,8 @@ func coordinatesGroups(nodeID int32, resp *kmsg.FindCoordinatorResponse) (some, 
 	}
 	all = true
 	for _, c := range resp.Coordinators {
-		some, all = some || c.NodeID == nodeID, all && c.NodeID == nodeID
+		some = some || c.NodeID == nodeID
+		all = all && c.NodeID == nodeID
 	}
 	return some, all
 }

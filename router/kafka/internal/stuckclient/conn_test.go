@@ -103,7 +103,8 @@ type scenario struct {
 func checkWarnings(t *testing.T, want int, scenarios []scenario) {
 	for _, s := range scenarios {
 		f := newFixture()
-		if s.run(f); f.warningCount() != want {
+		s.run(f)
+		if f.warningCount() != want {
 			t.Errorf("%s: got %d warnings, want %d", s.name, f.warningCount(), want)
 		}
 	}
@@ -206,11 +207,13 @@ func TestWatcherLimitsTrackedHosts(t *testing.T) {
 	if len(f.hosts) != trackedHostsMax {
 		t.Errorf("%d hosts are tracked, want %d", len(f.hosts), trackedHostsMax)
 	}
-	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 0 {
+	f.retryLikeProducer(f.connect("h"))
+	if f.warningCount() != 0 {
 		t.Error("the Watcher warned about a host beyond the tracking limit, want no warning")
 	}
 	f.advance(2 * warningMuteDuration)
-	if f.retryLikeProducer(f.connect("h")); f.warningCount() != 1 {
+	f.retryLikeProducer(f.connect("h"))
+	if f.warningCount() != 1 {
 		t.Errorf("got %d warnings after the hosts expired, want 1", f.warningCount())
 	}
 }

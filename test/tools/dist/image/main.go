@@ -91,7 +91,9 @@ func (i imageBuilder) runConfig(img v1.Image, platform *v1.Platform) *v1.ConfigF
 		panic(err) // cannot fail for an image built in memory
 	}
 	file = file.DeepCopy()
-	file.OS, file.Architecture, file.Created = platform.OS, platform.Architecture, v1.Time{Time: i.timestamp}
+	file.OS = platform.OS
+	file.Architecture = platform.Architecture
+	file.Created = v1.Time{Time: i.timestamp}
 	file.Config = v1.Config{
 		User: userAndGroup, Entrypoint: []string{"/multiraftd"}, Cmd: []string{"help"},
 		Env:          []string{"TMPDIR=/data"},

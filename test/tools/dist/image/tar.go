@@ -46,7 +46,9 @@ func (i imageBuilder) buildLayer(dir string) (v1.Layer, error) {
 }
 
 func (i imageBuilder) addTarEntry(w *tar.Writer, h tar.Header, content []byte) error {
-	h.Size, h.ModTime, h.Format = int64(len(content)), i.timestamp, tar.FormatUSTAR
+	h.Size = int64(len(content))
+	h.ModTime = i.timestamp
+	h.Format = tar.FormatUSTAR
 	if err := w.WriteHeader(&h); err != nil {
 		return err
 	}

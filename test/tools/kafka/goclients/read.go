@@ -51,7 +51,8 @@ func readWithFranzGo(seeds []string, topic string, start, end int64) error {
 
 func readWithSarama(seeds []string, topic string, start, end int64) error {
 	config := sarama.NewConfig()
-	config.Consumer.Return.Errors, config.Consumer.MaxWaitTime = true, fetchWait
+	config.Consumer.Return.Errors = true
+	config.Consumer.MaxWaitTime = fetchWait
 	consumer, err := sarama.NewConsumer(seeds, config)
 	if err != nil {
 		return err

@@ -24,10 +24,18 @@ type saramaTransactions struct {
 func transactWithSarama(seeds []string, topic string) error {
 	sarama.Logger = log.New(os.Stderr, "", log.Lmicroseconds)
 	c := sarama.NewConfig()
-	c.Version, c.Net.MaxOpenRequests = sarama.V3_6_0_0, 1
-	c.Producer.Idempotent, c.Producer.RequiredAcks, c.Producer.Return.Successes, c.Producer.Partitioner = true, sarama.WaitForAll, true, sarama.NewManualPartitioner
-	c.Producer.Transaction.ID, c.Producer.Transaction.Timeout = topic, 5*time.Minute
-	c.Consumer.IsolationLevel, c.Consumer.Fetch.Default, c.Consumer.MaxWaitTime, c.Consumer.Return.Errors = sarama.ReadCommitted, 1, fetchWait, true
+	c.Version = sarama.V3_6_0_0
+	c.Net.MaxOpenRequests = 1
+	c.Producer.Idempotent = true
+	c.Producer.RequiredAcks = sarama.WaitForAll
+	c.Producer.Return.Successes = true
+	c.Producer.Partitioner = sarama.NewManualPartitioner
+	c.Producer.Transaction.ID = topic
+	c.Producer.Transaction.Timeout = 5 * time.Minute
+	c.Consumer.IsolationLevel = sarama.ReadCommitted
+	c.Consumer.Fetch.Default = 1
+	c.Consumer.MaxWaitTime = fetchWait
+	c.Consumer.Return.Errors = true
 	s := saramaTransactions{seeds, topic, c}
 	if err := s.produce(); err != nil {
 		return err
@@ -105,7 +113,8 @@ func (s saramaTransactions) printRecords(client sarama.Client, partition int32) 
 	for {
 		select {
 		case m := <-records.Messages():
-			if fmt.Printf("%s\n", m.Value); string(m.Value) == "last" {
+			fmt.Printf("%s\n", m.Value)
+			if string(m.Value) == "last" {
 				return records.Close()
 			}
 		case err := <-records.Errors():

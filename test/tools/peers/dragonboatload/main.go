@@ -88,7 +88,8 @@ func (c *cluster) findLeader(ctx context.Context, partition int) error {
 	if _, err := host.SyncPropose(ctx, session, []byte("ready")); err != nil {
 		return err
 	}
-	c.leaders, c.sessions = append(c.leaders, host), append(c.sessions, session)
+	c.leaders = append(c.leaders, host)
+	c.sessions = append(c.sessions, session)
 	return nil
 }
 

@@ -85,7 +85,8 @@ func (p *producer) awaitResult(partition int, pending proposal) error {
 		}
 		time.Sleep(busyRetryDelay)
 		var err error
-		if pending.state, err = p.propose(partition, pending.value); err != nil {
+		pending.state, err = p.propose(partition, pending.value)
+		if err != nil {
 			return err
 		}
 	}

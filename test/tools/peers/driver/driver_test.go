@@ -99,7 +99,8 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 func TestRetryStopsOnSuccessOrCancel(t *testing.T) {
 	asked := 0
 	if err := RetryUntilSuccess(t.Context(), func() error {
-		if asked++; asked < 3 {
+		asked++
+		if asked < 3 {
 			return errors.New("not yet")
 		}
 		return nil

@@ -53,7 +53,8 @@ func readAll(ctx context.Context, addrs []string) (c readReport, err error) {
 	if err != nil {
 		return c, err
 	}
-	begun, bytes := time.Now(), 0
+	begun := time.Now()
+	bytes := 0
 	for c.Records < total {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
@@ -65,7 +66,8 @@ func readAll(ctx context.Context, addrs []string) (c readReport, err error) {
 		})
 	}
 	seconds := time.Since(begun).Seconds()
-	c.RecordsPerS, c.MBPerS = float64(c.Records)/seconds, float64(bytes)/1e6/seconds
+	c.RecordsPerS = float64(c.Records) / seconds
+	c.MBPerS = float64(bytes) / 1e6 / seconds
 	return c, nil
 }
 
@@ -84,11 +86,14 @@ func sumEndOffsets(ctx context.Context, cl *kgo.Client) (total int64, err error)
 	list.Topic = topic
 	for _, p := range described.Topics[0].Partitions {
 		one := kmsg.NewListOffsetsRequestTopicPartition()
-		one.Partition, one.Timestamp = p.Partition, -1 // -1 requests the end offset
+		// -1 requests the end offset
+		one.Partition = p.Partition
+		one.Timestamp = -1
 		list.Partitions = append(list.Partitions, one)
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.ReplicaID, req.Topics = -1, append(req.Topics, list)
+	req.ReplicaID = -1
+	req.Topics = append(req.Topics, list)
 	for _, shard := range cl.RequestSharded(ctx, req) { // one request per leader
 		if shard.Err != nil {
 			return 0, shard.Err

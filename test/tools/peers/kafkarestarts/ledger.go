@@ -45,7 +45,8 @@ func (l *readTracker) awaitNewRecords(ctx context.Context, partitions int) error
 	l.mu.Unlock()
 	for {
 		l.mu.Lock()
-		read, recordsRead := 0, l.newRecordsSignal
+		read := 0
+		recordsRead := l.newRecordsSignal
 		for p, next := range l.nextOffsets {
 			if next > begun[p] {
 				read++
@@ -78,7 +79,8 @@ type restartReport struct {
 func (l *readTracker) resetStats() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.latencies, l.duplicateCount = nil, 0
+	l.latencies = nil
+	l.duplicateCount = 0
 }
 
 func (l *readTracker) fillReport(f *restartReport) {
@@ -86,7 +88,8 @@ func (l *readTracker) fillReport(f *restartReport) {
 	defer l.mu.Unlock()
 	slices.Sort(l.latencies)
 	at := func(share float64) float64 { return millis(l.latencies[int(share*float64(len(l.latencies)-1))]) }
-	f.Records, f.DuplicateRecords = len(l.latencies), l.duplicateCount
+	f.Records = len(l.latencies)
+	f.DuplicateRecords = l.duplicateCount
 	f.LatencyP50Millis, f.LatencyP99Millis, f.LatencyMaxMillis = at(0.5), at(0.99), at(1)
 }
 

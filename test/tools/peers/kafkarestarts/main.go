@@ -89,9 +89,12 @@ func measureRollingRestart(ctx context.Context, o options) (*restartReport, erro
 // createTopic creates the topic unless it already exists.
 func createTopic(ctx context.Context, cl *kgo.Client, partitions int) error {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, int32(partitions), replicationFactor
+	t.Topic = topic
+	t.NumPartitions = int32(partitions)
+	t.ReplicationFactor = replicationFactor
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.Topics = 10_000, append(req.Topics, t)
+	req.TimeoutMillis = 10_000
+	req.Topics = append(req.Topics, t)
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
 		return err

@@ -55,7 +55,8 @@ func (r *consumerGroup) startMember() (*groupMember, error) {
 		opts = append(opts, kgo.HeartbeatInterval(r.heartbeatInterval))
 	}
 	var err error
-	if m.cl, err = kgo.NewClient(opts...); err == nil {
+	m.cl, err = kgo.NewClient(opts...)
+	if err == nil {
 		m.pollLoop.Go(func() { m.err = m.pollUntilClosed(r.tracker) })
 	}
 	return m, err
@@ -85,7 +86,8 @@ func (m *groupMember) stop() error {
 
 // rollingRestart starts all members and then restarts them one at a time.
 func (r *consumerGroup) rollingRestart(ctx context.Context) (*restartReport, error) {
-	f, begun := new(restartReport), time.Now()
+	f := new(restartReport)
+	begun := time.Now()
 	for i := range r.memberCount {
 		m, err := r.startMember()
 		if err != nil {

@@ -71,7 +71,9 @@ func (d *Disk) mount() error {
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", d.mountPoint, err)
 	}
-	d.server, d.stop, d.stopped = server, make(chan struct{}), make(chan struct{})
+	d.server = server
+	d.stop = make(chan struct{})
+	d.stopped = make(chan struct{})
 	go d.writeBack(d.stop)
 	return nil
 }
@@ -133,7 +135,8 @@ func (d *Disk) CutPower() error {
 	if err := errors.Join(os.RemoveAll(d.liveDir), os.Rename(d.durableDir, d.liveDir)); err != nil {
 		return err
 	}
-	if stderr, err := exec.Command("cp", "-a", "--sparse=always", d.liveDir, d.durableDir).CombinedOutput(); err != nil {
+	stderr, err := exec.Command("cp", "-a", "--sparse=always", d.liveDir, d.durableDir).CombinedOutput()
+	if err != nil {
 		return fmt.Errorf("copying what was kept: %w: %s", err, stderr)
 	}
 	return d.mount()

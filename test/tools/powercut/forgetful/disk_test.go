@@ -82,7 +82,8 @@ func TestDiskInjectsFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile(path)
-	if n := strings.Count(string(got), strings.Repeat("d", sectorBytes)); err != nil || n < 16 || n > 112 || len(got)%sectorBytes != 0 {
+	n := strings.Count(string(got), strings.Repeat("d", sectorBytes))
+	if err != nil || n < 16 || n > 112 || len(got)%sectorBytes != 0 {
 		t.Errorf("ReadFile after a torn write = %d of 128 new sectors in %d bytes, %v, want 16 to 112 and only whole sectors", n, len(got), err)
 	}
 }

@@ -36,10 +36,13 @@ type dirtyRange struct {
 
 func (u *dirtyRange) add(from, to int64) {
 	if u.start == u.end {
-		u.start, u.end, u.dirtySince = from, to, time.Now()
+		u.start = from
+		u.end = to
+		u.dirtySince = time.Now()
 		return
 	}
-	u.start, u.end = min(u.start, from), max(u.end, to)
+	u.start = min(u.start, from)
+	u.end = max(u.end, to)
 }
 
 func (f *dirtyTracker) dirtyRangeOf(file *os.File) (*dirtyRange, error) {
@@ -115,7 +118,8 @@ func (f *dirtyTracker) persistRandomSectors(path string) error {
 		if rand.IntN(2) == 0 {
 			continue
 		}
-		if _, err := io.Copy(io.NewOffsetWriter(p.durable, at), io.NewSectionReader(p.live, at, sectorBytes)); err != nil {
+		_, err := io.Copy(io.NewOffsetWriter(p.durable, at), io.NewSectionReader(p.live, at, sectorBytes))
+		if err != nil {
 			return err
 		}
 	}
@@ -153,7 +157,8 @@ func (p *fileCopies) persistDirty(minAge time.Duration) error {
 	if _, err := io.Copy(io.NewOffsetWriter(p.durable, u.start), io.NewSectionReader(p.live, u.start, u.end-u.start)); err != nil {
 		return err
 	}
-	u.start, u.end = 0, 0
+	u.start = 0
+	u.end = 0
 	return nil
 }
 

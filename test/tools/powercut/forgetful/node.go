@@ -109,7 +109,8 @@ func (n *node) Rename(ctx context.Context, name string, parent fuse.InodeEmbedde
 	if flags != 0 {
 		return syscall.EINVAL
 	}
-	from, to := n.livePath(name), parent.(*node).livePath(newName)
+	from := n.livePath(name)
+	to := parent.(*node).livePath(newName)
 	return mirrorToDurableTree(n.LoopbackNode.Rename(ctx, name, parent, newName, 0), func() error { return os.Rename(n.tracker.durablePath(from), n.tracker.durablePath(to)) })
 }
 

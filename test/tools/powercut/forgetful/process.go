@@ -85,7 +85,8 @@ func Launch(command *exec.Cmd) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.in, p.out = in, bufio.NewReader(out)
+	p.in = in
+	p.out = bufio.NewReader(out)
 	if err := command.Start(); err != nil {
 		return nil, err
 	}
